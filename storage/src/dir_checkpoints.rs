@@ -64,7 +64,8 @@ impl<D: Disk> DirCheckpoints<D> {
             }
             if folders.is_none() {
                 let entries = self.disk.list(&self.path).at("list", &self.path)?;
-                folders = Some(entries.into_iter().map(|entry| entry.name).collect::<BTreeSet<_>>());
+                folders =
+                    Some(entries.into_iter().map(|entry| entry.name).collect::<BTreeSet<_>>());
             }
             let mut offsets = self.look(name, PartitionOffsets::clone)?;
             offsets.retain(|other, _| {

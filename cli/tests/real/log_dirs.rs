@@ -7,7 +7,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use protocol::NodeId;
 use testkit::producer::RetryingProducer;
 use testkit::real::Cluster;
 
@@ -112,11 +111,11 @@ fn a_broker_that_joins_a_cluster_without_its_topics_keeps_their_records_i01() {
     cluster.create_topic(TOPIC, &[&[1]], &[]).expect("a topic");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     producer.send(b"kept", PATIENCE).expect("acknowledged");
-    let folder = cluster.data_folder(NodeId(1));
+    let folder = cluster.data_folder(1);
     let (metadata, hidden) = (folder.join("__cluster_metadata-0"), folder.join("hidden"));
-    cluster.kill(NodeId(1)).expect("killed");
+    cluster.kill(1).expect("killed");
     fs::rename(&metadata, &hidden).expect("renamed");
-    cluster.start(NodeId(1)).expect("a node of a new quorum");
+    cluster.start(1).expect("a node of a new quorum");
     let names = || fs::read_dir(&folder).expect("a folder").filter_map(|entry| entry.ok());
     let is_aside = |entry: fs::DirEntry| entry.file_name().to_string_lossy().ends_with("-stray");
     cluster
@@ -124,14 +123,14 @@ fn a_broker_that_joins_a_cluster_without_its_topics_keeps_their_records_i01() {
             Ok(if names().any(is_aside) { Ok(()) } else { Err("it is not".to_owned()) })
         })
         .expect("its folder");
-    assert_eq!(partitions_in(&folder), []);
+    assert!(partitions_in(&folder).is_empty());
     cluster.create_topic(TOPIC, &[&[1]], &[]).expect("another topic of that name");
     assert!(values(&mut cluster).is_empty());
 
-    cluster.kill(NodeId(1)).expect("killed");
+    cluster.kill(1).expect("killed");
     fs::remove_dir_all(&metadata).expect("removed");
     fs::rename(&hidden, &metadata).expect("renamed");
-    cluster.start(NodeId(1)).expect("a node of its own quorum");
+    cluster.start(1).expect("a node of its own quorum");
     cluster.wait_for_isr(TOPIC, 0, &[1]).expect("a leader");
     assert_eq!(values(&mut cluster), [b"kept"]);
     assert!(!names().any(is_aside), "nobody wrote to the other topic");

@@ -135,9 +135,8 @@ impl ControllerState {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let recorded = partition.directory_of(broker);
-        let has_online = |dir| {
-            self.image.broker(broker).is_none_or(|broker| broker.has_online_dir(dir))
-        };
+        let has_online =
+            |dir| self.image.broker(broker).is_none_or(|broker| broker.has_online_dir(dir));
         if !has_online(dir) {
             self.leave_isr(topic_id, index, broker);
         } else if !directory_id::is_reserved(recorded) && !has_online(recorded) {

@@ -8,8 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use protocol::ProducerId;
 use protocol::records::{BatchError, BatchHeader, BatchView, ControlType, ReadBuffer};
-use protocol::{Offset, ProducerId};
 
 use crate::batches::MAX_RECORDS_BYTES;
 use crate::txn_index::AbortedTransaction;
@@ -50,7 +50,7 @@ impl Transactions {
 
     /// A data batch; gives whether its transaction was aborted.
     pub(super) fn on_data(&mut self, batch: &BatchHeader) -> bool {
-        self.reach(batch.last_offset());
+        self.reach(batch);
         if !batch.is_transactional() {
             return false;
         }
@@ -68,7 +68,7 @@ impl Transactions {
 
     /// A control batch.
     pub(super) fn on_control(&mut self, batch: &BatchView<'_>) -> Result<Control, BatchError> {
-        self.reach(batch.last_offset());
+        self.reach(batch.header());
         let mut buffer = ReadBuffer::new();
         let first = batch.records(&mut buffer, MAX_RECORDS_BYTES)?.next().transpose()?;
         let Some(first) = first else {
@@ -90,11 +90,14 @@ impl Transactions {
         })
     }
 
-    fn reach(&mut self, offset: Offset) {
-        while self.ahead.front().is_some_and(|entry| entry.first_offset <= offset) {
-            if let Some(entry) = self.ahead.pop_front() {
-                let begun = Aborted { entry, has_batches: false };
-                self.aborted.entry(entry.producer_id).or_insert(begun);
+    /// Opens what begins up to `batch`. What ended before it is over, also where its marker was not met: the
+    /// walk may begin above it.
+    fn reach(&mut self, batch: &BatchHeader) {
+        while self.ahead.front().is_some_and(|entry| entry.first_offset <= batch.last_offset()) {
+            if let Some(entry) = self.ahead.pop_front()
+                && entry.last_offset >= batch.base_offset()
+            {
+                self.aborted.insert(entry.producer_id, Aborted { entry, has_batches: false });
             }
         }
     }

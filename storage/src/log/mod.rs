@@ -250,11 +250,6 @@ impl<D: Disk> Log<D> {
         self.cleaner_offset
     }
 
-    /// Where the segment begins that holds `offset`, or would.
-    pub fn segment_base(&self, offset: Offset) -> Offset {
-        self.segments[self.segment_at(offset)].base_offset()
-    }
-
     fn active(&self) -> &Segment<D> {
         &self.segments[self.segments.len() - 1]
     }

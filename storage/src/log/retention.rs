@@ -133,7 +133,7 @@ impl<D: Disk> Log<D> {
     pub fn set_aside(&mut self) -> Result<PathBuf> {
         match self.close() {
             // Whoever takes the log back recovers it as after a crash.
-            Err(error) if !error.is_out_of_descriptors() => return Err(error),
+            Err(error) if !error.is_out_of_descriptors() => Err(error),
             _ => self.rename_folder(files::STRAY_SUFFIX),
         }
     }

@@ -26,6 +26,19 @@ impl<D: Disk> Log<D> {
         self.all_or_mend(|log| log.cut_to(target, now))
     }
 
+    /// From which offset on records go by a truncation to `target`: below it when a batch lies across it.
+    ///
+    /// # Errors
+    /// A storage failure.
+    pub fn truncation_point(&self, target: Offset) -> Result<Offset> {
+        self.check_whole()?;
+        if !(self.segments[0].base_offset()..self.log_end_offset()).contains(&target) {
+            return Ok(target);
+        }
+        let first_dropped = self.segments[self.segment_at(target)].locate(target)?;
+        Ok(first_dropped.map_or(target, |batch| target.min(batch.base_offset)))
+    }
+
     fn cut_to(&mut self, target: Offset, now: Now) -> Result<bool> {
         let end = self.log_end_offset();
         if target >= end {

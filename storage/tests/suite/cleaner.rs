@@ -548,3 +548,19 @@ fn x03_a_marker_above_the_high_watermark_settles_nothing_also_after_a_truncation
         assert_eq!(world.last_stable_offset(), world.log.log_end_offset());
     }
 }
+
+#[test]
+fn a_transaction_aborted_in_the_clean_part_says_nothing_of_its_producers_later_ones() {
+    let mut world = World::new(compacted());
+    world.write(&plain(&[1]));
+    world.write(&of_producer(&[2], 1, true));
+    world.end_transaction(1, false);
+    close(&mut world);
+    world.clean(100).expect("cleans");
+    world.write(&of_producer(&[1], 1, true));
+    world.end_transaction(1, true);
+    close(&mut world);
+    world.clean(100).expect("cleans");
+    world.check();
+    assert!(!offsets(&world).contains(&0), "the committed value takes the place of the first");
+}

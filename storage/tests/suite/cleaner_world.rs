@@ -262,11 +262,11 @@ impl World {
 
     pub fn truncate(&mut self, to: i64) {
         let to = to.clamp(self.high_watermark, self.model.end);
-        if self.log.lower_cleaner_offset(Offset(to)) {
-            self.checkpoint = self.log.cleaner_offset();
-        }
+        let point = self.log.truncation_point(Offset(to)).expect("found");
+        self.checkpoint = self.checkpoint.map(|cleaned| cleaned.min(point));
         self.log.truncate_to(Offset(to), now(self.clock_ms)).expect("truncates");
         let end = self.log.log_end_offset().0;
+        assert_eq!(end, point.0);
         assert!(end >= self.high_watermark.min(self.model.end), "a batch was cut across");
         self.model.cut(end);
         self.flushed = self.flushed.min(end);

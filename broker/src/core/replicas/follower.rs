@@ -53,7 +53,9 @@ impl<D: Disk> ReplicaManager<D> {
         cut: impl FnOnce(&mut Replica<D>) -> Result<(), LogError>,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        let checkpoints = self.lower_checkpoints(&found, offset)?;
+        let checkpoints = self
+            .lower_checkpoints(&found, offset)
+            .map_err(|error| self.replica_error(&found, error))?;
         let mut replica = found.lock();
         check_follows(&replica.state, leader_epoch)?;
         let from = replica.log.log_end_offset();

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller::{ClusterImage, ConfigResourceType, ImageDelta, PartitionImage};
-use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition, TopicPartition, Uuid};
+use protocol::{
+    BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition, TopicPartition, Uuid,
+};
 use replication::partition::{
     BrokerDirectory, LogFacts, PartitionRegistration, PartitionState, RoleChange, Wake,
 };
@@ -354,9 +356,13 @@ impl<D: Disk> ReplicaManager<D> {
         let dirs = self.dirs.lock();
         let online = dirs.iter().enumerate().filter(|(_, state)| state.online().is_some());
         let mut counts: Vec<(usize, usize)> = online.map(|(at, _)| (at, 0)).collect();
-        let holds = |at: usize| dirs[at].online().is_some_and(|dir| dir.holds(&id.topic_partition, id.topic_id));
+        let holds = |at: usize| {
+            dirs[at].online().is_some_and(|dir| dir.holds(&id.topic_partition, id.topic_id))
+        };
         let holder = counts.iter().find(|(at, _)| counts.len() > 1 && holds(*at));
-        if let Some(told) = holder.or_else(|| counts.iter().find(|(at, _)| dirs[*at].id == assigned)) {
+        if let Some(told) =
+            holder.or_else(|| counts.iter().find(|(at, _)| dirs[*at].id == assigned))
+        {
             counts = vec![*told];
         }
         // Nothing to count where there is no choice: a topic may have thousands of partitions.
@@ -425,8 +431,7 @@ impl<D: Disk> ReplicaManager<D> {
         removed.mark_removed();
         let (renamed, is_stray) = {
             let mut replica = removed.lock();
-            let is_stray =
-                !replica.has_role() && replica.log.log_end_offset() != Offset::ZERO;
+            let is_stray = !replica.has_role() && replica.log.log_end_offset() != Offset::ZERO;
             let log = &mut replica.log;
             let renamed = if is_stray { log.set_aside() } else { log.rename_to_deleted() };
             (renamed, is_stray)

@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fetcher::ReplicaError;
 use parking_lot::MutexGuard;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 use replication::time::{Instant, Now};
@@ -254,7 +253,7 @@ impl<D: Disk> ReplicaManager<D> {
         values
     }
 
-    /// Writes `value` of every partition that has one, by directory; gives whether all are written.
+    /// Writes `value` of every partition that has one, by directory.
     fn write_checkpoints(
         &self,
         value: impl Fn(&Replica<D>) -> Option<Offset>,
@@ -314,24 +313,16 @@ impl<D: Disk> ReplicaManager<D> {
     /// guard is dropped nobody writes down what the log was.
     ///
     /// # Errors
-    /// [`ReplicaError::NotNow`] when they could not be written; the cut has to wait.
+    /// A storage failure; then the log must not be cut.
     pub(super) fn lower_checkpoints(
         &self,
         partition: &Partition<D>,
         offset: Offset,
-    ) -> Result<MutexGuard<'_, ()>, ReplicaError> {
+    ) -> Result<MutexGuard<'_, ()>, LogError> {
         let writing = self.checkpoints.lock();
-        // A batch that lies across the offset goes as a whole, but none of the segment before.
-        let base = partition.lock().log.segment_base(offset);
-        let name = &partition.id().topic_partition;
-        let lowered = match self.dirs.lock()[partition.dir()].online() {
-            Some(dir) => dir.lower_checkpoints(name, base),
-            None => Ok(()),
-        };
-        if let Err(error) = lowered {
-            drop(writing);
-            self.on_dir_error(partition.dir(), &error, &"checkpoint");
-            return Err(ReplicaError::NotNow(error.to_string()));
+        let point = partition.lock().log.truncation_point(offset)?;
+        if let Some(dir) = self.dirs.lock()[partition.dir()].online() {
+            dir.lower_checkpoints(&partition.id().topic_partition, point)?;
         }
         Ok(writing)
     }

@@ -9,8 +9,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::records::{BatchBuilder, BatchViews, ReadBuffer};
 use protocol::{
-    BrokerEpoch, LeaderEpoch, NodeId, Offset, RequestBody, TopicIdPartition, TopicPartition, Uuid,
+    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, RequestBody, TopicIdPartition,
+    TopicPartition, Uuid,
 };
+use replication::isr::LeaderRecoveryState;
+use replication::partition::PartitionRegistration;
 use replication::time::{Instant, Now};
 use replication::trace::NoTrace;
 use storage::{Identity, LeaderAppendOptions, LogConfig, LogDir, RealDisk};
@@ -158,7 +161,8 @@ fn world(partitions: i32, configs: &[(&str, &str)], damage: impl FnOnce(&Path)) 
         let (directory, now) = (world.replicas.directory(), world.clock.now().monotonic);
         let mut replica = partition.lock();
         let facts = replica.facts();
-        replica.state.on_metadata_change(&registration, &facts, directory.as_ref(), now);
+        let _nothing_follows =
+            replica.state.on_metadata_change(&registration, &facts, directory.as_ref(), now);
     }
     world
 }
@@ -281,12 +285,12 @@ fn no_checkpoint_speaks_of_offsets_that_are_cut() {
     };
     assert_eq!(recovery_points(), "0\n2\nt 0 120\nt 1 120\n");
     let partition = world.replicas.online_partitions()[0].clone();
-    drop(world.replicas.lower_checkpoints(&partition, Offset(90)).expect("written"));
-    assert_eq!(recovery_points(), "0\n2\nt 0 60\nt 1 120\n", "the segment of the cut");
+    drop(world.replicas.lower_checkpoints(&partition, Offset(91)).expect("written"));
+    assert_eq!(recovery_points(), "0\n2\nt 0 90\nt 1 120\n", "a batch goes as a whole");
     assert_eq!(world.checkpoint(), "0\n2\nt 0 60\nt 1 60\n");
     drop(world.replicas.lower_checkpoints(&partition, Offset(30)).expect("written"));
-    assert_eq!(recovery_points(), "0\n2\nt 0 0\nt 1 120\n");
-    assert_eq!(world.checkpoint(), "0\n2\nt 0 0\nt 1 60\n");
+    assert_eq!(recovery_points(), "0\n2\nt 0 30\nt 1 120\n");
+    assert_eq!(world.checkpoint(), "0\n2\nt 0 30\nt 1 60\n");
 }
 
 /// Its topic may be one that keeps everything: the configs come with the metadata.
