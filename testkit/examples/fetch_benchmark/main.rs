@@ -15,6 +15,7 @@ mod node;
 mod parked;
 mod reader;
 mod sendfile;
+mod slices;
 #[path = "../benchmark/table.rs"]
 mod table;
 mod tail;
@@ -30,19 +31,19 @@ use sendfile::Shape;
 use table::Column;
 
 const USAGE: &str = "fetch_benchmark [--kafka] [--no-highwater] [--only NAME,...] [--seconds N] [--megabytes N]
-  [--fetch-kb N] [--connections N,...] [--partitions N,...] [--pollers N] [--records N]
+  [--fetch-kb N] [--connections N,...] [--partitions N,...] [--pollers N] [--parked N] [--records N]
   [--highwater BINARY] [--refkafka SCRIPT]
 
   --kafka             also measures Apache Kafka, where Java, Maven and refkafka are present
   --no-highwater      measures Kafka alone
-  --only NAME,...     of throughput, tail, parked, idle
+  --only NAME,...     of throughput, tail, parked, idle; or slices: from which size on sendfile pays
   --seconds N         length of each measurement (default 10)
   --megabytes N       size of the log that is read (default 800: one segment)
   --fetch-kb N        most bytes of a fetch, and of a sendfile of the bare loop (default 1024)
   --connections ...   default 1,4,64
   --partitions ...    of an idle poll (default 200,1000)
   --pollers N         idle connections at a time (default 50)
-  --parked N          fetches that wait at a time (default 9000)
+  --parked N          fetches that wait at a time (default 10000)
   --records N         records for the waiting consumer (default 1000)
   --highwater BINARY  default: HIGHWATER_BIN, else the binary of the same build
   --refkafka SCRIPT   default: REFKAFKA, else ../shared/reference-kafka/refkafka beside the project";
@@ -80,7 +81,7 @@ impl Options {
             connections: vec![1, 4, 64],
             partitions: vec![200, 1000],
             pollers: 50,
-            parked: 9000,
+            parked: 10_000,
             records: 1000,
         };
         while let Some(argument) = arguments.next() {
@@ -96,6 +97,7 @@ impl Options {
                 "--connections" => options.connections = list(&value()?)?,
                 "--partitions" => options.partitions = list(&value()?)?,
                 "--pollers" => options.pollers = value()?.parse()?,
+                "--parked" => options.parked = value()?.parse()?,
                 "--records" => options.records = value()?.parse()?,
                 "--highwater" => options.highwater = Some(value()?.into()),
                 "--refkafka" => options.refkafka = value()?.into(),
@@ -128,6 +130,9 @@ fn main() -> Result<()> {
         return sendfile::serve(&values);
     }
     let options = Options::read(arguments)?;
+    if options.only == ["slices"] {
+        return slices::measure(&options);
+    }
     let mut columns = Vec::new();
     if options.run_highwater {
         let binary = options.highwater.clone().map_or_else(testkit::real::find_binary, Ok)?;

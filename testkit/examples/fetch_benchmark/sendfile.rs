@@ -7,8 +7,9 @@
 //! answer that begins with its size. What readers do about that is no server's doing, and costs as much as it does.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -28,11 +29,20 @@ pub struct Shape {
     pub before: usize,
     /// Behind them.
     pub behind: usize,
+    /// Whether the file's bytes are read, and written at once with those around them.
+    pub copies: bool,
 }
 
 impl Shape {
     /// Nothing but the file.
-    pub const BARE: Shape = Shape { request: 4, before: 0, behind: 0 };
+    pub const BARE: Shape = Shape { request: 4, before: 0, behind: 0, copies: false };
+
+    /// A request for so many bytes.
+    pub fn request_for(&self, bytes: usize) -> Result<Vec<u8>> {
+        let mut request = vec![0; self.request - 4];
+        request.extend(u32::try_from(bytes)?.to_be_bytes());
+        Ok(request)
+    }
 }
 
 /// The server as a process of its own, whose CPU time can be told.
@@ -52,6 +62,7 @@ impl Server {
                 shape.request.to_string(),
                 shape.before.to_string(),
                 shape.behind.to_string(),
+                usize::from(shape.copies).to_string(),
             ])
             .stdout(Stdio::piped())
             .spawn()?;
@@ -78,10 +89,11 @@ pub fn serve(arguments: &[String]) -> Result<()> {
     let [path, numbers @ ..] = arguments else { anyhow::bail!("{SERVE} FILE NUMBERS") };
     let numbers: Vec<usize> =
         numbers.iter().map(|text| Ok(text.parse()?)).collect::<Result<_>>()?;
-    let [bytes, buffer, request, before, behind] = numbers[..] else {
-        anyhow::bail!("{SERVE} FILE BYTES BUFFER REQUEST BEFORE BEHIND")
+    let [bytes, buffer, request, before, behind, copies] = numbers[..] else {
+        anyhow::bail!("{SERVE} FILE BYTES BUFFER REQUEST BEFORE BEHIND COPIES")
     };
-    let shape = Shape { request, before, behind };
+    let shape = Shape { request, before, behind, copies: copies > 0 };
+    let answer = if shape.copies { answer_with_copies } else { answer };
     let listener = TcpListener::bind("127.0.0.1:0")?;
     println!("{}", listener.local_addr()?);
     for stream in listener.incoming() {
@@ -125,6 +137,22 @@ fn answer(mut stream: &TcpStream, file: &File, bytes: u64, shape: Shape) -> Resu
         if shape.behind > 0 {
             send(stream, &beside[..shape.behind], SendFlags::empty())?;
         }
+    }
+    Ok(())
+}
+
+fn answer_with_copies(mut stream: &TcpStream, file: &File, bytes: u64, shape: Shape) -> Result<()> {
+    let mut request = vec![0; shape.request];
+    let mut position = 0;
+    while stream.read_exact(&mut request).is_ok() {
+        let asked =
+            u32::from_be_bytes(*request.last_chunk().context("a request without a number")?);
+        let mut frame = vec![0; shape.before + asked as usize + shape.behind];
+        let size = u32::try_from(frame.len() - 4)?;
+        frame[..4].copy_from_slice(&size.to_be_bytes());
+        file.read_exact_at(&mut frame[shape.before..][..asked as usize], position)?;
+        position = (position + u64::from(asked)) % bytes;
+        stream.write_all(&frame)?;
     }
     Ok(())
 }

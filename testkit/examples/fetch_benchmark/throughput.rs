@@ -35,6 +35,11 @@ pub struct Rate {
 }
 
 impl Rate {
+    /// The server's CPU time for so many bytes.
+    pub fn cpu_for(&self, bytes: usize) -> Duration {
+        self.cpu.mul_f64(bytes as f64 / self.bytes as f64)
+    }
+
     /// Adds its rows.
     pub fn report(&self, column: &mut Column, connections: usize) {
         let gigabytes = self.bytes as f64 / 1e9;
@@ -73,10 +78,19 @@ pub fn bare(
     let length = std::fs::metadata(file).context("the segment")?.len();
     ensure!(length >= bytes, "{} has {length} bytes, not {bytes}", file.display());
     let asked = log.at_once(options) * log.batch_bytes;
-    let mut request = vec![0; shape.request - 4];
-    request.extend(u32::try_from(asked)?.to_be_bytes());
-    let server = Server::start(file, bytes, shape)?;
-    run(connections, server.pid(), options.length, |stop, read| {
+    of_server(&Server::start(file, bytes, shape)?, shape, asked, connections, options.length)
+}
+
+/// Reads from a bare loop, `asked` bytes at a time.
+pub fn of_server(
+    server: &Server,
+    shape: Shape,
+    asked: usize,
+    connections: usize,
+    length: Duration,
+) -> Result<Rate> {
+    let request = shape.request_for(asked)?;
+    run(connections, server.pid(), length, |stop, read| {
         let mut reader = Reader::connect(&server.address)?;
         while !stop.load(Ordering::Relaxed) {
             reader.send(&request)?;
@@ -99,7 +113,7 @@ pub fn shape_of_a_fetch(node: &Node, log: &Log, options: &Options) -> Result<Sha
     let beside = reader.discard_answer()? - records;
     // The tag bytes that end partition, topic and answer.
     let behind = 3;
-    Ok(Shape { request: frame.len(), before: beside - behind, behind })
+    Ok(Shape { request: frame.len(), before: beside - behind, behind, copies: false })
 }
 
 /// Fetches from a node; that the answers hold what they should is seen by their size.

@@ -14,7 +14,7 @@ use testkit::real::{Cluster, ClusterBuilder, NodeId};
 use super::{
     IDS, NAMES, NOT_LEADER, Named, PATIENCE, batches_of, fetch, only, part, produce, rows,
 };
-use crate::alone;
+use crate::{alone, clients};
 
 const TOPIC: &str = "led";
 const FENCED: i16 = 74;
@@ -117,6 +117,9 @@ fn e01_e02_e03_e04_what_readers_learn_after_an_unclean_election() {
         assert_eq!((data.error_code, super::bytes_of(&data)), (0, 0));
         assert_eq!((data.diverging_epoch.epoch, data.diverging_epoch.end_offset), (0, 6));
     }
+    // A real one goes back to there by itself.
+    let (name, place) = ("truncation_confluent.py", [TOPIC, "10", "0", "6"]);
+    clients::run(name, clients::script(name, "confluent_kafka", &cluster.bootstrap(), &place));
     // Versions without it are told that the offset is not there.
     let request = fetch(vec![topic.with(vec![part(0, 10)])]);
     assert_eq!(error_of(&leader.call(11, request).expect("an answer")), 1);
