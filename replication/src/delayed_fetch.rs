@@ -123,7 +123,8 @@ fn bytes_between(
 ) -> Result<u64, FetchWake> {
     let end = &readable.end;
     if start.offset > end.offset {
-        return Err(FetchWake::Truncated);
+        let is_in_next_batch = end.position_diff(start) == Some(0);
+        return if is_in_next_batch { Ok(0) } else { Err(FetchWake::Truncated) };
     }
     if start.offset == end.offset || readable.is_throttled {
         return Ok(0);

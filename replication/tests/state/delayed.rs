@@ -46,6 +46,12 @@ fn f04_f_a_truncation_below_the_offset_or_a_roll_with_data_wakes_it() {
     assert_eq!(wake(500, at_five, Ok(end(place(6, 6, 0)))), Some(FetchWake::OlderSegment));
 }
 
+/// As Kafka 4.4.0 keeps a read_committed fetch that seeks into the first batch of an open transaction.
+#[test]
+fn f04_f_an_offset_within_the_first_batch_that_may_not_be_read_waits() {
+    assert_eq!(wake(1, parked(place(5, 0, 40)), Ok(end(place(4, 0, 40)))), None);
+}
+
 #[test]
 fn f04_f_nothing_to_read_right_after_a_roll_does_not_wake_it() {
     // The watermark lies at the end of the old segment, the fetch at the start of the new one.

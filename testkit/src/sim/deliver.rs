@@ -54,8 +54,14 @@ impl Simulation {
         }
         match event {
             NodeEvent::Timer if is_this_life => {
-                if let Some(process) = self.process(id) {
-                    process.timer = None;
+                // One that an earlier one took the place of must not arm another: they would add up.
+                let now = self.now();
+                if self
+                    .process(id)
+                    .and_then(|process| process.timer.take_if(|at| *at <= now))
+                    .is_none()
+                {
+                    return Ok(());
                 }
             }
             NodeEvent::Timer => return Ok(()),

@@ -122,7 +122,8 @@ pub(super) struct Rpc {
 pub struct Simulation {
     pub(super) config: SimConfig,
     pub(super) time: VirtualTime,
-    queue: BTreeMap<(Instant, u64), WorldEvent>,
+    /// Boxed: an event has the size of the largest message, and the map moves its values about.
+    queue: BTreeMap<(Instant, u64), Box<WorldEvent>>,
     sequence: u64,
     pub(super) nodes: BTreeMap<NodeId, SimNode>,
     pub(super) node_ids: Vec<NodeId>,
@@ -269,7 +270,7 @@ impl Simulation {
 
     pub(super) fn schedule(&mut self, at: Instant, event: WorldEvent) {
         self.sequence += 1;
-        self.queue.insert((at.max(self.now()), self.sequence), event);
+        self.queue.insert((at.max(self.now()), self.sequence), Box::new(event));
     }
 
     /// Puts an event of the host's own into the trace.
@@ -298,7 +299,7 @@ impl Simulation {
             bail!("a storm at {:?} with {event:?}; {}", at.0, self.describe());
         }
         self.mix_in(&event);
-        match event {
+        match *event {
             WorldEvent::Node { node, life, event } => self.on_node_event(node, life, event)?,
             WorldEvent::Client { client, payload } => self.on_client_message(client, payload),
             WorldEvent::ClientTimer { client } => self.wake_client(client),

@@ -43,3 +43,17 @@ fn the_same_seed_gives_the_same_trace_byte_for_byte() -> Result<()> {
     assert_ne!(first, written_and_read(8)?.trace_text());
     Ok(())
 }
+
+/// Timers that others took the place of once armed new ones, and every second cost more than the one before.
+#[test]
+fn a_late_second_takes_no_more_steps_than_an_early_one() -> Result<()> {
+    let mut simulation = written_and_read(1)?;
+    let mut steps_in = |seconds| -> Result<u64> {
+        let before = simulation.steps();
+        simulation.run_for(Duration::from_secs(seconds))?;
+        Ok(simulation.steps() - before)
+    };
+    let (early, _, late) = (steps_in(10)?, steps_in(60)?, steps_in(10)?);
+    assert!(late < early * 11 / 10, "{early} steps in ten seconds, and {late} a minute later");
+    Ok(())
+}

@@ -416,6 +416,7 @@ impl<D: Disk> ReplicaManager<D> {
         if let Some(end) = diverging {
             let mut result = self.marks(replica, reading);
             result.diverging_epoch = Some(end);
+            result.aborted_transactions = None;
             let event = Event::FetchDiverged {
                 partition: partition.id().topic_partition.clone(),
                 reader: params.reader_id(),
@@ -431,7 +432,8 @@ impl<D: Disk> ReplicaManager<D> {
         let bound = replica.readable_end(params.isolation)?;
         let mut data =
             replica.log.read(fetch.fetch_offset, reading.limit, bound, reading.min_one_batch)?;
-        if fetch.max_bytes < 0 && fetch.fetch_offset < bound.offset {
+        let is_readable = fetch.fetch_offset < bound.offset;
+        if fetch.max_bytes < 0 && is_readable {
             // Kafka's answer, whose segment takes no negative size.
             return Err(ReadError::Failed(ErrorCode::UnknownServerError));
         }
@@ -446,7 +448,7 @@ impl<D: Disk> ReplicaManager<D> {
         }
         let after = self.count_follower(replica, reading, data.start, &facts)?;
         let mut result = self.marks(replica, reading);
-        if params.isolation == FetchIsolation::TransactionCommitted {
+        if params.isolation == FetchIsolation::TransactionCommitted && is_readable {
             let upper = data.upper_bound_offset;
             let aborted = replica.log.aborted_transactions(fetch.fetch_offset, upper)?;
             result.aborted_transactions = Some(aborted);

@@ -124,4 +124,6 @@ fn f03_x03_read_committed_sees_nothing_of_a_transaction_that_is_not_ended() {
         // Between the last stable offset and the high watermark there is nothing to see, and nothing is wrong.
         assert_eq!(told(1, 8), marks(None, Some(Vec::new())));
     }
+    let diverging = FetchPartition { last_fetched_epoch: 0, ..part(0, 20) };
+    assert_eq!(ask(&mut client, &topic, IDS, 1, diverging).aborted, None);
 }
