@@ -30,6 +30,7 @@ mod classic;
 mod consumer;
 mod group;
 mod offsets;
+mod pattern;
 mod random;
 pub mod record;
 mod shard;

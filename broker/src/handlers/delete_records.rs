@@ -3,6 +3,7 @@
 //! told once, topics and partitions in their order.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::messages::delete_records_response::{
@@ -22,17 +23,15 @@ pub(super) fn handle<D: Disk>(
     reply: Responder,
 ) {
     // A partition that comes twice counts once, and its later offset counts.
-    let mut wanted: BTreeMap<(&str, i32), Offset> = BTreeMap::new();
+    let mut wanted: BTreeMap<TopicPartition, Offset> = BTreeMap::new();
     for topic in &request.topics {
+        let name: Arc<str> = topic.name.as_str().into();
         for partition in &topic.partitions {
-            let key = (topic.name.as_str(), partition.partition_index);
+            let key = TopicPartition::new(name.clone(), partition.partition_index);
             wanted.insert(key, Offset(partition.offset));
         }
     }
-    let partitions: Vec<(TopicPartition, Offset)> = wanted
-        .into_iter()
-        .map(|((topic, index), offset)| (TopicPartition::new(topic, index), offset))
-        .collect();
+    let partitions: Vec<(TopicPartition, Offset)> = wanted.into_iter().collect();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let names: Vec<TopicPartition> =
         partitions.iter().map(|(partition, _)| partition.clone()).collect();

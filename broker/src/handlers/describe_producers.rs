@@ -5,6 +5,7 @@
 //! only.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
@@ -26,8 +27,10 @@ pub(super) fn handle<D: Disk>(
         let name = topic.name.as_str();
         let mut indexes = topic.partition_indexes.clone();
         indexes.retain(|index| told.insert((name, *index)));
-        let partitions =
-            indexes.into_iter().map(|index| describe(core, &TopicPartition::new(name, index)));
+        let name: Arc<str> = name.into();
+        let partitions = indexes
+            .into_iter()
+            .map(|index| describe(core, &TopicPartition::new(name.clone(), index)));
         TopicResponse {
             name: topic.name.clone(),
             partitions: partitions.collect(),
@@ -39,7 +42,7 @@ pub(super) fn handle<D: Disk>(
 
 fn describe<D: Disk>(core: &BrokerCore<D>, name: &TopicPartition) -> PartitionResponse {
     if !super::create_topics::is_valid_name(&name.topic) {
-        let message = format!("'{}' cannot be a topic's name", name.topic);
+        let message = "this cannot be a topic's name".to_owned();
         return refused(name, ErrorCode::InvalidTopicException, Some(message));
     }
     let partition = match core.replicas.partition(name, Uuid::ZERO) {

@@ -31,7 +31,8 @@ const FIRST_LEADER_HINT_VERSION: i16 = 10;
 
 /// Where an outcome belongs: the topic as the request names it, and the partition.
 struct Place {
-    topic: String,
+    /// Shared by the partitions of a topic: a name may be thousands of times the size of an index.
+    topic: Arc<str>,
     topic_id: Uuid,
     partition: i32,
     /// Settled without an append.
@@ -119,7 +120,7 @@ fn read(
     transactional: bool,
     request: ProduceRequest,
 ) -> (Vec<Place>, Vec<ProduceEntry>) {
-    let mut by_place: BTreeMap<(String, Uuid, i32), usize> = BTreeMap::new();
+    let mut by_place: BTreeMap<(Arc<str>, Uuid, i32), usize> = BTreeMap::new();
     let mut places: Vec<Place> = Vec::new();
     let mut batches: Vec<Option<Records>> = Vec::new();
     for topic in request.topic_data {
@@ -129,6 +130,7 @@ fn read(
         } else {
             (topic.name, Uuid::ZERO)
         };
+        let name: Arc<str> = name.into();
         for data in topic.partition_data {
             let key = (name.clone(), id, data.index);
             if let Some(at) = by_place.get(&key) {
@@ -170,7 +172,7 @@ fn admit(
         topic.is_some_and(|topic| topic.partitions.contains_key(&place.partition))
     };
     // One that does not exist is answered as any other: it is UNKNOWN_TOPIC_OR_PARTITION.
-    if INTERNAL_TOPICS.contains(&place.topic.as_str()) && exists() {
+    if INTERNAL_TOPICS.contains(&&*place.topic) && exists() {
         let message = format!("{} is written by coordinators only", place.topic);
         return Err(ProduceOutcome::refused(ErrorCode::InvalidTopicException, Some(message)));
     }
@@ -189,7 +191,7 @@ fn admit(
         ));
     }
     Ok(ProduceEntry {
-        partition: TopicPartition::new(place.topic.as_str(), place.partition),
+        partition: TopicPartition::new(place.topic.clone(), place.partition),
         topic_id: place.topic_id,
         records: bytes,
         guard: None,
@@ -230,11 +232,11 @@ fn respond(
             leaders.push(leader);
         }
         let same = |topic: &TopicProduceResponse| {
-            topic.name == place.topic && topic.topic_id == place.topic_id
+            topic.name == *place.topic && topic.topic_id == place.topic_id
         };
         if !responses.last().is_some_and(same) {
             responses.push(TopicProduceResponse {
-                name: place.topic.clone(),
+                name: place.topic.to_string(),
                 topic_id: place.topic_id,
                 ..TopicProduceResponse::default()
             });

@@ -196,7 +196,9 @@ impl Connection {
                 self.shared.service.on_disk_error(region, error);
             }
             Ending::Unwritable { .. } => {
-                tracing::error!(peer = %info.peer, "closing a connection: {ending}");
+                if let Some(Told { untold }) = self.shared.seldom.tell(StdInstant::now()) {
+                    tracing::error!(peer = %info.peer, untold, "closing a connection: {ending}");
+                }
             }
             Ending::Idle => {
                 counters.connections_expired.add(1);

@@ -7,10 +7,11 @@
 //! When the file is shorter than the region, or the disk fails, the connection must close: the frame's
 //! size was promised. Whose fault it was, the client's or the disk's, is in the error.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use protocol::{FileRegion, Part};
@@ -81,8 +82,8 @@ pub async fn send_parts(
     Ok(())
 }
 
-/// As [`send_parts`], on a socket whose calls wait for themselves, each for at most `slice`. After every call
-/// that was in vain `goes_on` is asked.
+/// As [`send_parts`], on a socket whose calls wait for themselves, each for at most `slice`. Once `goes_on`
+/// says no, the answer has one more slice of time, however much the client takes.
 pub(super) fn send_parts_waiting(
     stream: &TcpStream,
     parts: Vec<Part>,
@@ -93,7 +94,14 @@ pub(super) fn send_parts_waiting(
     let mut queue = Queue::new(parts)?;
     let mut stalled = Duration::ZERO;
     let mut sent_before = sent.bytes;
-    while !queue.send(sent, |step| write(stream, step))? {
+    let stops_since = OnceCell::new();
+    let write = |step: &Step<'_>| {
+        if !goes_on() && stops_since.get_or_init(Instant::now).elapsed() > slice {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        write(stream, step)
+    };
+    while !queue.send(sent, write)? {
         if sent.bytes > sent_before {
             (stalled, sent_before) = (Duration::ZERO, sent.bytes);
         }
@@ -301,4 +309,30 @@ fn is_of_the_socket(error: &io::Error) -> bool {
             | NotConnected
             | TimedOut
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reader_that_takes_a_little_all_the_time_does_not_outlast_a_stop() {
+        let slice = Duration::from_millis(200);
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let stream = TcpStream::connect(address).await.expect("connected");
+        rustix::io::ioctl_fionbio(&stream, false).expect("it waits");
+        let (mut reader, _) = listener.accept().expect("accepted");
+        std::thread::spawn(move || {
+            while reader.read(&mut [0; 1 << 16]).is_ok_and(|read| read > 0) {
+                std::thread::sleep(Duration::from_millis(2));
+            }
+        });
+        let parts = (0..1 << 16).map(|_| Part::Bytes(Bytes::from_static(&[0; 1024]))).collect();
+        let sent =
+            send_parts_waiting(&stream, parts, (slice, slice), &mut Sent::default(), || false);
+        assert!(matches!(sent, Err(SendError::Stalled(_))), "{sent:?}");
+    }
 }

@@ -11,6 +11,7 @@ use replication::bugs::{self, Bug};
 
 use super::eligible::MIN_INSYNC_REPLICAS;
 use super::partition_change::{Election, PartitionChangeBuilder};
+use super::topics::MAX_NAME_LENGTH;
 use super::{ApiError, ControllerState, code_and_message};
 use crate::config::{ConfigResource, ConfigValue};
 use crate::image::PartitionImage;
@@ -198,7 +199,7 @@ impl ControllerState {
         let id = self
             .image
             .topic_id(topic)
-            .ok_or_else(|| unknown(format!("No such topic as {topic}")))?;
+            .ok_or_else(|| unknown(format!("No such topic as {topic:.MAX_NAME_LENGTH$}")))?;
         let partition = self
             .image
             .partition(id, index)

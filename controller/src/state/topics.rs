@@ -21,7 +21,7 @@ use crate::placement::{UsableBroker, place_replicas};
 use crate::records::{Config, Topic};
 
 /// The longest name of a topic, so that the names of its folders fit.
-const MAX_NAME_LENGTH: usize = 249;
+pub(super) const MAX_NAME_LENGTH: usize = 249;
 /// More partitions in one request are refused.
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 /// The metadata log's own name.

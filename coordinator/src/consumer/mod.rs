@@ -42,7 +42,6 @@ mod group;
 mod heartbeat;
 mod member;
 mod membership;
-mod pattern;
 mod reconcile;
 mod records;
 mod regexes;

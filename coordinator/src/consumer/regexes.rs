@@ -14,10 +14,10 @@ use super::draft::Draft;
 use super::fault::Fault;
 use super::group::{ConsumerGroup, ResolvedRegex};
 use super::member::Member;
-use super::pattern::Pattern;
 use super::records::Records;
 use super::{subscription, timers};
 use crate::group::Groups;
+use crate::pattern::Pattern;
 use crate::shard::Scope;
 
 /// Regular expressions are not resolved more often than this, in milliseconds.

@@ -8,7 +8,7 @@ use twox_hash::XxHash3_64;
 
 use super::group::ConsumerGroup;
 use super::member::Member;
-use super::pattern::Pattern;
+use crate::pattern::Pattern;
 use crate::shard::Topics;
 
 /// The names of the topics that the member subscribes to, those that do not exist included.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use protocol::ProducerId;
-use regex::Regex;
 
 use super::transaction::{Transaction, TransactionState};
 use super::{Entry, TransactionShard};
+use crate::pattern::Pattern;
 
 /// Which transactions are listed.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub struct ListFilter {
     /// Open for longer than so many milliseconds; negative for any.
     pub longer_than_ms: i64,
     /// Whose id matches; made by [`ListFilter::with_pattern`].
-    pub pattern: Option<Regex>,
+    pub pattern: Option<Pattern>,
 }
 
 /// A pattern that is no regular expression.
@@ -32,9 +32,7 @@ impl ListFilter {
     /// # Errors
     /// When the pattern cannot be read.
     pub fn with_pattern(mut self, pattern: &str) -> Result<ListFilter, BadPattern> {
-        // Alone first, so that no bracket of it closes ours.
-        let whole = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
-        self.pattern = Some(whole.map_err(|_| BadPattern)?);
+        self.pattern = Some(Pattern::compile(pattern).map_err(|_| BadPattern)?);
         Ok(self)
     }
 }
@@ -79,5 +77,5 @@ fn passes(filter: &ListFilter, id: &str, entry: &Entry, now_ms: i64) -> bool {
         && (filter.producer_ids.is_empty() || filter.producer_ids.contains(&current.producer_id))
         && (filter.longer_than_ms < 0
             || now_ms.saturating_sub(current.start_ms) > filter.longer_than_ms)
-        && filter.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+        && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
 }

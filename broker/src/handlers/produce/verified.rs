@@ -79,7 +79,7 @@ fn judge(
     let mut admitted = Vec::with_capacity(entries.len());
     let open = places.iter_mut().filter(|place| place.refused.is_none());
     for (place, entry) in open.zip(entries) {
-        let key = (place.topic.clone(), place.partition);
+        let key = (place.topic.to_string(), place.partition);
         let verdict = match entry.guard {
             None => ErrorCode::None,
             Some(_) => verdict_on(verdicts, &key),

@@ -1,6 +1,6 @@
 //! DescribeTransactions and ListTransactions (KIP-664).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::transactions::{ListFilter, Transaction, TransactionState};
 use protocol::messages::describe_transactions_response::{
@@ -23,7 +23,13 @@ pub(super) fn describe<D: Disk>(
     core: &BrokerCore<D>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let described = request.transactional_ids.into_iter().map(|id| {
+    // Unlike Kafka, a transaction with partitions is told once however often it is named: its line may be
+    // thousands of times larger than its id.
+    let mut told = BTreeSet::new();
+    let described = request.transactional_ids.into_iter().filter_map(|id| {
+        if told.contains(&id) {
+            return None;
+        }
         let found = match core.transactions.describe(&id) {
             _ if id.is_empty() => Err(ErrorCode::InvalidRequest),
             Ok(Some(found)) => Ok(found),
@@ -34,8 +40,11 @@ pub(super) fn describe<D: Disk>(
             Ok(found) => line_of(&found),
             Err(error) => Described { error_code: error.code(), ..Described::default() },
         };
+        if !line.topics.is_empty() {
+            told.insert(id.clone());
+        }
         line.transactional_id = id;
-        line
+        Some(line)
     });
     DescribeTransactionsResponse {
         transaction_states: described.collect(),

@@ -1,34 +1,90 @@
-//! Regular expressions as subscriptions carry them: RE2's syntax (Kafka runs RE2/J), matched against
-//! whole topic names.
+//! Regular expressions as subscriptions and ListTransactions carry them: RE2's syntax (Kafka runs RE2/J),
+//! matched against whole names.
 //!
 //! The crate `regex` reads nearly that syntax. What means something else to it inside brackets (`[`,
-//! `&&`, `--`, `~~`) and what it lacks (`\Q...\E`, `\C`) is rewritten first. Both run in linear time,
-//! so no pattern can stall a shard.
+//! `&&`, `--`, `~~`) and what it lacks (`\Q...\E`, `\C`) is rewritten first. Both match in linear time.
+//! Compiling is bounded here: the crate builds classes of Unicode before it looks at its limit of size.
 
 use regex::{Regex, RegexBuilder};
+use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags};
 
 /// Memory that one compiled pattern may take, in bytes.
 const MOST_BYTES: usize = 1 << 20;
+/// Classes that reach beyond ASCII, each a table of up to some kilobytes.
+const MOST_WIDE_CLASSES: usize = 256;
+/// Those of them whose other case is looked up sign by sign, which takes milliseconds for each.
+const MOST_FOLDED_CLASSES: usize = 8;
 
 /// A compiled regular expression.
 #[derive(Clone, Debug)]
-pub(super) struct Pattern(Regex);
+pub struct Pattern(Regex);
 
 impl Pattern {
     /// Compiles it; the error is one line that says what is wrong.
-    pub(super) fn compile(text: &str) -> Result<Pattern, String> {
-        let compile = |text: &str| RegexBuilder::new(text).size_limit(MOST_BYTES).build();
+    pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
         let translated = translated(text);
         // Alone first: `a)(b` is only valid once it is put in brackets.
-        compile(&translated)
-            .and_then(|_| compile(&format!("^(?:{translated})$")))
-            .map(Pattern)
-            .map_err(|error| reason(&error))
+        let parsed = ast::parse::Parser::new().parse(&translated);
+        ast::visit(&parsed.map_err(|error| error.kind().to_string())?, Cost::default())?;
+        let whole =
+            RegexBuilder::new(&format!("^(?:{translated})$")).size_limit(MOST_BYTES).build();
+        whole.map(Pattern).map_err(|error| reason(&error))
     }
 
     /// Whether the whole name matches.
-    pub(super) fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
+    }
+}
+
+/// Counts what is dear to compile.
+#[derive(Default)]
+struct Cost {
+    ignores_case: bool,
+    /// Wide classes that have both cases already, as `\w` outside of brackets.
+    caseless: usize,
+    /// The other wide ones.
+    foldable: usize,
+}
+
+impl ast::Visitor for Cost {
+    type Output = ();
+    type Err = String;
+
+    fn visit_pre(&mut self, node: &Ast) -> Result<(), String> {
+        let ignores_case = |flags: &Flags| flags.flag_state(Flag::CaseInsensitive) == Some(true);
+        match node {
+            Ast::Flags(set) => self.ignores_case |= ignores_case(&set.flags),
+            Ast::Group(group) => self.ignores_case |= group.flags().is_some_and(ignores_case),
+            Ast::ClassPerl(_) => self.caseless += 1,
+            Ast::ClassUnicode(_) => self.foldable += 1,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), String> {
+        self.foldable += usize::from(match item {
+            ClassSetItem::Empty(_) | ClassSetItem::Literal(_) | ClassSetItem::Union(_) => false,
+            ClassSetItem::Range(range) => !range.end.c.is_ascii(),
+            ClassSetItem::Ascii(class) => class.negated,
+            ClassSetItem::Unicode(_) | ClassSetItem::Perl(_) | ClassSetItem::Bracketed(_) => true,
+        });
+        Ok(())
+    }
+
+    fn visit_class_set_binary_op_pre(&mut self, _: &ClassSetBinaryOp) -> Result<(), String> {
+        self.foldable += 1;
+        Ok(())
+    }
+
+    fn finish(self) -> Result<(), String> {
+        if self.caseless + self.foldable > MOST_WIDE_CLASSES
+            || self.ignores_case && self.foldable > MOST_FOLDED_CLASSES
+        {
+            return Err("too many classes beyond ASCII; write them as [a-z0-9]".to_owned());
+        }
+        Ok(())
     }
 }
 
@@ -141,6 +197,23 @@ mod tests {
                 && matches(r"[\]a]", "]")
         );
         assert!(matches(r"\C+", "abc") && matches(r"a\.b", "a.b") && !matches(r"a\.b", "axb"));
+    }
+
+    #[test]
+    fn what_is_dear_to_compile_is_refused_before() {
+        for class in [r"\p{Any}", r"[\s\S]", r"[a-\x{10FFFF}]", "[[:^digit:]]"] {
+            assert!(
+                matches(&format!("(?i){class}"), "A") && matches(&class.repeat(9), "abcdefghi")
+            );
+            for dear in [
+                format!("(?i){}", class.repeat(9)),
+                format!("(?i:{})", class.repeat(9)),
+                class.repeat(257),
+            ] {
+                let reason = Pattern::compile(&dear).expect_err(&dear);
+                assert!(reason.starts_with("too many classes"), "{reason}");
+            }
+        }
     }
 
     #[test]
