@@ -55,7 +55,7 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
     let (mut broken, mut told) = (0, None::<Instant>);
     let mut last = watcher.look()?;
     loop {
-        broken += tell(&last);
+        broken += tell(&mut last);
         if told.is_none_or(|told| told.elapsed() >= STATUS_EVERY) {
             println!("{}", status(&last));
             told = Some(Instant::now());
@@ -91,12 +91,13 @@ pub fn watch_beside(bootstrap: String) {
     });
 }
 
-/// Prints what was broken; gives how much.
-fn tell(report: &LookReport) -> usize {
-    for violation in &report.violations {
+/// Prints what was broken and takes it out of the report; gives how much.
+fn tell(report: &mut LookReport) -> usize {
+    let violations = std::mem::take(&mut report.violations);
+    for violation in &violations {
         println!("BROKEN {violation}");
     }
-    report.violations.len()
+    violations.len()
 }
 
 fn status(report: &LookReport) -> String {

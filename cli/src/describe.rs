@@ -81,7 +81,7 @@ fn tables(cluster: &Value) -> String {
     let mut text = table(&["NODE", "STATE", "ROLES", "ADDRESS", "PID"], &node_rows(cluster));
     let rows = partition_rows(cluster);
     if rows.is_empty() {
-        text.push_str("\nno topics\n");
+        text.push_str("\nno topics that a running broker knows of\n");
     } else {
         let head = ["TOPIC", "PARTITION", "NODE", "ROLE", "EPOCH", "START", "END", "HW", "ISR"];
         let _ = write!(text, "\n{}", table(&head, &rows));

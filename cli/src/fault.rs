@@ -192,7 +192,9 @@ fn told(answer: &Value) -> Option<String> {
     let what = match (&answer["state"], &answer["taken_away"], &answer["given_back"]) {
         (Value::String(state), ..) => format!("is {state}"),
         (_, Value::String(dir), _) => format!("lost {dir}"),
-        (_, _, count) => format!("has {count} log directories again; start it anew"),
+        (_, _, count) => {
+            format!("has {count} log directories again, which it takes up with its next start")
+        }
     };
     Some(format!("node {node} {what}\n"))
 }

@@ -31,13 +31,13 @@ pub struct RunArguments {
     /// The story's name, as `scenario list` has it.
     name: String,
     /// Tell it with a cluster of processes on this machine, in real time.
-    #[arg(long, conflicts_with_all = ["trace", "seed", "names"])]
+    #[arg(long, conflicts_with_all = ["seed", "names"])]
     real: bool,
     /// Tell it with a cluster of Apache Kafka: needs Java, and refkafka where its sources are or where
     /// the variable REFKAFKA says.
     #[arg(long, conflicts_with_all = ["real", "trace", "seed"])]
     kafka: bool,
-    /// Write every event of every node to this file as JSON Lines. (A real cluster tells no events.)
+    /// Write every event of every node to this file as JSON Lines.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Write what the story's clients do to this file, as JSON Lines for `check --history` and for checkers from
@@ -59,13 +59,13 @@ pub fn run(command: &ScenarioCommand) -> Result<()> {
         ScenarioCommand::Run(arguments) => {
             let scenario = find(&arguments.name)?;
             let history = HistoryFile::create(arguments.history.as_deref())?;
+            let trace = arguments.trace.as_deref();
             if arguments.real {
-                run_real(scenario, history, &mut out)
+                run_real(scenario, trace, history, &mut out)
             } else if arguments.kafka {
                 run_kafka(scenario, history, &mut out)
             } else {
                 let bugs = arguments.bug.bugs()?;
-                let trace = arguments.trace.as_deref();
                 let files = (trace, history);
                 run_simulated(scenario, arguments.seed, &bugs, files, &mut out)
             }
@@ -86,14 +86,28 @@ fn write_list(out: &mut dyn Write) -> Result<()> {
     Ok(())
 }
 
-fn run_real(scenario: &Scenario, history: HistoryFile, out: &mut dyn Write) -> Result<()> {
+fn run_real(
+    scenario: &Scenario,
+    trace: Option<&Path>,
+    history: HistoryFile,
+    out: &mut dyn Write,
+) -> Result<()> {
     if let Some(ability) = keeps_from_reality(scenario) {
         bail!("{} wants {ability}, which only the simulator can", scenario.name);
     }
+    let file = trace.map(create_trace).transpose()?;
     let cluster = Cluster::builder().binary(std::env::current_exe()?);
     let mut stage = RealStage::start_with(scenario.needs, cluster)?;
     history.recorder().into_iter().for_each(|recorder| stage.record_history(recorder));
     let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
+    if let Some(((path, mut file), written)) = file.zip(stage.trace_file()) {
+        // The nodes still run, and one may be in the middle of a line.
+        let text = std::fs::read_to_string(written)?;
+        let lines = text.trim_end_matches(|sign| sign != '\n');
+        file.write_all(lines.as_bytes())
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        eprintln!("{} events in {}", lines.lines().count(), path.display());
+    }
     history.write()?;
     verdict(scenario, told)
 }
@@ -116,13 +130,7 @@ fn run_simulated(
     (trace, history): (Option<&Path>, HistoryFile),
     out: &mut dyn Write,
 ) -> Result<()> {
-    // Made first: who cannot have the trace should not wait for the story.
-    let file = trace.map(|path| {
-        let file =
-            File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-        anyhow::Ok((path, file))
-    });
-    let file = file.transpose()?;
+    let file = trace.map(create_trace).transpose()?;
     let mut stage = SimStage::start(scenario.needs, seed)?;
     switch_on(bugs);
     history.recorder().into_iter().for_each(|recorder| stage.record_history(recorder));
@@ -135,6 +143,11 @@ fn run_simulated(
     }
     history.write()?;
     verdict(scenario, told)
+}
+
+/// Made first: who cannot have the trace should not wait for the story.
+fn create_trace(path: &Path) -> Result<(&Path, File)> {
+    Ok((path, File::create(path).with_context(|| format!("cannot write {}", path.display()))?))
 }
 
 /// Prints each line at once. Who closes the pipe has heard enough; the story's end still counts.

@@ -32,8 +32,11 @@ pub fn run(plan: &Plan, processes: bool, quiet: bool, control: &str) -> Result<(
     let address = listener.local_addr()?;
     let controlled = Arc::new(man(plan, processes)?);
     let nodes = controlled.crew.lock().nodes();
-    for node in nodes {
-        controlled.crew.lock().start(node)?;
+    for node in &nodes {
+        let mut crew = controlled.crew.lock();
+        // An `up` that was killed gave nothing back.
+        crew.mend_disk(*node)?;
+        crew.start(*node)?;
     }
     if processes {
         tell_processes(plan, &controlled)?;
@@ -60,7 +63,12 @@ pub fn run(plan: &Plan, processes: bool, quiet: bool, control: &str) -> Result<(
         std::thread::sleep(POLL);
     }
     controlled.faults().heal(|_| true);
-    controlled.crew.lock().stop_all(STOP_PATIENCE)
+    let mut crew = controlled.crew.lock();
+    let stopped = crew.stop_all(STOP_PATIENCE);
+    for node in nodes {
+        crew.mend_disk(node)?;
+    }
+    stopped
 }
 
 /// The nodes of the plan, with their links laid through the proxy.

@@ -5,6 +5,7 @@
 //! they return events among their effects, and the host passes them to its [`TraceSink`] after it has
 //! carried the effects out.
 
+mod json_line;
 mod why;
 mod wire;
 
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Now;
 
+pub use json_line::JsonLine;
 pub use why::Why;
 
 /// Where events go. Called while a partition's lock may be held: it must neither block nor call back.

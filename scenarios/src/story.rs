@@ -13,7 +13,7 @@ use crate::Scenario;
 
 /// The topic of every story.
 pub const TOPIC: &str = "t";
-const WIDTH: usize = 25;
+const WIDTH: usize = 29;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What was told.
@@ -132,11 +132,12 @@ impl<'a> Story<'a> {
             }
             self.events.push(event);
         }
-        let mut states = Vec::new();
+        let (mut states, mut answering) = (Vec::new(), Vec::new());
         for node in self.columns.clone() {
             let state = match self.stage.process(node) {
                 Process::Runs => {
-                    self.stage.replica(node, TOPIC).map_or("none".into(), |view| state_of(&view))
+                    let view = self.stage.replica(node, TOPIC).inspect(|_| answering.push(node));
+                    view.map_or("none".into(), |view| state_of(&view))
                 }
                 Process::IsFrozen => "frozen".into(),
                 Process::IsDown => "down".into(),
@@ -149,6 +150,7 @@ impl<'a> Story<'a> {
         if summary != self.last_states {
             self.last_states = summary;
             self.row("=", "", &cells);
+            self.stage.check_snapshot(&answering)?;
         }
         Ok(())
     }
@@ -513,8 +515,13 @@ impl<'a> Story<'a> {
 }
 
 fn state_of(view: &ReplicaView) -> String {
-    let role = if view.leads { "leads" } else { "follows" };
-    format!("{role} hw {} end {}", view.high_watermark, view.log_end)
+    let marks = format!("e{} hw {} end {}", view.leader_epoch, view.high_watermark, view.log_end);
+    let isr: Vec<String> = view.isr.iter().map(ToString::to_string).collect();
+    if view.leads {
+        format!("leads {marks} {{{}}}", isr.join(","))
+    } else {
+        format!("follows {marks}")
+    }
 }
 
 /// An error and its causes in one line.

@@ -51,3 +51,8 @@ fn main() -> Result<()> {
     println!("node {leader} leads and has it");
     Ok(())
 }
+
+#[test]
+fn the_example_runs() -> anyhow::Result<()> {
+    main()
+}

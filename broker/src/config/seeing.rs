@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::endpoint::HostAndPort;
 use super::reader::Reader;
 
-/// Metrics and the request log, `highwater.*`.
+/// Metrics, the request log and the trace, `highwater.*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeeingConfig {
     /// `highwater.metrics.listener`: where `/metrics` is served; an empty host is every address. Nowhere
@@ -15,6 +15,8 @@ pub struct SeeingConfig {
     pub log_requests: bool,
     /// `highwater.request.log.file`; standard error unless it is set.
     pub request_log_file: Option<PathBuf>,
+    /// `highwater.trace.file`: where every decision is written; nowhere unless it is set.
+    pub trace_file: Option<PathBuf>,
 }
 
 /// Reads them all.
@@ -29,5 +31,6 @@ pub(super) fn read(reader: &mut Reader<'_>) -> SeeingConfig {
         metrics_listener,
         log_requests: reader.flag("highwater.request.log.enable"),
         request_log_file: reader.text("highwater.request.log.file").map(PathBuf::from),
+        trace_file: reader.text("highwater.trace.file").map(PathBuf::from),
     }
 }

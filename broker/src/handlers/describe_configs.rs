@@ -404,7 +404,7 @@ mod tests {
 
     /// Everything here as Kafka 4.4.0 tells it, measured.
     /// Keys that Kafka does not have.
-    const OURS: usize = 4;
+    const OURS: usize = 5;
 
     #[test]
     fn the_source_and_synonyms_of_a_key_are_the_layers_that_give_it() {

@@ -30,9 +30,11 @@ pub enum StartError {
         /// The operating system's answer.
         source: std::io::Error,
     },
-    /// The request log cannot be opened.
-    #[error("highwater.request.log.file: cannot open {}: {source}", .path.display())]
-    RequestLog {
+    /// The request log or the trace cannot be opened.
+    #[error("{key}: cannot open {}: {source}", .path.display())]
+    LineLog {
+        /// The config key that names the file.
+        key: &'static str,
         /// The file.
         path: PathBuf,
         /// The operating system's answer.

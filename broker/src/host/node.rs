@@ -134,7 +134,7 @@ impl Node {
         let listener = observing.bind(&config).await?;
         let held = hold_dirs(&config, &options.cluster_id)?;
         let controller = if config.roles.controller {
-            let options = observing.counting(Teller::Controller, &options);
+            let options = observing.listening(Teller::Controller, &options);
             let directory_id = held.metadata_directory_id(&config);
             let start = ControllerStart { config: &config, directory_id, clock };
             Some(start.controller(&options, &security).await?)
@@ -143,7 +143,7 @@ impl Node {
         };
         let HeldDirs { logs, locked } = held;
         let broker = if config.roles.broker {
-            let options = observing.counting(Teller::Broker, &options);
+            let options = observing.listening(Teller::Broker, &options);
             let around = Around { security: &security, observing: &observing };
             Some(RunningBroker::start(&config, &options, around, clock, logs).await?)
         } else {

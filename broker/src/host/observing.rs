@@ -1,7 +1,8 @@
-//! Metrics and the request log of a node: what they need is made before anything else starts, the port
+//! Metrics, request log and trace of a node: what they need is made before anything else starts, the port
 //! bound among it, and they serve once the node does.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::config::BrokerConfig;
 use crate::core::BrokerCore;
 use crate::core::settings::{StaticConfigs, broker_layers};
 use crate::metrics::{
-    BrokerSource, CountedTrace, Exporter, Observer, RequestLog, Sources, Teller, TraceNumbers,
-    http, syncs,
+    BrokerSource, CountedTrace, Exporter, LineLog, Observer, Sources, Teller, TraceFile,
+    TraceNumbers, http, syncs,
 };
 
 const LOG_ENABLED: &str = "highwater.request.log.enable";
@@ -33,6 +34,7 @@ pub(super) struct Observing {
     node: NodeId,
     /// Whether metrics are served: otherwise nothing is counted that costs anything.
     has_metrics: bool,
+    trace: Arc<LineLog>,
     sources: Arc<Sources<RealDisk>>,
 }
 
@@ -44,11 +46,15 @@ impl Observing {
         clock: MonotonicClock,
     ) -> Result<Arc<Self>, StartError> {
         let seeing = &config.seeing;
-        let path = seeing.request_log_file.as_deref();
-        let log = RequestLog::open(path).map_err(|source| StartError::RequestLog {
-            path: path.unwrap_or("stderr".as_ref()).to_owned(),
-            source,
-        })?;
+        let open = |key, path: Option<&Path>| {
+            LineLog::open(path).map_err(|source| {
+                let path = path.unwrap_or("stderr".as_ref()).to_owned();
+                StartError::LineLog { key, path, source }
+            })
+        };
+        let trace = Arc::new(open("highwater.trace.file", seeing.trace_file.as_deref())?);
+        trace.set_on(seeing.trace_file.is_some());
+        let log = open("highwater.request.log.file", seeing.request_log_file.as_deref())?;
         log.set_on(seeing.log_requests && config.roles.broker);
         let has_metrics = seeing.metrics_listener.is_some();
         if has_metrics {
@@ -63,12 +69,15 @@ impl Observing {
             broker: OnceCell::new(),
             controller: OnceCell::new(),
         };
-        Ok(Arc::new(Self { node: config.node_id, has_metrics, sources: Arc::new(sources) }))
+        Ok(Arc::new(Self { node: config.node_id, has_metrics, trace, sources: Arc::new(sources) }))
     }
 
-    /// The node's options with a counter before the trace, if anybody can see the counts.
-    pub(super) fn counting(&self, teller: Teller, options: &NodeOptions) -> NodeOptions {
+    /// The node's options with what listens to its trace: a file, and a counter if anybody can see the counts.
+    pub(super) fn listening(&self, teller: Teller, options: &NodeOptions) -> NodeOptions {
         let mut options = options.clone();
+        if self.trace.is_on() {
+            options.trace = Arc::new(TraceFile { lines: self.trace.clone(), next: options.trace });
+        }
         if self.has_metrics {
             let numbers = self.sources.trace.clone();
             options.trace = Arc::new(CountedTrace::new(teller, numbers, options.trace));
@@ -138,9 +147,15 @@ impl Observing {
 
     /// Waits until what was logged so far is written, but not for long.
     pub(super) async fn flush(&self) {
-        let observer = self.observer();
-        let flushed = tokio::task::spawn_blocking(move || observer.log.flush());
+        let (observer, trace) = (self.observer(), self.trace.clone());
+        let flushed = tokio::task::spawn_blocking(move || {
+            observer.log.flush();
+            trace.flush();
+        });
         let _ = tokio::time::timeout(FLUSH_PATIENCE, flushed).await;
+        if let (_, dropped @ 1..) = self.trace.counts() {
+            tracing::warn!(dropped, "highwater.trace.file lacks events: its disk did not keep up");
+        }
     }
 }
 

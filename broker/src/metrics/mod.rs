@@ -20,6 +20,7 @@
 
 mod families;
 pub mod http;
+mod line_log;
 mod observer;
 mod process;
 mod recent;
@@ -28,6 +29,7 @@ mod requests;
 pub mod syncs;
 mod text;
 mod trace_counts;
+mod trace_file;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -48,10 +50,11 @@ use recent::RecentQuantiles;
 use text::Page;
 
 pub use families::fetchers::FetcherReport;
+pub use line_log::LineLog;
 pub use observer::{Ended, ListenerCounters, Observed, Observer};
-pub use request_log::RequestLog;
 pub use requests::Times;
 pub use trace_counts::{CountedTrace, Teller, TraceNumbers};
+pub use trace_file::TraceFile;
 
 /// How long a page waits for the controller.
 const CONTROLLER_PATIENCE: Duration = Duration::from_secs(2);

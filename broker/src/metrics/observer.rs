@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use protocol::ApiKey;
 use protocol::messages::{RequestBody, ResponseBody};
 
-use super::request_log::{Draft, RequestLog};
+use super::line_log::LineLog;
+use super::request_log::Draft;
 use super::requests::{Finished, RequestKind, RequestMetrics, Times};
 use crate::counting::Counter;
 use crate::network::{NetworkCounters, RequestContext};
@@ -39,7 +40,7 @@ pub struct Observer {
     /// Offsets that consumers committed.
     pub offsets_committed: Counter,
     /// The request log.
-    pub log: RequestLog,
+    pub log: LineLog,
     listeners: Mutex<BTreeMap<Arc<str>, Arc<ListenerCounters>>>,
 }
 
@@ -66,7 +67,7 @@ pub struct Ended<'a> {
 
 impl Observer {
     /// An observer with a request log, that counts or does not.
-    pub fn new(counts: bool, log: RequestLog) -> Self {
+    pub fn new(counts: bool, log: LineLog) -> Self {
         Self { counts, log, ..Self::default() }
     }
 
@@ -111,7 +112,7 @@ impl Observer {
             self.count(&observed, ended);
         }
         if let Some(draft) = observed.draft {
-            self.log.write(&draft, ended);
+            self.log.write(|| draft.line(ended));
         }
     }
 

@@ -1,5 +1,7 @@
 //! Which request does what. `openapi.json` describes these routes; a test compares the two.
 
+use std::path::PathBuf;
+
 use serde_json::{Value, json};
 use testkit::real::{Crew, FaultId, Harm, NodeState, Way};
 
@@ -145,6 +147,12 @@ fn node(controlled: &Controlled, what: &str, OneNode { node }: &OneNode) -> Answ
         let wanted: Vec<&str> = wanted.iter().map(|state| state.word()).collect();
         let (wanted, is) = (wanted.join(" or "), is.word());
         return Err(Refusal::conflict(format!("{what}: node {node} is {is}, not {wanted}")));
+    }
+    let has_no_disk = |dirs: Vec<PathBuf>| dirs.iter().all(|dir| Crew::is_taken_away(dir));
+    if what == "start" && crew.log_dirs(node).is_ok_and(has_no_disk) {
+        return Err(Refusal::conflict(format!(
+            "start: node {node} has no log directory; mend-disk first"
+        )));
     }
     let done = match what {
         "start" => crew.start(node),

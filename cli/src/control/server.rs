@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, ORIGIN};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
@@ -123,6 +123,10 @@ async fn handle(
     }
     if !allowed.contains(&method.as_str()) {
         return Err(Refusal::new(405, format!("{method} {path}: only {}", allowed.join(", "))));
+    }
+    // No page is served here, so it is some other site's, which may have pointed its name at this machine.
+    if head.headers.contains_key(ORIGIN) {
+        return Err(Refusal::new(403, "web pages may not use this port: send no Origin"));
     }
     let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let is_json = content_type

@@ -8,10 +8,14 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use protocol::messages::CreateTopicsRequest;
+use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use testkit::client::Client;
+use testkit::online::Watcher;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId, free_row};
+use testkit::stage::{RealStage, Stage};
 
 use crate::command_line::interrupt;
 use crate::{BINARY, alone, cluster};
@@ -103,6 +107,30 @@ fn a_watch_tells_of_a_replica_whose_file_was_changed() {
     assert!(!output.status.success(), "{told}");
     assert!(told.contains("BROKEN I1: checked-0:"), "{told}");
     assert!(told.contains(&format!("broker {follower} ")), "{told}");
+    let broken = RealStage::on(cluster).check_snapshot(&[1, 2, 3]).expect_err("so does a story");
+    assert!(broken.to_string().starts_with("I1: checked-0:"), "{broken}");
+}
+
+#[test]
+fn a_watch_goes_on_without_its_bootstrap_broker_and_behind_deleted_records() {
+    let _alone = alone();
+    let mut cluster = start();
+    let mut watcher = Watcher::new(&cluster.address(3), []);
+    watcher.look().expect("a first look");
+    let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
+    produce(&mut producer, 5);
+    let partitions = vec![DeleteRecordsPartition { offset: 2, ..Default::default() }];
+    let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 30_000, ..Default::default() };
+    let leader = cluster.leader(TOPIC, 0).expect("a leader");
+    let deleted = cluster.client(leader).expect("a client").call(2, request).expect("an answer");
+    assert_eq!(deleted.topics[0].partitions[0].low_watermark, 2);
+    cluster.kill(3).expect("killed");
+    let compared = cluster.wait_for("the three batches to be compared", |_| {
+        let report = watcher.look()?;
+        Ok(if report.batches_compared >= 3 { Ok(()) } else { Err(format!("{report:?}")) })
+    });
+    compared.expect("by the two that are left");
 }
 
 #[test]

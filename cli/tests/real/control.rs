@@ -262,6 +262,7 @@ fn bad_requests_are_told_what_is_wrong(up: &Up) {
         ask(&up.control, method, path, headers, body)
     };
     let is_json = "Content-Type: application/json\r\n";
+    refused(raw("DELETE", "/faults/5", "Origin: http://other.example\r\n", b""), 403, "Origin");
     refused(raw("PUT", "/cluster", "", b""), 405, "GET");
     refused(raw("POST", "/faults/kill", "", b"{\"node\": 1}"), 415, "application/json");
     refused(raw("POST", "/faults/kill", is_json, b"{\"node\": "), 400, "body");
@@ -290,4 +291,16 @@ fn without_a_control_port_the_commands_say_how_to_have_one() {
         assert!(!output.status.success(), "{said}");
         assert!(said.contains(&format!("up --control {nowhere}")), "{said}");
     }
+}
+
+#[test]
+fn a_node_without_a_disk_is_not_started_and_has_it_back_when_up_ends() {
+    let _alone = alone();
+    let data = tempfile::tempdir().expect("a folder");
+    let up = up(&["--data", data.path().to_str().expect("a path")]);
+    for (what, status) in [("kill", 200), ("fail-disk", 200), ("start", 409)] {
+        assert_eq!(up.post(what, json!({ "node": 3 })).0, status, "{what}");
+    }
+    up.end();
+    assert!(data.path().join("node3/data/meta.properties").exists());
 }

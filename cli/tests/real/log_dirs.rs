@@ -97,8 +97,11 @@ fn a_full_volume_costs_its_own_partitions_their_leader_and_they_come_back_with_r
 }
 
 fn values(cluster: &mut Cluster) -> Vec<Vec<u8>> {
-    let mut client = cluster.client(1).expect("a client");
-    let records = client.read_all(TOPIC, 0, 0).expect("records");
+    // Metadata names a leader a moment before it leads.
+    let records = cluster.wait_for("node 1 to lead", |cluster| {
+        Ok(cluster.client(1)?.read_all(TOPIC, 0, 0).map_err(|error| error.to_string()))
+    });
+    let records = records.expect("records");
     records.into_iter().filter_map(|record| record.value).collect()
 }
 

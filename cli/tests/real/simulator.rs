@@ -65,17 +65,23 @@ fn a_story_that_nobody_knows_is_refused_and_one_for_the_simulator_is_not_told_fo
     assert_eq!(output.status.code(), Some(1));
     let said = text(&output.stderr);
     assert!(said.contains("only the simulator"), "{said}");
-    let output = highwater(&["scenario", "run", "H01", "--real", "--trace", "x"]);
-    assert_eq!(output.status.code(), Some(2), "a real cluster tells no events");
+    let output = highwater(&["scenario", "run", "H01", "--kafka", "--trace", "x"]);
+    assert_eq!(output.status.code(), Some(2), "Kafka tells no events");
 }
 
 #[test]
 fn scenario_run_real_tells_a_story_with_processes() {
     let _alone = crate::alone();
-    let output = highwater(&["scenario", "run", "C04", "--real"]);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let trace = file.path().to_str().expect("a path");
+    let output = highwater(&["scenario", "run", "C04", "--real", "--trace", trace]);
     let told = text(&output.stdout);
     assert!(output.status.success(), "{told}{}", text(&output.stderr));
-    assert!(told.contains("C04 (real)"), "{told}");
+    for part in ["C04 (real)", "| lead e0 from 0", "| leads e0 hw 0 end 0 {"] {
+        assert!(told.contains(part), "no {part} in {told}");
+    }
+    let diagram = highwater(&["trace", trace, "--to", "mermaid"]);
+    assert!(text(&diagram.stdout).contains("participant"), "{diagram:?}");
     assert!(told.ends_with("verdict: as it must be\n"), "{told}");
 }
 

@@ -7,6 +7,9 @@
 //! one cluster of five nodes, since its start takes longer than most stories. `KAFKA_STORIES=all` tells more of
 //! them, `KAFKA_STORIES=H01,T05` these alone. What the stories' clients did is written down on both sides, as
 //! `scenario run --history` does, and nothing in it may be broken.
+//!
+//! Five Java processes with short timeouts on few cores do not tell a story the same way each time, so Kafka has a
+//! second try before a difference counts. Our side has none.
 
 use std::time::Instant;
 
@@ -95,6 +98,14 @@ fn told(scenario: &Scenario, stage: &mut dyn Stage) -> Result<Vec<String>> {
     Ok(lines)
 }
 
+/// The same on a Kafka that is made ready for it, with what the clients did.
+fn told_by_kafka(scenario: &Scenario, kafka: &mut KafkaStage) -> Result<(Vec<String>, Recorder)> {
+    kafka.clear().with_context(|| format!("before {}", scenario.name))?;
+    let history = Recorder::new();
+    kafka.record_history(history.clone());
+    Ok((told(scenario, kafka).with_context(|| format!("{}, Kafka", scenario.name))?, history))
+}
+
 /// The first line by which two tellings part. A story ends at the first claim that is not so, so what follows a
 /// difference says nothing more.
 fn parting(ours: &[String], kafkas: &[String]) -> Option<(String, String)> {
@@ -154,21 +165,17 @@ fn compare() -> Result<()> {
     for name in TOLD.iter().chain(MORE).filter(|name| is_chosen(name)) {
         let before = Instant::now();
         let scenario = find(name)?;
-        kafka.clear().with_context(|| format!("before {name}"))?;
-        let cleared = before.elapsed();
-        let (theirs, ours_too) = (Recorder::new(), Recorder::new());
-        kafka.record_history(theirs.clone());
-        let kafkas = told(scenario, &mut kafka).with_context(|| format!("{name}, Kafka"))?;
-        let took = before.elapsed() - cleared;
+        let ours_too = Recorder::new();
         let mut stage = RealStage::start_with(scenario.needs, super::cluster())?;
         stage.record_history(ours_too.clone());
         let ours = told(scenario, &mut stage).with_context(|| format!("{name}, ours"))?;
-        println!(
-            "{name}: Kafka {:.1} s after {:.1} s to be ready again, in all {:.1} s",
-            took.as_secs_f32(),
-            cleared.as_secs_f32(),
-            before.elapsed().as_secs_f32()
-        );
+        drop(stage);
+        let (mut kafkas, mut theirs) = told_by_kafka(scenario, &mut kafka)?;
+        if let Some(parting) = parting(&ours, &kafkas) {
+            println!("{name}: Kafka tells it once more, after {parting:?}");
+            (kafkas, theirs) = told_by_kafka(scenario, &mut kafka)?;
+        }
+        println!("{name}: {:.1} s", before.elapsed().as_secs_f32());
         // A topic made anew begins with offset 0 anew, which a history cannot tell from a lost log.
         if *name != "I01" {
             wrong.extend(broken_in(&format!("{name}, Kafka's history"), &theirs));

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use protocol::messages::{DescribeConfigsRequest, MetadataResponse};
+use protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest, MetadataResponse};
 use protocol::records::Batches;
 
 use super::memory::{OnlineChecker, Promises, SeenBatch, SeenRead, WatchedPartition};
@@ -19,6 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The most bytes that one look reads of one replica.
 const READ_BYTES: i32 = 1 << 20;
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+/// Followers answer who asks under this id (F07).
+const DEBUGGING_REPLICA: i32 = -2;
 const LIST_OFFSETS_VERSION: i16 = 7;
 /// The first that names topics by id, so that a topic made anew is not taken for the old one.
 const FETCH_VERSION: i16 = 13;
@@ -81,6 +84,17 @@ impl Watcher {
     /// # Errors
     /// No broker answers, or a topic to be watched is not there.
     pub fn look(&mut self) -> Result<LookReport> {
+        let addresses = self.find_brokers()?;
+        self.look_at(addresses)
+    }
+
+    /// The same, and asks these brokers alone: their addresses by their ids.
+    ///
+    /// # Errors
+    /// As [`Watcher::look`].
+    pub fn look_at(&mut self, addresses: BTreeMap<i32, String>) -> Result<LookReport> {
+        self.clients.retain(|broker, _| addresses.contains_key(broker));
+        self.addresses = addresses;
         let mut report = LookReport::default();
         let views = self.views(&mut report)?;
         let wanted = self.wanted(&views)?;
@@ -117,21 +131,26 @@ impl Watcher {
         self.cursors.clear();
     }
 
-    /// The cluster as each broker that answers sees it.
-    fn views(&mut self, report: &mut LookReport) -> Result<BTreeMap<i32, MetadataResponse>> {
+    /// The live brokers. Those that answered the last look are asked first: the bootstrap ones may be dead.
+    fn find_brokers(&self) -> Result<BTreeMap<i32, String>> {
         let mut last = None;
-        let first = self.bootstrap.iter().find_map(|address| {
-            let asked = Client::connect_over(address, TIMEOUT, self.tls.as_ref());
-            let asked = asked.and_then(|mut client| client.metadata());
-            asked.map_err(|error| last = Some(error)).ok()
-        });
+        let answered = self.clients.keys().filter_map(|broker| self.addresses.get(broker));
+        let first =
+            answered.chain(&self.bootstrap).chain(self.addresses.values()).find_map(|address| {
+                let asked = Client::connect_over(address, TIMEOUT, self.tls.as_ref());
+                let asked = asked.and_then(|mut client| client.metadata());
+                asked.map_err(|error| last = Some(error)).ok()
+            });
         let first = match (first, last) {
             (Some(first), _) => first,
             (None, Some(error)) => return Err(error.context("no bootstrap broker answers")),
             (None, None) => anyhow::bail!("no bootstrap address is given"),
         };
-        self.addresses =
-            first.brokers.iter().map(|b| (b.node_id, format!("{}:{}", b.host, b.port))).collect();
+        Ok(first.brokers.iter().map(|b| (b.node_id, format!("{}:{}", b.host, b.port))).collect())
+    }
+
+    /// The cluster as each broker that answers sees it.
+    fn views(&mut self, report: &mut LookReport) -> Result<BTreeMap<i32, MetadataResponse>> {
         let mut views = BTreeMap::new();
         for broker in self.addresses.keys().copied().collect::<Vec<_>>() {
             match self.ask(broker, Client::metadata) {
@@ -181,8 +200,9 @@ impl Watcher {
         Ok(wanted)
     }
 
-    /// After an election everything that is remembered is read once more.
+    /// After an election everything that is remembered is read once more, and so is what the topic promises.
     fn read_again(&mut self, partition: &WatchedPartition) {
+        self.promises.remove(partition);
         if let Some(oldest) = self.checker.oldest(partition) {
             for ((read, _), cursor) in &mut self.cursors {
                 if read == partition {
@@ -242,9 +262,9 @@ impl Watcher {
         };
         if data.error_code != 0 {
             // Out of range: behind retention, or beyond what this replica has; begin where it begins.
-            let start = self.ask(replica, |client| fetch(client, partition, 0));
-            let start = start.map_or(0, |data| data.log_start_offset);
-            self.cursors.insert(key, start.max(0));
+            if let Ok(Some(start)) = self.ask(replica, |client| earliest(client, partition)) {
+                self.cursors.insert(key, start);
+            }
             return;
         }
         let high_watermark = data.high_watermark;
@@ -313,7 +333,16 @@ fn promises(client: &mut Client, topic: &str) -> Result<Promises> {
 
 /// The latest offset by the leader of exactly this epoch.
 fn latest(client: &mut Client, partition: &WatchedPartition, epoch: i32) -> Result<Option<i64>> {
-    let request = list_offsets_request(&partition.topic, partition.index, epoch, LATEST);
+    listed(client, list_offsets_request(&partition.topic, partition.index, epoch, LATEST))
+}
+
+/// Where a replica's own log starts, whoever leads.
+fn earliest(client: &mut Client, partition: &WatchedPartition) -> Result<Option<i64>> {
+    let request = list_offsets_request(&partition.topic, partition.index, -1, EARLIEST);
+    listed(client, ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, ..request })
+}
+
+fn listed(client: &mut Client, request: ListOffsetsRequest) -> Result<Option<i64>> {
     let response = client.call(LIST_OFFSETS_VERSION, request)?;
     let topic = response.topics.first().context("no topic in the answer")?;
     let told = topic.partitions.first().context("no partition in the answer")?;

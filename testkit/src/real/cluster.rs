@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use protocol::ErrorCode;
 use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use tempfile::TempDir;
@@ -283,7 +284,12 @@ impl Cluster {
 
     /// A connection to a node.
     pub fn client(&self, node: NodeId) -> Result<Client> {
-        Client::connect(&format!("{}:{}", self.host(node), self.port(node)), self.patience)
+        Client::connect(&self.address(node), self.patience)
+    }
+
+    /// Where clients reach a node: `host:port`.
+    pub fn address(&self, node: NodeId) -> String {
+        format!("{}:{}", self.host(node), self.port(node))
     }
 
     /// The cluster as some responsive node sees it.
@@ -345,7 +351,7 @@ impl Cluster {
     }
 
     /// Creates a topic with one partition per list of replicas, the first of each preferred, and
-    /// waits until every running node knows its leaders.
+    /// waits until every running node knows its leaders, and they lead.
     pub fn create_topic(
         &mut self,
         topic: &str,
@@ -367,10 +373,18 @@ impl Cluster {
         let wanted = partitions.len();
         self.wait_for("the topic to be known everywhere", |cluster| {
             for node in &nodes {
-                let metadata = cluster.client(*node)?.metadata()?;
+                let mut client = cluster.client(*node)?;
+                let metadata = client.metadata()?;
                 let known = partitions_of(&metadata, topic);
                 if known.iter().filter(|partition| partition.leader_id >= 0).count() != wanted {
                     return Ok(Err(format!("node {node} sees {known:?}")));
+                }
+                // A node tells of a topic while it still makes the logs; the roles follow in order.
+                if let Some(led) = known.iter().rfind(|partition| partition.leader_id == *node)
+                    && client.list_offset(topic, led.partition_index, -2)?.0
+                        == ErrorCode::NotLeaderOrFollower.code()
+                {
+                    return Ok(Err(format!("node {node} does not lead yet")));
                 }
             }
             Ok(Ok(()))

@@ -237,8 +237,12 @@ impl OnSockets for KafkaCluster {
         self.order(node, "resume")
     }
 
+    fn address(&self, node: NodeId) -> String {
+        format!("127.0.0.1:{}", self.ports[&node])
+    }
+
     fn client(&self, node: NodeId) -> Result<Client> {
-        Client::connect(&format!("127.0.0.1:{}", self.ports[&node]), PATIENCE)
+        Client::connect(&self.address(node), PATIENCE)
     }
 
     fn create_topic(

@@ -62,6 +62,9 @@ pub trait OnSockets: Debug {
         None
     }
 
+    /// Where clients reach a node: `host:port`.
+    fn address(&self, node: NodeId) -> String;
+
     /// A connection to a node.
     ///
     /// # Errors
@@ -132,6 +135,10 @@ impl OnSockets for Cluster {
 
     fn ours_mut(&mut self) -> Option<&mut Cluster> {
         Some(self)
+    }
+
+    fn address(&self, node: NodeId) -> String {
+        Cluster::address(self, node)
     }
 
     fn client(&self, node: NodeId) -> Result<Client> {

@@ -3,27 +3,9 @@
 
 use std::io::{self, Write};
 
-use replication::trace::Event;
-use serde::Serialize;
+use replication::trace::JsonLine;
 
 use super::links::TraceEntry;
-
-#[derive(Serialize)]
-struct Line<'a> {
-    /// Virtual time since the start.
-    at_us: u64,
-    /// What the node's wall clock showed, since 1970.
-    wall_clock_ms: i64,
-    /// The node that decided.
-    node: i32,
-    /// The event's name and fields, `why` the last.
-    #[serde(flatten)]
-    event: &'a Event,
-    /// The id of the rule behind `why`.
-    rule: &'static str,
-    /// The KIP that introduced the rule.
-    kip: Option<u16>,
-}
 
 /// Writes a line for every event, in order.
 ///
@@ -31,15 +13,7 @@ struct Line<'a> {
 /// When `to` takes no more.
 pub fn write_trace_lines(entries: &[TraceEntry], to: &mut dyn Write) -> io::Result<()> {
     for TraceEntry { at, node, event } in entries {
-        let line = Line {
-            at_us: u64::try_from(at.monotonic.0.as_micros()).unwrap_or(u64::MAX),
-            wall_clock_ms: at.wall_clock_ms,
-            node: node.get(),
-            event,
-            rule: event.why().rule(),
-            kip: event.why().kip(),
-        };
-        serde_json::to_writer(&mut *to, &line)?;
+        serde_json::to_writer(&mut *to, &JsonLine::new(*at, *node, event))?;
         to.write_all(b"\n")?;
     }
     to.flush()
@@ -51,7 +25,7 @@ mod tests {
 
     use protocol::{LeaderEpoch, NodeId, TopicPartition};
     use replication::time::{Instant, Now};
-    use replication::trace::Why;
+    use replication::trace::{Event, Why};
     use serde_json::{Value, json};
 
     use super::*;

@@ -2,12 +2,13 @@
 //! all.
 //!
 //! The simulated stage can do everything. The real one cuts links and holds messages through a proxy, in real
-//! time: it cannot stop the world, and it sees no event of the brokers, only their answers and files. A
+//! time: it cannot stop the world, and it hears of events a moment late, so no claim rests on them. A
 //! story asks [`Stage::can`] before it does what only one of them can, and says in its file how it
 //! reaches the same situation otherwise.
 
 pub mod answers;
 mod control;
+mod heard;
 mod kafka;
 mod producing;
 mod questions;
@@ -52,7 +53,7 @@ pub enum Ability {
     LosePower,
     /// Ask the controller what only brokers ask.
     AskController,
-    /// Tell each decision of each broker.
+    /// Tell each decision of each broker at once, so that claims can count them.
     Events,
     /// Stop the world between two events, so that what lasts for one message can be seen.
     ExactMoments,
@@ -175,6 +176,10 @@ pub enum Between {
 pub struct ReplicaView {
     /// Whether it leads, as far as the stage can tell.
     pub leads: bool,
+    /// The leader epoch that its broker knows; -1 for none.
+    pub leader_epoch: i32,
+    /// The ISR that it knows if it leads, sorted.
+    pub isr: Vec<Node>,
     /// Its high watermark; -1 when it does not tell.
     pub high_watermark: i64,
     /// The offset after its last record.
@@ -356,6 +361,12 @@ pub trait Stage {
     /// The decisions since the last call; none where the stage cannot tell.
     fn events(&mut self) -> Vec<StageEvent>;
 
-    /// The last word: all that the stage can check by itself (invariants in the simulator).
+    /// Checks the invariants on the replicas of these nodes, which answer. The simulator does after every step,
+    /// unasked.
+    fn check_snapshot(&mut self, _nodes: &[Node]) -> Result<()> {
+        Ok(())
+    }
+
+    /// The last word: all that the stage can check by itself, with every log read anew.
     fn check(&mut self) -> Result<()>;
 }

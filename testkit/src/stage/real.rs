@@ -1,8 +1,10 @@
 //! The real stage: processes, sockets and files. A fault proxy on the links between nodes cuts them and holds
-//! messages back; a log directory fails by being taken away. It sees no event, and time does not stop.
+//! messages back; a log directory fails by being taken away. Time does not stop. Events come from the nodes'
+//! trace file, and invariants are checked by what clients can see ([`crate::online`]).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -10,13 +12,16 @@ use anyhow::{Context, Result, bail, ensure};
 use protocol::frame::decode_response;
 use protocol::{ApiKey, RequestBody, ResponseBody};
 
+use super::heard::Heard;
 use super::recording::Notes;
+use super::short::Narrator;
 use super::{
     Ability, Between, ClusterNeeds, Hold, Message, Node, PartitionView, Process, ReplicaView, Sent,
     Stage, StageEvent, Written, rack_of,
 };
 use crate::client::{Client, batch_of};
 use crate::history::Recorder;
+use crate::online::Watcher;
 use crate::real::Message as Named;
 use crate::real::{Cluster, ClusterBuilder, FaultId, Harm, NodeState, OnSockets, Plane, Way};
 
@@ -47,6 +52,12 @@ pub struct RealStage<C = Cluster> {
     waiting: BTreeMap<u64, Waiting>,
     next_sent: u64,
     notes: Notes,
+    /// Apache Kafka has no trace.
+    heard: Option<Heard>,
+    narrator: Narrator,
+    watcher: Watcher,
+    /// The nodes of the last snapshot.
+    watched: Vec<Node>,
 }
 
 #[derive(Debug)]
@@ -72,7 +83,9 @@ impl RealStage<Cluster> {
     /// # Errors
     /// When it does not come to life.
     pub fn start_with(needs: ClusterNeeds, builder: ClusterBuilder) -> Result<Self> {
+        let heard = Heard::new()?;
         let mut builder = builder
+            .set("highwater.trace.file", heard.path().display())
             .brokers(needs.nodes)
             .patience(PATIENCE)
             .log_dirs(needs.log_dirs)
@@ -86,15 +99,29 @@ impl RealStage<Cluster> {
                 builder = builder.set_on(node, "broker.rack", rack_of(node));
             }
         }
-        Ok(Self::on(builder.start()?))
+        Ok(Self { heard: Some(heard), ..Self::on(builder.start()?) })
+    }
+
+    /// Where the nodes write their events, as JSON Lines; it goes with the stage.
+    pub fn trace_file(&self) -> Option<&Path> {
+        self.heard.as_ref().map(Heard::path)
     }
 }
 
 impl<C: OnSockets> RealStage<C> {
     /// A stage on a cluster that lives.
     pub fn on(cluster: C) -> Self {
-        let notes = Notes::default();
-        Self { cluster, holds: Vec::new(), waiting: BTreeMap::new(), next_sent: 0, notes }
+        Self {
+            cluster,
+            holds: Vec::new(),
+            waiting: BTreeMap::new(),
+            next_sent: 0,
+            notes: Notes::default(),
+            heard: None,
+            narrator: Narrator::default(),
+            watcher: Watcher::new("", []),
+            watched: Vec::new(),
+        }
     }
 
     fn ours(&mut self) -> Result<&mut Cluster> {
@@ -183,6 +210,7 @@ impl<C: OnSockets> Stage for RealStage<C> {
         replicas: &[Node],
         configs: &[(&str, &str)],
     ) -> Result<()> {
+        self.narrator.on_topic(topic);
         self.cluster.create_topic(topic, &[replicas], configs)
     }
 
@@ -344,17 +372,26 @@ impl<C: OnSockets> Stage for RealStage<C> {
             bail!("b{node} does not answer");
         }
         let records = self.cluster.read_replica(node, topic, 0)?;
+        let mut client = self.cluster.client(node)?;
         // Only a leader answers this; metadata may be ahead of it.
-        let earliest = self.cluster.client(node)?.list_offset(topic, 0, -2);
+        let earliest = client.list_offset(topic, 0, -2);
         let leads = earliest.is_ok_and(|(error_code, _)| error_code == 0);
         let log_end = records.last().map_or(0, |record| record.offset + 1);
         // Its first records may be deleted.
-        let mut told = self.cluster.client(node)?.fetch(topic, 0, 0)?;
+        let mut told = client.fetch(topic, 0, 0)?;
         if told.error_code != 0 {
-            told = self.cluster.client(node)?.fetch(topic, 0, log_end)?;
+            told = client.fetch(topic, 0, log_end)?;
         }
         let high_watermark = if told.error_code == 0 { told.high_watermark } else { -1 };
-        Ok(ReplicaView { leads, high_watermark, log_end })
+        let known =
+            client.metadata()?.topics.into_iter().find(|it| it.name.as_deref() == Some(topic));
+        let known =
+            known.and_then(|known| known.partitions.into_iter().find(|it| it.partition_index == 0));
+        let (leader_epoch, mut isr) =
+            known.map_or((-1, Vec::new()), |known| (known.leader_epoch, known.isr_nodes));
+        isr.retain(|_| leads);
+        isr.sort_unstable();
+        Ok(ReplicaView { leads, leader_epoch, isr, high_watermark, log_end })
     }
 
     fn wait(&mut self, what: &str, reached: &mut dyn FnMut(&mut dyn Stage) -> bool) -> Result<()> {
@@ -369,11 +406,24 @@ impl<C: OnSockets> Stage for RealStage<C> {
     }
 
     fn events(&mut self) -> Vec<StageEvent> {
-        Vec::new()
+        let news = self.heard.as_mut().map(Heard::news).unwrap_or_default();
+        news.iter()
+            .filter_map(|(at, line)| self.narrator.tell(*at, line.node, &line.event))
+            .collect()
+    }
+
+    fn check_snapshot(&mut self, nodes: &[Node]) -> Result<()> {
+        self.watched = nodes.to_vec();
+        let running = nodes.iter().filter(|node| self.process(**node) == Process::Runs);
+        let addresses = running.map(|node| (*node, self.cluster.address(*node))).collect();
+        // While no replica answers there is nothing to judge.
+        let report = self.watcher.look_at(addresses).unwrap_or_default();
+        report.violations.into_iter().next().map_or(Ok(()), |violation| Err(violation.into()))
     }
 
     fn check(&mut self) -> Result<()> {
-        Ok(())
+        self.watcher.forget_places();
+        self.check_snapshot(&self.watched.clone())
     }
 }
 

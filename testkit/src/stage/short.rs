@@ -1,7 +1,44 @@
 //! Events in a few signs, for the columns of a story.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use protocol::{NodeId, PartitionEpoch, TopicPartition};
 use replication::trace::{Event, Nodes};
+
+use super::{Node, StageEvent};
+
+/// Picks what a story shows of a trace.
+#[derive(Debug, Default)]
+pub(super) struct Narrator {
+    partition: Option<TopicPartition>,
+    told_isrs: BTreeSet<PartitionEpoch>,
+}
+
+impl Narrator {
+    /// The story is about the first topic that it makes.
+    pub(super) fn on_topic(&mut self, topic: &str) {
+        self.partition.get_or_insert_with(|| TopicPartition::new(topic, 0));
+    }
+
+    /// The event as the story shows it, if it does.
+    pub(super) fn tell(&mut self, at: Duration, node: Node, event: &Event) -> Option<StageEvent> {
+        if event.partition().zip(self.partition.as_ref()).is_some_and(|(its, own)| its != own) {
+            return None;
+        }
+        let (text, is_controllers) = match isr_change(event) {
+            // The controller tells of it first, then the leader hears of it.
+            Some((text, epoch)) => (text, self.told_isrs.insert(epoch)),
+            None => short(event)?,
+        };
+        Some(StageEvent {
+            at,
+            node: if is_controllers { 0 } else { node },
+            text,
+            kind: event.name(),
+        })
+    }
+}
 
 fn nodes(nodes: &Nodes) -> String {
     let ids: Vec<String> = nodes.0.iter().map(ToString::to_string).collect();
@@ -10,7 +47,7 @@ fn nodes(nodes: &Nodes) -> String {
 
 /// The event in a few signs, and whether it is the controller's rather than a broker's. `None` for
 /// what a story leaves out.
-pub(super) fn short(event: &Event) -> Option<(String, bool)> {
+fn short(event: &Event) -> Option<(String, bool)> {
     let broker = |text: String| Some((text, false));
     let controller = |text: String| Some((text, true));
     match event {
@@ -70,16 +107,11 @@ pub(super) fn short(event: &Event) -> Option<(String, bool)> {
 }
 
 /// A change of the ISR with its partition epoch: both the controller and the leader tell of it.
-pub(super) fn isr_change(event: &Event) -> Option<(String, PartitionEpoch)> {
+fn isr_change(event: &Event) -> Option<(String, PartitionEpoch)> {
     match event {
         Event::IsrChanged { to, partition_epoch, .. } => {
             Some((format!("ISR {}", nodes(to)), *partition_epoch))
         }
         _ => None,
     }
-}
-
-/// Whether the event concerns the partition, or no partition at all.
-pub(super) fn concerns(event: &Event, partition: &TopicPartition) -> bool {
-    event.partition().is_none_or(|its| its == partition)
 }

@@ -1,13 +1,10 @@
 //! The simulated stage: every message, every moment and every event is in the story's hands.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use protocol::records::BatchBuilder;
-use protocol::{
-    ApiKey, NodeId, Offset, PartitionEpoch, RequestBody, ResponseBody, TopicPartition, Uuid,
-};
+use protocol::{ApiKey, NodeId, Offset, RequestBody, ResponseBody, Uuid};
 use storage::Disk;
 
 use super::recording::Notes;
@@ -30,9 +27,7 @@ const FETCH_VERSION: i16 = 12;
 pub struct SimStage {
     simulation: Simulation,
     told: usize,
-    partition: Option<TopicPartition>,
-    /// Partition epochs whose ISR the controller has told of.
-    told_isrs: BTreeSet<PartitionEpoch>,
+    narrator: short::Narrator,
     holds: Vec<HoldId>,
     notes: Notes,
 }
@@ -60,12 +55,10 @@ impl SimStage {
         let mut simulation = Simulation::new(config)?;
         simulation.wait_until_all_live()?;
         let told = simulation.event_count();
-        let told_isrs = BTreeSet::new();
         Ok(Self {
             simulation,
             told,
-            partition: None,
-            told_isrs,
+            narrator: short::Narrator::default(),
             holds: Vec::new(),
             notes: Notes::default(),
         })
@@ -178,7 +171,7 @@ impl Stage for SimStage {
             })
         })?;
         // The story is about its first topic.
-        self.partition.get_or_insert_with(|| TopicPartition::new(topic, 0));
+        self.narrator.on_topic(topic);
         Ok(())
     }
 
@@ -354,6 +347,8 @@ impl Stage for SimStage {
             .with_context(|| format!("b{node} has no replica of {topic}"))?;
         Ok(ReplicaView {
             leads: facts.is_leader,
+            leader_epoch: facts.leader_epoch.get(),
+            isr: facts.effective_isr.iter().map(|id| id.get()).collect(),
             high_watermark: facts.high_watermark.get(),
             log_end: facts.log_end.get(),
         })
@@ -372,27 +367,10 @@ impl Stage for SimStage {
     fn events(&mut self) -> Vec<StageEvent> {
         let entries = self.simulation.events_since(self.told);
         self.told += entries.len();
-        let mut events: Vec<StageEvent> = Vec::new();
-        for entry in entries {
-            if self.partition.as_ref().is_some_and(|own| !short::concerns(&entry.event, own)) {
-                continue;
-            }
-            let node = entry.node.get();
-            let told = match short::isr_change(&entry.event) {
-                // The controller tells of it first, then the leader hears of it.
-                Some((text, epoch)) => Some((text, self.told_isrs.insert(epoch))),
-                None => short::short(&entry.event),
-            };
-            if let Some((text, is_controllers)) = told {
-                events.push(StageEvent {
-                    at: entry.at.monotonic.0,
-                    node: if is_controllers { 0 } else { node },
-                    text,
-                    kind: entry.event.name(),
-                });
-            }
-        }
-        events
+        let told = entries.iter().filter_map(|entry| {
+            self.narrator.tell(entry.at.monotonic.0, entry.node.get(), &entry.event)
+        });
+        told.collect()
     }
 
     fn check(&mut self) -> Result<()> {

@@ -46,12 +46,13 @@ impl TraceLine {
     }
 }
 
-/// Reads a trace of JSON Lines.
+/// Reads a trace of JSON Lines, in the order of time and counted from its first event: real nodes that share a
+/// file write to it in turns.
 ///
 /// # Errors
 /// The first line that is none, by its number.
 pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
-    let mut lines = Vec::new();
+    let mut lines: Vec<TraceLine> = Vec::new();
     for (number, line) in from.lines().enumerate() {
         let line = line?;
         if !line.trim().is_empty() {
@@ -59,6 +60,9 @@ pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
             lines.push(read.with_context(|| format!("line {} is no event", number + 1))?);
         }
     }
+    lines.sort_by_key(|line| line.at_us);
+    let first_us = lines.first().map_or(0, |line| line.at_us);
+    lines.iter_mut().for_each(|line| line.at_us -= first_us);
     Ok(lines)
 }
 
@@ -118,11 +122,12 @@ mod testing {
 
     #[test]
     fn a_line_of_json_is_read_and_one_that_is_none_is_told_by_its_number() {
-        let lines = trace();
+        let mut lines = trace();
+        lines[0].at_us = 0;
         let mut text = String::new();
-        for line in &lines {
+        for line in lines.iter().rev() {
             let mut object = serde_json::to_value(&line.event).expect("an object");
-            object["at_us"] = line.at_us.into();
+            object["at_us"] = (line.at_us + 700).into();
             object["node"] = line.node.into();
             text.push_str(&format!("{object}\n\n"));
         }

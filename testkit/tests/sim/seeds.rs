@@ -155,6 +155,7 @@ fn random_runs_with_consumers_that_read_from_the_replica_in_their_rack() {
 #[test]
 fn random_runs_with_transactions_break_none_of_them() {
     run_all(0..100, &RunPlan { transactions: 2, ..RunPlan::default() });
+    run_all(0..50, &RunPlan { transactions: 2, racks: true, ..RunPlan::default() });
     run_all(0..50, &RunPlan { transactions: 3, partitions: 3, ..RunPlan::default() });
 }
 

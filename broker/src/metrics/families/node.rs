@@ -8,7 +8,7 @@ use tokio::runtime::RuntimeMetrics;
 
 use crate::core::BrokerCore;
 use crate::core::lifecycle::LifecycleState;
-use crate::metrics::request_log::RequestLog;
+use crate::metrics::line_log::LineLog;
 use crate::metrics::text::{Labels, Page};
 
 /// Kafka's numbers of a broker's states.
@@ -41,7 +41,7 @@ pub(in crate::metrics) fn add_broker<D: Disk>(page: &mut Page, core: &BrokerCore
     );
 }
 
-pub(in crate::metrics) fn add_request_log(page: &mut Page, log: &RequestLog) {
+pub(in crate::metrics) fn add_request_log(page: &mut Page, log: &LineLog) {
     let (written, dropped) = log.counts();
     page.gauge("highwater_request_log_enabled", "Whether requests are logged.", log.is_on());
     page.counter("highwater_request_log_lines_total", "Requests logged.", written);

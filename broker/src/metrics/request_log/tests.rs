@@ -1,6 +1,7 @@
 //! Lines of the request log: what they say, that they are JSON whatever a client calls itself, and that
 //! nobody waits for a disk that does not write.
 
+use std::io::{self, Write};
 use std::sync::Condvar;
 use std::sync::Mutex as StdMutex;
 
@@ -14,6 +15,7 @@ use protocol::messages::{
 use protocol::{ApiKey, Records};
 
 use super::*;
+use crate::metrics::line_log::{LineLog, QUEUED_LINES};
 use crate::metrics::requests::Times;
 use crate::network::{ConnectionInfo, testing};
 
@@ -198,13 +200,13 @@ impl Write for Gate {
 #[test]
 fn a_disk_that_hangs_makes_lines_be_dropped_and_counted_and_no_request_wait() {
     let gate = Gate::default();
-    let log = RequestLog::to(Box::new(gate.clone()));
+    let log = LineLog::to(Box::new(gate.clone()));
     log.set_on(true);
     let (request, response) = fetch(1);
     let draft = Draft::new(&context(ApiKey::Fetch, "c"), &request);
     let sent = 3 * QUEUED_LINES;
     for _ in 0..sent {
-        log.write(&draft, &ended(&response));
+        log.write(|| draft.line(&ended(&response)));
     }
     let (_, dropped) = log.counts();
     assert!(dropped >= QUEUED_LINES as u64, "{dropped} dropped");
@@ -220,18 +222,18 @@ fn a_disk_that_hangs_makes_lines_be_dropped_and_counted_and_no_request_wait() {
 fn it_is_off_until_it_is_turned_on_and_again_when_it_is_turned_off() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("requests.log");
-    let log = RequestLog::open(Some(&path)).expect("a file");
+    let log = LineLog::open(Some(&path)).expect("a file");
     assert!(!log.is_on());
     log.set_on(true);
     assert!(log.is_on());
     let (request, response) = fetch(1);
-    log.write(&Draft::new(&context(ApiKey::Fetch, "c"), &request), &ended(&response));
+    log.write(|| Draft::new(&context(ApiKey::Fetch, "c"), &request).line(&ended(&response)));
     log.flush();
     log.set_on(false);
     assert!(!log.is_on());
     assert_eq!(std::fs::read_to_string(&path).expect("text").lines().count(), 1);
-    assert!(RequestLog::open(Some(&folder.path().join("no/such"))).is_err());
-    let nowhere = RequestLog::default();
+    assert!(LineLog::open(Some(&folder.path().join("no/such"))).is_err());
+    let nowhere = LineLog::default();
     nowhere.set_on(true);
     assert!(!nowhere.is_on());
 }
@@ -240,7 +242,7 @@ fn it_is_off_until_it_is_turned_on_and_again_when_it_is_turned_off() {
 fn nodes_that_share_a_file_do_not_cut_each_others_lines() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("requests.log");
-    let logs = [(); 3].map(|()| RequestLog::open(Some(&path)).expect("a file"));
+    let logs = [(); 3].map(|()| LineLog::open(Some(&path)).expect("a file"));
     std::thread::scope(|scope| {
         for log in &logs {
             scope.spawn(|| {
@@ -248,7 +250,7 @@ fn nodes_that_share_a_file_do_not_cut_each_others_lines() {
                 let (request, response) = fetch(50);
                 let draft = Draft::new(&context(ApiKey::Fetch, "c"), &request);
                 for _ in 0..200 {
-                    log.write(&draft, &ended(&response));
+                    log.write(|| draft.line(&ended(&response)));
                 }
                 log.flush();
             });

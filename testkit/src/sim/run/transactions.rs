@@ -43,7 +43,9 @@ impl RunPlan {
         let partitions = self.partitions.clamp(1, 3);
         let mut acts: Vec<(Duration, Act)> = Vec::new();
         for partition in 0..partitions {
-            let settings = ConsumerSettings { committed: true, ..ConsumerSettings::default() };
+            let near = self.racks.then_some(NodeId(2));
+            let settings =
+                ConsumerSettings { committed: true, near, ..ConsumerSettings::default() };
             acts.push((Duration::ZERO, Act::Consume { partition, settings }));
         }
         for at in 0..self.transactions {
