@@ -28,7 +28,11 @@ const WAIT: Duration = Duration::from_millis(500);
 pub fn measure(node: &Node, options: &Options, column: &mut Column) -> Result<()> {
     for partitions in &options.partitions {
         let topic = format!("idle-{partitions}");
-        node.create_topic(&topic, *partitions)?;
+        // Kafka makes no topic of 10,000 partitions by one request; the other rows are still wanted.
+        if let Err(error) = node.create_topic(&topic, *partitions) {
+            column.add(format!("idle poll of {partitions}"), error.to_string());
+            continue;
+        }
         let id = node.client()?.topic_id(&topic)?;
         for sessions in [true, false] {
             let polls = poll(node, options, id, *partitions, sessions)?;

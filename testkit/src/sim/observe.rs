@@ -18,6 +18,7 @@ use replication::trace::{Event, TraceSink};
 
 use super::disk::SimDisk;
 use super::links::TraceEntry;
+use super::node::RunningNode;
 use super::world::Simulation;
 use crate::invariants::{
     BatchEntry, BrokerFacts, ClusterFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
@@ -65,7 +66,7 @@ impl Simulation {
         let life = process.life;
         let broker_epoch = process.core.lifecycle.epoch();
         let fetchers = process.fetchers.clone();
-        let partitions = process.core.replicas.online_partitions();
+        let partitions = open_replicas(process);
         let mut online = BTreeSet::new();
         for partition in partitions {
             let name = &partition.id().topic_partition;
@@ -238,7 +239,7 @@ impl Simulation {
                 continue;
             };
             let _aside = node.disk.aside();
-            for partition in process.core.replicas.online_partitions() {
+            for partition in open_replicas(process) {
                 let replica = partition.lock();
                 let whole = read_batches(&replica, replica.log.log_start_offset())?;
                 let seen = self.checker.batches(node.id, partition.id());
@@ -254,6 +255,15 @@ impl Simulation {
         }
         self.checker.check_logs();
         self.fail_on_violation()
+    }
+}
+
+/// The replicas that serve. A broker that has closed its logs has none, though its process lives until the
+/// controller in it has handed over.
+fn open_replicas(process: &RunningNode) -> Vec<Arc<Partition<SimDisk>>> {
+    match process.closed_by {
+        Some(_) => Vec::new(),
+        None => process.core.replicas.online_partitions(),
     }
 }
 

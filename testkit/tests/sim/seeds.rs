@@ -73,6 +73,15 @@ fn a_disk_that_failed_and_was_not_met_yet_counts_as_a_process_that_ends() {
     without_single_calls(4881).expect("a run that holds");
 }
 
+/// Seeds 1293 and 1768: a broker stops while its controller leads the quorum. Its closed replicas refuse
+/// everything, and neither lead nor follow (I12).
+#[test]
+fn replicas_that_a_clean_stop_has_closed_count_as_down() {
+    for seed in [1293, 1768] {
+        Simulation::random(seed, &RunPlan::default()).expect("a run that holds");
+    }
+}
+
 /// What is never done proves nothing.
 #[test]
 fn random_runs_do_everything_that_they_may_do() {
