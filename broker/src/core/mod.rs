@@ -269,6 +269,7 @@ impl<D: Disk> BrokerCore<D> {
     pub fn forget_waiting(&self) {
         self.replicas.forget_waiting();
         self.groups.forget_waiting();
+        self.transactions.forget_waiting();
         self.producer_ids.forget_waiting();
     }
 

@@ -199,7 +199,8 @@ fn check_send(
             SendOutcome::Acked(base) if send.acks == -1 && !model.unclean_elections => {
                 let offset = Offset(base.get() + at as i64);
                 let is_there = at_offset.get(&offset) == Some(&value);
-                let was_cleaned = times == 0 && is_replaced(offset);
+                // What replaced it may be a late copy of itself.
+                let was_cleaned = (times == 0 || send.may_repeat) && is_replaced(offset);
                 if !is_there && !was_cleaned {
                     found.push(broken(
                         "I15",

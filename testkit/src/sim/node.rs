@@ -496,3 +496,11 @@ pub(super) fn raft_envelope(from: NodeId, to: NodeId, message: Bytes) -> Envelop
         payload: super::network::Payload::Raft(message),
     }
 }
+
+/// What waits holds the broker, and with it its memory and the locks of its directories.
+impl Drop for RunningNode {
+    fn drop(&mut self) {
+        self.core.forget_waiting();
+        drop(self.outbox.take());
+    }
+}

@@ -31,6 +31,8 @@ const MAX_RECORDS_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 struct Seen {
     life: u32,
+    /// For a last look, when its broker has let go of it.
+    partition: Arc<Partition<SimDisk>>,
     log_end: Offset,
     /// How often the cleaner had put a segment in.
     swaps: u64,
@@ -97,8 +99,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// A leader may learn of its ISR, commit a record, answer its producer and lose its log directory in one
-    /// step. There is no replica left to look at then, but its trace tells how far it came (I2).
+    /// A leader may learn of its ISR, append a record, commit it, answer its producer and lose its log directory in
+    /// one step. It has no role to look at then, but its trace tells how far it came, and its log with what (I2).
     fn observe_last_watermark(
         &mut self,
         id: NodeId,
@@ -112,10 +114,14 @@ impl Simulation {
         let Some(last) = with_last_watermark(&seen.facts, &partition.topic_partition, own) else {
             return;
         };
-        let high_watermark = last.high_watermark.min(seen.log_end);
-        let facts = ReplicaFacts { high_watermark, ..last };
+        // What cannot be read is not counted as committed.
+        let appended = read_batches(&seen.partition.lock(), seen.log_end).unwrap_or_default();
+        let log_end = appended.last().map_or(seen.log_end, |batch| batch.next);
+        let high_watermark = last.high_watermark.min(log_end);
+        let facts = ReplicaFacts { high_watermark, log_end, ..last };
         let wall_clock_ms = self.observer.clocks.get(&id).copied().unwrap_or(i64::MAX);
-        let change = LogChange { wall_clock_ms, is_last_word: true, ..LogChange::default() };
+        let change =
+            LogChange { appended, wall_clock_ms, is_last_word: true, ..LogChange::default() };
         self.checker.on_replica(id, partition, facts, change);
     }
 
@@ -175,7 +181,13 @@ impl Simulation {
             wall_clock_ms: self.observer.clocks.get(&id).copied().unwrap_or(i64::MAX),
             is_last_word: false,
         };
-        let seen = Seen { life, log_end: facts.log_end, swaps, facts: facts.clone() };
+        let seen = Seen {
+            life,
+            partition: partition.clone(),
+            log_end: facts.log_end,
+            swaps,
+            facts: facts.clone(),
+        };
         self.observer.seen.insert(key, seen);
         if let Some(attainable) = attainable {
             self.checker.on_isr_confirmed(id, partition.id(), facts.high_watermark, attainable);

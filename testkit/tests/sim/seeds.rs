@@ -58,6 +58,14 @@ fn what_a_leader_commits_in_the_step_that_ends_it_counts_with_the_isr_it_had_the
     Simulation::random(5327, &RunPlan::default()).expect("a run that holds");
 }
 
+/// Seeds 10816 and 10942: the same, by a leader that is its ISR alone and appended the record in that step too.
+#[test]
+fn what_a_leader_appends_and_commits_in_the_step_that_ends_it_counts_as_committed() {
+    Simulation::random(10816, &RunPlan { transactions: 2, ..RunPlan::default() })
+        .expect("I2 holds");
+    Simulation::random(10942, &RunPlan { racks: true, ..RunPlan::default() }).expect("I6 holds");
+}
+
 /// Seed 189 with eager cleaners: a cleaner puts segments in the place of others on a disk that has a flipped bit
 /// elsewhere. The checker reads the whole log anew then, and must not take the disk's lie for the broker's.
 #[test]
@@ -80,6 +88,26 @@ fn replicas_that_a_clean_stop_has_closed_count_as_down() {
     for seed in [1293, 1768] {
         Simulation::random(seed, &RunPlan::default()).expect("a run that holds");
     }
+}
+
+/// Seed 10415: a request that waited for the coordinator of transactions kept a stopped broker, and its lock.
+#[test]
+fn a_broker_that_ends_with_a_transaction_waiting_gives_its_directory_free() {
+    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    Simulation::random(10415, &plan).expect("a run that holds");
+}
+
+/// Seed 10739: the first try of a producer without idempotence comes after its second, which was acknowledged.
+#[test]
+fn a_record_may_be_cleaned_away_for_a_late_copy_of_itself() {
+    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    Simulation::random(10739, &plan).expect("a run that holds");
+}
+
+/// Seed 24301: no rule keeps what one disk alone had.
+#[test]
+fn no_bit_flips_in_the_only_copy_of_a_leader_that_may_go_on_alone() {
+    Simulation::random(24301, &RunPlan::default()).expect("a run that holds");
 }
 
 /// What is never done proves nothing.

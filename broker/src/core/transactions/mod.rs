@@ -110,6 +110,12 @@ impl<D: Disk> TransactionCoordinator<D> {
         coordinator
     }
 
+    /// Drops all transactions with everybody who waits, without an answer.
+    pub(super) fn forget_waiting(&self) {
+        let shards = std::mem::take(&mut *self.shards.write());
+        drop(shards);
+    }
+
     /// What it obeys.
     pub fn settings(&self) -> &TransactionSettings {
         &self.settings

@@ -43,12 +43,23 @@ impl Run<'_> {
                 self.later(*lasts, Undo::MendDisk(node));
             }
             Act::FailCall { fault, lasts, .. } => self.fail_call(node, fault, *lasts),
-            Act::FlipBit { place, lasts, .. } if self.may_lose(node) => {
+            Act::FlipBit { place, lasts, .. }
+                if self.may_lose(node) && !self.could_go_on_alone(node) =>
+            {
                 self.flip_bit(node, *place, *lasts)?;
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// A leader's batch that followers lack cannot be copied once a bit of it has flipped. Under
+    /// min.insync.replicas of 1 the leader goes on alone then, and all that it commits goes with its disk.
+    fn could_go_on_alone(&self, node: NodeId) -> bool {
+        let mut replicas =
+            (0..self.partitions()).filter_map(|index| self.simulation.replica(node, TOPIC, index));
+        self.min_isr == 1
+            && replicas.any(|facts| facts.is_leader && facts.high_watermark < facts.log_end)
     }
 
     fn flip_bit(&mut self, node: NodeId, place: u64, lasts: Duration) -> Result<()> {
