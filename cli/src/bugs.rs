@@ -1,7 +1,7 @@
 //! `--bug NAME`: a wrong rule of the past on a switch (`replication::bugs`), for `scenario run` and `sim`.
 //! Only a build with the feature `historical-bugs` has them; any other says how to make one.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use clap::Args;
 use replication::bugs::Bug;
 
@@ -29,11 +29,7 @@ impl BugArgument {
             };
             bugs.push(bug);
         }
-        ensure!(
-            bugs.is_empty() || cfg!(feature = "historical-bugs"),
-            "this build has no historical bugs; build one that has: \
-             cargo build -p highwater --features historical-bugs"
-        );
+        testkit::sim::bugs::ensure_built_in(&bugs)?;
         Ok(bugs)
     }
 
@@ -43,36 +39,12 @@ impl BugArgument {
     }
 }
 
-/// Has these bugs on in this thread, from now on.
-#[cfg(feature = "historical-bugs")]
-pub fn switch_on(bugs: &[Bug]) {
-    replication::bugs::set(bugs);
-}
-
-/// Has nothing on: in this build no bug can be asked for.
-#[cfg(not(feature = "historical-bugs"))]
-pub fn switch_on(_: &[Bug]) {}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn asked(name: &str) -> Result<Vec<Bug>> {
         BugArgument { names: vec![name.into()] }.bugs()
-    }
-
-    #[test]
-    fn a_build_without_the_bugs_says_how_to_make_one_with_them() {
-        let name = Bug::NoEpochFencing.description().name;
-        let answer = asked(name);
-        #[cfg(feature = "historical-bugs")]
-        assert_eq!(answer.expect("this build has them"), [Bug::NoEpochFencing]);
-        #[cfg(not(feature = "historical-bugs"))]
-        {
-            let error = answer.expect_err("this build has none").to_string();
-            assert!(error.contains("--features historical-bugs"), "{error}");
-        }
-        assert_eq!(BugArgument { names: vec![name.into()] }.typed(), " --bug no-epoch-fencing");
     }
 
     #[test]

@@ -1,56 +1,16 @@
-//! Histories of what clients did ([`testkit::history`]) as files: written by `sim` and `scenario run`, judged by
-//! `check --history`.
+//! `check --history`: judges a history of what clients did ([`testkit::history`]).
 
 use std::fs::File;
-use std::io::{BufReader, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::io::{BufReader, Write};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use testkit::history::{Recorder, check, line, read_history, write_history};
+use testkit::history::{check, line, read_history};
 
 /// Findings that are told; of the others only how many there are.
 const MOST_TOLD: usize = 20;
 /// Characters of a line that are told.
 const MOST_CHARACTERS: usize = 160;
-
-/// A file for a history, and who writes the history; or neither.
-#[derive(Debug)]
-pub struct HistoryFile(Option<(PathBuf, File, Recorder)>);
-
-impl HistoryFile {
-    /// Makes the file first: who cannot have it should not wait for what it is about.
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub fn create(path: Option<&Path>) -> Result<Self> {
-        let Some(path) = path else {
-            return Ok(Self(None));
-        };
-        let file =
-            File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-        Ok(Self(Some((path.to_owned(), file, Recorder::new()))))
-    }
-
-    /// Who writes the history down, if it is wanted.
-    pub fn recorder(&self) -> Option<Recorder> {
-        self.0.as_ref().map(|(_, _, recorder)| recorder.clone())
-    }
-
-    /// Writes what was done so far, if it is wanted.
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub fn write(self) -> Result<()> {
-        let Some((path, file, recorder)) = self.0 else {
-            return Ok(());
-        };
-        let operations = recorder.operations();
-        write_history(&operations, &mut BufWriter::new(file))
-            .with_context(|| format!("cannot write {}", path.display()))?;
-        eprintln!("{} lines in {}", operations.len(), path.display());
-        Ok(())
-    }
-}
 
 /// Reads a history and tells what is broken, with the lines that show it.
 ///
@@ -77,6 +37,9 @@ pub fn judge(path: &Path, out: &mut dyn Write) -> Result<()> {
         "{} records sent, {} of them acknowledged with acks=-1; {} polls of {} records",
         report.sent, report.acknowledged, report.polls, report.read
     )?;
+    if report.committed + report.aborted > 0 {
+        writeln!(out, "{} transactions committed, {} aborted", report.committed, report.aborted)?;
+    }
     if report.unseen > 0 {
         writeln!(out, "{} acknowledged records were read by nobody", report.unseen)?;
     }

@@ -10,6 +10,7 @@ mod history_file;
 mod kept_data;
 mod logging;
 mod ready;
+mod run_files;
 mod scenario;
 mod serve;
 mod settings;

@@ -1,20 +1,20 @@
 //! `highwater scenario`: the stories of `scenarios`, told line by line, in the simulator, by a real cluster
 //! or by Apache Kafka. A story that is not true ends with exit code 1 and its verdict.
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::io::Write;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use replication::bugs::Bug;
 use scenarios::{Broken, Scenario, TRANSCRIPT_SEED, find, keeps_from_reality, list, tell};
+use testkit::history::Recorder;
 use testkit::real::Cluster;
+use testkit::sim::bugs::switch_on;
 use testkit::sim::write_trace_lines;
 use testkit::stage::{KafkaStage, RealStage, SimStage};
 
-use crate::bugs::{BugArgument, switch_on};
-use crate::history_file::HistoryFile;
+use crate::bugs::BugArgument;
+use crate::run_files::RunFiles;
 
 /// What to do with the stories.
 #[derive(Debug, Subcommand)]
@@ -35,15 +35,10 @@ pub struct RunArguments {
     real: bool,
     /// Tell it with a cluster of Apache Kafka: needs Java, and refkafka where its sources are or where
     /// the variable REFKAFKA says.
-    #[arg(long, conflicts_with_all = ["real", "trace", "seed"])]
+    #[arg(long, conflicts_with_all = ["real", "trace", "seed", "names"])]
     kafka: bool,
-    /// Write every event of every node to this file as JSON Lines.
-    #[arg(long, value_name = "FILE")]
-    trace: Option<PathBuf>,
-    /// Write what the story's clients do to this file, as JSON Lines for `check --history` and for checkers from
-    /// outside. (Stories that delete records, or elect leaders uncleanly, lose some by right.)
-    #[arg(long, value_name = "FILE")]
-    history: Option<PathBuf>,
+    #[command(flatten)]
+    files: RunFiles,
     /// Where all chance comes from: the same seed tells the same story.
     #[arg(long, default_value_t = TRANSCRIPT_SEED)]
     seed: u64,
@@ -58,15 +53,13 @@ pub fn run(command: &ScenarioCommand) -> Result<()> {
         ScenarioCommand::List => write_list(&mut out),
         ScenarioCommand::Run(arguments) => {
             let scenario = find(&arguments.name)?;
-            let history = HistoryFile::create(arguments.history.as_deref())?;
-            let trace = arguments.trace.as_deref();
+            let (files, bugs) = (&arguments.files, arguments.bug.bugs()?);
+            files.create()?;
             if arguments.real {
-                run_real(scenario, trace, history, &mut out)
+                run_real(scenario, files, &mut out)
             } else if arguments.kafka {
-                run_kafka(scenario, history, &mut out)
+                run_kafka(scenario, files, &mut out)
             } else {
-                let bugs = arguments.bug.bugs()?;
-                let files = (trace, history);
                 run_simulated(scenario, arguments.seed, &bugs, files, &mut out)
             }
         }
@@ -86,40 +79,32 @@ fn write_list(out: &mut dyn Write) -> Result<()> {
     Ok(())
 }
 
-fn run_real(
-    scenario: &Scenario,
-    trace: Option<&Path>,
-    history: HistoryFile,
-    out: &mut dyn Write,
-) -> Result<()> {
+fn run_real(scenario: &Scenario, files: &RunFiles, out: &mut dyn Write) -> Result<()> {
     if let Some(ability) = keeps_from_reality(scenario) {
         bail!("{} wants {ability}, which only the simulator can", scenario.name);
     }
-    let file = trace.map(create_trace).transpose()?;
     let cluster = Cluster::builder().binary(std::env::current_exe()?);
     let mut stage = RealStage::start_with(scenario.needs, cluster)?;
-    history.recorder().into_iter().for_each(|recorder| stage.record_history(recorder));
+    let history = Recorder::new();
+    stage.record_history(history.clone());
     let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
-    if let Some(((path, mut file), written)) = file.zip(stage.trace_file()) {
+    files.write(&history, |file| {
+        let text = stage.trace_file().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
         // The nodes still run, and one may be in the middle of a line.
-        let text = std::fs::read_to_string(written)?;
-        let lines = text.trim_end_matches(|sign| sign != '\n');
-        file.write_all(lines.as_bytes())
-            .with_context(|| format!("cannot write {}", path.display()))?;
-        eprintln!("{} events in {}", lines.lines().count(), path.display());
-    }
-    history.write()?;
+        file.write_all(text.trim_end_matches(|sign| sign != '\n').as_bytes())
+    })?;
     verdict(scenario, told)
 }
 
-fn run_kafka(scenario: &Scenario, history: HistoryFile, out: &mut dyn Write) -> Result<()> {
+fn run_kafka(scenario: &Scenario, files: &RunFiles, out: &mut dyn Write) -> Result<()> {
     if let Some(ability) = scenario.demands.first() {
         bail!("{} wants {ability}, which nobody can with Kafka's processes", scenario.name);
     }
     let mut stage = KafkaStage::start_kafka(scenario.needs)?;
-    history.recorder().into_iter().for_each(|recorder| stage.record_history(recorder));
+    let history = Recorder::new();
+    stage.record_history(history.clone());
     let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
-    history.write()?;
+    files.write(&history, |_| Ok(()))?;
     verdict(scenario, told)
 }
 
@@ -127,27 +112,16 @@ fn run_simulated(
     scenario: &Scenario,
     seed: u64,
     bugs: &[Bug],
-    (trace, history): (Option<&Path>, HistoryFile),
+    files: &RunFiles,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let file = trace.map(create_trace).transpose()?;
     let mut stage = SimStage::start(scenario.needs, seed)?;
-    switch_on(bugs);
-    history.recorder().into_iter().for_each(|recorder| stage.record_history(recorder));
+    switch_on(bugs)?;
+    let history = Recorder::new();
+    stage.record_history(history.clone());
     let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
-    if let Some((path, file)) = file {
-        let entries = stage.simulation().events_since(0);
-        write_trace_lines(&entries, &mut BufWriter::new(file))
-            .with_context(|| format!("cannot write {}", path.display()))?;
-        eprintln!("{} events in {}", entries.len(), path.display());
-    }
-    history.write()?;
+    files.write(&history, |file| write_trace_lines(&stage.simulation().events_since(0), file))?;
     verdict(scenario, told)
-}
-
-/// Made first: who cannot have the trace should not wait for the story.
-fn create_trace(path: &Path) -> Result<(&Path, File)> {
-    Ok((path, File::create(path).with_context(|| format!("cannot write {}", path.display()))?))
 }
 
 /// Prints each line at once. Who closes the pipe has heard enough; the story's end still counts.
@@ -184,9 +158,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("trace.jsonl");
         let mut out = Vec::new();
-        let no_history = HistoryFile::create(None).expect("nothing to make");
-        let error = run_simulated(&scenario, 1, &[], (Some(&path), no_history), &mut out)
-            .expect_err("it is not true");
+        let files = RunFiles { trace: Some(path.clone()), history: None };
+        let error = run_simulated(&scenario, 1, &[], &files, &mut out).expect_err("it is not true");
         assert_eq!(error.to_string(), "H01 is not as it must be");
         let text = String::from_utf8(out).expect("text");
         let end = "verdict: NOT as it must be: not so: the moon is a broker\n";

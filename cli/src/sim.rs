@@ -7,11 +7,11 @@
 //! Seeds are handed out in order and every one that was begun is ended, so `--until-failure` names the
 //! smallest that fails, whatever the number of threads.
 
+mod plan;
 mod tally;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
@@ -21,12 +21,14 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::Bug;
 use scenarios::{Scenario, find, tell};
-use testkit::history::Recorder;
-use testkit::sim::{RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink};
+use testkit::sim::bugs::switch_on;
+use testkit::sim::{
+    Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink, write_trace_lines,
+};
 use testkit::stage::SimStage;
 
-use crate::bugs::{BugArgument, switch_on};
-use crate::history_file::HistoryFile;
+use crate::run_files::RunFiles;
+use plan::PlanArguments;
 use tally::{Done, Outcome, Tally};
 
 /// Runs without `--seeds` and `--until-failure`.
@@ -56,126 +58,21 @@ pub struct SimArguments {
     #[arg(long, value_name = "N", default_value_t = 300)]
     shrink_runs: usize,
     /// The seeds of this story, by its name, in place of random runs.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["trace", "history", "only_events"])]
     scenario: Option<String>,
-    /// Write what the producers and consumers of this one run do to this file, as JSON Lines for `check
-    /// --history` and for checkers from outside. (Compacted topics forget records by right.)
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "cleaning"])]
-    history: Option<PathBuf>,
-    #[command(flatten)]
-    plan: PlanArguments,
-}
-
-/// What a run does.
-#[derive(Clone, Debug, Args)]
-struct PlanArguments {
-    /// For how long things break, in simulated seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 6)]
-    duration: u64,
-    /// How long the healed cluster may take, in simulated seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 40)]
-    patience: u64,
-    /// Partitions of the topic.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=3))]
-    partitions: i32,
-    /// min.insync.replicas; 0 draws it.
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..=3))]
-    min_isr: i32,
-    /// Members of a classic consumer group.
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    members: usize,
-    /// Members of the new consumer protocol, which come and go.
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    subscribers: usize,
-    /// Producers of transactions, with as many consumers of what they commit as there are partitions.
-    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "unclean")]
-    transactions: usize,
-    /// Compacted topics and eager cleaners.
-    #[arg(long)]
-    cleaning: bool,
-    /// Nodes in racks, and consumers that read from the replica in theirs.
-    #[arg(long)]
-    racks: bool,
-    /// Allow unclean elections.
-    #[arg(long)]
-    unclean: bool,
     /// Only these of the run's events, by their numbers.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only_events: Vec<u32>,
     #[command(flatten)]
-    bug: BugArgument,
-}
-
-impl PlanArguments {
-    fn plan(&self) -> Result<RunPlan> {
-        let bugs = self.bug.bugs()?;
-        let plan = RunPlan {
-            duration: Duration::from_secs(self.duration),
-            patience: Duration::from_secs(self.patience),
-            partitions: self.partitions,
-            min_isr: self.min_isr,
-            members: self.members,
-            subscribers: self.subscribers,
-            transactions: self.transactions,
-            cleaning: self.cleaning,
-            racks: self.racks,
-            unclean: self.unclean,
-            ..RunPlan::default()
-        };
-        Ok(with_bugs(plan, bugs))
-    }
-
-    /// The options that make the same runs, what is usual left out.
-    fn typed(&self) -> String {
-        let mut options = String::new();
-        for (name, value, usual) in [
-            ("duration", self.duration, 6),
-            ("patience", self.patience, 40),
-            ("partitions", u64::from(self.partitions.unsigned_abs()), 1),
-            ("min-isr", u64::from(self.min_isr.unsigned_abs()), 0),
-            ("members", self.members as u64, 0),
-            ("subscribers", self.subscribers as u64, 0),
-            ("transactions", self.transactions as u64, 0),
-        ] {
-            if value != usual {
-                options += &format!(" --{name} {value}");
-            }
-        }
-        for (name, is_set) in
-            [("cleaning", self.cleaning), ("racks", self.racks), ("unclean", self.unclean)]
-        {
-            if is_set {
-                options += &format!(" --{name}");
-            }
-        }
-        options + &self.bug.typed()
-    }
-
-    /// The command that does the same with one seed.
-    fn repeat(&self, seed: u64, only: &[u32]) -> String {
-        let mut command = format!("highwater sim --seed {seed}{}", self.typed());
-        if !only.is_empty() {
-            let numbers: Vec<String> = only.iter().map(u32::to_string).collect();
-            command += &format!(" --only-events {}", numbers.join(","));
-        }
-        command
-    }
-}
-
-#[cfg(feature = "historical-bugs")]
-fn with_bugs(plan: RunPlan, bugs: Vec<Bug>) -> RunPlan {
-    RunPlan { bugs, ..plan }
-}
-
-#[cfg(not(feature = "historical-bugs"))]
-fn with_bugs(plan: RunPlan, _: Vec<Bug>) -> RunPlan {
-    plan
+    files: RunFiles,
+    #[command(flatten)]
+    plan: PlanArguments,
 }
 
 /// What is done with a seed.
 enum Work {
     /// A random run, perhaps with some of its events only.
-    Run { plan: RunPlan, only: BTreeSet<u32>, history: Option<Recorder> },
+    Run { plan: RunPlan, only: BTreeSet<u32>, recording: Option<Recording> },
     /// A story.
     Story { scenario: &'static Scenario, bugs: Vec<Bug> },
 }
@@ -191,9 +88,9 @@ impl Work {
 
     fn of_seed(&self, seed: u64) -> Outcome {
         let result = match self {
-            Work::Run { plan, only, history } => {
+            Work::Run { plan, only, recording } => {
                 let script = self.script(plan, only, seed);
-                play_and_record(&script, plan, history.as_ref()).map(|report| Done {
+                play_and_record(&script, plan, recording.as_ref()).map(|report| Done {
                     simulated: report.simulated,
                     steps: report.steps,
                     records: report.records as u64,
@@ -218,10 +115,16 @@ impl Work {
 fn tell_quietly(scenario: &Scenario, bugs: &[Bug], seed: u64) -> Result<Done, RunFailure> {
     let told = catch_unwind(AssertUnwindSafe(|| {
         let mut stage = SimStage::start(scenario.needs, seed)?;
-        switch_on(bugs);
+        switch_on(bugs)?;
         tell(scenario, &mut stage, &mut |_| {})?;
         let simulation = stage.simulation();
-        Ok(Done { simulated: simulation.now().0, steps: simulation.steps(), records: 0 })
+        let led =
+            simulation.cluster().partitions().filter(|(topic, ..)| !topic.name.starts_with("__"));
+        let ends = led.filter_map(|(topic, index, _)| {
+            simulation.replica(simulation.leads(&topic.name, index)?, &topic.name, index)
+        });
+        let records = ends.map(|facts| facts.log_end.get().unsigned_abs()).sum();
+        Ok(Done { simulated: simulation.now().0, steps: simulation.steps(), records })
     }));
     told.unwrap_or_else(|_| Err(anyhow::anyhow!("a panic"))).map_err(|error: anyhow::Error| {
         let whole = error.to_string();
@@ -237,31 +140,46 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         None => thread::available_parallelism().map_or(1, usize::from),
     };
     ensure!(jobs > 0, "--jobs must be at least 1");
-    let plan = &arguments.plan;
-    let only: BTreeSet<u32> = plan.only_events.iter().copied().collect();
+    let plan = arguments.plan.plan()?;
+    let only: BTreeSet<u32> = arguments.only_events.iter().copied().collect();
     ensure!(
         only.is_empty() || arguments.seed.is_some(),
         "--only-events are those of one run: name it with --seed"
     );
+    let files = &arguments.files;
     ensure!(
-        arguments.history.is_none() || arguments.seed.is_some(),
-        "--history is that of one run: name it with --seed"
+        !files.are_wanted() || arguments.seed.is_some(),
+        "a trace or a history is that of one run: name it with --seed"
     );
-    let history = HistoryFile::create(arguments.history.as_deref())?;
+    let recording = Recording::default();
     let work = match &arguments.scenario {
-        Some(name) => Work::Story { scenario: find(name)?, bugs: plan.bug.bugs()? },
-        None => Work::Run { plan: plan.plan()?, only, history: history.recorder() },
+        Some(name) => {
+            let usual = RunPlan { bugs: plan.bugs.clone(), ..RunPlan::default() };
+            ensure!(
+                plan == usual,
+                "a story has its own faults and clients: of their options it takes --bug alone"
+            );
+            Work::Story { scenario: find(name)?, bugs: usual.bugs }
+        }
+        None => Work::Run {
+            plan: plan.clone(),
+            only,
+            recording: files.are_wanted().then(|| recording.clone()),
+        },
     };
+    files.create()?;
     let repeat = |seed| match &arguments.scenario {
-        Some(name) => format!("highwater scenario run {name} --seed {seed}{}", plan.bug.typed()),
-        None => plan.repeat(seed, &plan.only_events),
+        Some(name) => {
+            format!("highwater scenario run {name} --seed {seed}{}", arguments.plan.bug.typed())
+        }
+        None => plan.command(seed, &arguments.only_events),
     };
     let tally = run_all(arguments, jobs, &work, &repeat);
-    history.write()?;
+    files.write(&recording.history, |file| write_trace_lines(&recording.trace.since(0), file))?;
     tally.finish(&repeat, &|seed| {
         let shrunk = work.smaller(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
-        let command = plan.repeat(seed, &numbers);
+        let command = plan.command(seed, &numbers);
         Some((shrunk, command))
     })
 }
@@ -313,43 +231,10 @@ fn run_all(
 mod tests {
     use super::*;
 
-    fn usual() -> PlanArguments {
-        PlanArguments {
-            duration: 6,
-            patience: 40,
-            partitions: 1,
-            min_isr: 0,
-            members: 0,
-            subscribers: 0,
-            transactions: 0,
-            cleaning: false,
-            racks: false,
-            unclean: false,
-            only_events: Vec::new(),
-            bug: BugArgument::default(),
-        }
-    }
-
-    #[test]
-    fn the_command_that_repeats_a_run_has_everything_that_is_not_usual() {
-        assert_eq!(usual().repeat(7, &[]), "highwater sim --seed 7");
-        let other = PlanArguments { partitions: 3, subscribers: 2, cleaning: true, ..usual() };
-        assert_eq!(
-            other.repeat(8, &[1, 12]),
-            "highwater sim --seed 8 --partitions 3 --subscribers 2 --cleaning --only-events 1,12"
-        );
-    }
-
-    #[test]
-    fn what_is_usual_here_is_what_is_usual_in_the_simulator() {
-        let (own, simulators) = (usual().plan().expect("a plan"), RunPlan::default());
-        assert_eq!(format!("{own:?}"), format!("{simulators:?}"));
-    }
-
     #[test]
     fn a_story_of_another_seed_is_told_and_its_claims_count() {
         let work = Work::Story { scenario: find("H01").expect("a story"), bugs: Vec::new() };
-        let told = work.of_seed(5).result.map(|done| done.simulated > Duration::ZERO);
+        let told = work.of_seed(5).result.map(|done| done.records > 0);
         assert!(told.is_ok_and(|passed| passed));
         let broken = Scenario {
             script: |story| {

@@ -1,4 +1,4 @@
-//! `highwater trace`: a trace of JSON Lines, as `scenario run --trace` writes it, made into something to look at.
+//! `highwater trace`: a trace of JSON Lines, as `--trace` writes it, made into something to look at or to judge.
 
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Write};
@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use testkit::trace::{html, mermaid, read_trace};
+use testkit::history::line;
+use testkit::trace::{TraceLine, html, mermaid, read_operations, read_trace};
 
 /// What to make of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -15,6 +16,8 @@ enum Form {
     Html,
     /// A Mermaid sequence diagram.
     Mermaid,
+    /// What the clients did, for `check --history` and for checkers from outside.
+    History,
 }
 
 /// Options of `trace`.
@@ -23,9 +26,6 @@ pub struct TraceArguments {
     /// The trace.
     file: PathBuf,
     /// What to make of it; written to standard output.
-    ///
-    /// A trace tells what brokers decide, not what clients did: `sim --history` and `scenario run --history`
-    /// write that, as a history for checkers.
     #[arg(long = "to", value_enum)]
     form: Form,
     /// Only what concerns this partition (as `t-0`), and events of nodes and the cluster.
@@ -40,19 +40,40 @@ pub struct TraceArguments {
 pub fn run(arguments: &TraceArguments) -> Result<()> {
     let path = arguments.file.display();
     let file = File::open(&arguments.file).with_context(|| format!("cannot read {path}"))?;
-    let mut lines = read_trace(BufReader::new(file)).with_context(|| format!("{path}"))?;
-    if let Some(wanted) = &arguments.partition {
-        let is_there = lines.iter().any(|line| line.partition().as_ref() == Some(wanted));
-        ensure!(is_there, "{path} has no event of partition {wanted}");
-        lines.retain(|line| line.partition().is_none_or(|partition| partition == *wanted));
-    }
+    let (file, partition) = (BufReader::new(file), arguments.partition.as_deref());
     let text = match arguments.form {
-        Form::Html => html(&lines, &path.to_string()),
-        Form::Mermaid => mermaid(&lines, arguments.most),
+        Form::Html => events(file, partition).map(|lines| html(&lines, &path.to_string())),
+        Form::Mermaid => events(file, partition).map(|lines| mermaid(&lines, arguments.most)),
+        Form::History => history(file, partition),
     };
+    let text = text.with_context(|| path.to_string())?;
     match std::io::stdout().write_all(text.as_bytes()) {
         // Who closes the pipe has seen enough.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         result => Ok(result?),
     }
+}
+
+fn events(file: BufReader<File>, partition: Option<&str>) -> Result<Vec<TraceLine>> {
+    let mut lines = read_trace(file)?;
+    if let Some(wanted) = partition {
+        let is_there = lines.iter().any(|line| line.partition().as_deref() == Some(wanted));
+        ensure!(is_there, "no event of partition {wanted}");
+        lines.retain(|line| line.partition().is_none_or(|partition| partition == wanted));
+    }
+    Ok(lines)
+}
+
+fn history(file: BufReader<File>, partition: Option<&str>) -> Result<String> {
+    let mut operations = read_operations(file)?;
+    ensure!(
+        !operations.is_empty(),
+        "no client writes or reads in it; only traces of `sim` and `scenario run` know their clients"
+    );
+    if let Some(wanted) = partition {
+        let is_there = operations.iter().any(|operation| operation.partition == wanted);
+        ensure!(is_there, "no operation on partition {wanted}");
+        operations.retain(|operation| [wanted, ""].contains(&operation.partition.as_str()));
+    }
+    Ok(operations.iter().map(|operation| line(operation) + "\n").collect())
 }

@@ -44,7 +44,8 @@ fn scenario_run_tells_the_kept_story_and_writes_its_trace_as_json_lines() {
     let leaders: Vec<&Value> =
         elected.filter(|event| event["partition"] == "t-0").map(|event| &event["to"]).collect();
     assert_eq!(leaders, [5, 4, -1, 4], "as the transcript has it");
-    assert!(events.iter().all(|event| event["why"].is_string() && event["rule"].is_string()));
+    let mut decisions = events.iter().filter(|line| line.get("operation").is_none());
+    assert!(decisions.all(|event| event["why"].is_string() && event["rule"].is_string()));
 }
 
 #[test]
@@ -138,6 +139,45 @@ fn a_run_and_a_story_leave_histories_that_check_judges_with_the_lines_that_show_
     let said = text(&output.stdout);
     assert!(said.contains("BROKEN not sent: t-0: \"p"), "{said}");
     assert!(said.contains("    {\"index\":") && said.contains("more"), "{said}");
+}
+
+#[test]
+fn the_trace_of_a_run_or_a_story_gives_its_history_with_the_transactions() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name).to_str().expect("a path").to_owned();
+    let (trace, history) = (path("trace.jsonl"), path("history.jsonl"));
+    for command in ["sim --seed 3 --transactions 2", "scenario run X03"] {
+        let words = command.split(' ').chain(["--trace", &trace, "--history", &history]);
+        assert!(highwater(&words.collect::<Vec<_>>()).status.success(), "{command}");
+        let exported = text(&highwater(&["trace", &trace, "--to", "history"]).stdout);
+        assert_eq!(exported, std::fs::read_to_string(&history).expect("a history"));
+        assert!(exported.contains(r#""read_committed":true"#), "{command}");
+        let said = text(&highwater(&["check", "--history", &history]).stdout);
+        assert!(
+            said.contains("transactions committed") && said.ends_with("nothing is broken\n"),
+            "{said}"
+        );
+        assert!(text(&highwater(&["trace", &trace, "--to", "mermaid"]).stdout).contains("t-0"));
+    }
+}
+
+#[test]
+fn a_historical_bug_breaks_a_story_and_a_run_that_hold_without_it() {
+    for (command, bug) in [
+        ("scenario run T01", "truncate-to-high-watermark"),
+        ("sim --seeds 3 --shrink-runs 0", "acked-by-append-alone"),
+    ] {
+        let mut words: Vec<&str> = command.split(' ').collect();
+        assert!(highwater(&words).status.success(), "{command}");
+        words.extend(["--bug", bug]);
+        let output = highwater(&words);
+        let said = text(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{said}");
+        assert!(
+            said.contains("verdict: NOT") || said.contains(&format!("--bug {bug}\n")),
+            "{said}"
+        );
+    }
 }
 
 /// Has a story told with these words behind `scenario run`, and its history judged.

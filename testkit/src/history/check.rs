@@ -1,6 +1,6 @@
 //! What must be true of every history, without a look into any broker. The rules are those of a log: what is
 //! acknowledged to acks=-1 stays (H01 as clients see it), a place has one record, a record has one place, and who reads
-//! gets everything in its order (I15).
+//! gets everything in its order (I15). Who reads committed records gets all of a transaction or nothing (X1, X2).
 //!
 //! A send that failed, that nobody knows the end of, or that asked for less than acks=-1 may be read or not.
 //! A partition whose records are deleted, cleaned, or begun anew under the same name breaks these rules by
@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::transactions::{Due, Transactions};
 use super::{Act, Operation, Phase, RecordName};
 
 /// What can be broken.
@@ -26,6 +27,10 @@ pub enum Rule {
     Gap,
     /// What is read was sent before.
     Unsent,
+    /// Who reads committed records gets nothing of a transaction that is open or aborted.
+    Uncommitted,
+    /// Who reads committed records gets everything of a transaction that is committed.
+    Torn,
 }
 
 impl fmt::Display for Rule {
@@ -37,6 +42,8 @@ impl fmt::Display for Rule {
             Rule::Order => "out of order",
             Rule::Gap => "gap",
             Rule::Unsent => "not sent",
+            Rule::Uncommitted => "not committed",
+            Rule::Torn => "torn transaction",
         })
     }
 }
@@ -73,6 +80,10 @@ pub struct Report {
     pub polls: usize,
     /// Records in them.
     pub read: usize,
+    /// Transactions that are known to be committed.
+    pub committed: usize,
+    /// Transactions that are known to be aborted.
+    pub aborted: usize,
 }
 
 /// A record at its place, and the line that says so.
@@ -105,6 +116,7 @@ struct Poll<'a> {
     /// What its process had read before, since it was assigned.
     after: Option<(i64, u64)>,
     records: &'a [(i64, RecordName)],
+    read_committed: bool,
 }
 
 /// The last reading of a process.
@@ -115,11 +127,13 @@ struct Last<'a> {
     line: u64,
     records: BTreeMap<i64, &'a RecordName>,
     has_failed: bool,
+    read_committed: bool,
 }
 
 /// A partition as its clients saw it.
-#[derive(Default)]
 struct Partition<'a> {
+    name: &'a str,
+    transactions: &'a Transactions<'a>,
     sent: Vec<SentRecord<'a>>,
     promises: Vec<Promise<'a>>,
     polls: Vec<Poll<'a>>,
@@ -135,24 +149,30 @@ struct Position {
 
 /// Judges a history.
 pub fn check(operations: &[Operation]) -> Report {
-    let partitions = gather(operations);
-    let mut report = Report::default();
-    for (name, partition) in &partitions {
-        partition.check(name, &mut report);
+    let transactions = Transactions::of(operations);
+    let (committed, aborted) = transactions.ended();
+    let mut report = Report { committed, aborted, ..Report::default() };
+    for partition in gather(operations, &transactions).values() {
+        partition.check(&mut report);
     }
     report
 }
 
-fn gather(operations: &[Operation]) -> BTreeMap<&str, Partition<'_>> {
+fn gather<'a>(
+    operations: &'a [Operation],
+    transactions: &'a Transactions<'a>,
+) -> BTreeMap<&'a str, Partition<'a>> {
     let mut partitions: BTreeMap<&str, Partition<'_>> = BTreeMap::new();
     let mut open: BTreeMap<u64, &Operation> = BTreeMap::new();
     let mut positions: BTreeMap<(u64, &str), Position> = BTreeMap::new();
     // Whether a write may be there twice is known at its end only.
     let repeats: BTreeSet<u64> = repeating(operations);
     for operation in operations {
-        let partition = partitions.entry(operation.partition.as_str()).or_default();
+        let name = operation.partition.as_str();
+        let partition =
+            partitions.entry(name).or_insert_with(|| Partition::new(name, transactions));
         let process = operation.process;
-        let place = (process, operation.partition.as_str());
+        let place = (process, name);
         if operation.phase == Phase::Invoke {
             open.insert(process, operation);
             if let Act::Send { records, .. } = &operation.act {
@@ -173,9 +193,9 @@ fn gather(operations: &[Operation]) -> BTreeMap<&str, Partition<'_>> {
             (Act::Assign { from }, Phase::Ok) => {
                 positions.insert(place, Position { next: *from, last: None });
             }
-            (Act::Poll { from, records, is_final }, phase) => {
+            (Act::Poll { from, records, is_final, read_committed }, phase) => {
                 if *is_final {
-                    partition.on_final(operation, begun, *from, records, phase == Phase::Ok);
+                    partition.on_final(operation, begun, *from, records, *read_committed);
                 }
                 if phase == Phase::Ok {
                     let first = Position { next: *from, last: None };
@@ -186,10 +206,11 @@ fn gather(operations: &[Operation]) -> BTreeMap<&str, Partition<'_>> {
                         covers_from: position.next,
                         after: position.last,
                         records,
+                        read_committed: *read_committed,
                     });
                     if let Some((offset, _)) = records.last() {
                         let last = Some((*offset, operation.index));
-                        *position = Position { next: offset + 1, last };
+                        *position = Position { next: offset.saturating_add(1), last };
                     }
                 }
             }
@@ -215,22 +236,32 @@ fn repeating(operations: &[Operation]) -> BTreeSet<u64> {
 }
 
 impl<'a> Partition<'a> {
+    fn new(name: &'a str, transactions: &'a Transactions<'a>) -> Self {
+        let (sent, promises, polls, lasts) = Default::default();
+        Self { name, transactions, sent, promises, polls, lasts }
+    }
+
+    fn due(&self, name: &'a RecordName, read_committed: bool) -> Due<'a> {
+        if read_committed { self.transactions.due(self.name, name) } else { Due::Plainly }
+    }
+
     fn on_final(
         &mut self,
         operation: &Operation,
         begun: u64,
         from: i64,
         records: &'a [(i64, RecordName)],
-        is_ok: bool,
+        read_committed: bool,
     ) {
-        let first = Last { begun, from, ..Last::default() };
+        let first = Last { begun, from, read_committed, ..Last::default() };
         let last = self.lasts.entry(operation.process).or_insert(first);
         last.line = operation.index;
-        last.has_failed |= !is_ok;
+        last.has_failed |= operation.phase != Phase::Ok;
         last.records.extend(records.iter().map(|(offset, name)| (*offset, name)));
     }
 
-    fn check(&self, name: &str, report: &mut Report) {
+    fn check(&self, report: &mut Report) {
+        let name = self.name;
         let mut found = Vec::new();
         let read = self.read();
         let known = self.known();
@@ -243,6 +274,7 @@ impl<'a> Partition<'a> {
         self.check_ends(&mut lost, &mut found);
         for poll in &self.polls {
             poll.check_order(&mut found);
+            self.check_committed(poll, &mut found);
             self.check_gaps(poll, &known, &read, &mut lost, &mut found);
         }
         let is_seen = |promise: &&Promise<'_>| match promise.offset {
@@ -335,6 +367,18 @@ impl<'a> Partition<'a> {
         }
     }
 
+    fn check_committed(&self, poll: &Poll<'a>, found: &mut Vec<Broken>) {
+        for (offset, name) in poll.records.iter().filter(|_| poll.read_committed) {
+            if let Some((why, lines)) = self.transactions.forbids(self.name, name, poll.line) {
+                found.push(Broken {
+                    rule: Rule::Uncommitted,
+                    what: format!("{} was read at {offset} as committed, but {why}", shown(name)),
+                    lines: sorted(lines.into_iter().chain([poll.line])),
+                });
+            }
+        }
+    }
+
     /// What was acknowledged before the last reading began is in it.
     fn check_ends(&self, lost: &mut BTreeSet<(i64, &'a RecordName)>, found: &mut Vec<Broken>) {
         for last in self.lasts.values().filter(|last| !last.has_failed) {
@@ -344,7 +388,8 @@ impl<'a> Partition<'a> {
                     Some(offset) => (last.records.get(&offset) == Some(&promise.name), offset),
                     None => (last.records.values().any(|name| *name == promise.name), -1),
                 };
-                if is_there || !lost.insert((place, promise.name)) {
+                let is_due = self.due(promise.name, last.read_committed) != Due::Not;
+                if is_there || !is_due || !lost.insert((place, promise.name)) {
                     continue;
                 }
                 let at = promise.offset.map_or(String::new(), |offset| format!(" at {offset}"));
@@ -378,22 +423,24 @@ impl<'a> Partition<'a> {
         let missing = known.range(poll.covers_from..*end);
         for (offset, told) in missing.filter(|(offset, _)| !got.contains(offset)) {
             let Some(told) = told.first() else { continue };
-            let was_read = read.contains(&(*offset, told.name));
-            if !was_read && !lost.insert((*offset, told.name)) {
-                continue;
-            }
-            let (rule, there) = if was_read {
-                (Rule::Gap, "others read it")
-            } else {
-                (Rule::Lost, "it was acknowledged, and nobody ever read it")
+            let before = poll.after.map(|(_, line)| line);
+            let (rule, there, line) = match self.due(told.name, poll.read_committed) {
+                Due::Committed { transaction, line } => {
+                    (Rule::Torn, format!("transaction {transaction} is committed"), Some(line))
+                }
+                Due::Plainly if read.contains(&(*offset, told.name)) => {
+                    (Rule::Gap, "others read it".into(), before)
+                }
+                Due::Plainly if lost.insert((*offset, told.name)) => {
+                    (Rule::Lost, "it was acknowledged, and nobody ever read it".into(), before)
+                }
+                Due::Plainly | Due::Not => continue,
             };
             let name = shown(told.name);
             found.push(Broken {
                 rule,
                 what: format!("a reader went on to {end} without {name} at {offset}; {there}"),
-                lines: sorted(
-                    poll.after.map(|(_, line)| line).into_iter().chain([told.line, poll.line]),
-                ),
+                lines: sorted(line.into_iter().chain([told.line, poll.line])),
             });
         }
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{Act, Operation, Phase, RecordName};
 
 /// A line's keys, in the order in which they are written.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Keys {
     index: u64,
     time: u64,
@@ -19,7 +19,12 @@ struct Keys {
     client: String,
     r#type: String,
     f: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     partition: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    transaction: Option<String>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    read_committed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     acks: Option<i16>,
     #[serde(default, skip_serializing_if = "is_false")]
@@ -47,30 +52,8 @@ const PHASES: [(Phase, &str); 4] =
 pub fn line(operation: &Operation) -> String {
     let partition = &operation.partition;
     let phase = operation.phase;
-    let (mut acks, mut from, mut final_, mut repeats) = (None, None, false, false);
-    let value = match &operation.act {
-        Act::Send { acks: wanted, records, may_repeat } => {
-            (acks, repeats) = (Some(*wanted), *may_repeat);
-            let sent = records.iter().map(|(offset, name)| match phase {
-                Phase::Ok => json!(["send", partition, [offset, name]]),
-                _ => json!(["send", partition, name]),
-            });
-            Value::Array(sent.collect())
-        }
-        Act::Poll { from: at, records, is_final } => {
-            (from, final_) = (Some(*at), *is_final);
-            match phase {
-                Phase::Ok => json!([["poll", { partition: records }]]),
-                _ => json!([["poll"]]),
-            }
-        }
-        Act::Assign { from: at } => {
-            from = Some(*at);
-            json!([partition])
-        }
-    };
     let found = PHASES.iter().find(|(known, _)| *known == phase);
-    let keys = Keys {
+    let mut keys = Keys {
         index: operation.index,
         time: operation.time,
         process: operation.process,
@@ -78,12 +61,35 @@ pub fn line(operation: &Operation) -> String {
         r#type: found.map_or("info", |(_, name)| name).to_owned(),
         f: operation.act.to_string(),
         partition: partition.clone(),
-        acks,
-        may_repeat: repeats,
-        from,
-        is_final: final_,
-        value,
         error: operation.error.clone(),
+        ..Keys::default()
+    };
+    keys.value = match &operation.act {
+        Act::Send { acks, records, may_repeat, transaction } => {
+            (keys.acks, keys.may_repeat) = (Some(*acks), *may_repeat);
+            keys.transaction.clone_from(transaction);
+            let sent = records.iter().map(|(offset, name)| match phase {
+                Phase::Ok => json!(["send", partition, [offset, name]]),
+                _ => json!(["send", partition, name]),
+            });
+            Value::Array(sent.collect())
+        }
+        Act::Poll { from, records, is_final, read_committed } => {
+            (keys.from, keys.is_final, keys.read_committed) =
+                (Some(*from), *is_final, *read_committed);
+            match phase {
+                Phase::Ok => json!([["poll", { partition: records }]]),
+                _ => json!([["poll"]]),
+            }
+        }
+        Act::Assign { from } => {
+            keys.from = Some(*from);
+            json!([partition])
+        }
+        Act::End { transaction, .. } => {
+            keys.transaction = Some(transaction.clone());
+            json!([])
+        }
     };
     // Strings and numbers only: there is nothing that JSON could not say.
     serde_json::to_string(&keys).unwrap_or_default()
@@ -147,15 +153,22 @@ fn parse(text: &str) -> Result<Option<Operation>> {
             acks: keys.acks.unwrap_or(-1),
             records: sent(&keys.partition, &keys.value, phase)?,
             may_repeat: keys.may_repeat,
+            transaction: keys.transaction,
         },
         "poll" => Act::Poll {
             from: keys.from.context("a poll from where?")?,
             records: polled(&keys.partition, &keys.value, phase)?,
             is_final: keys.is_final,
+            read_committed: keys.read_committed,
         },
         "assign" => Act::Assign { from: keys.from.context("an assignment to where?")? },
+        "commit" | "abort" => Act::End {
+            transaction: keys.transaction.context("the end of which transaction?")?,
+            commit: keys.f == "commit",
+        },
         _ => return Ok(None),
     };
+    ensure!(matches!(act, Act::End { .. }) || !keys.partition.is_empty(), "of which partition?");
     Ok(Some(Operation {
         index: keys.index,
         time: keys.time,

@@ -10,21 +10,24 @@
 //! | `process` | who; it does one thing at a time, and nothing more after an `info` | everywhere |
 //! | `client` | whose process it is: after an `info` a client has another process, and this name | everywhere |
 //! | `type` | `invoke`, then `ok`, `fail` (it certainly did not happen) or `info` (nobody knows) | everywhere |
-//! | `f` | `send`, `poll`, or `assign`: reading goes on elsewhere | everywhere |
-//! | `partition` | `topic-index` | everywhere |
+//! | `f` | `send`, `poll`, `assign` (reading goes on elsewhere), `commit` or `abort` | everywhere |
+//! | `partition` | `topic-index` | `send`, `poll`, `assign` |
 //! | `value` | what was done, see below | everywhere |
 //! | `acks` | -1, 0 or 1: only -1 makes a promise that survives a failover | `send` |
 //! | `may_repeat` | true when it was sent more than once without a sequence: it may be there twice | `send`, done |
+//! | `transaction` | a name of the transaction that no other one has | `send` within one, `commit`, `abort` |
+//! | `read_committed` | true when it reads what transactions have committed only | `poll` |
 //! | `from` | the offset from which on it reads | `poll`, `assign` |
 //! | `final` | true for what is read when everything is over: from there on to the end of the partition | `poll` |
 //! | `error` | why not | `fail`, `info` |
 //!
 //! `value` has the shape of Jepsen's micro-operations. A send of two records is
 //! `[["send","t-0","a"],["send","t-0","b"]]`, and acknowledged `[["send","t-0",[7,"a"]],["send","t-0",[8,"b"]]]`; a
-//! poll is `[["poll"]]`, and answered `[["poll",{"t-0":[[7,"a"],[8,"b"]]}]]`; an assignment is `["t-0"]`. A record is
-//! named by its value: text, `0x` and hexadecimal digits when it is none, `null` for a tombstone; an offset that the
-//! broker did not tell is `null`. Keys that say nothing are left out, and readers pass over keys that they do not
-//! know. This shape is kept: a later version may have more keys and more kinds of `f`, nothing else.
+//! poll is `[["poll"]]`, and answered `[["poll",{"t-0":[[7,"a"],[8,"b"]]}]]`; an assignment is `["t-0"]`, and the
+//! end of a transaction `[]`. A record is named by its value: text, `0x` and hexadecimal digits when it is none,
+//! `null` for a tombstone; an offset that the broker did not tell is `null`. Keys that say nothing are left out, and
+//! readers pass over keys that they do not know. This shape is kept: a later version may have more keys and more
+//! kinds of `f`, nothing else.
 //!
 //! An operation without a completion was under way when the history ended; it counts as `info`.
 
@@ -33,6 +36,7 @@ mod lines;
 mod recorder;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::fmt;
 
@@ -69,6 +73,8 @@ pub enum Act {
         records: Vec<(Option<i64>, RecordName)>,
         /// Whether it may be there twice.
         may_repeat: bool,
+        /// The transaction that it is part of.
+        transaction: Option<String>,
     },
     /// Reads on.
     Poll {
@@ -78,11 +84,20 @@ pub enum Act {
         records: Vec<(i64, RecordName)>,
         /// Whether it is of the last reading, of everything from `from` to the end.
         is_final: bool,
+        /// Whether it reads what transactions have committed only.
+        read_committed: bool,
     },
     /// Takes up another place.
     Assign {
         /// The next offset it reads.
         from: i64,
+    },
+    /// Ends a transaction, in all of its partitions.
+    End {
+        /// Which.
+        transaction: String,
+        /// Commit rather than abort.
+        commit: bool,
     },
 }
 
@@ -99,7 +114,7 @@ pub struct Operation {
     pub client: String,
     /// Its beginning or its end.
     pub phase: Phase,
-    /// The partition, `topic-index`.
+    /// The partition, `topic-index`; empty for the end of a transaction.
     pub partition: String,
     /// What.
     pub act: Act,
@@ -111,12 +126,26 @@ impl Act {
     /// A write that begins.
     pub fn send<V: AsRef<[u8]>>(acks: i16, values: &[V]) -> Act {
         let records = values.iter().map(|value| (None, name_of(Some(value.as_ref()))));
-        Act::Send { acks, records: records.collect(), may_repeat: false }
+        Act::Send { acks, records: records.collect(), may_repeat: false, transaction: None }
     }
 
     /// A read that begins.
     pub fn poll(from: i64) -> Act {
-        Act::Poll { from, records: Vec::new(), is_final: false }
+        Act::Poll { from, records: Vec::new(), is_final: false, read_committed: false }
+    }
+
+    /// A read of what transactions have committed that begins.
+    pub fn poll_committed(from: i64) -> Act {
+        Act::Poll { from, records: Vec::new(), is_final: false, read_committed: true }
+    }
+
+    /// The same write, as a part of this transaction.
+    #[must_use]
+    pub fn within(mut self, name: impl Into<String>) -> Act {
+        if let Act::Send { transaction, .. } = &mut self {
+            *transaction = Some(name.into());
+        }
+        self
     }
 
     /// The same write, acknowledged at this offset; negative for one that was not told.
@@ -146,6 +175,8 @@ impl fmt::Display for Act {
             Act::Send { .. } => "send",
             Act::Poll { .. } => "poll",
             Act::Assign { .. } => "assign",
+            Act::End { commit: true, .. } => "commit",
+            Act::End { commit: false, .. } => "abort",
         })
     }
 }

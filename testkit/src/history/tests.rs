@@ -1,5 +1,7 @@
 //! Each rule of a history is shown to fail, and each exception to hold; the lines are written and read back.
 
+mod transactions;
+
 use std::time::Duration;
 
 use super::*;
@@ -52,7 +54,11 @@ impl Told {
     }
 
     fn read_finally(&mut self, client: &str, from: i64, records: &[(i64, &str)]) {
-        self.answered(client, Act::Poll { from, records: Vec::new(), is_final: true }, records);
+        self.answered(
+            client,
+            Act::Poll { from, records: Vec::new(), is_final: true, read_committed: false },
+            records,
+        );
     }
 
     fn answered(&mut self, client: &str, act: Act, records: &[(i64, &str)]) {
@@ -147,7 +153,11 @@ fn what_is_written_is_read_back_whatever_the_values() {
     let odd = Act::send(-1, &[&b"\xff\x00"[..]]);
     told.begin("producer 1", odd.clone());
     let Act::Send { acks, records, .. } = odd.sent_at(5) else { panic!("a send") };
-    told.end("producer 1", Phase::Ok, Act::Send { acks, records, may_repeat: true });
+    told.end(
+        "producer 1",
+        Phase::Ok,
+        Act::Send { acks, records, may_repeat: true, transaction: None },
+    );
     told.begin("consumer", Act::poll(4));
     told.end(
         "consumer",
@@ -201,13 +211,21 @@ fn an_acknowledged_record_that_the_last_reading_does_not_have_is_lost() {
 fn the_last_reading_need_not_have_what_was_promised_by_one_broker_or_after_it_or_below_it() {
     let mut told = usual();
     told.sent("producer 1", 1, &["f"], 4);
-    told.begin("reader", Act::Poll { from: 3, records: Vec::new(), is_final: true });
+    told.begin(
+        "reader",
+        Act::Poll { from: 3, records: Vec::new(), is_final: true, read_committed: false },
+    );
     told.sent("producer 1", -1, &["g"], 4);
-    let read = Act::Poll { from: 3, records: vec![(3, Some("e".into()))], is_final: true };
+    let read = Act::Poll {
+        from: 3,
+        records: vec![(3, Some("e".into()))],
+        is_final: true,
+        read_committed: false,
+    };
     told.end("reader", Phase::Ok, read);
     assert_eq!(told.broken(), []);
     let mut failing = usual();
-    let last = Act::Poll { from: 0, records: Vec::new(), is_final: true };
+    let last = Act::Poll { from: 0, records: Vec::new(), is_final: true, read_committed: false };
     failing.begin("reader", last.clone());
     failing.end("reader", Phase::Fail, last);
     assert_eq!(failing.broken(), [], "a reading that failed tells nothing");
@@ -260,7 +278,11 @@ fn a_record_that_is_at_two_offsets_is_told_unless_it_was_sent_twice() {
     let act = Act::send(-1, &["a"]);
     repeated.begin("producer", act.clone());
     let records = vec![(Some(1), Some("a".into()))];
-    repeated.end("producer", Phase::Ok, Act::Send { acks: -1, records, may_repeat: true });
+    repeated.end(
+        "producer",
+        Phase::Ok,
+        Act::Send { acks: -1, records, may_repeat: true, transaction: None },
+    );
     repeated.polled("consumer", 0, &[(0, "a"), (1, "a")]);
     assert_eq!(repeated.broken(), []);
 }

@@ -493,7 +493,7 @@ pub(super) fn read_log_files(folder: &Path) -> Result<Vec<ReadRecord>> {
     Ok(records)
 }
 
-pub(super) fn partitions_of(
+pub(crate) fn partitions_of(
     metadata: &MetadataResponse,
     topic: &str,
 ) -> Vec<MetadataResponsePartition> {

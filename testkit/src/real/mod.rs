@@ -18,6 +18,7 @@ mod view;
 mod waits;
 
 pub use builder::ClusterBuilder;
+pub(crate) use cluster::partitions_of;
 pub use cluster::{Cluster, NodeId};
 pub use crew::{Crew, Hosting, NodeSpec, NodeState};
 pub use encryption::Encryption;

@@ -106,7 +106,8 @@ impl RecordedClient {
         self.recorder.assign(self.recorder.elapsed(), &self.name, &partition, offset);
         let (mut all, mut next) = (Vec::new(), offset);
         loop {
-            let act = Act::Poll { from: next, records: Vec::new(), is_final };
+            let act =
+                Act::Poll { from: next, records: Vec::new(), is_final, read_committed: false };
             self.recorder.begin(self.recorder.elapsed(), &self.name, &partition, act.clone());
             let read = self.fetch(topic, index, next);
             let at = self.recorder.elapsed();

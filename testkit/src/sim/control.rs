@@ -7,12 +7,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use broker::core::BrokerCore;
 use protocol::{NodeId, RequestBody, ResponseBody};
-use replication::time::Instant;
+use replication::time::{Instant, Now};
 use replication::trace::{Event, Why};
 
 use super::clients::RAW_CLIENT;
 use super::disk::{CrashKind, SimDisk};
 use super::network::{Address, HoldId, Kind, Payload, Plane, RpcAnswer, RpcRequest};
+use super::settle::Stirred;
 use super::world::{NodeEvent, Purpose, Simulation};
 
 /// How long a clean stop waits for another controller to take over.
@@ -33,7 +34,7 @@ impl Simulation {
         ensure!(node.running.is_none(), "node {id} runs already");
         node.start(&settings, &nodes, seed, &trace)?;
         self.note(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
-        self.settle(id)
+        self.settle(id, Stirred::BOTH)
     }
 
     /// Ends a node's process at once. What its disk keeps depends on the kind of crash.
@@ -93,7 +94,7 @@ impl Simulation {
         let process = self.process(id).with_context(|| format!("node {id} does not run"))?;
         process.stopping = true;
         process.core.clone().begin_stop();
-        self.settle(id)
+        self.settle(id, Stirred::BOTH)
     }
 
     /// Stops a node cleanly and waits for its end.
@@ -108,13 +109,12 @@ impl Simulation {
     }
 
     /// Ends a stopping process whose broker may go and whose controller leads no more.
-    pub(super) fn maybe_end_process(&mut self, id: NodeId) -> Result<()> {
-        let now = self.nodes[&id].clock.read();
+    pub(super) fn maybe_end_process(&mut self, id: NodeId, now: Now) -> Result<()> {
         let Some(process) = self.process(id).filter(|process| process.stopping) else {
             return Ok(());
         };
-        if process.closed_by.is_none() && process.core.may_stop() {
-            process.core.shut_down();
+        let closes = process.closed_by.is_none() && process.core.may_stop();
+        if closes {
             let patience = match process.controller.resign(&BTreeSet::new(), now) {
                 Some(_) => HANDOVER_PATIENCE,
                 None => Duration::ZERO,
@@ -122,11 +122,36 @@ impl Simulation {
             process.closed_by = Some(now.monotonic + patience);
         }
         let leads = process.controller.status().role == controller::quorum::QuorumRole::Leader;
-        if process.closed_by.is_some_and(|by| !leads || by <= now.monotonic) {
+        let ends = process.closed_by.is_some_and(|by| !leads || by <= now.monotonic);
+        if closes {
+            self.close_broker(id)?;
+        }
+        if ends {
             self.end_process(id)?;
             self.note(id, Event::NodeStopped { stopped: id, why: Why::ControlledShutdown });
         }
         Ok(())
+    }
+
+    /// In the order of the real host: first nothing comes in or goes out any more, then the logs are closed.
+    fn close_broker(&mut self, id: NodeId) -> Result<()> {
+        self.abandon_all_of(id);
+        let process = self.process(id).with_context(|| format!("node {id} does not run"))?;
+        let served = process.connections.all_gone();
+        process.broker_wake = Instant(Duration::MAX);
+        process.core.shut_down();
+        for rpc in served {
+            self.answer(rpc, RpcAnswer::Broken);
+        }
+        self.forget_replicas(id);
+        Ok(())
+    }
+
+    fn abandon_all_of(&mut self, id: NodeId) {
+        let own = self.rpcs.iter().filter(|(_, rpc)| rpc.from == Address::Node(id));
+        for rpc in own.map(|(rpc, _)| *rpc).collect::<Vec<_>>() {
+            self.abandon(rpc);
+        }
     }
 
     /// Keeps a node busy for as long as its disk took, and ends a broker that has no log directory left,
@@ -156,15 +181,7 @@ impl Simulation {
             self.active_controller = None;
         }
         // The system closes the connections of both directions.
-        let own: Vec<u64> = self
-            .rpcs
-            .iter()
-            .filter(|(_, rpc)| rpc.from == Address::Node(id))
-            .map(|(rpc, _)| *rpc)
-            .collect();
-        for rpc in own {
-            self.abandon(rpc);
-        }
+        self.abandon_all_of(id);
         let served: Vec<u64> =
             self.rpcs.iter().filter(|(_, rpc)| rpc.to == id).map(|(rpc, _)| *rpc).collect();
         for rpc in served {

@@ -1,36 +1,28 @@
-//! What a node's host does with what comes in, and everything that follows from it at once: requests
-//! go to the core or the controller, answers to whoever asked; then the controller is drained, due
-//! timers run, the core's wishes are carried out and the fetchers polled, until nothing is left.
+//! What a node's host does with what comes in: requests go to the core or the controller, answers to whoever
+//! asked. What follows from that is in `settle.rs`.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
+use broker::core::CallContext;
 use broker::core::host::CallError;
-use broker::core::{CallContext, Outcome};
 use controller::node::{MetadataRead, Reply, ReplyToken};
 use controller::records::{MetadataSnapshot, decode_batch};
 use controller::state::RequestContext;
 use controller::{ClusterImage, ImageDelta};
-use fetcher::request::{FETCH_VERSION, LIST_OFFSETS_VERSION};
-use fetcher::{FetcherRequest, FetcherResponse};
+use fetcher::FetcherResponse;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, RequestBody, ResponseBody};
-use replication::time::Instant;
 
 use super::links::{Action, Connection};
 use super::network::{Address, Envelope, Payload, RpcAnswer, RpcRequest};
-use super::node::{
-    ControllerEffects, LISTENER, ParkedRead, PendingCall, RunningNode, raft_envelope,
-};
-use super::sending::as_sent;
-use super::world::{NodeEvent, Purpose, Rpc, SPIN_LIMIT, Simulation, WorldEvent};
+use super::node::{LISTENER, ParkedRead, RunningNode};
+use super::settle::Stirred;
+use super::world::{NodeEvent, Purpose, Rpc, Simulation, WorldEvent};
 
 /// The pause before a call to the controller goes again.
 const CALL_PAUSE: Duration = Duration::from_millis(20);
 /// How long a controller keeps a reader of metadata waiting for something new.
 const READ_WAIT: Duration = Duration::from_millis(300);
-/// The most metadata in one answer, in bytes.
-const READ_BYTES: u64 = 1 << 20;
-const FAR: Instant = Instant(Duration::MAX);
 
 impl Simulation {
     /// The process of a node that runs.
@@ -52,7 +44,7 @@ impl Simulation {
             self.schedule(until, WorldEvent::Node { node: id, life, event });
             return Ok(());
         }
-        match event {
+        let stirred = match event {
             NodeEvent::Timer if is_this_life => {
                 // One that an earlier one took the place of must not arm another: they would add up.
                 let now = self.now();
@@ -63,6 +55,7 @@ impl Simulation {
                 {
                     return Ok(());
                 }
+                Stirred::default()
             }
             NodeEvent::Timer => return Ok(()),
             NodeEvent::Message(envelope) => {
@@ -72,10 +65,12 @@ impl Simulation {
                     self.refuse(envelope);
                     return Ok(());
                 }
+                let stirred = Stirred::by(&envelope.payload);
                 self.on_message(id, envelope)?;
+                stirred
             }
-        }
-        self.settle(id)
+        };
+        self.settle(id, stirred)
     }
 
     /// Nobody listens where the message went.
@@ -93,6 +88,7 @@ impl Simulation {
                     process.controller.on_raft_message(bytes, now)?;
                 }
             }
+            Payload::Request(_, request) if self.is_too_late(envelope.from, &request) => {}
             Payload::Request(rpc, request) => self.on_request(id, envelope.from, rpc, request),
             Payload::Answer(rpc, answer) => {
                 let asked = self.rpcs.get(&rpc).copied();
@@ -115,12 +111,26 @@ impl Simulation {
         Ok(())
     }
 
-    fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
+    /// See [`super::SimConfig::late_ends`].
+    fn is_too_late(&self, from: Address, request: &RpcRequest) -> bool {
+        let (Address::Client(id), RpcRequest::Kafka { body: RequestBody::EndTxn(end), .. }) =
+            (from, request)
+        else {
+            return false;
+        };
+        !self.config.late_ends
+            && self.transactor(id).is_some_and(|producer| producer.would_be_torn_by(end))
+    }
+
+    pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
         let now = self.nodes[&id].clock.read();
         let Some(process) = self.process(id) else {
             return;
         };
         match request {
+            RpcRequest::Kafka { .. } if process.closed_by.is_some() => {
+                self.answer(rpc, RpcAnswer::Broken);
+            }
             RpcRequest::Kafka { version, body } => {
                 process.connections.opened(rpc);
                 if !process.core.lifecycle.has_caught_up() {
@@ -222,7 +232,6 @@ impl Simulation {
 
     fn on_call_answer(&mut self, id: NodeId, call: u64, target: NodeId, answer: RpcAnswer) {
         let now = self.now();
-        let nodes = self.node_ids.clone();
         let Some(process) = self.process(id) else {
             return;
         };
@@ -241,26 +250,25 @@ impl Simulation {
                 return;
             }
             RpcAnswer::Call(Reply::NotController { leader, epoch }) => {
-                process.route.move_on(target, &nodes);
+                process.route.move_on(target);
                 if let Some(leader) = leader {
                     process.route.learn(leader, epoch);
                 }
             }
             RpcAnswer::Call(Reply::Failed(_)) => {}
-            _ => process.route.move_on(target, &nodes),
+            _ => process.route.move_on(target),
         }
         process.call_queue.push((again, call));
     }
 
     fn on_metadata_answer(&mut self, id: NodeId, target: NodeId, answer: RpcAnswer) -> Result<()> {
         let now = self.now();
-        let nodes = self.node_ids.clone();
         let Some(process) = self.process(id) else {
             return Ok(());
         };
         process.reading = None;
         let RpcAnswer::Read { read, high_watermark } = answer else {
-            process.route.move_on(target, &nodes);
+            process.route.move_on(target);
             process.read_again_at = now + CALL_PAUSE;
             return Ok(());
         };
@@ -294,291 +302,6 @@ impl Simulation {
                     self.observe(id)?;
                 }
             }
-        }
-        Ok(())
-    }
-
-    /// Lets a node do everything that follows from what came in.
-    pub(super) fn settle(&mut self, id: NodeId) -> Result<()> {
-        let now = self.nodes[&id].clock.read();
-        if let Some(process) = self.process(id)
-            && process.controller.next_wakeup() <= now.monotonic
-        {
-            process.controller.on_tick(now);
-        }
-        let mut rounds = 0;
-        loop {
-            let mut busy = self.drain_controller(id)?;
-            busy |= self.serve_early_requests(id);
-            busy |= self.run_core(id)?;
-            busy |= self.carry_out(id);
-            busy |= self.poll_fetchers(id);
-            busy |= self.send_calls(id);
-            busy |= self.read_metadata(id);
-            if !busy {
-                break;
-            }
-            rounds += 1;
-            ensure!(rounds < SPIN_LIMIT, "node {id} does not come to rest at {:?}", now.monotonic);
-        }
-        self.answer_reads(id)?;
-        self.maybe_end_process(id)?;
-        self.wait_for_disk(id)?;
-        self.arm_timer(id);
-        self.observe(id)
-    }
-
-    fn drain_controller(&mut self, id: NodeId) -> Result<bool> {
-        let now = self.nodes[&id].clock.read();
-        let Some(process) = self.process(id) else {
-            return Ok(false);
-        };
-        let mut effects = ControllerEffects::default();
-        process
-            .controller
-            .drain(now, &mut effects)
-            .with_context(|| format!("the controller of node {id} failed"))?;
-        let mut replies = Vec::new();
-        for (token, reply) in effects.replies {
-            if let Some((_, rpc)) = process.serving.remove(&token.0) {
-                replies.push((rpc, reply));
-            }
-        }
-        let status = process.controller.status();
-        let busy = !effects.messages.is_empty() || !replies.is_empty();
-        for (offset, epoch, records) in effects.committed {
-            let events = effects.events.remove(&Some(offset)).unwrap_or_default();
-            self.on_committed(id, offset, epoch, &records, events)?;
-        }
-        for event in effects.events.into_values().flatten() {
-            self.note(id, event);
-        }
-        if status.is_active {
-            self.on_active_controller(id, status.epoch);
-        }
-        for (to, message) in effects.messages {
-            self.transmit(raft_envelope(id, to, message));
-        }
-        for (rpc, reply) in replies {
-            self.answer(rpc, RpcAnswer::Call(reply));
-        }
-        Ok(busy)
-    }
-
-    /// Serves the requests that came before this run of the broker was known.
-    fn serve_early_requests(&mut self, id: NodeId) -> bool {
-        let Some(process) = self.process(id) else {
-            return false;
-        };
-        if process.unserved.is_empty() || !process.core.lifecycle.has_caught_up() {
-            return false;
-        }
-        for (from, rpc, version, body) in std::mem::take(&mut process.unserved) {
-            if self.rpcs.contains_key(&rpc) {
-                self.on_request(id, from, rpc, RpcRequest::Kafka { version, body });
-            }
-        }
-        true
-    }
-
-    fn run_core(&mut self, id: NodeId) -> Result<bool> {
-        let now = self.now();
-        let Some(process) = self.process(id) else {
-            return Ok(false);
-        };
-        if process.core_wake > now {
-            return Ok(false);
-        }
-        process.core_wake = FAR;
-        let core = process.core.clone();
-        let next = core.on_tick();
-        // The invariants compare what the cleaner leaves with what it found.
-        self.observe(id)?;
-        let next = next.min(self.clean(id, &core)?);
-        if let Some(process) = self.process(id) {
-            process.core_wake = process.core_wake.min(next);
-        }
-        Ok(true)
-    }
-
-    fn carry_out(&mut self, id: NodeId) -> bool {
-        let now = self.now();
-        let Some(process) = self.process(id) else {
-            return false;
-        };
-        let actions = process.outbox.take();
-        let busy = !actions.is_empty();
-        for action in actions {
-            match action {
-                Action::WakeBy(at) => {
-                    if let Some(process) = self.process(id) {
-                        process.core_wake = process.core_wake.min(at);
-                    }
-                }
-                Action::Call { client, version, request, timeout, reply } => {
-                    let call = self.next_rpc;
-                    self.next_rpc += 1;
-                    if let Some(process) = self.process(id) {
-                        let deadline = now + timeout;
-                        let pending = PendingCall { client, version, request, deadline, reply };
-                        process.calls.insert(call, pending);
-                        process.call_queue.push((now, call));
-                    }
-                }
-                Action::CallPeer { peer, version, request, timeout, reply } => {
-                    let request = RpcRequest::Kafka { version, body: request };
-                    let rpc = self.ask(Address::Node(id), peer, request, Purpose::Peer, timeout);
-                    if let Some(process) = self.process(id) {
-                        process.peer_calls.insert(rpc, reply);
-                    }
-                }
-                Action::Answer(rpc, outcome) => {
-                    let Some(process) = self.process(id) else {
-                        continue;
-                    };
-                    process.connections.answered(rpc);
-                    let answer = match outcome {
-                        Outcome::Answer(body) => as_sent(body, &process.core.replicas),
-                        Outcome::HeldBack(Some(body), _) => as_sent(body, &process.core.replicas),
-                        Outcome::HeldBack(None, _) | Outcome::NoResponse => RpcAnswer::Silent,
-                        Outcome::Close => RpcAnswer::Broken,
-                    };
-                    self.answer(rpc, answer);
-                }
-                Action::Abandon(rpc) => self.abandon(rpc),
-            }
-        }
-        busy
-    }
-
-    fn poll_fetchers(&mut self, id: NodeId) -> bool {
-        let now = self.now();
-        let timeout =
-            self.config.settings.answer_timeout + self.config.settings.replica_fetch_wait_max;
-        let Some(process) = self.process(id) else {
-            return false;
-        };
-        let fetchers = process.fetchers.clone();
-        let Some(access) = fetchers.access() else {
-            return false;
-        };
-        let epoch = process.core.lifecycle.epoch();
-        let requests = fetchers.with_slots(|slots| {
-            let mut requests = Vec::new();
-            for (key, slot) in slots.iter_mut() {
-                if slot.core.next_wakeup(now).is_some_and(|at| at <= now)
-                    && let Some(request) = slot.core.poll(&*access, epoch, now)
-                {
-                    requests.push((*key, request));
-                }
-            }
-            requests
-        });
-        let busy = !requests.is_empty();
-        for (key, request) in requests {
-            let (version, body) = match request {
-                FetcherRequest::Fetch(fetch) => (FETCH_VERSION, RequestBody::Fetch(fetch)),
-                FetcherRequest::ListOffsets(list) => {
-                    (LIST_OFFSETS_VERSION, RequestBody::ListOffsets(list))
-                }
-            };
-            let request = RpcRequest::Kafka { version, body };
-            let purpose = Purpose::Fetcher(key);
-            let rpc = self.ask(Address::Node(id), key.leader, request, purpose, timeout);
-            fetchers.with_slots(|slots| {
-                if let Some(slot) = slots.get_mut(&key) {
-                    slot.request = Some(rpc);
-                }
-            });
-        }
-        busy
-    }
-
-    fn send_calls(&mut self, id: NodeId) -> bool {
-        let now = self.now();
-        let nodes = self.node_ids.clone();
-        let timeout = self.config.settings.answer_timeout;
-        let Some(process) = self.process(id) else {
-            return false;
-        };
-        let (due, later): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut process.call_queue).into_iter().partition(|(at, _)| *at <= now);
-        process.call_queue = later;
-        let busy = !due.is_empty();
-        let mut sent = Vec::new();
-        for (_, call) in due {
-            let Some(pending) = process.calls.get(&call) else {
-                continue;
-            };
-            if now >= pending.deadline {
-                if let Some(pending) = process.calls.remove(&call) {
-                    (pending.reply)(Err(CallError::TimedOut));
-                }
-                continue;
-            }
-            let request = RpcRequest::Call {
-                client: pending.client.clone(),
-                version: pending.version,
-                body: pending.request.clone(),
-            };
-            sent.push((call, process.route.target(&nodes), request));
-        }
-        for (call, target, request) in sent {
-            self.ask(Address::Node(id), target, request, Purpose::Call(call), timeout);
-        }
-        busy
-    }
-
-    fn read_metadata(&mut self, id: NodeId) -> bool {
-        let now = self.now();
-        let nodes = self.node_ids.clone();
-        let timeout = self.config.settings.answer_timeout;
-        let Some(process) = self.process(id) else {
-            return false;
-        };
-        if process.reading.is_some() || process.read_again_at > now {
-            return false;
-        }
-        let target = process.route.target(&nodes);
-        let from = process.image.offset().next();
-        let rpc =
-            self.ask(Address::Node(id), target, RpcRequest::Read { from }, Purpose::Read, timeout);
-        if let Some(process) = self.process(id) {
-            process.reading = Some(rpc);
-        }
-        true
-    }
-
-    fn answer_reads(&mut self, id: NodeId) -> Result<()> {
-        let now = self.now();
-        let Some(process) = self.process(id) else {
-            return Ok(());
-        };
-        let status = process.controller.status();
-        if !status.is_voter {
-            // As the real one does: readers go to another controller.
-            for read in std::mem::take(&mut process.parked_reads) {
-                self.answer(read.rpc, RpcAnswer::Broken);
-            }
-            return Ok(());
-        }
-        let high_watermark = status.high_watermark;
-        let has_news = |from: Offset| high_watermark >= from.max(Offset(1));
-        let (ready, parked): (Vec<_>, Vec<_>) = std::mem::take(&mut process.parked_reads)
-            .into_iter()
-            .partition(|read| has_news(read.from) || read.until <= now);
-        process.parked_reads = parked;
-        let mut answers = Vec::new();
-        for read in ready {
-            let found = if has_news(read.from) {
-                process.controller.read_metadata(read.from, READ_BYTES)?
-            } else {
-                MetadataRead::Batches(Vec::new())
-            };
-            answers.push((read.rpc, RpcAnswer::Read { read: found, high_watermark }));
-        }
-        for (rpc, answer) in answers {
-            self.answer(rpc, answer);
         }
         Ok(())
     }

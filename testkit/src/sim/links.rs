@@ -159,12 +159,14 @@ impl Connections {
         }
     }
 
-    /// All clients are gone: the node dies.
-    pub(super) fn all_gone(&self) {
+    /// All clients are gone: the broker ends. Gives the numbers of their requests.
+    pub(super) fn all_gone(&self) -> Vec<u64> {
         let waiting = std::mem::take(&mut *self.waiting.lock());
+        let requests = waiting.keys().copied().collect();
         for callback in waiting.into_values().flatten() {
             callback();
         }
+        requests
     }
 }
 

@@ -5,7 +5,7 @@
 //! | file | what it is |
 //! |---|---|
 //! | `world.rs` | the queue of events, steps, questions and answers |
-//! | `deliver.rs` | what a node's host does with what comes in |
+//! | `deliver.rs`, `settle.rs` | what a node's host does with what comes in, and what follows from it |
 //! | `node.rs`, `links.rs` | one node and what its core sees of the host |
 //! | `control.rs` | starting, stopping, breaking, single requests |
 //! | `network.rs`, `disk.rs`, `quorum_storage.rs`, `clock.rs`, `random.rs` | what nodes stand on |
@@ -15,6 +15,7 @@
 //! | `run.rs`, `run/` | random runs: drawing, playing and shrinking them |
 //! | `trace_lines.rs` | the trace as JSON Lines |
 
+pub mod bugs;
 mod clients;
 mod clock;
 mod control;
@@ -29,6 +30,7 @@ mod quorum_storage;
 pub mod random;
 mod run;
 mod sending;
+mod settle;
 mod timer;
 mod trace_lines;
 mod world;
@@ -43,8 +45,8 @@ pub use network::{Address, Fate, HoldId, Kind, NetworkConfig, Pattern, Plane, Rp
 pub use node::{CLUSTER_ID, LISTENER, NodeSettings, RunningNode, SimNode, log_dir};
 pub use quorum_storage::SimQuorumStorage;
 pub use run::{
-    Event, Faults, RunFailure, RunPlan, RunReport, Script, Shrunk, Theme, play, play_and_record,
-    shrink,
+    Event, Faults, Recording, RunFailure, RunPlan, RunReport, Script, Shrunk, Theme, play,
+    play_and_record, shrink,
 };
 pub use trace_lines::write_trace_lines;
 pub use world::{SimConfig, Simulation};

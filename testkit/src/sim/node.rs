@@ -112,17 +112,18 @@ pub(super) struct PendingCall {
 }
 
 /// Which controller to ask.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Route {
-    pub(super) leader: Option<(NodeId, i32)>,
-    pub(super) next: usize,
+    nodes: Vec<NodeId>,
+    leader: Option<(NodeId, i32)>,
+    next: usize,
 }
 
 impl Route {
-    pub(super) fn target(&self, nodes: &[NodeId]) -> NodeId {
+    pub(super) fn target(&self) -> NodeId {
         match self.leader {
             Some((leader, _)) => leader,
-            None => nodes[self.next % nodes.len()],
+            None => self.nodes[self.next % self.nodes.len()],
         }
     }
 
@@ -132,11 +133,11 @@ impl Route {
         }
     }
 
-    pub(super) fn move_on(&mut self, from: NodeId, nodes: &[NodeId]) {
+    pub(super) fn move_on(&mut self, from: NodeId) {
         if self.leader.is_some_and(|(leader, _)| leader == from) {
             self.leader = None;
         }
-        let at = nodes.iter().position(|node| *node == from).unwrap_or(0);
+        let at = self.nodes.iter().position(|node| *node == from).unwrap_or(0);
         self.next = at + 1;
     }
 }
@@ -172,6 +173,8 @@ pub struct RunningNode {
     pub(super) call_queue: Vec<(Instant, u64)>,
     /// When the core wants to be called.
     pub(super) core_wake: Instant,
+    /// When the core, a fetcher, a call or the reader of metadata wants to be.
+    pub(super) broker_wake: Instant,
     /// When the node's timer goes off.
     pub(super) timer: Option<Instant>,
     /// Who waits for which decision.
@@ -296,13 +299,18 @@ impl SimNode {
             outbox,
             connections: Connections::default(),
             image: ClusterImage::default(),
-            route: Route { leader: None, next: self.id.get().unsigned_abs() as usize },
+            route: Route {
+                nodes: nodes.to_vec(),
+                leader: None,
+                next: self.id.get().unsigned_abs() as usize,
+            },
             reading: None,
             read_again_at: now.monotonic,
             calls: BTreeMap::new(),
             peer_calls: BTreeMap::new(),
             call_queue: Vec::new(),
             core_wake: now.monotonic,
+            broker_wake: now.monotonic,
             timer: None,
             serving: BTreeMap::new(),
             parked_reads: Vec::new(),

@@ -1,7 +1,7 @@
 //! Looks at a node after every step and tells the invariants what changed: each replica's marks, and
 //! what was appended to or cut from its log, read from the log itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -18,7 +18,6 @@ use replication::trace::{Event, TraceSink};
 
 use super::disk::SimDisk;
 use super::links::TraceEntry;
-use super::node::RunningNode;
 use super::world::Simulation;
 use crate::invariants::{
     BatchEntry, BrokerFacts, ClusterFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
@@ -68,9 +67,8 @@ impl Simulation {
         let life = process.life;
         let broker_epoch = process.core.lifecycle.epoch();
         let fetchers = process.fetchers.clone();
-        let partitions = open_replicas(process);
-        let mut online = BTreeSet::new();
-        for partition in partitions {
+        let partitions = process.core.replicas.online_partitions();
+        for partition in &partitions {
             let name = &partition.id().topic_partition;
             let cut_to = events
                 .iter()
@@ -78,17 +76,18 @@ impl Simulation {
                 .filter_map(|entry| cut_of(&entry.event, name))
                 .min();
             let sources = fetchers.sources(partition.id());
-            self.observe_replica(id, life, &partition, cut_to, |facts| {
+            self.observe_replica(id, life, partition, cut_to, |facts| {
                 facts.sources = sources;
                 facts.broker_epoch = broker_epoch;
             })?;
-            online.insert(partition.id().clone());
         }
         let gone: Vec<TopicIdPartition> = self
             .observer
             .seen
             .keys()
-            .filter(|(node, partition)| *node == id && !online.contains(partition))
+            .filter(|(node, partition)| {
+                *node == id && partitions.iter().all(|open| open.id() != partition)
+            })
             .map(|(_, partition)| partition.clone())
             .collect();
         for partition in gone {
@@ -247,11 +246,11 @@ impl Simulation {
     /// When a log changed behind the trace's back, or an invariant is broken.
     pub fn check_everything(&mut self) -> Result<()> {
         for node in self.nodes.values() {
-            let Some(process) = &node.running else {
+            let Some(process) = node.running().filter(|process| process.closed_by.is_none()) else {
                 continue;
             };
             let _aside = node.disk.aside();
-            for partition in open_replicas(process) {
+            for partition in process.core.replicas.online_partitions() {
                 let replica = partition.lock();
                 let whole = read_batches(&replica, replica.log.log_start_offset())?;
                 let seen = self.checker.batches(node.id, partition.id());
@@ -267,15 +266,6 @@ impl Simulation {
         }
         self.checker.check_logs();
         self.fail_on_violation()
-    }
-}
-
-/// The replicas that serve. A broker that has closed its logs has none, though its process lives until the
-/// controller in it has handed over.
-fn open_replicas(process: &RunningNode) -> Vec<Arc<Partition<SimDisk>>> {
-    match process.closed_by {
-        Some(_) => Vec::new(),
-        None => process.core.replicas.online_partitions(),
     }
 }
 

@@ -10,6 +10,7 @@ mod churn;
 mod decay;
 mod draw;
 mod event;
+mod options;
 mod perform;
 mod plan;
 mod shrink;
@@ -25,6 +26,7 @@ use protocol::{NodeId, Offset};
 use replication::time::Instant;
 
 use super::clients::TransactorSettings;
+use super::links::SimTrace;
 use super::world::{SimConfig, Simulation};
 use crate::history::Recorder;
 use crate::invariants::FaultModel;
@@ -49,6 +51,15 @@ pub struct RunReport {
     pub simulated: Duration,
     /// A hash over everything that was delivered.
     pub fingerprint: u64,
+}
+
+/// What is kept of one run, however it ends.
+#[derive(Clone, Debug, Default)]
+pub struct Recording {
+    /// What its nodes decided.
+    pub trace: SimTrace,
+    /// What its clients did.
+    pub history: Recorder,
 }
 
 /// A run under way.
@@ -107,7 +118,7 @@ impl Simulation {
     pub fn scripted_and_recorded(
         script: &Script,
         plan: &RunPlan,
-        history: Option<&Recorder>,
+        recording: Option<&Recording>,
     ) -> Result<RunReport> {
         let mut config = SimConfig::new(script.seed)
             .set("min.insync.replicas", script.min_isr)
@@ -115,10 +126,8 @@ impl Simulation {
         for (key, value) in &script.properties {
             config = config.set(key, value);
         }
-        #[cfg(feature = "historical-bugs")]
-        {
-            config.bugs = plan.bugs.clone();
-        }
+        config.bugs = plan.bugs.clone();
+        config.late_ends = plan.late_ends;
         config.network.latency_max = script.latency_max;
         config.settings.snapshots = script.snapshots;
         config.settings.racks = plan.racks;
@@ -126,8 +135,9 @@ impl Simulation {
             unclean_elections: plan.unclean,
             lossy_crashes: plan.faults.lossy_crashes,
         };
+        let trace = recording.map(|recording| recording.trace.clone()).unwrap_or_default();
         let mut run = Run {
-            simulation: Simulation::new(config)?,
+            simulation: Simulation::traced(config, trace)?,
             plan,
             done: Vec::new(),
             undos: BTreeMap::new(),
@@ -142,8 +152,8 @@ impl Simulation {
             is_unhurt: true,
             decayed: None,
         };
-        if let Some(recorder) = history {
-            run.simulation.record_history(recorder.clone());
+        if let Some(recording) = recording {
+            run.simulation.record_history(recording.history.clone());
         }
         run.play(script).map_err(|error| {
             let done = run.done.join("\n  ");

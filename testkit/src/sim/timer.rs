@@ -1,30 +1,36 @@
 //! When a simulated node wants to be called again.
 
 use protocol::NodeId;
+use replication::time::Instant;
 
+use super::node::RunningNode;
 use super::world::{NodeEvent, Simulation, WorldEvent};
 
-impl Simulation {
-    /// Has the node called when the next of its parts wants it.
-    pub(super) fn arm_timer(&mut self, id: NodeId) {
-        let now = self.now();
-        let Some(process) = self.process(id) else {
-            return;
-        };
-        let fetchers = process.fetchers.with_slots(|slots| {
+impl RunningNode {
+    /// When its broker has something to do though nothing comes.
+    pub(super) fn next_work_of_broker(&self, now: Instant) -> Instant {
+        let fetchers = self.fetchers.with_slots(|slots| {
             slots
                 .values()
                 .filter_map(|slot| slot.core.next_wakeup(now))
                 .filter(|at| *at > now)
                 .min()
         });
-        let calls = process.call_queue.iter().map(|(at, _)| *at).min();
-        let reading = process.reading.is_none().then_some(process.read_again_at);
-        let reads = process.parked_reads.iter().map(|read| read.until).min();
-        let mut next = process.core_wake.min(process.controller.next_wakeup());
-        for at in [fetchers, calls, reading, reads].into_iter().flatten() {
-            next = next.min(at);
-        }
+        let calls = self.call_queue.iter().map(|(at, _)| *at).min();
+        let reading = self.reading.is_none().then_some(self.read_again_at);
+        [fetchers, calls, reading].into_iter().flatten().fold(self.core_wake, Instant::min)
+    }
+}
+
+impl Simulation {
+    /// Has the node called when the next of its parts wants it.
+    pub(super) fn arm_timer(&mut self, id: NodeId) {
+        let Some(process) = self.process(id) else {
+            return;
+        };
+        let reads = process.parked_reads.iter().map(|read| read.until);
+        let next =
+            reads.fold(process.broker_wake.min(process.controller.next_wakeup()), Instant::min);
         if process.timer.is_some_and(|at| at <= next) {
             return;
         }

@@ -45,8 +45,11 @@ pub struct SimConfig {
     pub settings: NodeSettings,
     /// What may happen to the cluster.
     pub model: FaultModel,
-    /// The historical bugs that are on, in this simulation and its thread.
-    #[cfg(feature = "historical-bugs")]
+    /// Whether an EndTxn may arrive within a later transaction of a producer that does not raise its epoch. It has
+    /// the bytes of that transaction's own end, so every broker obeys it and tears the transaction (KIP-890). Without
+    /// this, such a request is lost: what X2 claims for those producers, it claims under that condition.
+    pub late_ends: bool,
+    /// The historical bugs that are on, in this simulation and its thread; see [`super::bugs`].
     pub bugs: Vec<replication::bugs::Bug>,
 }
 
@@ -63,7 +66,7 @@ impl SimConfig {
             },
             settings: NodeSettings::default(),
             model: FaultModel::default(),
-            #[cfg(feature = "historical-bugs")]
+            late_ends: false,
             bugs: Vec::new(),
         }
         .set("log.index.size.max.bytes", 64 * 1024)
@@ -167,9 +170,13 @@ impl Simulation {
     /// # Errors
     /// When a node does not start.
     pub fn new(config: SimConfig) -> Result<Self> {
+        Self::traced(config, SimTrace::default())
+    }
+
+    /// The same, with an empty trace that may outlive it.
+    pub(super) fn traced(config: SimConfig, trace: SimTrace) -> Result<Self> {
         // Also takes back what the simulation before had on.
-        #[cfg(feature = "historical-bugs")]
-        replication::bugs::set(&config.bugs);
+        super::bugs::switch_on(&config.bugs)?;
         let mut random = SimRandom::new(config.seed);
         let network = Network::new(config.network, random.fork());
         let time = VirtualTime::default();
@@ -190,7 +197,7 @@ impl Simulation {
             clients: BTreeMap::new(),
             history: None,
             raw_answers: BTreeMap::new(),
-            trace: SimTrace::default(),
+            trace,
             cluster: ClusterImage::default(),
             active_controller: None,
             checker: Checker::new(config.model),

@@ -23,7 +23,9 @@ use crate::client::{Client, batch_of};
 use crate::history::Recorder;
 use crate::online::Watcher;
 use crate::real::Message as Named;
-use crate::real::{Cluster, ClusterBuilder, FaultId, Harm, NodeState, OnSockets, Plane, Way};
+use crate::real::{
+    Cluster, ClusterBuilder, FaultId, Harm, NodeState, OnSockets, Plane, Way, partitions_of,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
@@ -383,10 +385,9 @@ impl<C: OnSockets> Stage for RealStage<C> {
             told = client.fetch(topic, 0, log_end)?;
         }
         let high_watermark = if told.error_code == 0 { told.high_watermark } else { -1 };
-        let known =
-            client.metadata()?.topics.into_iter().find(|it| it.name.as_deref() == Some(topic));
-        let known =
-            known.and_then(|known| known.partitions.into_iter().find(|it| it.partition_index == 0));
+        let known = partitions_of(&client.metadata()?, topic)
+            .into_iter()
+            .find(|it| it.partition_index == 0);
         let (leader_epoch, mut isr) =
             known.map_or((-1, Vec::new()), |known| (known.leader_epoch, known.isr_nodes));
         isr.retain(|_| leads);

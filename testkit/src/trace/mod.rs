@@ -1,17 +1,26 @@
-//! Traces as people and other tools read them: JSON Lines as they are written, a sequence diagram, a page.
+//! Traces as people and other tools read them: JSON Lines as they are written, a sequence diagram, a page, a history.
+//!
+//! Where the clients were ours, the events are followed by what those did: `{"operation":...}` around each line of
+//! their history ([`crate::history`]).
 
 mod html;
 mod mermaid;
 
 use std::collections::BTreeSet;
-use std::io::BufRead;
+use std::io::{self, BufRead, Write};
 
 use anyhow::{Context, Result};
 use replication::trace::Event;
 use serde::Deserialize;
+use serde_json::Value;
+
+use crate::history::{self, Operation};
 
 pub use html::html;
 pub use mermaid::mermaid;
+
+/// The key of a line that tells what a client did.
+const OPERATION: &str = "operation";
 
 /// One line of a trace: what a node decided, and when.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
@@ -53,17 +62,55 @@ impl TraceLine {
 /// The first line that is none, by its number.
 pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
     let mut lines: Vec<TraceLine> = Vec::new();
-    for (number, line) in from.lines().enumerate() {
-        let line = line?;
-        if !line.trim().is_empty() {
-            let read = serde_json::from_str(&line);
-            lines.push(read.with_context(|| format!("line {} is no event", number + 1))?);
+    for object in objects(from) {
+        let (number, object) = object?;
+        if object.get(OPERATION).is_none() {
+            lines.push(serde_json::from_value(object).with_context(|| no_event(number))?);
         }
     }
     lines.sort_by_key(|line| line.at_us);
     let first_us = lines.first().map_or(0, |line| line.at_us);
     lines.iter_mut().for_each(|line| line.at_us -= first_us);
     Ok(lines)
+}
+
+/// Adds to a trace what its clients did.
+///
+/// # Errors
+/// When `to` takes no more.
+pub fn write_operations(operations: &[Operation], to: &mut dyn Write) -> io::Result<()> {
+    for operation in operations {
+        writeln!(to, r#"{{"{OPERATION}":{}}}"#, history::line(operation))?;
+    }
+    to.flush()
+}
+
+/// Reads what a trace's clients did; nothing, of a trace that nodes alone have written.
+///
+/// # Errors
+/// The first line that is no JSON, or not of a history.
+pub fn read_operations(from: impl BufRead) -> Result<Vec<Operation>> {
+    let mut text = String::new();
+    for object in objects(from) {
+        if let Some(operation) = object?.1.get(OPERATION) {
+            text += &format!("{operation}\n");
+        }
+    }
+    history::read_history(text.as_bytes()).context("among the operations")
+}
+
+/// The lines that are not empty, with their numbers.
+fn objects(from: impl BufRead) -> impl Iterator<Item = Result<(u64, Value)>> {
+    let lines = (1..).zip(from.lines());
+    lines.filter(|(_, line)| !line.as_ref().is_ok_and(|line| line.trim().is_empty())).map(
+        |(number, line)| {
+            Ok((number, serde_json::from_str(&line?).with_context(|| no_event(number))?))
+        },
+    )
+}
+
+fn no_event(number: u64) -> String {
+    format!("line {number} is no event")
 }
 
 fn nodes(lines: &[TraceLine]) -> BTreeSet<i32> {

@@ -72,21 +72,21 @@ fn random_runs_find_every_bug_within_a_thousand_seeds() {
     let range = seeds();
     let only = std::env::var("HIGHWATER_BUG").ok();
     let mut missed = Vec::new();
-    println!("| bug | origin | seeds needed | found by |");
-    println!("|---|---|---|---|");
+    println!("| bug | origin | seeds needed | found by | the run |");
+    println!("|---|---|---|---|---|");
     for bug in Bug::ALL {
         let about = bug.description();
         if only.as_deref().is_some_and(|only| only != about.name) {
             continue;
         }
-        let (needed, by) = match find(bug, range.clone()) {
-            Some((seed, failure)) => ((seed - range.start + 1).to_string(), failure.by),
-            None => {
-                missed.push(about.name);
-                (format!("more than {}", range.end - range.start), String::new())
-            }
+        let Some((seed, RunFailure { by, .. })) = find(bug, range.clone()) else {
+            missed.push(about.name);
+            continue;
         };
-        println!("| {} | {} | {needed} | {by} |", about.name, about.origin);
+        let (needed, command) = (seed - range.start + 1, plan(bug).command(seed, &[]));
+        println!("| {} | {} | {needed} | {by} | `{command}` |", about.name, about.origin);
+        let without = RunPlan { bugs: Vec::new(), ..plan(bug) };
+        play(&without.script(seed), &without).expect("the same run holds without the bug");
     }
     assert!(missed.is_empty(), "not found by random runs: {missed:?}");
 }

@@ -2,22 +2,23 @@
 //! happens to the brokers, and recording changes nothing.
 
 use testkit::history::{Act, Phase, Recorder, Report, Rule, check, read_history, write_history};
-use testkit::sim::{RunPlan, Simulation, play_and_record};
+use testkit::sim::{Recording, RunPlan, Simulation, play_and_record};
 
 fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
-    let recorder = Recorder::new();
-    play_and_record(&plan.script(seed), plan, Some(&recorder)).expect("a run that goes well");
-    let report = check(&recorder.operations());
-    (recorder, report)
+    let recording = Recording::default();
+    play_and_record(&plan.script(seed), plan, Some(&recording)).expect("a run that goes well");
+    let report = check(&recording.history.operations());
+    (recording.history, report)
 }
 
 #[test]
 fn random_runs_leave_histories_in_which_nothing_is_broken() {
     for seed in 0..4 {
-        let plan = RunPlan { partitions: 2, ..RunPlan::default() };
+        let plan = RunPlan { partitions: 2, transactions: 2, ..RunPlan::default() };
         let (recorder, report) = recorded(seed, &plan);
         assert_eq!(report.broken, [], "seed {seed}");
         assert!(report.acknowledged > 5 && report.polls > 10, "seed {seed}: {report:?}");
+        assert!(report.committed > 0, "seed {seed}: {report:?}");
         assert_eq!(report.unseen, 0, "seed {seed}: the last reading has everything");
         let mut text = Vec::new();
         write_history(&recorder.operations(), &mut text).expect("memory takes it");
@@ -31,8 +32,8 @@ fn a_run_that_is_written_down_is_the_same_run() {
     let (first, _) = recorded(7, &plan);
     let (second, _) = recorded(7, &plan);
     assert_eq!(first.operations(), second.operations());
-    let recorder = Recorder::new();
-    let written = Simulation::scripted_and_recorded(&plan.script(7), &plan, Some(&recorder));
+    let recording = Recording::default();
+    let written = Simulation::scripted_and_recorded(&plan.script(7), &plan, Some(&recording));
     let other = Simulation::scripted(&plan.script(7), &plan);
     let fingerprint =
         |report: anyhow::Result<testkit::sim::RunReport>| report.expect("a run").fingerprint;

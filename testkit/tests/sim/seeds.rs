@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use testkit::sim::{Faults, RunPlan, RunReport, Simulation};
+use testkit::sim::{Faults, RunPlan, RunReport, Simulation, play};
 
 /// The seeds to run: those asked for, or these.
 fn seeds(usual: Range<u64>) -> Range<u64> {
@@ -108,6 +108,15 @@ fn a_record_may_be_cleaned_away_for_a_late_copy_of_itself() {
 #[test]
 fn no_bit_flips_in_the_only_copy_of_a_leader_that_may_go_on_alone() {
     Simulation::random(24301, &RunPlan::default()).expect("a run that holds");
+}
+
+/// Seed 30187: the first try of a commit comes when its producer, which keeps its epoch, is in a later transaction.
+#[test]
+fn a_late_end_tears_a_transaction_of_a_producer_that_does_not_raise_its_epoch() {
+    let plan = RunPlan { transactions: 2, ..RunPlan::default() };
+    Simulation::random(30187, &plan).expect("a run that holds");
+    let late = RunPlan { late_ends: true, ..plan };
+    assert_eq!(play(&late.script(30187), &late).expect_err("it is torn").by, "X2");
 }
 
 /// What is never done proves nothing.

@@ -32,6 +32,26 @@ const METADATA_STREAM: &str = "metadata-stream";
 const RAFT: &str = "raft";
 const ANSWER: &str = "answer:";
 
+impl Message {
+    /// The plane of those that nodes send of their own accord, each on one.
+    pub(super) fn only_plane(self) -> Option<Plane> {
+        let (Message::Request(key) | Message::Answer(key)) = self else {
+            return Some(Plane::Control);
+        };
+        match key {
+            ApiKey::Fetch
+            | ApiKey::ListOffsets
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::WriteTxnMarkers => Some(Plane::Data),
+            ApiKey::AlterPartition
+            | ApiKey::BrokerHeartbeat
+            | ApiKey::BrokerRegistration
+            | ApiKey::AllocateProducerIds => Some(Plane::Control),
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for Plane {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

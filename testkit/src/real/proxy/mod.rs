@@ -191,17 +191,26 @@ impl Faults {
     /// Puts a fault in force.
     ///
     /// # Errors
-    /// For what no proxy can do: lose parts of streams, be slower than [`LONGEST_LATENCY`].
+    /// For what no proxy can do: lose parts of streams, be slower than [`LONGEST_LATENCY`]; and for what would
+    /// never meet a message.
     pub fn add(&self, way: Way, harm: Harm) -> Result<FaultId> {
         match harm {
             Harm::Drop(message @ (Message::Raft | Message::MetadataStream)) => bail!(
                 "{message} goes on without end, so nothing can be missing in it: hold it, or cut the link"
             ),
+            Harm::Cut | Harm::Slow { .. } if way.from.is_some() && way.from == way.to => {
+                bail!("{way} is no link: name two different nodes")
+            }
             Harm::Slow { latency, bytes_per_second } => {
                 ensure!(latency <= LONGEST_LATENCY, "a latency of at most {LONGEST_LATENCY:?}");
                 ensure!(bytes_per_second != Some(0), "0 bytes a second would be a cut");
             }
-            Harm::Cut | Harm::Hold(_) | Harm::Drop(Message::Request(_) | Message::Answer(_)) => {}
+            Harm::Hold(message) | Harm::Drop(message) => {
+                if let Some((own, asked)) = message.only_plane().zip(way.plane) {
+                    ensure!(own == asked, "{message} travels on the {own} plane only");
+                }
+            }
+            Harm::Cut => {}
         }
         Ok(self.board.change(|table| table.add(way, harm)))
     }

@@ -244,5 +244,8 @@ fn faults_that_no_proxy_can_make_are_refused_with_the_reason() {
     assert!(refused(Way::default(), Harm::Drop(Message::Raft)).contains("raft"));
     let harm = Harm::Slow { latency: Duration::from_secs(61), bytes_per_second: None };
     assert!(refused(Way::default(), harm).contains("60s"));
+    assert!(refused(Way::between(1, 1), Harm::Cut).contains("two different nodes"));
+    let harm = Harm::Hold(Message::Request(ApiKey::AlterPartition));
+    assert!(refused(Way::default().on(Plane::Data), harm).contains("control plane only"));
     assert!(proxy.faults().list().is_empty());
 }

@@ -5,9 +5,9 @@
 use protocol::messages::FetchResponse;
 use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition};
 
-use super::{Client, Effect, Simulation};
+use super::{Client, Effect, SimConsumer, Simulation};
 use crate::history::{Act, Phase, RecordName, Recorder, name_of};
-use crate::invariants::{SendOutcome, SendRecord};
+use crate::invariants::{SendOutcome, SendRecord, TxnEvent, TxnName};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -52,14 +52,19 @@ fn named(records: &[(Offset, bytes::Bytes)]) -> Vec<(i64, RecordName)> {
     records.iter().map(|(offset, value)| (offset.get(), name_of(Some(value)))).collect()
 }
 
+/// What histories call a transaction.
+pub(super) fn transaction_name((client, number): TxnName) -> String {
+    format!("{client}-{number}")
+}
+
 /// How a send ended.
-fn ended(sent: &SendRecord) -> (Phase, Act, Option<String>) {
+fn ended(begun: Act, sent: &SendRecord) -> (Phase, Act, Option<String>) {
     let (phase, base, error) = match sent.outcome {
         SendOutcome::Acked(base) => (Phase::Ok, base.get(), None),
         SendOutcome::Failed => (Phase::Fail, -1, Some("refused".to_owned())),
         SendOutcome::Unknown => (Phase::Info, -1, Some("not acknowledged".to_owned())),
     };
-    let mut act = Act::send(sent.acks, &sent.values).sent_at(base);
+    let mut act = begun.sent_at(base);
     if let Act::Send { may_repeat, .. } = &mut act {
         *may_repeat = sent.may_repeat;
     }
@@ -85,11 +90,8 @@ impl Simulation {
             Some(Client::Transactor(producer)) => {
                 self.record_producer(history, id, producer.sending(), effects);
             }
-            // What it passes over by right would be a gap.
-            Some(Client::Consumer(consumer)) if !consumer.reads_committed() => {
-                let partition = name(consumer.partition());
-                let position = consumer.position().get();
-                self.record_consumer(history, id, &partition, position, answer, effects);
+            Some(Client::Consumer(consumer)) => {
+                self.record_consumer(history, id, consumer, answer, effects);
             }
             _ => {}
         }
@@ -103,16 +105,27 @@ impl Simulation {
         effects: &[Effect],
     ) {
         let (at, client) = (self.now().0, format!("producer {id}"));
+        let end = |name, commit| Act::End { transaction: transaction_name(name), commit };
         for effect in effects {
             match effect {
                 Effect::Send { body: RequestBody::Produce(_), .. } => {
-                    if let (None, Some((partition, act))) = (history.open(&client), &sending) {
+                    // The end of a transaction stays open when its producer is fenced.
+                    let is_again = matches!(history.open(&client), Some(Act::Send { .. }));
+                    if !is_again && let Some((partition, act)) = &sending {
                         history.begin(at, &client, &name(partition), act.clone());
                     }
                 }
                 Effect::Sent(sent) => {
-                    let (phase, act, error) = ended(sent);
-                    history.end(at, &client, phase, act, error);
+                    if let Some(begun @ Act::Send { .. }) = history.open(&client) {
+                        let (phase, act, error) = ended(begun, sent);
+                        history.end(at, &client, phase, act, error);
+                    }
+                }
+                Effect::Transaction(name, TxnEvent::Asks { commit }) => {
+                    history.begin(at, &client, "", end(*name, *commit));
+                }
+                Effect::Transaction(name, TxnEvent::Told { commit }) => {
+                    history.end(at, &client, Phase::Ok, end(*name, *commit), None);
                 }
                 _ => {}
             }
@@ -123,12 +136,12 @@ impl Simulation {
         &self,
         history: &Recorder,
         id: u32,
-        partition: &str,
-        position: i64,
+        consumer: &SimConsumer,
         answer: Answer,
         effects: &[Effect],
     ) {
         let (at, client) = (self.now().0, format!("consumer {id}"));
+        let (partition, position) = (&name(consumer.partition()), consumer.position().get());
         let mut is_set_back = false;
         for effect in effects {
             match effect {
@@ -158,7 +171,8 @@ impl Simulation {
         let fetches =
             |effect: &Effect| matches!(effect, Effect::Send { body: RequestBody::Fetch(_), .. });
         if effects.iter().any(fetches) {
-            history.begin(at, &client, partition, Act::poll(position));
+            let poll = if consumer.reads_committed() { Act::poll_committed } else { Act::poll };
+            history.begin(at, &client, partition, poll(position));
         }
     }
 
@@ -175,7 +189,12 @@ impl Simulation {
         history.assign(self.now().0, &client, &partition, 0);
         let mut next = 0;
         loop {
-            let act = Act::Poll { from: next, records: Vec::new(), is_final: true };
+            let act = Act::Poll {
+                from: next,
+                records: Vec::new(),
+                is_final: true,
+                read_committed: false,
+            };
             history.begin(self.now().0, &client, &partition, act.clone());
             let read = self.read_once(leader, topic, index, next);
             let at = self.now().0;

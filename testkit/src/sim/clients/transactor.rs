@@ -9,13 +9,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::{AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse};
+use protocol::messages::{
+    AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse, InitProducerIdResponse,
+};
 use protocol::records::{BatchBuilder, ProducerStamp};
 use protocol::{
     ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, ResponseBody, TopicIdPartition,
 };
 use replication::time::Now;
 
+use super::recording::transaction_name;
 use super::requests::{Coordinated, found};
 use super::transactions::{Asker, add, end, init, write};
 use super::{Effect, LeaderView, PATIENCE};
@@ -185,8 +188,19 @@ impl SimTransactor {
 
     /// The batch that it writes just now, and where to.
     pub(super) fn sending(&self) -> Option<(&TopicIdPartition, Act)> {
-        let batch = self.open.as_ref()?.batch.as_ref()?;
-        Some((&self.views[batch.partition].partition, Act::send(-1, &batch.values)))
+        let open = self.open.as_ref()?;
+        let batch = open.batch.as_ref()?;
+        let act = Act::send(-1, &batch.values).within(transaction_name((self.client, open.number)));
+        Some((&self.views[batch.partition].partition, act))
+    }
+
+    /// Whether this request of an earlier transaction would be taken for an end of the open one that it has not
+    /// asked for.
+    pub(in crate::sim) fn would_be_torn_by(&self, end: &EndTxnRequest) -> bool {
+        let named = (ProducerId(end.producer_id), ProducerEpoch(end.producer_epoch));
+        !self.settings.raises_epoch
+            && self.producer == Some(named)
+            && self.open.as_ref().is_some_and(|open| open.end != Some((end.committed, true)))
     }
 
     pub(super) fn on_wake(&mut self, now: Now) -> Vec<Effect> {

@@ -89,7 +89,7 @@ impl Faults {
 }
 
 /// What a random run does.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunPlan {
     /// For how long faults happen, in virtual time.
     pub duration: Duration,
@@ -121,8 +121,9 @@ pub struct RunPlan {
     /// Whether nodes are in racks, and two consumers more read from the replicas in theirs (KIP-392); one of them asks
     /// where its epoch ends instead of telling it (KIP-320).
     pub racks: bool,
+    /// See [`crate::sim::SimConfig::late_ends`]. Runs with it are meant to fail now and then.
+    pub late_ends: bool,
     /// The historical bugs that are on.
-    #[cfg(feature = "historical-bugs")]
     pub bugs: Vec<replication::bugs::Bug>,
 }
 
@@ -143,7 +144,7 @@ impl Default for RunPlan {
             transactions: 0,
             cleaning: false,
             racks: false,
-            #[cfg(feature = "historical-bugs")]
+            late_ends: false,
             bugs: Vec::new(),
         }
     }

@@ -5,11 +5,10 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::super::world::Simulation;
-use super::RunReport;
 use super::draw::Script;
 use super::event::Event;
 use super::plan::RunPlan;
-use crate::history::Recorder;
+use super::{Recording, RunReport};
 use crate::invariants::Violation;
 
 /// Why a run failed.
@@ -44,17 +43,18 @@ pub fn play(script: &Script, plan: &RunPlan) -> Result<RunReport, RunFailure> {
     play_and_record(script, plan, None)
 }
 
-/// Plays a script and writes down what its clients do, also when it fails.
+/// Plays a script and writes down what its nodes and clients do, also when it fails.
 ///
 /// # Errors
 /// How it failed.
 pub fn play_and_record(
     script: &Script,
     plan: &RunPlan,
-    history: Option<&Recorder>,
+    recording: Option<&Recording>,
 ) -> Result<RunReport, RunFailure> {
-    let ran =
-        catch_unwind(AssertUnwindSafe(|| Simulation::scripted_and_recorded(script, plan, history)));
+    let ran = catch_unwind(AssertUnwindSafe(|| {
+        Simulation::scripted_and_recorded(script, plan, recording)
+    }));
     match ran {
         Ok(Ok(report)) => Ok(report),
         Ok(Err(error)) => {

@@ -1,0 +1,354 @@
+//! Everything that follows at once from what came to a node: the controller is drained, due timers run, the core's
+//! wishes are carried out and the fetchers polled, until nothing is left.
+//!
+//! A node's controller and its broker meet on the network only, so the one that got nothing and has nothing due
+//! cannot have changed. It is neither run nor looked at: most steps are heartbeats of the quorum.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use broker::core::Outcome;
+use broker::core::host::CallError;
+use controller::node::MetadataRead;
+use fetcher::FetcherRequest;
+use fetcher::request::{FETCH_VERSION, LIST_OFFSETS_VERSION};
+use protocol::{NodeId, Offset, RequestBody};
+use replication::time::Instant;
+
+use super::links::Action;
+use super::network::{Address, Payload, RpcAnswer, RpcRequest};
+use super::node::{ControllerEffects, PendingCall, raft_envelope};
+use super::sending::as_sent;
+use super::world::{Purpose, SPIN_LIMIT, Simulation};
+
+/// The most metadata in one answer, in bytes.
+const READ_BYTES: u64 = 1 << 20;
+const FAR: Instant = Instant(Duration::MAX);
+
+/// Which parts of a node got something.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stirred {
+    pub(super) controller: bool,
+    pub(super) broker: bool,
+}
+
+impl Stirred {
+    pub(super) const BOTH: Stirred = Stirred { controller: true, broker: true };
+
+    pub(super) fn by(payload: &Payload) -> Stirred {
+        match payload {
+            Payload::Request(_, RpcRequest::Kafka { .. }) | Payload::Answer(..) => {
+                Stirred { controller: false, broker: true }
+            }
+            Payload::Request(..) | Payload::Raft(_) => Stirred { controller: true, broker: false },
+            Payload::Close(_) => Stirred::BOTH,
+        }
+    }
+}
+
+impl Simulation {
+    /// Lets a node do everything that follows from what came in, and what is due.
+    pub(super) fn settle(&mut self, id: NodeId, stirred: Stirred) -> Result<()> {
+        let now = self.nodes[&id].clock.read();
+        let Some(process) = self.process(id) else {
+            return Ok(());
+        };
+        let ticks = process.controller.next_wakeup() <= now.monotonic;
+        if ticks {
+            process.controller.on_tick(now);
+        }
+        let controller = stirred.controller || ticks || process.stopping;
+        let broker =
+            process.closed_by.is_none() && (stirred.broker || process.broker_wake <= now.monotonic);
+        let reads =
+            controller || process.parked_reads.iter().any(|read| read.until <= now.monotonic);
+        if controller {
+            self.drain_controller(id)?;
+        }
+        if broker {
+            self.run_broker(id)?;
+        }
+        if reads {
+            self.answer_reads(id)?;
+        }
+        if broker {
+            self.wait_for_disk(id)?;
+            self.observe(id)?;
+        }
+        self.maybe_end_process(id, now)?;
+        self.arm_timer(id);
+        Ok(())
+    }
+
+    fn run_broker(&mut self, id: NodeId) -> Result<()> {
+        let now = self.now();
+        for round in 1.. {
+            let mut busy = self.serve_early_requests(id);
+            busy |= self.run_core(id)?;
+            busy |= self.carry_out(id);
+            busy |= self.poll_fetchers(id);
+            busy |= self.send_calls(id);
+            busy |= self.read_metadata(id);
+            if !busy {
+                break;
+            }
+            ensure!(round < SPIN_LIMIT, "node {id} does not come to rest at {now:?}");
+        }
+        if let Some(process) = self.process(id) {
+            process.broker_wake = process.next_work_of_broker(now);
+        }
+        Ok(())
+    }
+
+    fn drain_controller(&mut self, id: NodeId) -> Result<()> {
+        let now = self.nodes[&id].clock.read();
+        let Some(process) = self.process(id) else {
+            return Ok(());
+        };
+        let mut effects = ControllerEffects::default();
+        process
+            .controller
+            .drain(now, &mut effects)
+            .with_context(|| format!("the controller of node {id} failed"))?;
+        let mut replies = Vec::new();
+        for (token, reply) in effects.replies {
+            if let Some((_, rpc)) = process.serving.remove(&token.0) {
+                replies.push((rpc, reply));
+            }
+        }
+        let status = process.controller.status();
+        for (offset, epoch, records) in effects.committed {
+            let events = effects.events.remove(&Some(offset)).unwrap_or_default();
+            self.on_committed(id, offset, epoch, &records, events)?;
+        }
+        for event in effects.events.into_values().flatten() {
+            self.note(id, event);
+        }
+        if status.is_active {
+            self.on_active_controller(id, status.epoch);
+        }
+        for (to, message) in effects.messages {
+            self.transmit(raft_envelope(id, to, message));
+        }
+        for (rpc, reply) in replies {
+            self.answer(rpc, RpcAnswer::Call(reply));
+        }
+        Ok(())
+    }
+
+    /// Serves the requests that came before this run of the broker was known.
+    fn serve_early_requests(&mut self, id: NodeId) -> bool {
+        let Some(process) = self.process(id) else {
+            return false;
+        };
+        if process.unserved.is_empty() || !process.core.lifecycle.has_caught_up() {
+            return false;
+        }
+        for (from, rpc, version, body) in std::mem::take(&mut process.unserved) {
+            if self.rpcs.contains_key(&rpc) {
+                self.on_request(id, from, rpc, RpcRequest::Kafka { version, body });
+            }
+        }
+        true
+    }
+
+    fn run_core(&mut self, id: NodeId) -> Result<bool> {
+        let now = self.now();
+        let Some(process) = self.process(id) else {
+            return Ok(false);
+        };
+        if process.core_wake > now {
+            return Ok(false);
+        }
+        process.core_wake = FAR;
+        let core = process.core.clone();
+        let next = core.on_tick();
+        // The invariants compare what the cleaner leaves with what it found.
+        self.observe(id)?;
+        let next = next.min(self.clean(id, &core)?);
+        if let Some(process) = self.process(id) {
+            process.core_wake = process.core_wake.min(next);
+        }
+        Ok(true)
+    }
+
+    fn carry_out(&mut self, id: NodeId) -> bool {
+        let now = self.now();
+        let Some(process) = self.process(id) else {
+            return false;
+        };
+        let actions = process.outbox.take();
+        let busy = !actions.is_empty();
+        for action in actions {
+            match action {
+                Action::WakeBy(at) => {
+                    if let Some(process) = self.process(id) {
+                        process.core_wake = process.core_wake.min(at);
+                    }
+                }
+                Action::Call { client, version, request, timeout, reply } => {
+                    let call = self.next_rpc;
+                    self.next_rpc += 1;
+                    if let Some(process) = self.process(id) {
+                        let deadline = now + timeout;
+                        let pending = PendingCall { client, version, request, deadline, reply };
+                        process.calls.insert(call, pending);
+                        process.call_queue.push((now, call));
+                    }
+                }
+                Action::CallPeer { peer, version, request, timeout, reply } => {
+                    let request = RpcRequest::Kafka { version, body: request };
+                    let rpc = self.ask(Address::Node(id), peer, request, Purpose::Peer, timeout);
+                    if let Some(process) = self.process(id) {
+                        process.peer_calls.insert(rpc, reply);
+                    }
+                }
+                Action::Answer(rpc, outcome) => {
+                    let Some(process) = self.process(id) else {
+                        continue;
+                    };
+                    process.connections.answered(rpc);
+                    let answer = match outcome {
+                        Outcome::Answer(body) => as_sent(body, &process.core.replicas),
+                        Outcome::HeldBack(Some(body), _) => as_sent(body, &process.core.replicas),
+                        Outcome::HeldBack(None, _) | Outcome::NoResponse => RpcAnswer::Silent,
+                        Outcome::Close => RpcAnswer::Broken,
+                    };
+                    self.answer(rpc, answer);
+                }
+                Action::Abandon(rpc) => self.abandon(rpc),
+            }
+        }
+        busy
+    }
+
+    fn poll_fetchers(&mut self, id: NodeId) -> bool {
+        let now = self.now();
+        let timeout =
+            self.config.settings.answer_timeout + self.config.settings.replica_fetch_wait_max;
+        let Some(process) = self.process(id) else {
+            return false;
+        };
+        let fetchers = process.fetchers.clone();
+        let Some(access) = fetchers.access() else {
+            return false;
+        };
+        let epoch = process.core.lifecycle.epoch();
+        let requests = fetchers.with_slots(|slots| {
+            let mut requests = Vec::new();
+            for (key, slot) in slots.iter_mut() {
+                if slot.core.next_wakeup(now).is_some_and(|at| at <= now)
+                    && let Some(request) = slot.core.poll(&*access, epoch, now)
+                {
+                    requests.push((*key, request));
+                }
+            }
+            requests
+        });
+        let busy = !requests.is_empty();
+        for (key, request) in requests {
+            let (version, body) = match request {
+                FetcherRequest::Fetch(fetch) => (FETCH_VERSION, RequestBody::Fetch(fetch)),
+                FetcherRequest::ListOffsets(list) => {
+                    (LIST_OFFSETS_VERSION, RequestBody::ListOffsets(list))
+                }
+            };
+            let request = RpcRequest::Kafka { version, body };
+            let purpose = Purpose::Fetcher(key);
+            let rpc = self.ask(Address::Node(id), key.leader, request, purpose, timeout);
+            fetchers.with_slots(|slots| {
+                if let Some(slot) = slots.get_mut(&key) {
+                    slot.request = Some(rpc);
+                }
+            });
+        }
+        busy
+    }
+
+    fn send_calls(&mut self, id: NodeId) -> bool {
+        let now = self.now();
+        let timeout = self.config.settings.answer_timeout;
+        let Some(process) = self.process(id).filter(|process| !process.call_queue.is_empty())
+        else {
+            return false;
+        };
+        let (due, later): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut process.call_queue).into_iter().partition(|(at, _)| *at <= now);
+        process.call_queue = later;
+        let busy = !due.is_empty();
+        let mut sent = Vec::new();
+        for (_, call) in due {
+            let Some(pending) = process.calls.get(&call) else {
+                continue;
+            };
+            if now >= pending.deadline {
+                if let Some(pending) = process.calls.remove(&call) {
+                    (pending.reply)(Err(CallError::TimedOut));
+                }
+                continue;
+            }
+            let request = RpcRequest::Call {
+                client: pending.client.clone(),
+                version: pending.version,
+                body: pending.request.clone(),
+            };
+            sent.push((call, process.route.target(), request));
+        }
+        for (call, target, request) in sent {
+            self.ask(Address::Node(id), target, request, Purpose::Call(call), timeout);
+        }
+        busy
+    }
+
+    fn read_metadata(&mut self, id: NodeId) -> bool {
+        let now = self.now();
+        let timeout = self.config.settings.answer_timeout;
+        let Some(process) = self.process(id) else {
+            return false;
+        };
+        if process.reading.is_some() || process.read_again_at > now {
+            return false;
+        }
+        let target = process.route.target();
+        let from = process.image.offset().next();
+        let rpc =
+            self.ask(Address::Node(id), target, RpcRequest::Read { from }, Purpose::Read, timeout);
+        if let Some(process) = self.process(id) {
+            process.reading = Some(rpc);
+        }
+        true
+    }
+
+    fn answer_reads(&mut self, id: NodeId) -> Result<()> {
+        let now = self.now();
+        let Some(process) = self.process(id).filter(|process| !process.parked_reads.is_empty())
+        else {
+            return Ok(());
+        };
+        let status = process.controller.status();
+        if !status.is_voter {
+            // As the real one does: readers go to another controller.
+            for read in std::mem::take(&mut process.parked_reads) {
+                self.answer(read.rpc, RpcAnswer::Broken);
+            }
+            return Ok(());
+        }
+        let high_watermark = status.high_watermark;
+        let has_news = |from: Offset| high_watermark >= from.max(Offset(1));
+        let ready =
+            process.parked_reads.extract_if(.., |read| has_news(read.from) || read.until <= now);
+        let mut answers = Vec::new();
+        for read in ready {
+            let found = if has_news(read.from) {
+                process.controller.read_metadata(read.from, READ_BYTES)?
+            } else {
+                MetadataRead::Batches(Vec::new())
+            };
+            answers.push((read.rpc, RpcAnswer::Read { read: found, high_watermark }));
+        }
+        for (rpc, answer) in answers {
+            self.answer(rpc, answer);
+        }
+        Ok(())
+    }
+}
