@@ -4,7 +4,6 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::net::TcpListener;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
@@ -68,8 +67,6 @@ impl NodeProcess {
             .arg("--while-stdin")
             // Kept in the child's handle. No other child inherits it.
             .stdin(Stdio::piped())
-            // A frozen node reads no pipe, but the system ends a stopped group that becomes an orphan.
-            .process_group(0)
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use protocol::{ApiKey, NodeId};
-use testkit::sim::disk::CrashKind;
+use testkit::sim::disk::{CallFault, CrashKind, DiskCall, Flaw};
 use testkit::sim::{
-    ConsumerSettings, Kind, SimConfig, SimTransactor, Simulation, TransactorSettings,
+    ConsumerSettings, Kind, SimConfig, SimTransactor, Simulation, TransactorSettings, log_dir,
 };
 
 use crate::support::{TOPIC, cluster_of, marks, until};
@@ -97,5 +97,33 @@ fn a_newer_producer_of_the_same_id_fences_the_older_one() -> Result<()> {
         simulation.transactor(older).is_some_and(is_fenced)
     })?;
     assert_eq!(simulation.transactor(newer).map(SimTransactor::times_fenced), Some(0));
+    Ok(())
+}
+
+/// Seed 100940: a coordinator that could not read its partition led it on, and coordinated nothing for good.
+#[test]
+fn a_coordinator_that_cannot_read_its_partition_gives_it_up_c08() -> Result<()> {
+    for after in 0..4 {
+        let mut simulation = small(3)?;
+        let partition = simulation.partition_id(TOPIC, 0)?;
+        let once = TransactorSettings { transactions: 1, ..Default::default() };
+        simulation.add_transactor(vec![partition], once);
+        simulation.run_for(Duration::from_secs(2))?;
+        let image = simulation.partition_image("__transaction_state", 0).context("no topic")?;
+        let (first, next) = (image.replicas[0], image.replicas[1]);
+        let fault = CallFault {
+            call: DiskCall::Read,
+            flaw: Flaw::Fails,
+            after,
+            place: 0,
+            folders: log_dir(0),
+        };
+        simulation.node(next).disk.fail_call(fault);
+        simulation.stop_and_wait(first)?;
+        simulation.run_for(Duration::from_secs(1))?;
+        let has_failed = simulation.node(next).disk.end_call_fault().is_some();
+        assert!(has_failed || after > 0, "loading reads");
+        assert_eq!(simulation.node(next).running().is_none(), has_failed, "read number {after}");
+    }
     Ok(())
 }

@@ -111,13 +111,12 @@ impl<D: Disk> ReplicaManager<D> {
         }
         let from = from.max(replica.log.log_start_offset());
         let read = replica.log.read(from, max_bytes, replica.log.log_end(), true);
+        let path = replica.log.dir().to_owned();
         drop(replica);
         let found = read.map_err(|error| unsettled.refuse(error))?;
-        found.records.read().map_err(|error| {
-            tracing::error!(partition = %partition.id().topic_partition, %error,
-                "a coordinator cannot read its partition");
-            ErrorCode::KafkaStorageError
-        })
+        // The log directory must fail by it, or this broker would lead on without a coordinator (C08).
+        let failed = |source| LogError::Storage { path, action: "read", source };
+        found.records.read().map_err(|source| unsettled.refuse(failed(source)))
     }
 
     /// The high watermark, as long as this broker leads in `epoch`.

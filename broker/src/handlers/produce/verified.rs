@@ -79,10 +79,9 @@ fn judge(
     let mut admitted = Vec::with_capacity(entries.len());
     let open = places.iter_mut().filter(|place| place.refused.is_none());
     for (place, entry) in open.zip(entries) {
-        let key = (place.topic.to_string(), place.partition);
         let verdict = match entry.guard {
             None => ErrorCode::None,
-            Some(_) => verdict_on(verdicts, &key),
+            Some(_) => verdict_on(verdicts, &(place.topic.to_string(), place.partition)),
         };
         match verdict {
             ErrorCode::None => admitted.push(entry),

@@ -20,7 +20,7 @@ use std::time::Duration;
 use anyhow::Result;
 use protocol::NodeId;
 
-use super::super::disk::{CallFault, CrashKind, DiskCall, Flaw};
+use super::super::disk::{CallFault, DiskCall, Flaw};
 use super::super::node::log_dir;
 use super::super::random::SimRandom;
 use super::event::{Act, Event, Who};
@@ -109,16 +109,12 @@ impl Run<'_> {
         self.decayed.is_none() && self.may_lose(node) && (self.min_isr > 1 || leads_nothing)
     }
 
-    /// The call has failed or does not fail any more; a broker that ended by it is started.
+    /// The call has failed or does not fail any more; a broker that ended by it is started. One that did not
+    /// notice goes on, and has to be as good as any other.
     pub(super) fn end_call_fault(&mut self, node: NodeId) -> Result<()> {
         let met = self.simulation.node(node).disk.end_call_fault();
-        let runs = self.simulation.node(node).running().is_some();
         if let Some(flaw) = met {
             self.tell(format!("a call at {node} {}", has(flaw)));
-            // It may have failed unnoticed so far, or in part.
-            if runs && flaw != Flaw::FlipsABit {
-                self.simulation.crash(node, CrashKind::KeepPageCache)?;
-            }
         }
         self.undo(Undo::Start(node))
     }
