@@ -8,8 +8,8 @@ use replication::bugs::Bug;
 /// The option.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BugArgument {
-    /// Have a historical bug on, by its name; may be given more than once. Only in builds with the
-    /// feature `historical-bugs`.
+    /// Have a historical bug on, by its name (a wrong one lists them); may be given more than once. Only in
+    /// builds with the feature `historical-bugs`.
     #[arg(long = "bug", value_name = "NAME")]
     names: Vec<String>,
 }

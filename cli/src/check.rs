@@ -43,7 +43,7 @@ pub struct CheckArguments {
 /// Looks again and again. Every broken promise is a line of its own, as soon as it is seen.
 ///
 /// # Errors
-/// Something was broken; or nothing could be seen at all.
+/// Something was broken; or nothing could be seen at the beginning, or at the end.
 pub fn run(arguments: &CheckArguments) -> Result<()> {
     if let Some(path) = &arguments.history {
         return history_file::judge(path, &mut std::io::stdout());
@@ -54,9 +54,10 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
     let mut watcher = watcher.over(arguments.tls.read()?);
     let (mut broken, mut told) = (0, None::<Instant>);
     let mut last = watcher.look()?;
+    let mut blind_since = None;
     loop {
         broken += tell(&mut last);
-        if told.is_none_or(|told| told.elapsed() >= STATUS_EVERY) {
+        if blind_since.is_none() && told.is_none_or(|told| told.elapsed() >= STATUS_EVERY) {
             println!("{}", status(&last));
             told = Some(Instant::now());
         }
@@ -65,13 +66,22 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(arguments.interval_ms));
         match watcher.look() {
-            Ok(report) => last = report,
-            Err(error) => println!("nothing to be seen: {error:#}"),
+            Ok(report) => (last, blind_since) = (report, None),
+            Err(error) => {
+                blind_since.get_or_insert_with(Instant::now);
+                println!("nothing to be seen: {error:#}");
+            }
         }
     }
     println!("{}", status(&last));
     if broken > 0 {
         bail!("{broken} times something was broken that must hold");
+    }
+    if let Some(since) = blind_since {
+        bail!(
+            "no broker has answered for the last {:.1?}; until then nothing was broken",
+            since.elapsed()
+        );
     }
     println!("nothing broken was seen");
     Ok(())

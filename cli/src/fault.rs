@@ -32,10 +32,10 @@ struct Named {
     /// Fetch, AlterPartition, heartbeat, ...; answer:Fetch, answer:AlterPartition, ...; metadata-stream,
     /// raft.
     message: String,
-    /// Who sends it; anybody otherwise.
+    /// Who sends it; any node otherwise.
     #[arg(long, value_name = "NODE")]
     from: Option<i32>,
-    /// Who receives it; anybody otherwise.
+    /// Who receives it; any node otherwise.
     #[arg(long, value_name = "NODE")]
     to: Option<i32>,
     #[command(flatten)]
@@ -92,7 +92,12 @@ enum FaultCommand {
         #[command(flatten)]
         link: Link,
         /// Everything arrives so much later.
-        #[arg(long, value_name = "N", default_value_t = 0)]
+        #[arg(
+            long,
+            value_name = "N",
+            default_value_t = 0,
+            required_unless_present = "bytes_per_second"
+        )]
         latency_ms: u64,
         /// At most so many bytes a second on each connection.
         #[arg(long, value_name = "N")]

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{BufReader, Write};
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use testkit::history::{check, line, read_history};
 
 /// Findings that are told; of the others only how many there are.
@@ -19,7 +19,9 @@ const MOST_CHARACTERS: usize = 160;
 pub fn judge(path: &Path, out: &mut dyn Write) -> Result<()> {
     let shown = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {shown}"))?;
-    let operations = read_history(BufReader::new(file)).with_context(|| format!("{shown}"))?;
+    let operations = read_history(BufReader::new(file))
+        .with_context(|| format!("{shown} (a trace? `highwater trace --to history` makes one)"))?;
+    ensure!(!operations.is_empty(), "{shown} is empty: there is nothing to judge");
     let report = check(&operations);
     for broken in report.broken.iter().take(MOST_TOLD) {
         writeln!(out, "BROKEN {broken}")?;

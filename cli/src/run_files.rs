@@ -29,11 +29,12 @@ impl RunFiles {
 
     /// Makes them, empty: who cannot have them should not wait for what they are about.
     pub fn create(&self) -> Result<()> {
-        ensure!(
-            self.trace.is_none() || self.trace != self.history,
-            "--trace and --history want a file each"
-        );
-        self.trace.iter().chain(&self.history).try_for_each(|path| fill(path, |_| Ok(())))
+        self.trace.iter().chain(&self.history).try_for_each(|path| fill(path, |_| Ok(())))?;
+        if let (Some(trace), Some(history)) = (&self.trace, &self.history) {
+            let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
+            ensure!(real(trace) != real(history), "--trace and --history want a file each");
+        }
+        Ok(())
     }
 
     /// Writes them; `events` writes the lines of the nodes.

@@ -60,7 +60,7 @@ pub struct SimArguments {
     /// The seeds of this story, by its name, in place of random runs.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["trace", "history", "only_events"])]
     scenario: Option<String>,
-    /// Only these of the run's events, by their numbers.
+    /// Only these of the run's events, by their numbers from 1; 0 leaves an idle cluster.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only_events: Vec<u32>,
     #[command(flatten)]
@@ -146,6 +146,13 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         only.is_empty() || arguments.seed.is_some(),
         "--only-events are those of one run: name it with --seed"
     );
+    if let Some((seed, last)) = arguments.seed.zip(only.last()) {
+        let events = plan.script(seed).events.len();
+        ensure!(
+            *last as usize <= events,
+            "there is no event {last}: with these options the run has {events}"
+        );
+    }
     let files = &arguments.files;
     ensure!(
         !files.are_wanted() || arguments.seed.is_some(),
@@ -193,8 +200,7 @@ fn run_all(
     let usual = if arguments.until_failure { u64::MAX } else { USUAL_SEEDS };
     let first = arguments.seed.unwrap_or(arguments.first);
     let count = if arguments.seed.is_some() { 1 } else { arguments.seeds.unwrap_or(usual) };
-    let end = first.saturating_add(count);
-    let next = AtomicU64::new(first);
+    let next = AtomicU64::new(0);
     let enough = AtomicBool::new(false);
     let mut tally = Tally::new();
     thread::scope(|scope| {
@@ -203,8 +209,9 @@ fn run_all(
             let (outcomes, next, enough) = (outcomes.clone(), &next, &enough);
             scope.spawn(move || {
                 while !enough.load(Ordering::SeqCst) {
-                    let seed = next.fetch_add(1, Ordering::SeqCst);
-                    if seed >= end || outcomes.send(work.of_seed(seed)).is_err() {
+                    let run = next.fetch_add(1, Ordering::SeqCst);
+                    if run >= count || outcomes.send(work.of_seed(first.wrapping_add(run))).is_err()
+                    {
                         break;
                     }
                 }

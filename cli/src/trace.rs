@@ -68,7 +68,7 @@ fn history(file: BufReader<File>, partition: Option<&str>) -> Result<String> {
     let mut operations = read_operations(file)?;
     ensure!(
         !operations.is_empty(),
-        "no client writes or reads in it; only traces of `sim` and `scenario run` know their clients"
+        "no client writes or reads in it: its story has none, or it is the trace of nodes alone"
     );
     if let Some(wanted) = partition {
         let is_there = operations.iter().any(|operation| operation.partition == wanted);

@@ -62,7 +62,7 @@ pub struct UpArguments {
     /// fault`, GET /cluster, GET /openapi.json. HOST:PORT, or a port of this machine.
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = control::DEFAULT_ADDRESS)]
     control: Option<String>,
-    /// Prints the `ready` line and nothing else.
+    /// Prints the `ready` line and nothing else, but for the ids of --processes.
     #[arg(long)]
     quiet: bool,
 }

@@ -28,6 +28,7 @@
 //! | K2 | cleaning changes nothing from the high watermark on | `compaction.rs` |
 //! | K3 | what cleaning leaves is what was there, at its offset | `compaction.rs` |
 //! | K4 | the last committed record of every key is on the whole ISR | `compaction.rs` |
+//! | L1 | once everything is healed, what is waited for comes: leaders, whole ISRs, answers, every record read | `sim/run.rs` |
 //! | X1 | readers of committed transactions get all their records, and none of others | `transactions.rs` |
 //! | X2 | a transaction ends alike everywhere, as its producer asked and was told | `transactions.rs` |
 //! | X3 | the last stable offset is where the first transaction begins whose marker is not committed, if that is below the high watermark | `transactions.rs` |

@@ -33,7 +33,7 @@ pub struct PlanArguments {
     /// The pause between two batches of a producer, in simulated milliseconds; 0 draws it.
     #[arg(long, value_name = "N", default_value_t = 0)]
     interval_ms: u32,
-    /// Partitions of the topic.
+    /// Partitions of the topic, at most 3.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=3))]
     partitions: i32,
     /// min.insync.replicas; 0 draws it.
@@ -41,13 +41,13 @@ pub struct PlanArguments {
     min_isr: i32,
     /// Members of a classic consumer group.
     #[arg(long, value_name = "N", default_value_t = 0)]
-    members: usize,
+    members: u8,
     /// Members of the new consumer protocol, which come and go.
     #[arg(long, value_name = "N", default_value_t = 0)]
-    subscribers: usize,
+    subscribers: u8,
     /// Producers of transactions, with as many consumers of what they commit as there are partitions.
     #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "unclean")]
-    transactions: usize,
+    transactions: u8,
     /// Let a late EndTxn reach the next transaction of a producer that does not raise its epoch. No broker can
     /// refuse it (KIP-890), so a rare run fails.
     #[arg(long, requires = "transactions")]
@@ -86,9 +86,9 @@ impl PlanArguments {
             interval: Duration::from_millis(self.interval_ms.into()),
             partitions: self.partitions,
             min_isr: self.min_isr,
-            members: self.members,
-            subscribers: self.subscribers,
-            transactions: self.transactions,
+            members: self.members.into(),
+            subscribers: self.subscribers.into(),
+            transactions: self.transactions.into(),
             late_ends: self.late_ends,
             cleaning: self.cleaning,
             racks: self.racks,

@@ -134,6 +134,22 @@ fn a_watch_goes_on_without_its_bootstrap_broker_and_behind_deleted_records() {
 }
 
 #[test]
+fn a_watch_that_ends_without_sight_of_any_broker_fails() {
+    let _alone = alone();
+    let cluster = start();
+    let mut watch = check(&cluster, "4");
+    let first = watch.stdout.as_mut().expect("a pipe");
+    std::io::Read::read_exact(first, &mut [0]).expect("it has looked once");
+    drop(cluster);
+    let output = watch.wait_with_output().expect("ends");
+    assert!(
+        !output.status.success() && told(&output).contains("no broker has answered"),
+        "{}",
+        told(&output)
+    );
+}
+
+#[test]
 fn a_watch_over_nothing_says_what_is_missing() {
     let _alone = alone();
     let cluster = start();

@@ -183,6 +183,14 @@ fn runs(pid: i32) -> bool {
     stat.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z'))
 }
 
+fn wait_for_end(pids: &[i32]) {
+    let until = std::time::Instant::now() + Duration::from_secs(60);
+    while pids.iter().any(|pid| runs(*pid)) {
+        assert!(std::time::Instant::now() < until, "{pids:?} still run");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
 #[test]
 fn processes_stop_cleanly_when_their_parent_is_killed() {
     let _alone = alone();
@@ -191,17 +199,28 @@ fn processes_stop_cleanly_when_their_parent_is_killed() {
     assert!(pids.iter().all(|pid| runs(*pid)));
     child.kill().expect("killed");
     child.wait().expect("it ends");
-    let until = std::time::Instant::now() + Duration::from_secs(60);
-    while pids.iter().any(|pid| runs(*pid)) {
-        assert!(std::time::Instant::now() < until, "{pids:?} still run");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_for_end(&pids);
     for node in 1..=3 {
         let output = folder.path().join(format!("node{node}/output"));
         let output = std::fs::read_to_string(output).expect("an output");
         assert!(output.contains("standard input has ended"), "{output}");
         assert!(output.trim_end().ends_with(&format!("stopped id={node}")), "{output}");
     }
+}
+
+#[test]
+fn a_frozen_process_ends_too_when_its_parent_is_killed() {
+    let _alone = alone();
+    let folder = tempfile::tempdir().expect("a folder");
+    let control = free_row(1).expect("a port").to_string();
+    let (mut child, pids) =
+        up_processes(&["--control", &control, "--data", folder.path().to_str().expect("text")]);
+    let frozen =
+        Command::new(BINARY).args(["fault", "freeze", "1", "--control", &control]).output();
+    child.kill().expect("killed");
+    child.wait().expect("it ends");
+    assert!(frozen.expect("it runs").status.success());
+    wait_for_end(&pids);
 }
 
 #[test]

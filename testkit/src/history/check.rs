@@ -80,9 +80,9 @@ pub struct Report {
     pub polls: usize,
     /// Records in them.
     pub read: usize,
-    /// Transactions that are known to be committed.
+    /// Transactions whose commit was acknowledged.
     pub committed: usize,
-    /// Transactions that are known to be aborted.
+    /// Transactions whose abort was acknowledged.
     pub aborted: usize,
 }
 
@@ -101,6 +101,7 @@ struct SentRecord<'a> {
 }
 
 /// A record that was promised to stay.
+#[derive(Clone, Copy)]
 struct Promise<'a> {
     name: &'a RecordName,
     offset: Option<i64>,
@@ -151,7 +152,8 @@ struct Position {
 pub fn check(operations: &[Operation]) -> Report {
     let transactions = Transactions::of(operations);
     let (committed, aborted) = transactions.ended();
-    let mut report = Report { committed, aborted, ..Report::default() };
+    let broken = transactions.ended_twice().collect();
+    let mut report = Report { broken, committed, aborted, ..Report::default() };
     for partition in gather(operations, &transactions).values() {
         partition.check(&mut report);
     }
@@ -241,8 +243,8 @@ impl<'a> Partition<'a> {
         Self { name, transactions, sent, promises, polls, lasts }
     }
 
-    fn due(&self, name: &'a RecordName, read_committed: bool) -> Due<'a> {
-        if read_committed { self.transactions.due(self.name, name) } else { Due::Plainly }
+    fn due(&self, offset: i64, name: &'a RecordName, read_committed: bool) -> Due<'a> {
+        if read_committed { self.transactions.due((self.name, offset, name)) } else { Due::Plainly }
     }
 
     fn on_final(
@@ -369,7 +371,9 @@ impl<'a> Partition<'a> {
 
     fn check_committed(&self, poll: &Poll<'a>, found: &mut Vec<Broken>) {
         for (offset, name) in poll.records.iter().filter(|_| poll.read_committed) {
-            if let Some((why, lines)) = self.transactions.forbids(self.name, name, poll.line) {
+            if let Some((why, lines)) =
+                self.transactions.forbids((self.name, *offset, name), poll.line)
+            {
                 found.push(Broken {
                     rule: Rule::Uncommitted,
                     what: format!("{} was read at {offset} as committed, but {why}", shown(name)),
@@ -379,16 +383,24 @@ impl<'a> Partition<'a> {
         }
     }
 
-    /// What was acknowledged before the last reading began is in it.
+    /// What was acknowledged or read before the last reading began is in it.
     fn check_ends(&self, lost: &mut BTreeSet<(i64, &'a RecordName)>, found: &mut Vec<Broken>) {
         for last in self.lasts.values().filter(|last| !last.has_failed) {
-            for promise in self.promises.iter().filter(|promise| promise.line < last.begun) {
+            let read = self.polls.iter().flat_map(|poll| {
+                poll.records.iter().map(|(offset, name)| {
+                    (Promise { name, offset: Some(*offset), line: poll.line }, "read")
+                })
+            });
+            let promised =
+                self.promises.iter().map(|promise| (*promise, "acknowledged")).chain(read);
+            for (promise, how) in promised.filter(|(promise, _)| promise.line < last.begun) {
                 let (is_there, place) = match promise.offset {
                     Some(offset) if offset < last.from => continue,
                     Some(offset) => (last.records.get(&offset) == Some(&promise.name), offset),
+                    None if last.from > 0 => continue,
                     None => (last.records.values().any(|name| *name == promise.name), -1),
                 };
-                let is_due = self.due(promise.name, last.read_committed) != Due::Not;
+                let is_due = self.due(place, promise.name, last.read_committed) != Due::Not;
                 if is_there || !is_due || !lost.insert((place, promise.name)) {
                     continue;
                 }
@@ -398,7 +410,7 @@ impl<'a> Partition<'a> {
                 found.push(Broken {
                     rule: Rule::Lost,
                     what: format!(
-                        "{} was acknowledged{at}, and the last reading has {there} there",
+                        "{} was {how}{at}, and the last reading has {there} there",
                         shown(promise.name)
                     ),
                     lines: sorted([promise.line, last.line]),
@@ -424,7 +436,7 @@ impl<'a> Partition<'a> {
         for (offset, told) in missing.filter(|(offset, _)| !got.contains(offset)) {
             let Some(told) = told.first() else { continue };
             let before = poll.after.map(|(_, line)| line);
-            let (rule, there, line) = match self.due(told.name, poll.read_committed) {
+            let (rule, there, line) = match self.due(*offset, told.name, poll.read_committed) {
                 Due::Committed { transaction, line } => {
                     (Rule::Torn, format!("transaction {transaction} is committed"), Some(line))
                 }

@@ -18,7 +18,7 @@
 //! | `transaction` | a name of the transaction that no other one has | `send` within one, `commit`, `abort` |
 //! | `read_committed` | true when it reads what transactions have committed only | `poll` |
 //! | `from` | the offset from which on it reads | `poll`, `assign` |
-//! | `final` | true for what is read when everything is over: from there on to the end of the partition | `poll` |
+//! | `final` | true for what is read when everything is over, every transaction too: on to the partition's end | `poll` |
 //! | `error` | why not | `fail`, `info` |
 //!
 //! `value` has the shape of Jepsen's micro-operations. A send of two records is

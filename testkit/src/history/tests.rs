@@ -311,3 +311,12 @@ fn what_is_read_and_was_never_sent_or_only_later_is_told() {
     failed.polled("consumer", 4, &[(4, "d")]);
     assert_eq!(failed.broken(), [], "a send that failed may be there");
 }
+
+#[test]
+fn what_was_read_is_in_the_last_reading_though_nobody_acknowledged_it() {
+    let mut told = Told::default();
+    told.not_sent("producer", Phase::Info, "a");
+    told.polled("consumer", 0, &[(0, "a")]);
+    told.read_finally("last", 0, &[]);
+    assert_eq!(told.broken(), [(Rule::Lost, vec![3, 5])]);
+}

@@ -4,6 +4,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
@@ -23,7 +24,27 @@ const CLUSTER_ID: &str = "CLUSTER_ID";
 #[derive(Debug)]
 pub struct NodeProcess {
     child: Child,
-    frozen: bool,
+    frozen: Option<Thawer>,
+}
+
+/// A frozen node cannot see its pipe end. A shell that waits at a pipe of its own thaws it then, where there is a shell.
+#[derive(Debug)]
+struct Thawer(Option<Child>);
+
+impl Thawer {
+    fn of(process: u32) -> Thawer {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("read end; kill -CONT {process}")]).process_group(0);
+        Thawer(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok())
+    }
+}
+
+impl Drop for Thawer {
+    fn drop(&mut self) {
+        if let Some(shell) = &mut self.0 {
+            let _ = shell.kill().and_then(|()| shell.wait());
+        }
+    }
 }
 
 impl NodeProcess {
@@ -71,7 +92,7 @@ impl NodeProcess {
             .stderr(output)
             .spawn()
             .with_context(|| format!("cannot start {}", binary.display()))?;
-        Ok(NodeProcess { child, frozen: false })
+        Ok(NodeProcess { child, frozen: None })
     }
 
     /// The operating system's process id.
@@ -108,19 +129,19 @@ impl NodeProcess {
 
     /// Freezes the process (SIGSTOP): its sockets stay open and nothing answers.
     pub fn freeze(&mut self) -> Result<()> {
-        self.frozen = true;
+        self.frozen = Some(Thawer::of(self.id()));
         self.signal(Signal::STOP)
     }
 
     /// Ends a freeze (SIGCONT).
     pub fn thaw(&mut self) -> Result<()> {
-        self.frozen = false;
+        self.frozen = None;
         self.signal(Signal::CONT)
     }
 
     /// Whether the process was frozen and not thawed.
     pub fn is_frozen(&self) -> bool {
-        self.frozen
+        self.frozen.is_some()
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {

@@ -263,7 +263,10 @@ impl Run<'_> {
             fingerprint: self.simulation.fingerprint(),
         };
         for index in 0..self.partitions() {
-            self.simulation.read_finally(TOPIC, index)?;
+            self.simulation.read_finally(TOPIC, index, false)?;
+            if self.plan.transactions > 0 {
+                self.simulation.read_finally(TOPIC, index, true)?;
+            }
         }
         Ok(report)
     }

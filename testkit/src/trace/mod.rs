@@ -128,16 +128,21 @@ mod testing {
         TraceLine { at_us, node, event }
     }
 
-    /// Broker 1 is made the leader by controller 3, gives broker 2 a batch, then nothing.
+    /// Broker 1 is made the leader by controller 3, gives broker 2 a batch, and hears that it has it.
     pub fn trace() -> Vec<TraceLine> {
         let partition = TopicPartition::new("a<b;c", 0);
         let why = Why::LeaderChosenByController;
-        let served = |end| Event::FetchServed {
+        let follows = Event::BecameFollower {
             partition: partition.clone(),
-            reader: NodeId(2),
-            fetch_offset: Offset(0),
-            end_offset: Offset(end),
-            high_watermark: Offset(0),
+            leader: NodeId(1),
+            leader_epoch: LeaderEpoch(0),
+            why,
+        };
+        let progressed = Event::FollowerProgressed {
+            partition: partition.clone(),
+            replica: NodeId(2),
+            from: Offset(0),
+            to: Offset(1),
             why,
         };
         let elected = Event::LeaderElected {
@@ -161,9 +166,9 @@ mod testing {
         vec![
             line(1, 1, started),
             line(52_000, 3, elected),
-            line(60_000, 1, served(1)),
+            line(60_000, 2, follows),
             line(61_500, 2, appended),
-            line(1_100_000, 1, served(0)),
+            line(1_100_000, 1, progressed),
         ]
     }
 

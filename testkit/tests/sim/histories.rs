@@ -48,16 +48,9 @@ fn a_record_taken_out_of_the_last_reading_is_found_lost_and_out_of_one_poll_is_a
         Act::Poll { records, is_final: true, .. } if operation.phase == Phase::Ok => Some(records),
         _ => None,
     });
-    let taken = last.and_then(Vec::pop).expect("a last record");
+    last.and_then(Vec::pop).expect("a last record");
     let broken = check(&operations).broken;
-    // It may be one that nobody acknowledged to acks=-1; then it is there or not.
-    let promised = recorder.operations().iter().any(|operation| match &operation.act {
-        Act::Send { acks: -1, records, .. } => {
-            operation.phase == Phase::Ok && records.contains(&(Some(taken.0), taken.1.clone()))
-        }
-        _ => false,
-    });
-    assert_eq!(broken.iter().any(|broken| broken.rule == Rule::Lost), promised, "{broken:?}");
+    assert!(broken.iter().any(|broken| broken.rule == Rule::Lost), "{broken:?}");
 
     let mut operations = recorder.operations();
     let poll = operations.iter_mut().find_map(|operation| match &mut operation.act {

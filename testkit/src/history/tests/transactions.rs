@@ -41,8 +41,8 @@ fn what_is_committed_must_be_read() {
 #[test]
 fn what_is_aborted_or_failed_to_commit_must_not_be_read() {
     assert_eq!(judged(false, Phase::Ok, &ALL[2..]), []);
-    assert_eq!(judged(false, Phase::Ok, &ALL[1..]), [(Rule::Uncommitted, vec![0, 3, 7])]);
-    assert_eq!(judged(true, Phase::Fail, ALL), vec![(Rule::Uncommitted, vec![0, 7]); 2]);
+    assert_eq!(judged(false, Phase::Ok, &ALL[1..]), [(Rule::Uncommitted, vec![1, 3, 7])]);
+    assert_eq!(judged(true, Phase::Fail, ALL), vec![(Rule::Uncommitted, vec![1, 7]); 2]);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn what_is_still_open_is_for_other_readers_only() {
     told.polled("anybody", 0, &ALL[..1]);
     told.polled_committed(&ALL[..1]);
     told.ended("x", true, Phase::Ok);
-    assert_eq!(told.broken(), [(Rule::Uncommitted, vec![0, 5])]);
+    assert_eq!(told.broken(), [(Rule::Uncommitted, vec![1, 5])]);
 }
 
 #[test]
@@ -72,4 +72,14 @@ fn what_was_aborted_may_be_committed_by_another_transaction() {
     told.polled_committed(&[(2, "a")]);
     let report = told.report();
     assert_eq!((report.broken, report.committed, report.aborted), (vec![], 1, 1));
+    told.answered("another", Act::poll_committed(0), &[(0, "a")]);
+    assert_eq!(told.broken(), [(Rule::Uncommitted, vec![1, 3, 11])]);
+}
+
+#[test]
+fn a_transaction_has_one_end() {
+    let mut told = Told::default();
+    told.ended("x", true, Phase::Ok);
+    told.ended("x", false, Phase::Ok);
+    assert_eq!(told.broken(), [(Rule::Torn, vec![1, 3])]);
 }

@@ -33,21 +33,16 @@ const RAFT: &str = "raft";
 const ANSWER: &str = "answer:";
 
 impl Message {
-    /// The plane of those that nodes send of their own accord, each on one.
-    pub(super) fn only_plane(self) -> Option<Plane> {
-        let (Message::Request(key) | Message::Answer(key)) = self else {
-            return Some(Plane::Control);
-        };
-        match key {
-            ApiKey::Fetch
-            | ApiKey::ListOffsets
-            | ApiKey::AddPartitionsToTxn
-            | ApiKey::WriteTxnMarkers => Some(Plane::Data),
-            ApiKey::AlterPartition
-            | ApiKey::BrokerHeartbeat
-            | ApiKey::BrokerRegistration
-            | ApiKey::AllocateProducerIds => Some(Plane::Control),
-            _ => None,
+    /// Where nodes send it to each other, if they ever do. What clients send passes no proxy.
+    pub(super) fn plane(self) -> Option<Plane> {
+        use ApiKey::*;
+        match self {
+            Message::MetadataStream | Message::Raft => Some(Plane::Control),
+            Message::Request(key) | Message::Answer(key) => match key {
+                Fetch | ListOffsets | AddPartitionsToTxn | WriteTxnMarkers => Some(Plane::Data),
+                DescribeQuorum | AddRaftVoter | RemoveRaftVoter => Some(Plane::Control),
+                _ => controller::state::is_served(key).then_some(Plane::Control),
+            },
         }
     }
 }

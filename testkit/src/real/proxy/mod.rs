@@ -206,9 +206,16 @@ impl Faults {
                 ensure!(bytes_per_second != Some(0), "0 bytes a second would be a cut");
             }
             Harm::Hold(message) | Harm::Drop(message) => {
-                if let Some((own, asked)) = message.only_plane().zip(way.plane) {
-                    ensure!(own == asked, "{message} travels on the {own} plane only");
-                }
+                let Some(own) = message.plane() else {
+                    bail!(
+                        "no node sends {message} to another, and clients pass no proxy: \
+                         to keep a client waiting, freeze its broker or hold Fetch"
+                    );
+                };
+                ensure!(
+                    way.plane.is_none_or(|asked| asked == own),
+                    "{message} travels on the {own} plane only"
+                );
             }
             Harm::Cut => {}
         }

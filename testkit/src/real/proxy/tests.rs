@@ -247,5 +247,7 @@ fn faults_that_no_proxy_can_make_are_refused_with_the_reason() {
     assert!(refused(Way::between(1, 1), Harm::Cut).contains("two different nodes"));
     let harm = Harm::Hold(Message::Request(ApiKey::AlterPartition));
     assert!(refused(Way::default().on(Plane::Data), harm).contains("control plane only"));
+    let harm = Harm::Drop(Message::Request(ApiKey::Produce));
+    assert!(refused(Way::default(), harm).contains("clients pass no proxy"));
     assert!(proxy.faults().list().is_empty());
 }

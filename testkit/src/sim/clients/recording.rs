@@ -2,10 +2,11 @@
 //! the first time and ends when the producer knows, or gives up to know, how; a poll is one fetch. A consumer that the
 //! cluster sets back is assigned anew. Nothing of this changes what happens.
 
-use protocol::messages::FetchResponse;
+use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition};
 
 use super::{Client, Effect, SimConsumer, Simulation};
+use crate::client::{Aborted, fetch_request, read_committed_batches};
 use crate::history::{Act, Phase, RecordName, Recorder, name_of};
 use crate::invariants::{SendOutcome, SendRecord, TxnEvent, TxnName};
 
@@ -180,23 +181,24 @@ impl Simulation {
     ///
     /// # Errors
     /// When it cannot be read to its high watermark.
-    pub fn read_finally(&mut self, topic: &str, index: i32) -> Result<()> {
+    pub fn read_finally(&mut self, topic: &str, index: i32, read_committed: bool) -> Result<()> {
         let Some(history) = self.history.clone() else {
             return Ok(());
         };
         let leader = self.leads(topic, index).context("no leader")?;
-        let (client, partition) = (format!("{LAST_READER} {index}"), format!("{topic}-{index}"));
+        let of = if read_committed { " of committed records" } else { "" };
+        let (client, partition) =
+            (format!("{LAST_READER} {index}{of}"), format!("{topic}-{index}"));
         history.assign(self.now().0, &client, &partition, 0);
         let mut next = 0;
         loop {
-            let act = Act::Poll {
-                from: next,
-                records: Vec::new(),
-                is_final: true,
-                read_committed: false,
-            };
+            let act = Act::Poll { from: next, records: Vec::new(), is_final: true, read_committed };
             history.begin(self.now().0, &client, &partition, act.clone());
-            let read = self.read_once(leader, topic, index, next);
+            let request = FetchRequest {
+                isolation_level: read_committed.into(),
+                ..fetch_request(topic, index, next)
+            };
+            let read = self.read_once(leader, request, next);
             let at = self.now().0;
             let (records, after, end) = match read {
                 Ok(read) => read,
@@ -218,11 +220,9 @@ impl Simulation {
     fn read_once(
         &mut self,
         leader: NodeId,
-        topic: &str,
-        index: i32,
+        request: FetchRequest,
         from: i64,
     ) -> Result<(Vec<NamedRecord>, i64, i64)> {
-        let request = crate::client::fetch_request(topic, index, from);
         let ResponseBody::Fetch(response) = self.call(leader, FETCH_BY_NAME, request)? else {
             bail!("not an answer to Fetch");
         };
@@ -232,7 +232,8 @@ impl Simulation {
         ensure!(data.error_code == 0, "error {}", data.error_code);
         let mut records = Vec::new();
         let bytes = data.records.unwrap_or_default().read()?;
-        let after = crate::client::read_batches(bytes, from, &mut records)?;
+        let mut aborted = Aborted::new(data.aborted_transactions);
+        let after = read_committed_batches(bytes, from, &mut aborted, &mut records)?;
         let records = records.into_iter();
         let records = records.map(|record| (record.offset, name_of(record.value.as_deref())));
         Ok((records.collect(), after, data.high_watermark))
