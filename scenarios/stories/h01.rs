@@ -6,7 +6,7 @@
 //! of the leader, and all arrive.
 
 use anyhow::Result;
-use testkit::stage::Ability;
+use testkit::stage::{Ability, Message};
 
 use crate::story::{Story, records};
 use crate::{PLAIN, Scenario};
@@ -34,10 +34,14 @@ fn script(story: &mut Story<'_>) -> Result<()> {
     story.until_isr(&[1, 2, 3])?;
     let before = marks(story)?;
     story.claim_same("nothing is committed anywhere", &before, &(0, 0, 0))?;
+    // The followers may be faster than the answer to the producer.
+    let stops = story.can(Ability::ExactMoments);
+    let answers = stops.then(|| story.hold(Message::FetchAnswer, Some(1), None)).transpose()?;
     story.produce(1, &["m0"])?;
-    if story.can(Ability::ExactMoments) {
+    if let Some(answers) = answers {
         let written = marks(story)?;
         story.claim_same("written, and committed nowhere", &written, &(0, 0, 0))?;
+        story.release(answers)?;
     }
     story.until_log_end(2, 1)?;
     story.until_log_end(3, 1)?;
