@@ -161,7 +161,10 @@ impl Change<'_> {
         }
         if now.leader_recovery_state == LeaderRecoveryState::Recovering {
             let was_last = earlier.last_known_elr == [now.leader];
-            let is_all = earlier.isr.is_empty() && earlier.eligible_leader_replicas.is_empty();
+            // The last eligible one may have come back from a crash in this very batch.
+            let is_back = |id: &NodeId| self.why_out(*id, now) == Some(Why::Registration);
+            let is_all =
+                earlier.isr.is_empty() && earlier.eligible_leader_replicas.iter().all(is_back);
             return if was_last && is_all { Why::LastKnownLeader } else { Why::UncleanElection };
         }
         if !earlier.isr.contains(&now.leader)

@@ -147,6 +147,12 @@ impl BrokerLifecycle {
         self.life.lock().epoch
     }
 
+    /// The last registration of which the logs have everything: this run's, or before there is one, that which
+    /// the run before ended cleanly (C06).
+    pub fn last_epoch(&self) -> BrokerEpoch {
+        self.epoch().max(self.config.previous_broker_epoch)
+    }
+
     /// Whether `image` knows this very run of the broker.
     pub fn is_registered_in(&self, image: &controller::ClusterImage) -> bool {
         image

@@ -275,6 +275,6 @@ impl<D: Disk> BrokerCore<D> {
 
     /// The end: closes all logs and leaves the marker of a clean stop.
     pub fn shut_down(&self) {
-        self.replicas.shut_down();
+        self.replicas.shut_down(self.lifecycle.last_epoch());
     }
 }

@@ -5,6 +5,7 @@ mod cleaning;
 mod clocks;
 mod controllers;
 mod disk_calls;
+mod eligible;
 mod groups;
 mod histories;
 mod log_dirs;

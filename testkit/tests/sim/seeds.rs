@@ -2,6 +2,7 @@
 //! (`from..to`) runs others.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use testkit::sim::{Faults, RunPlan, RunReport, Simulation, play};
 
@@ -117,6 +118,19 @@ fn a_late_end_tears_a_transaction_of_a_producer_that_does_not_raise_its_epoch() 
     Simulation::random(30187, &plan).expect("a run that holds");
     let late = RunPlan { late_ends: true, ..plan };
     assert_eq!(play(&late.script(30187), &late).expect_err("it is torn").by, "X2");
+}
+
+/// Seed 232868: who never heard of its epoch cannot prove its stop, and is no longer eligible (C06).
+#[test]
+fn a_stop_in_the_middle_of_a_registration_counts_as_unclean() {
+    Simulation::random(232_868, &RunPlan::default()).expect("a run that holds");
+}
+
+/// Seed 240584: the leader is fenced for a heartbeat that was lost before its only follower's power was cut.
+#[test]
+fn no_machine_loses_data_while_another_may_still_be_fenced() {
+    let plan = RunPlan { duration: Duration::from_secs(20), ..RunPlan::default() };
+    Simulation::random(240_584, &plan).expect("a run that holds");
 }
 
 /// What is never done proves nothing.

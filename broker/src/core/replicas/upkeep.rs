@@ -335,8 +335,9 @@ impl<D: Disk> ReplicaManager<D> {
     }
 
     /// The clean stop: every log closed, every checkpoint written, the marker last. Nothing may be
-    /// appended afterwards.
-    pub fn shut_down(&self) {
+    /// appended afterwards. The marker names `registered`, unless the metadata has told a later epoch sooner than
+    /// the controller's answer.
+    pub fn shut_down(&self, registered: BrokerEpoch) {
         self.stop_cleaner();
         for produce in self.produces.drain() {
             self.complete_produce(produce);
@@ -347,7 +348,7 @@ impl<D: Disk> ReplicaManager<D> {
         for deletion in self.deletions.drain() {
             self.complete_delete_records(deletion);
         }
-        let epoch = self.directory().local_epoch;
+        let epoch = self.directory().local_epoch.max(registered);
         let partitions = self.online_partitions();
         let dirs = self.dirs.lock();
         for (at, state) in dirs.iter().enumerate() {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use protocol::{NodeId, TopicPartition};
+use protocol::{BrokerEpoch, NodeId, TopicPartition};
 use replication::time::Instant;
 
 use super::super::disk::CrashKind;
@@ -148,15 +148,16 @@ impl Run<'_> {
     /// Does it, or leaves it out where it cannot be done or may not be done just now.
     pub(super) fn perform(&mut self, act: &Act) -> Result<()> {
         self.is_unhurt |= self.simulation.is_replicated_everywhere();
+        let ends_uncleanly = self.ends_uncleanly(act);
         if act.breaks() && self.is_recovering() {
             let may_go_on = self.min_isr > 1 && self.decayed.is_none();
-            if !may_go_on || act.ends_a_process() {
+            if !may_go_on || ends_uncleanly {
                 return Ok(());
             }
         }
         // Whatever comes of it: what follows may claim less, not more.
         let was_unhurt = self.is_unhurt;
-        self.is_unhurt &= !act.ends_a_process();
+        self.is_unhurt &= !ends_uncleanly;
         match act {
             Act::Crash { who, .. }
             | Act::PowerCut { who, .. }
@@ -222,6 +223,15 @@ impl Run<'_> {
             Act::Transact { partitions, settings } => self.transact(partitions, settings),
             Act::Renew { which, hangs, comes } => self.renew(*which, *hangs, *comes),
         }
+    }
+
+    /// A stop proves to be clean by the epoch that it ends, which a broker that is still registering may not know.
+    fn ends_uncleanly(&self, act: &Act) -> bool {
+        let Act::Stop { who, .. } = act else {
+            return act.ends_a_process();
+        };
+        let process = self.node(*who).and_then(|node| self.simulation.node(node).running());
+        process.is_some_and(|process| process.core.lifecycle.epoch() == BrokerEpoch::NONE)
     }
 
     fn perform_at(&mut self, node: NodeId, act: &Act, was_unhurt: bool) -> Result<()> {
@@ -311,6 +321,13 @@ impl Run<'_> {
         let simulation = &self.simulation;
         if !simulation.is_replicated_everywhere() || !simulation.network.is_whole_for_controllers()
         {
+            return false;
+        }
+        // A heartbeat that was lost a while ago may still cost another broker its place in the ISR, and under
+        // min.insync.replicas of 1 it is not eligible then.
+        let others = simulation.node_ids().iter().filter(|other| **other != node);
+        let mut others = others.filter_map(|other| simulation.node(*other).running());
+        if self.min_isr == 1 && others.any(|process| !process.calls.is_empty()) {
             return false;
         }
         simulation.cluster().partitions().all(|(topic, index, image)| {

@@ -311,7 +311,7 @@ fn stopping_in_the_middle_leaves_whole_logs_and_no_file_of_the_cleaner() {
         for _ in 0..ticks {
             world.replicas.on_cleaner_tick();
         }
-        world.replicas.shut_down();
+        world.replicas.shut_down(protocol::BrokerEpoch::NONE);
         let later = world.replicas.on_cleaner_tick();
         assert!(later > world.clock.now().monotonic, "it does no more");
         let names = fs::read_dir(world.root.path().join("t-0")).expect("listed");

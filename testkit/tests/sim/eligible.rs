@@ -1,0 +1,62 @@
+//! Who stays eligible to lead over stops and starts (C06, KIP-966).
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use protocol::{ApiKey, NodeId};
+use replication::trace::{Event, Why};
+use testkit::sim::disk::CrashKind;
+use testkit::sim::{Kind, Simulation};
+
+use crate::support::{TOPIC, cluster, until, write};
+
+const LEADER: NodeId = NodeId(4);
+const ELIGIBLE: NodeId = NodeId(5);
+
+/// Both replicas are down: one stopped cleanly, then the leader died.
+fn without_a_leader() -> Result<Simulation> {
+    let mut simulation = cluster(5, &[4, 5], &[("min.insync.replicas", "2")], &[])?;
+    write(&mut simulation, 4, -1, 3)?;
+    simulation.stop_and_wait(ELIGIBLE)?;
+    simulation.crash(LEADER, CrashKind::KeepPageCache)?;
+    simulation.run_for(Duration::from_secs(3))?;
+    Ok(simulation)
+}
+
+/// Starts both, the former leader first; gives who is elected, and why.
+fn next_election(simulation: &mut Simulation) -> Result<(NodeId, Why)> {
+    let from = simulation.event_count();
+    simulation.start(LEADER)?;
+    simulation.run_for(Duration::from_secs(3))?;
+    simulation.start(ELIGIBLE)?;
+    until(simulation, "a leader", |simulation| simulation.leads(TOPIC, 0).is_some())?;
+    let elected = simulation.events_since(from).into_iter().find_map(|entry| match entry.event {
+        Event::LeaderElected { to, why, .. } => Some((to, why)),
+        _ => None,
+    });
+    elected.context("no election")
+}
+
+/// After seed 232868: the marker of a clean stop had the epoch that the metadata showed, which was none yet.
+#[test]
+fn a_broker_that_is_stopped_again_before_it_has_joined_stays_eligible() -> Result<()> {
+    for missing in [Kind::MetadataRead, Kind::Call(ApiKey::BrokerRegistration)] {
+        let mut simulation = without_a_leader()?;
+        let held = simulation.hold(missing, Some(ELIGIBLE), None);
+        simulation.start(ELIGIBLE)?;
+        simulation.run_for(Duration::from_millis(500))?;
+        simulation.stop_and_wait(ELIGIBLE)?;
+        simulation.network.discard(held);
+        assert_eq!(next_election(&mut simulation)?, (ELIGIBLE, Why::EligibleLeader), "{missing:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn when_the_last_eligible_one_returns_from_a_crash_the_last_leader_is_elected() -> Result<()> {
+    let mut simulation = without_a_leader()?;
+    simulation.start(ELIGIBLE)?;
+    simulation.crash(ELIGIBLE, CrashKind::KeepPageCache)?;
+    assert_eq!(next_election(&mut simulation)?, (LEADER, Why::LastKnownLeader));
+    Ok(())
+}
