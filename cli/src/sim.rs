@@ -158,6 +158,10 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         !files.are_wanted() || arguments.seed.is_some(),
         "a trace or a history is that of one run: name it with --seed"
     );
+    ensure!(
+        files.history.is_none() || !plan.cleaning,
+        "--history cannot go with --cleaning: compacted topics forget records by right"
+    );
     let recording = Recording::default();
     let work = match &arguments.scenario {
         Some(name) => {

@@ -213,4 +213,14 @@ fn what_is_no_history_is_refused_by_its_line_and_a_history_wants_one_run() {
     let output = highwater(&["sim", "--seeds", "2", "--history", "x"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stderr).contains("name it with --seed"));
+    let output = highwater(&[
+        "sim",
+        "--seed",
+        "2",
+        "--cleaning",
+        "--history",
+        file.to_str().expect("a path"),
+    ]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("cannot go with --cleaning"));
 }
