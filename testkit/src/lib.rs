@@ -1,13 +1,12 @@
 //! Clusters for tests: real ones as child processes, simulated ones on one thread, and a plain client.
 
-pub mod client;
-pub mod group;
-pub mod history;
-pub mod invariants;
-pub mod metrics;
-pub mod online;
-pub mod producer;
-pub mod real;
-pub mod sim;
 pub mod stage;
-pub mod trace;
+
+#[doc(inline)]
+pub use testkit_checker::{history, invariants, online, trace};
+#[doc(inline)]
+pub use testkit_client::{self as client, group, producer};
+#[doc(inline)]
+pub use testkit_cluster::{self as real, metrics};
+#[doc(inline)]
+pub use testkit_sim as sim;

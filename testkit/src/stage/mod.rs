@@ -35,6 +35,7 @@ pub use real::RealStage;
 pub use sessions::{SessionAnswer, SessionAsk};
 pub use sim::SimStage;
 pub use standing::Standing;
+pub use testkit_client::rack_of;
 pub use transactions::{CommittedRead, Transactor};
 
 /// The number of a node, from 1.
@@ -144,11 +145,6 @@ impl ClusterNeeds {
             first_voters: 0,
         }
     }
-}
-
-/// The rack of a node, where nodes have one.
-pub fn rack_of(node: Node) -> String {
-    format!("r{node}")
 }
 
 /// How a node's process is.

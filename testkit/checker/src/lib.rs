@@ -1,0 +1,11 @@
+//! Three independent correctness checkers, and trace rendering.
+//!
+//! - [`invariants`] inspects the internal state of a simulated cluster after every step.
+//! - [`history`] validates what clients sent and received, without access to any broker.
+//! - [`online`] polls a running cluster through the Kafka protocol.
+//! - [`trace`] renders trace files as HTML or Mermaid diagrams.
+
+pub mod history;
+pub mod invariants;
+pub mod online;
+pub mod trace;
