@@ -6,14 +6,20 @@ use std::path::{Path, PathBuf};
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("proto");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)?
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("proto");
+    let mut files: Vec<PathBuf> = std::fs::read_dir(&dir)?
         .map(|entry| entry.map(|entry| entry.path()))
         .collect::<Result<_, _>>()?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == "proto"));
-    // The order of a folder's listing must not show in the output.
+    // Keep the output independent of directory order.
     files.sort();
-    let descriptors = protox::compile(&files, [&folder])?;
-    tonic_prost_build::configure().bytes(".highwater.control").compile_fds(descriptors)?;
+    let descriptors = protox::compile(&files, [&dir])?;
+    // The messages are always needed; the gRPC client and server depend on tonic.
+    let host = std::env::var_os("CARGO_FEATURE_HOST").is_some();
+    tonic_prost_build::configure()
+        .build_client(host)
+        .build_server(host)
+        .bytes(".highwater.control")
+        .compile_fds(descriptors)?;
     Ok(())
 }

@@ -1,13 +1,13 @@
-//! How a broker talks to the controllers: one [`ControllerClient`] per process, which knows all of
-//! them, keeps to the one that leads, and asks again elsewhere when that changes.
+//! The broker's client for the controller quorum. One [`ControllerClient`] per process tracks the
+//! leader and retries across leader changes.
 //!
-//! A call may be carried out more than once: when a connection breaks after a request was sent, the
-//! answer is asked for again. Everything that brokers ask tolerates it, by broker epoch, partition
-//! epoch, incarnation or name (Q07).
+//! Delivery is at least once: a request is resent if its connection fails. Broker requests tolerate
+//! retries because they carry a broker epoch, partition epoch, incarnation id or name (Q07).
 
-mod known;
+mod routing;
 mod stream;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,34 +23,33 @@ use crate::rpc::MAX_GRPC_MESSAGE_BYTES;
 pub use crate::rpc::proto::CallContext;
 use crate::rpc::proto::control_client::ControlClient;
 use crate::rpc::proto::{CallRequest, CallResponse};
-use known::{Known, Target};
+use routing::{Router, Target};
 
 pub use stream::{MetadataStream, MetadataUpdate};
 
-/// What a client needs to know.
+/// Configuration of a [`ControllerClient`].
 #[derive(Clone, Debug)]
 pub struct ControllerClientConfig {
-    /// The cluster; controllers of another one refuse.
+    /// The cluster id. Controllers reject a mismatch.
     pub cluster_id: String,
-    /// This node.
+    /// This node's id.
     pub node_id: NodeId,
-    /// Controllers, as `host:port` of their gRPC service; an id below zero, one for each, where it is not
-    /// known (`controller.quorum.bootstrap.servers`).
+    /// Controller ids and `host:port` gRPC addresses. Use distinct negative ids where the real ones
+    /// are unknown (`controller.quorum.bootstrap.servers`).
     pub controllers: Vec<(NodeId, String)>,
-    /// How long one controller is waited for before another is asked.
+    /// Timeout of one attempt, after which another controller is tried.
     pub attempt_timeout: Duration,
-    /// The pause before the same question is asked again, at first; it doubles up to
-    /// `longest_backoff`.
+    /// Initial retry backoff. Doubles up to `longest_backoff`.
     pub backoff: Duration,
-    /// The longest pause.
+    /// Maximum retry backoff.
     pub longest_backoff: Duration,
-    /// The TLS of the controllers' listener, if it has any.
+    /// The TLS connector, if the controller listener uses TLS.
     pub tls: Option<crate::handshake::Connector>,
 }
 
 impl ControllerClientConfig {
-    /// Kafka's `controller.quorum.request.timeout.ms` (2 s) per attempt, and
-    /// `controller.quorum.retry.backoff.ms` (20 ms) as the first pause.
+    /// Uses Kafka's defaults for `controller.quorum.request.timeout.ms` (2 s per attempt) and
+    /// `controller.quorum.retry.backoff.ms` (20 ms).
     pub fn new(
         cluster_id: impl Into<String>,
         node_id: NodeId,
@@ -68,41 +67,41 @@ impl ControllerClientConfig {
     }
 }
 
-/// Why a call has no answer.
+/// A failed controller call.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// Nobody answered in time; whether the request was carried out is not known.
-    #[error("no controller answered in time, the last one said: {last}")]
+    /// No response arrived in time. The request may or may not have taken effect.
+    #[error("controller request timed out; last error: {last}")]
     TimedOut {
-        /// What the last attempt met.
+        /// The error from the last attempt.
         last: String,
     },
-    /// The active controller refused the request as a whole.
-    #[error("the controller refused: {} ({message})", code.kafka_name())]
+    /// The active controller rejected the whole request.
+    #[error("the controller rejected the request: {} ({message})", code.kafka_name())]
     Refused {
-        /// Kafka's error.
+        /// The Kafka error code.
         code: ErrorCode,
-        /// The controller's words.
+        /// The controller's error message.
         message: String,
     },
     /// The controllers belong to another cluster.
     #[error("{0}")]
     WrongCluster(String),
-    /// The request does not exist in that version.
+    /// The request cannot be encoded in this version.
     #[error(transparent)]
     Encode(#[from] EncodeError),
-    /// The answer is not what the version says.
-    #[error("a controller's answer: {0}")]
+    /// The response cannot be decoded.
+    #[error("invalid controller response: {0}")]
     Decode(#[from] DecodeError),
-    /// The answer belongs to another API.
+    /// The response is for a different API.
     #[error(transparent)]
     WrongApi(#[from] WrongApi),
-    /// No controllers are configured, or an address is none.
-    #[error("controller addresses: {0}")]
+    /// No controllers are configured, or an address is invalid.
+    #[error("invalid controller addresses: {0}")]
     Address(String),
 }
 
-/// A client of all controllers. Cheap to clone; clones share connections and what they learn.
+/// A client for the controller quorum. Clones are cheap and share connections and routing state.
 #[derive(Clone)]
 pub struct ControllerClient {
     shared: Arc<Shared>,
@@ -110,60 +109,60 @@ pub struct ControllerClient {
 
 struct Shared {
     config: ControllerClientConfig,
-    known: Mutex<Known>,
+    router: Mutex<Router>,
 }
 
-/// What one attempt came to, when it was no answer.
-enum Attempt {
-    /// Ask again, perhaps elsewhere.
+/// The failure of a single attempt.
+enum AttemptError {
+    /// Retry, possibly on another controller.
     Retry(String),
     Final(CallError),
 }
 
 impl ControllerClient {
-    /// A client of `config.controllers`. Connects when first used.
+    /// Creates a client that connects on first use.
     ///
     /// # Errors
-    /// [`CallError::Address`] when there are none or one cannot be an address.
+    /// [`CallError::Address`] if `config.controllers` is empty or has an invalid address.
     pub fn new(config: ControllerClientConfig) -> Result<Self, CallError> {
         if config.controllers.is_empty() {
             return Err(CallError::Address("none configured".to_owned()));
         }
-        let known =
-            Known::of(&config.controllers, config.tls.as_ref()).map_err(CallError::Address)?;
-        Ok(Self { shared: Arc::new(Shared { config, known: Mutex::new(known) }) })
+        let router =
+            Router::new(&config.controllers, config.tls.as_ref()).map_err(CallError::Address)?;
+        Ok(Self { shared: Arc::new(Shared { config, router: Mutex::new(router) }) })
     }
 
-    /// The controller that leads, as last heard.
+    /// The last known leader.
     pub fn leader(&self) -> Option<NodeId> {
-        self.shared.known.lock().leader.map(|(id, _)| id)
+        self.shared.router.lock().leader.map(|(id, _)| id)
     }
 
-    /// Asks the active controller for this node's own sake, and waits at most `patience` in all.
+    /// Sends this node's own request to the active controller, retrying for up to `timeout`.
     ///
     /// # Errors
-    /// [`CallError`] when there is no answer.
+    /// See [`CallError`].
     pub async fn call<R: Request>(
         &self,
         api_version: i16,
         request: R,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<R::Response, CallError> {
         let body = request.into();
-        let response = self.call_as(&self.own_context(), api_version, &body, patience).await?;
+        let response = self.call_as(&self.own_context(), api_version, &body, timeout).await?;
         Ok(R::Response::try_from(response)?)
     }
 
-    /// As [`ControllerClient::call`] with any body, on behalf of `context`.
+    /// Like [`ControllerClient::call`], for any request body and on behalf of `context`.
     ///
     /// # Errors
-    /// [`CallError`] when there is no answer.
+    /// See [`CallError`].
     pub async fn call_as(
         &self,
         context: &CallContext,
         api_version: i16,
         body: &RequestBody,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<ResponseBody, CallError> {
         let api_key = body.api_key();
         let request = CallRequest {
@@ -173,26 +172,36 @@ impl ControllerClient {
             body: body.to_bytes(api_version)?,
             context: Some(context.clone()),
         };
-        let bytes = self.call_bytes(request, patience).await?;
+        let bytes = self.call_bytes(request, timeout).await?;
         Ok(ResponseBody::from_bytes(api_key, api_version, bytes)?)
     }
 
-    /// The context of requests that this node makes itself.
+    /// The context for requests that originate on this node.
     pub fn own_context(&self) -> CallContext {
         CallContext { broker_id: self.shared.config.node_id.get(), ..Default::default() }
     }
 
-    async fn call_bytes(
+    /// Boxes the call so that the gRPC client is compiled once, not in each crate that awaits it.
+    #[inline(never)]
+    fn call_bytes(
         &self,
         request: CallRequest,
-        patience: Duration,
+        timeout: Duration,
+    ) -> Pin<Box<dyn Future<Output = Result<Bytes, CallError>> + Send + '_>> {
+        Box::pin(self.call_with_retries(request, timeout))
+    }
+
+    async fn call_with_retries(
+        &self,
+        request: CallRequest,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let mut backoff = self.shared.config.backoff;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let attempt = left.min(self.shared.config.attempt_timeout);
-            let target = self.shared.known.lock().target();
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let attempt = remaining.min(self.shared.config.attempt_timeout);
+            let target = self.shared.router.lock().target();
             let mut timed = tonic::Request::new(request.clone());
             timed.set_timeout(attempt);
             let call = async {
@@ -200,20 +209,20 @@ impl ControllerClient {
                 client.call(timed).await
             };
             let outcome = match tokio::time::timeout(attempt, call).await {
-                Ok(Ok(response)) => self.shared.judge(target.id, response.into_inner()),
-                Ok(Err(status)) => self.shared.judge_status(target.id, &status),
+                Ok(Ok(response)) => self.shared.handle_response(target.id, response.into_inner()),
+                Ok(Err(status)) => self.shared.handle_status(target.id, &status),
                 Err(_) => {
-                    self.shared.known.lock().move_on(target.id);
-                    Err(Attempt::Retry("no answer in time".to_owned()))
+                    self.shared.router.lock().try_next(target.id);
+                    Err(AttemptError::Retry("attempt timed out".to_owned()))
                 }
             };
             let last = match outcome {
                 Ok(bytes) => return Ok(bytes),
-                Err(Attempt::Final(error)) => return Err(error),
-                Err(Attempt::Retry(reason)) => reason,
+                Err(AttemptError::Final(error)) => return Err(error),
+                Err(AttemptError::Retry(reason)) => reason,
             };
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left <= backoff {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining <= backoff {
                 return Err(CallError::TimedOut { last });
             }
             tokio::time::sleep(backoff).await;
@@ -221,8 +230,8 @@ impl ControllerClient {
         }
     }
 
-    /// The committed metadata from `from` on (0 for everything), kept up over failures and changes
-    /// of leader until the stream is dropped.
+    /// Streams committed metadata starting at `from` (0 for everything). Reconnects after failures
+    /// and leader changes until dropped.
     pub fn metadata_stream(&self, from: Offset) -> MetadataStream {
         MetadataStream::start(self.shared.clone(), from)
     }
@@ -235,42 +244,46 @@ impl Shared {
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
     }
 
-    fn judge(&self, target: NodeId, response: CallResponse) -> Result<Bytes, Attempt> {
+    fn handle_response(
+        &self,
+        target: NodeId,
+        response: CallResponse,
+    ) -> Result<Bytes, AttemptError> {
         let code = i16::try_from(response.error_code)
             .map_or(ErrorCode::UnknownServerError, ErrorCode::from_code);
         match code {
             ErrorCode::None => {
-                self.known.lock().learn_helpful(target, response.leader_epoch);
+                self.router.lock().record_success(target, response.leader_epoch);
                 Ok(response.body)
             }
             ErrorCode::NotController => {
-                let mut known = self.known.lock();
-                known.move_on(target);
-                known.learn_leader(response.leader_id, response.leader_epoch);
-                Err(Attempt::Retry(response.error_message))
+                let mut router = self.router.lock();
+                router.try_next(target);
+                router.update_leader(response.leader_id, response.leader_epoch);
+                Err(AttemptError::Retry(response.error_message))
             }
-            // The controller has more work than it takes.
-            ErrorCode::RequestTimedOut => Err(Attempt::Retry(response.error_message)),
+            // The controller is overloaded.
+            ErrorCode::RequestTimedOut => Err(AttemptError::Retry(response.error_message)),
             code => {
                 let message = response.error_message;
-                Err(Attempt::Final(CallError::Refused { code, message }))
+                Err(AttemptError::Final(CallError::Refused { code, message }))
             }
         }
     }
 
-    fn judge_status<T>(&self, target: NodeId, status: &tonic::Status) -> Result<T, Attempt> {
+    fn handle_status<T>(&self, target: NodeId, status: &tonic::Status) -> Result<T, AttemptError> {
         let message = status.message().to_owned();
         match status.code() {
             tonic::Code::FailedPrecondition => {
-                Err(Attempt::Final(CallError::WrongCluster(message)))
+                Err(AttemptError::Final(CallError::WrongCluster(message)))
             }
-            tonic::Code::OutOfRange => Err(Attempt::Final(CallError::Refused {
+            tonic::Code::OutOfRange => Err(AttemptError::Final(CallError::Refused {
                 code: ErrorCode::MessageTooLarge,
                 message,
             })),
             _ => {
-                self.known.lock().move_on(target);
-                Err(Attempt::Retry(message))
+                self.router.lock().try_next(target);
+                Err(AttemptError::Retry(message))
             }
         }
     }

@@ -1,13 +1,12 @@
-//! The events behind a change of the committed metadata, and why each happened, as far as the records
-//! tell. Both hosts tell what comes out of here: the real one where the controller leads the quorum, the
-//! simulated one once per batch, however many controllers apply it.
+//! Derives trace events and their causes from committed metadata changes. The real host emits them
+//! on the quorum leader; the simulator emits them once per batch.
 
 use protocol::types::{NodeId, TopicPartition};
 use replication::trace::{Event, Nodes, Why};
 
 use crate::image::{ClusterImage, ImageDelta, LeaderRecoveryState, PartitionImage};
 
-/// What happened between two images.
+/// The events that lead from `before` to `after`.
 pub fn between(before: &ClusterImage, after: &ClusterImage, delta: &ImageDelta) -> Vec<Event> {
     let change = Change { before, after };
     let mut events = Vec::new();
@@ -50,16 +49,16 @@ pub fn between(before: &ClusterImage, after: &ClusterImage, delta: &ImageDelta) 
 
 fn voters_changed(before: &ClusterImage, after: &ClusterImage) -> Event {
     let voters = |image: &ClusterImage| Nodes(image.voters().voters().map(|v| v.node_id).collect());
-    let newcomer = after.voters().newcomer().map(|voter| voter.node_id);
+    let learner = after.voters().learner().map(|voter| voter.node_id);
     Event::VotersChanged {
         from: voters(before),
         to: voters(after),
-        catching_up: Nodes(newcomer.into_iter().collect()),
+        catching_up: Nodes(learner.into_iter().collect()),
         why: Why::VotersComeAndGo,
     }
 }
 
-/// A partition that did not exist before has its first leader.
+/// The initial election of a new partition.
 fn first_leader(partition: TopicPartition, now: &PartitionImage) -> Event {
     Event::LeaderElected {
         partition,
@@ -140,11 +139,11 @@ impl Change<'_> {
                 partition_epoch: now.partition_epoch,
                 isr: now.isr.iter().collect::<Nodes>(),
                 clean: now.leader_recovery_state == LeaderRecoveryState::Recovered,
-                why: self.why_elected(earlier, now),
+                why: self.election_reason(earlier, now),
             });
         } else if earlier.isr != now.isr {
             let gone = earlier.isr.iter().filter(|member| !now.isr.contains(member));
-            let why = gone.copied().find_map(|member| self.why_out(member, now));
+            let why = gone.copied().find_map(|member| self.removal_reason(member, now));
             events.push(Event::IsrChanged {
                 partition: partition.clone(),
                 partition_epoch: now.partition_epoch,
@@ -155,14 +154,14 @@ impl Change<'_> {
         }
     }
 
-    fn why_elected(&self, earlier: &PartitionImage, now: &PartitionImage) -> Why {
+    fn election_reason(&self, earlier: &PartitionImage, now: &PartitionImage) -> Why {
         if now.leader == NodeId::NONE {
             return Why::NoLeaderAvailable;
         }
         if now.leader_recovery_state == LeaderRecoveryState::Recovering {
             let was_last = earlier.last_known_elr == [now.leader];
-            // The last eligible one may have come back from a crash in this very batch.
-            let is_back = |id: &NodeId| self.why_out(*id, now) == Some(Why::Registration);
+            // The last eligible replica may have re-registered after a crash in this same batch.
+            let is_back = |id: &NodeId| self.removal_reason(*id, now) == Some(Why::Registration);
             let is_all =
                 earlier.isr.is_empty() && earlier.eligible_leader_replicas.iter().all(is_back);
             return if was_last && is_all { Why::LastKnownLeader } else { Why::UncleanElection };
@@ -175,16 +174,16 @@ impl Change<'_> {
         if earlier.replicas != now.replicas {
             return Why::Reassignment;
         }
-        match self.why_out(earlier.leader, now) {
+        match self.removal_reason(earlier.leader, now) {
             Some(why) => why,
             None if earlier.has_leader() && now.has_preferred_leader() => Why::PreferredElection,
             None => Why::LeaderChosenByController,
         }
     }
 
-    /// Why a broker may neither lead the partition nor be in its ISR any more; `None` when the records
-    /// show nothing against it.
-    fn why_out(&self, id: NodeId, partition: &PartitionImage) -> Option<Why> {
+    /// Why a broker can no longer lead the partition or be in its ISR, if the records show a
+    /// reason.
+    fn removal_reason(&self, id: NodeId, partition: &PartitionImage) -> Option<Why> {
         let earlier = self.before.broker(id)?;
         let Some(now) = self.after.broker(id) else {
             return Some(Why::OperatorRequest);

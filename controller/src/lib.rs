@@ -1,26 +1,39 @@
-//! The metadata quorum and what it decides: who is in the cluster, which topics exist, who leads
-//! each partition, and the configs.
+//! The cluster's control plane: a Raft-replicated metadata log and the controller that writes
+//! broker registrations, topics, partition leadership and configs to it.
 //!
-//! Two halves. The pure half: [`records`] (what is decided), [`image`] (what the records add up
-//! to, on brokers and controllers alike), [`config`] (the catalogue of config keys), [`placement`]
-//! (where new replicas go) and [`state`] (the active controller: Kafka's requests and time in,
-//! records and answers out). The other half replicates the records: the quorum, its log, and the
-//! service that brokers call.
+//! | module | responsibility |
+//! |---|---|
+//! | [`records`] | the metadata records |
+//! | [`image`] | cluster state built from the records, on brokers and controllers |
+//! | [`state`] | the active controller: requests and time in, records and responses out |
+//! | [`config`], [`placement`] | config definitions and validation; replica placement |
+//! | [`quorum`], [`voters`] | Raft, its storage and its membership |
+//! | [`node`] | one controller: the quorum member plus the active state |
+//! | [`events`] | trace events derived from committed records |
+//! | `rpc`, `client`, `handshake` | gRPC server, the brokers' client, TLS |
 //!
-//! The order that keeps an answer true: a decision changes the working image at once, its records
-//! go to the quorum as one batch, and its response leaves only when that batch is committed. A
-//! controller that loses its leadership drops the working image and starts again from the committed
-//! one.
+//! The last row and the file-backed quorum storage need the default `host` feature. Everything else
+//! is synchronous and deterministic, and also runs in the simulator.
+//!
+//! A request updates the working image immediately, its records are proposed as one batch, and its
+//! response is sent only after that batch commits. A controller that loses leadership discards the
+//! working image; the next leader starts from the committed one.
 
+#[cfg(feature = "host")]
 pub mod client;
+mod collections;
+mod compat;
 pub mod config;
+mod control_proto;
 pub mod events;
+#[cfg(feature = "host")]
 pub mod handshake;
 pub mod image;
 pub mod node;
 pub mod placement;
 pub mod quorum;
 pub mod records;
+#[cfg(feature = "host")]
 pub mod rpc;
 pub mod state;
 pub mod voters;

@@ -1,17 +1,18 @@
-//! A controller: its quorum member and, while that one leads, the state that decides.
+//! One controller: a quorum member and, while it is the leader, the active [`ControllerState`].
 //!
-//! What it decides itself is when an answer may leave. A decision's answer leaves once its records
-//! are committed in the epoch they were proposed in. An answer without records leaves once all that
-//! the working state contained when it was given is committed, and only under the leader's lease
-//! (Q03), so that nobody reads what a later leader may deny. Everything else is NOT_CONTROLLER with
-//! the leader's id: the asker retries there, and finds out what became of its request (Q07).
+//! This module decides when a response may be sent. A write is acknowledged once its records commit
+//! in the epoch in which they were proposed. A read waits until all state it observed is committed,
+//! and needs the leader lease (Q03), so it never exposes state that a later leader could discard.
+//! Otherwise the reply is `NOT_CONTROLLER` with the leader's id, and the caller retries there to
+//! learn the outcome (Q07).
 //!
-//! A new leader becomes active when an entry of its own epoch is committed and applied (Q01): it
-//! decides from the committed image only. Sync and deterministic: the simulator drives this type.
+//! A new leader becomes active after applying a committed entry of its own epoch (Q01), so it
+//! starts from the complete committed image. The node is synchronous and deterministic; the
+//! simulator drives it directly.
 
 mod describe;
 mod sink;
-mod voting;
+mod voter_changes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -33,42 +34,45 @@ use crate::records::{
 };
 use crate::state::{ControllerConfig, ControllerState, RequestContext, is_served};
 use crate::voters::VoterEndpoint;
-use voting::Joining;
+use voter_changes::Joining;
 
 pub use sink::{CollectedEffects, MetadataRead, NodeSink, NodeStatus, Reply, ReplyToken};
 
-/// Answers that wait for their records; more are refused, so that a leader that cannot commit does
-/// not collect requests without bound.
+#[doc(hidden)]
+pub use crate::compat::node::*;
+
+/// Limit on responses awaiting commit. Bounds memory on a leader that cannot commit.
 const MAX_PENDING: usize = 10_000;
 
-/// The fixed facts about a controller.
+/// Static configuration of a controller.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// The quorum's part.
+    /// Raft settings.
     pub quorum: QuorumConfig,
-    /// The deciding part.
+    /// Settings of the active controller.
     pub state: ControllerConfig,
-    /// `metadata.log.max.record.bytes.between.snapshots`: a snapshot is made after so many bytes.
+    /// Bytes of records between snapshots (`metadata.log.max.record.bytes.between.snapshots`).
     pub snapshot_bytes: u64,
-    /// And after so many batches at the latest.
+    /// Maximum number of batches between snapshots.
     pub snapshot_batches: u64,
-    /// How many batches before a snapshot stay in the log for voters that are a little behind.
+    /// Batches retained before a snapshot, so that slightly lagging voters can catch up from the
+    /// log.
     pub kept_batches: u64,
-    /// Where the first controllers listen, for DescribeQuorum and for the log.
+    /// Endpoints of the initial voters, for DescribeQuorum and the first voters record.
     pub endpoints: Vec<ControllerEndpoint>,
 }
 
-/// Where one controller listens.
+/// The endpoint of one controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerEndpoint {
-    /// The controller.
+    /// The controller's node id.
     pub node_id: NodeId,
     /// Its listener.
     pub endpoint: VoterEndpoint,
 }
 
 impl NodeConfig {
-    /// Kafka's default of 20 MiB between snapshots, and bounds of our own on batches.
+    /// Uses Kafka's default of 20 MiB between snapshots, and Highwater's own batch limits.
     pub fn new(quorum: QuorumConfig, state: ControllerConfig) -> Self {
         Self {
             quorum,
@@ -81,33 +85,33 @@ impl NodeConfig {
     }
 }
 
-/// What stops a controller. All of it is final.
+/// A fatal controller error.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The quorum member failed.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    /// A committed batch or snapshot holds no records of ours.
-    #[error("committed metadata at offset {offset}: {source}")]
+    /// A committed batch or snapshot cannot be decoded.
+    #[error("invalid committed metadata at offset {offset}: {source}")]
     Decode {
-        /// Of the batch.
+        /// Offset of the batch or snapshot.
         offset: u64,
-        /// What is wrong with it.
+        /// The underlying error.
         source: RecordDecodeError,
     },
-    /// A committed batch does not fit the image before it.
-    #[error("committed metadata at offset {offset}: {source}")]
+    /// A committed batch is inconsistent with the preceding image.
+    #[error("invalid committed metadata at offset {offset}: {source}")]
     Apply {
-        /// Of the batch.
+        /// Offset of the batch or snapshot.
         offset: u64,
-        /// What is wrong with it.
+        /// The underlying error.
         source: ApplyError,
     },
 }
 
-/// An answer that waits until `index` is committed in `epoch`.
+/// A response withheld until `index` commits in `epoch`.
 #[derive(Debug)]
-struct Pending {
+struct PendingResponse {
     index: u64,
     epoch: i32,
     has_records: bool,
@@ -123,29 +127,30 @@ struct Observer {
     at: Instant,
 }
 
-/// One controller. Inputs change it; [`ControllerNode::drain`] performs what they brought about and
-/// must follow each input or small group of inputs.
+/// The controller state machine. Call [`ControllerNode::drain`] after each input, or small batch of
+/// inputs, to perform the resulting I/O.
 pub struct ControllerNode<S: QuorumStorage> {
     quorum: QuorumNode<S>,
     config: NodeConfig,
     committed: ClusterImage,
-    /// The deciding state and the epoch it decides in, while this controller is active.
+    /// The working state and its epoch, while this controller is active.
     active: Option<(ControllerState, i32)>,
-    /// The last offset whose records the working state contains.
+    /// Last offset included in the working state.
     working_index: u64,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingResponse>,
     replies: Vec<(ReplyToken, Reply)>,
     observers: BTreeMap<NodeId, Observer>,
-    /// The new voter that this leader brings up to date.
+    /// The voter addition in progress on this leader.
     joining: Option<Joining>,
+    /// Bytes and batches applied since the last snapshot.
     since_snapshot: (u64, u64),
 }
 
 impl<S: QuorumStorage> ControllerNode<S> {
-    /// Starts a controller from what its storage holds.
+    /// Restores a controller from `storage`.
     ///
     /// # Errors
-    /// When the storage or the snapshot in it is not usable.
+    /// If the storage or its snapshot is unusable.
     pub fn new(config: NodeConfig, storage: S, now: Now) -> Result<Self, NodeError> {
         let snapshot = storage.snapshot()?;
         let quorum = QuorumNode::new(config.quorum.clone(), storage, now)?;
@@ -167,8 +172,8 @@ impl<S: QuorumStorage> ControllerNode<S> {
         })
     }
 
-    /// Lets time pass: elections, heartbeats between controllers, and what the active state does
-    /// by itself (fencing silent brokers, C01). To be called at [`ControllerNode::next_wakeup`].
+    /// Runs timers: elections, Raft heartbeats and periodic controller work such as fencing brokers
+    /// whose session expired (C01). Call at [`ControllerNode::next_wakeup`].
     pub fn on_tick(&mut self, now: Now) {
         self.quorum.tick(now);
         if self.is_active()
@@ -176,10 +181,10 @@ impl<S: QuorumStorage> ControllerNode<S> {
             && let Some((state, _)) = &mut self.active
         {
             let records = state.on_tick(now);
-            // A failed proposal makes the state inactive; there is nobody to tell.
+            // A failed proposal deactivates the controller, and there is no caller to notify.
             let _ = self.propose(&records, now);
         }
-        self.follow_changes_of_voters(now);
+        self.advance_voter_change(now);
         self.quorum.maybe_leave(now);
     }
 
@@ -188,21 +193,21 @@ impl<S: QuorumStorage> ControllerNode<S> {
         self.quorum.next_wakeup()
     }
 
-    /// Takes a message of another controller. Messages that no correct controller sends are dropped.
+    /// Handles a Raft message from a peer. Invalid messages are logged and dropped.
     ///
     /// # Errors
-    /// Only what is final.
+    /// Only fatal errors are returned.
     pub fn on_raft_message(&mut self, message: Bytes, now: Now) -> Result<(), NodeError> {
         match self.quorum.step(message, now) {
-            Err(error) if error.is_harmless() => {
-                tracing::warn!(%error, "dropped a controller's message");
+            Err(error) if error.is_recoverable() => {
+                tracing::warn!(%error, "dropped an invalid Raft message");
                 Ok(())
             }
             other => Ok(other?),
         }
     }
 
-    /// Takes a request; the reply comes out of a later [`ControllerNode::drain`] under `token`.
+    /// Handles a request. A later [`ControllerNode::drain`] emits the reply with `token`.
     pub fn on_request(
         &mut self,
         context: &RequestContext,
@@ -225,12 +230,12 @@ impl<S: QuorumStorage> ControllerNode<S> {
             return;
         }
         if matches!(body.api_key(), ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter) {
-            self.on_change_of_voters(body, token, now);
+            self.on_voter_change(body, token, now);
             return;
         }
         if !is_served(body.api_key()) {
-            let refusal = Reply::Failed(ErrorCode::UnsupportedVersion);
-            self.replies.push((token, refusal));
+            let rejection = Reply::Failed(ErrorCode::UnsupportedVersion);
+            self.replies.push((token, rejection));
             return;
         }
         let Some((state, _)) = &mut self.active else { return };
@@ -241,8 +246,8 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
     }
 
-    /// Proposes a decision that the working state already contains. When that fails, the working
-    /// state is wrong and is dropped.
+    /// Proposes records already applied to the working state. On failure that state no longer
+    /// matches the log and is discarded.
     fn propose(&mut self, records: &[MetadataRecord], now: Now) -> Result<(), ErrorCode> {
         if records.is_empty() {
             return Ok(());
@@ -251,12 +256,16 @@ impl<S: QuorumStorage> ControllerNode<S> {
             Ok(index) => {
                 let decided = self.active.as_ref().map(|(state, _)| state.image().offset());
                 let decided = decided.map(Offset::get);
-                assert_eq!(decided, Some(index as i64), "a batch is numbered as it is stored");
+                assert_eq!(
+                    decided,
+                    Some(index as i64),
+                    "working image offset must match the log index"
+                );
                 self.working_index = index;
                 Ok(())
             }
             Err(error) => {
-                tracing::error!(%error, "a decision could not be proposed; starting again");
+                tracing::error!(%error, "metadata proposal failed; discarding uncommitted state");
                 self.active = None;
                 Err(ErrorCode::UnknownServerError)
             }
@@ -266,14 +275,14 @@ impl<S: QuorumStorage> ControllerNode<S> {
     fn park(&mut self, token: ReplyToken, response: ResponseBody, has_records: bool) {
         let epoch = self.quorum.status().epoch;
         let index = self.working_index;
-        self.pending.push_back(Pending { index, epoch, has_records, token, response });
+        self.pending.push_back(PendingResponse { index, epoch, has_records, token, response });
     }
 
-    /// Performs everything outstanding, see [`crate::quorum`] for the order. Messages leave through
-    /// `sink` while the disk is being written, the rest after.
+    /// Performs all outstanding work, in the order described in [`crate::quorum`]. Raft messages
+    /// reach `sink` around the disk writes; everything else reaches it afterwards.
     ///
     /// # Errors
-    /// Final: this controller must stop, its storage or its image is in doubt.
+    /// Fatal: the storage or image may be inconsistent, so the controller must stop.
     pub fn drain(&mut self, now: Now, sink: &mut dyn NodeSink) -> Result<(), NodeError> {
         loop {
             let update = self.quorum.drain(now, &mut |to, message| sink.send(to, message))?;
@@ -283,19 +292,20 @@ impl<S: QuorumStorage> ControllerNode<S> {
                     Committed::Snapshot(snapshot) => self.apply_snapshot(&snapshot, sink)?,
                 }
             }
-            self.follow_role();
+            self.handle_role_change();
             self.maybe_snapshot()?;
             if update.has_new_voters {
                 sink.voters(self.quorum.voter_set());
                 if !self.committed.voters().is_empty() {
-                    // A new controller takes no snapshot that names no voters, as a fixed quorum's does.
+                    // Force a snapshot. A joining controller rejects one without voters, which is
+                    // what a static quorum writes.
                     self.since_snapshot.0 = self.config.snapshot_bytes;
                     self.maybe_snapshot()?;
                 }
-                self.follow_changes_of_voters(now);
+                self.advance_voter_change(now);
                 continue;
             }
-            // Becoming active may decide something at once, which wants to be proposed and drained.
+            // Activation may propose records, which need another pass.
             if !self.maybe_activate(now) {
                 break;
             }
@@ -334,8 +344,9 @@ impl<S: QuorumStorage> ControllerNode<S> {
             sink.events(Some(at), leads, events::between(&before, &self.committed, &delta));
         }
         if self.pending.front().is_some_and(|pending| pending.index <= offset) {
-            // Another leader's entry where ours was proposed: ours is lost.
-            let lost = |pending: &Pending| pending.index == offset && pending.epoch != epoch.get();
+            // Another leader's entry at this offset means that our proposal was lost.
+            let lost =
+                |pending: &PendingResponse| pending.index == offset && pending.epoch != epoch.get();
             if self.pending.iter().any(lost) {
                 self.fail_pending();
             }
@@ -349,7 +360,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         snapshot: &QuorumSnapshot,
         sink: &mut dyn NodeSink,
     ) -> Result<(), NodeError> {
-        // Only followers get snapshots, and what waited here may or may not be in it.
+        // Only followers receive snapshots, and the outcome of pending proposals is unknown.
         self.fail_pending();
         self.committed = image_of(snapshot)?;
         self.since_snapshot = (0, 0);
@@ -357,23 +368,23 @@ impl<S: QuorumStorage> ControllerNode<S> {
         Ok(())
     }
 
-    /// Releases the answers that waited for offsets up to `committed`.
+    /// Releases responses waiting for offsets up to `committed`.
     fn release(&mut self, committed: u64, now: Now) {
         let epoch = self.quorum.status().epoch;
         while let Some(first) = self.pending.front()
             && first.index <= committed
         {
             let Some(pending) = self.pending.pop_front() else { break };
-            let may_speak =
+            let may_respond =
                 pending.has_records || (pending.epoch == epoch && self.quorum.has_lease(now));
             let reply =
-                if may_speak { Reply::Answer(pending.response) } else { self.not_controller() };
+                if may_respond { Reply::Answer(pending.response) } else { self.not_controller() };
             self.replies.push((pending.token, reply));
         }
     }
 
-    /// Gives up the deciding state, and what waits for it, once its epoch is over.
-    fn follow_role(&mut self) {
+    /// Discards the working state and fails pending requests after a loss of leadership.
+    fn handle_role_change(&mut self) {
         let status = self.quorum.status();
         let leads = |epoch: i32| status.role == QuorumRole::Leader && status.epoch == epoch;
         if self.active.as_ref().is_some_and(|(_, epoch)| !leads(*epoch)) {
@@ -398,8 +409,8 @@ impl<S: QuorumStorage> ControllerNode<S> {
         Reply::NotController { leader, epoch: status.epoch }
     }
 
-    /// Starts to decide once all of this leader's log is committed and applied; true when it just
-    /// did. (After a proposal failed, that is when the ones before it are through.)
+    /// Activates the controller once the leader's whole log is committed and applied, and returns
+    /// whether it did. After a failed proposal, this waits for the earlier ones to commit.
     fn maybe_activate(&mut self, now: Now) -> bool {
         let status = self.quorum.status();
         let is_ready = status.is_settled_leader
@@ -430,16 +441,16 @@ impl<S: QuorumStorage> ControllerNode<S> {
         self.since_snapshot = (0, 0);
         let index = self.committed.offset().get() as u64;
         let data = self.committed.to_snapshot().to_bytes();
-        tracing::info!(offset = index, bytes = data.len(), "metadata snapshot");
+        tracing::info!(offset = index, bytes = data.len(), "writing metadata snapshot");
         Ok(self.quorum.create_snapshot(index, data, self.config.kept_batches)?)
     }
 
-    /// What a reader of the committed metadata gets next, when `from` is the first offset it lacks:
-    /// the whole image for a new reader or one that the log cannot serve any more, else at most
-    /// about `max_bytes` of batches, none when it has everything.
+    /// Reads committed metadata starting at `from`. Returns a snapshot if the reader is new or
+    /// behind the log start; otherwise up to about `max_bytes` of batches, or none if it is caught
+    /// up.
     ///
     /// # Errors
-    /// The storage's.
+    /// If the storage cannot be read.
     pub fn read_metadata(&self, from: Offset, max_bytes: u64) -> Result<MetadataRead, NodeError> {
         let from = u64::try_from(from.get()).unwrap_or(0);
         let entries = if from == 0 { None } else { self.quorum.read_committed(from, max_bytes)? };
@@ -454,18 +465,19 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
     }
 
-    /// Hands leadership to another voter before a clean stop; `None` when there is nothing or nobody
-    /// (but those `lost`) to hand it to. Done when [`ControllerNode::status`] shows another leader.
+    /// Starts a leadership transfer before shutdown and returns the successor. Returns `None` if
+    /// this node is not the leader or no voter outside `lost` can take over. The transfer is
+    /// complete when [`ControllerNode::status`] shows another leader.
     pub fn resign(&mut self, lost: &BTreeSet<NodeId>, now: Now) -> Option<NodeId> {
         self.quorum.resign(lost, now)
     }
 
-    /// Notes that messages to `peer` were lost.
+    /// Reports that messages to `peer` were lost.
     pub fn report_unreachable(&mut self, peer: NodeId) {
         self.quorum.report_unreachable(peer);
     }
 
-    /// Whether this controller decides at the moment.
+    /// Whether this is the active controller.
     pub fn is_active(&self) -> bool {
         let status = self.quorum.status();
         self.active
@@ -473,7 +485,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             .is_some_and(|(_, epoch)| status.role == QuorumRole::Leader && status.epoch == *epoch)
     }
 
-    /// Where this controller stands, cheap to compare.
+    /// Current role, epoch and commit position.
     pub fn status(&self) -> NodeStatus {
         let quorum = self.quorum.status();
         NodeStatus {
@@ -492,7 +504,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         &self.committed
     }
 
-    /// The deciding state while active: for tests and for the trace.
+    /// The working state, while active. For tests and tracing.
     pub fn state(&self) -> Option<&ControllerState> {
         self.active.as_ref().map(|(state, _)| state)
     }
@@ -502,14 +514,14 @@ impl<S: QuorumStorage> ControllerNode<S> {
         &self.quorum
     }
 
-    /// Ends this controller and gives its storage back.
+    /// Consumes the controller and returns its storage.
     pub fn into_storage(self) -> S {
         self.quorum.into_storage()
     }
 }
 
-/// The APIs that a controller answers itself, before the deciding state.
-pub fn is_answered_by_node(api_key: ApiKey) -> bool {
+/// Whether the node handles this API itself instead of passing it to [`ControllerState`].
+pub fn is_handled_by_node(api_key: ApiKey) -> bool {
     matches!(api_key, ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter)
 }
 

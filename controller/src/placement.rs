@@ -1,10 +1,9 @@
-//! Where the replicas of new partitions go: Kafka's striped placement.
+//! Kafka's striped replica placement for new partitions.
 //!
-//! Leaders go round the racks and, within a rack, round its brokers. A partition's other replicas
-//! take one broker from each further rack before any rack gives a second one. Fenced brokers serve
-//! only when the others do not suffice, and never as the first replica. Once as many partitions are
-//! placed as there are unfenced brokers, the order is drawn anew, so that later partitions do not
-//! repeat the same sets of brokers.
+//! Leaders are assigned round-robin across racks, and across brokers within a rack. Followers use
+//! every other rack before any rack is reused. Fenced brokers are a last resort and never the first
+//! replica. The order is reshuffled after one partition per unfenced broker, so that replica sets
+//! do not repeat.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +23,10 @@ pub struct UsableBroker {
     pub fenced: bool,
 }
 
-/// Why no placement exists.
+/// The replicas cannot be placed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
-    /// Nobody could lead.
+    /// No broker is available as leader.
     #[error("All brokers are currently fenced or in controlled shutdown.")]
     AllFenced,
     /// Fewer brokers than replicas.
@@ -66,7 +65,7 @@ pub fn place_replicas(
     Ok((0..partitions).map(|_| racks.place(replication_factor, rng)).collect())
 }
 
-/// Brokers given out in turn. With every partition the turn starts one broker further.
+/// A round-robin over brokers that starts one position later for each partition.
 #[derive(Default)]
 struct Ring {
     brokers: Vec<NodeId>,
@@ -133,13 +132,14 @@ impl Racks {
         Racks { racks, unfenced_count, first: 0, partition: 0 }
     }
 
-    /// The caller made sure that some broker is unfenced and enough brokers exist, so both loops end.
+    /// Both loops terminate because the caller checked that there are enough brokers and one is
+    /// unfenced.
     fn place(&mut self, replication_factor: usize, rng: &mut StdRng) -> Vec<NodeId> {
         if self.unfenced_count > 1
             && self.partition > 0
             && self.partition.is_multiple_of(self.unfenced_count)
         {
-            self.redraw(rng);
+            self.reshuffle(rng);
         }
         let partition = self.partition;
         let count = self.racks.len();
@@ -152,7 +152,7 @@ impl Racks {
             }
             leader_rack = (leader_rack + 1) % count;
         }
-        // The leader's rack has its turn behind it in the first round.
+        // Skip the leader's rack in the first round.
         let mut skipped = Some(leader_rack);
         let mut at = self.first;
         while replicas.len() < replication_factor {
@@ -170,7 +170,7 @@ impl Racks {
         replicas
     }
 
-    fn redraw(&mut self, rng: &mut StdRng) {
+    fn reshuffle(&mut self, rng: &mut StdRng) {
         self.racks.shuffle(rng);
         for rack in &mut self.racks {
             rack.unfenced.shuffle(rng);
@@ -203,7 +203,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_broker_once_an_unfenced_leader_and_racks_before_repeats(
+        fn replicas_are_distinct_and_rack_aware_with_unfenced_leader(
             brokers in any_brokers(),
             partitions in 1..20usize,
             wanted in 1..9usize,
@@ -225,7 +225,7 @@ mod tests {
                 prop_assert!(!by_id[&replicas[0]].fenced);
                 let used: BTreeSet<_> = replicas.iter().map(|id| by_id[id].rack.clone()).collect();
                 prop_assert_eq!(used.len(), wanted.min(racks.len()));
-                // Within a rack, a fenced broker serves only when every unfenced one does.
+                // A fenced broker is used only after all unfenced brokers in its rack.
                 for id in replicas.iter().filter(|id| by_id[id].fenced) {
                     let rack = &by_id[id].rack;
                     let idle = brokers.iter().any(|other| {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_unfenced_brokers_places_nothing() {
+    fn placement_fails_without_enough_brokers() {
         let mut rng = StdRng::seed_from_u64(1);
         let all_fenced = [broker(1, None, true), broker(2, None, true)];
         assert_eq!(place_replicas(&all_fenced, 1, 1, &mut rng), Err(PlacementError::AllFenced));

@@ -1,6 +1,5 @@
-//! The metadata records as Rust types: generated from `proto/metadata.proto`, with the conversions
-//! between them and the nouns of the `protocol` crate, and the two encoded forms (a batch, which is
-//! one entry of the quorum's log, and a snapshot).
+//! Metadata records generated from `proto/metadata.proto`, conversions to `protocol` types, and the
+//! encoding of batches (one per log entry) and snapshots.
 
 use prost::Message;
 use protocol::types::{NodeId, Uuid};
@@ -9,29 +8,29 @@ use crate::voters::VoterSet;
 
 #[allow(missing_docs, clippy::all)]
 mod generated {
-    tonic::include_proto!("highwater.metadata");
+    include!(concat!(env!("OUT_DIR"), "/highwater.metadata.rs"));
 }
 
 pub use generated::metadata_record::Kind;
 pub use generated::*;
 
-/// Bytes that are no batch or snapshot of metadata records.
+/// The input is not a valid metadata batch or snapshot.
 #[derive(Debug, thiserror::Error)]
 #[error("malformed metadata records: {0}")]
 pub struct RecordDecodeError(#[from] prost::DecodeError);
 
-/// The bytes of one log entry.
+/// Encodes records as one log entry.
 pub fn encode_batch(records: &[MetadataRecord]) -> bytes::Bytes {
     MetadataBatch { records: records.to_vec() }.encode_to_vec().into()
 }
 
-/// The records of one log entry. An empty entry (a new leader's first) holds none.
+/// Decodes one log entry. A new leader's empty entry has no records.
 pub fn decode_batch(bytes: &[u8]) -> Result<Vec<MetadataRecord>, RecordDecodeError> {
     Ok(MetadataBatch::decode(bytes)?.records)
 }
 
-/// Whether a log entry changes the quorum's voters. That record stands alone in its batch, so its tag is
-/// found without decoding the batch: field 1 of a batch, a length, field 14 of a record.
+/// Whether a log entry changes the voters. That record is alone in its batch, so a prefix check
+/// suffices: batch field 1, a length, then record field 14.
 pub(crate) fn changes_voters(entry: &[u8]) -> bool {
     const RECORDS: u8 = 1 << 3 | 2;
     const VOTERS: u8 = 14 << 3 | 2;
@@ -40,19 +39,19 @@ pub(crate) fn changes_voters(entry: &[u8]) -> bool {
     rest.get(length_bytes) == Some(&VOTERS)
 }
 
-/// The quorum's voters as a snapshot names them; empty when it names none.
+/// Decodes only the voter set of a snapshot. Empty if it has none.
 pub(crate) fn voters_of_snapshot(snapshot: &[u8]) -> Result<VoterSet, RecordDecodeError> {
     let voters = SnapshotVoters::decode(snapshot)?.voters;
     Ok(voters.as_ref().map(VoterSet::from_record).unwrap_or_default())
 }
 
 impl MetadataSnapshot {
-    /// The snapshot's bytes.
+    /// Encodes the snapshot.
     pub fn to_bytes(&self) -> bytes::Bytes {
         self.encode_to_vec().into()
     }
 
-    /// Reads what [`MetadataSnapshot::to_bytes`] wrote.
+    /// Decodes the output of [`MetadataSnapshot::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
         Ok(Self::decode(bytes)?)
     }
@@ -71,12 +70,12 @@ impl From<Id> for Uuid {
     }
 }
 
-/// The id in a record's field; an absent one is the zero id.
+/// Converts an id field, treating an absent one as zero.
 pub(crate) fn uuid_of(id: &Option<Id>) -> Uuid {
     id.map_or(Uuid::ZERO, Uuid::from)
 }
 
-/// Node ids as a record carries them.
+/// Converts node ids for a record.
 pub(crate) fn raw_nodes(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|node| node.get()).collect()
 }
@@ -124,14 +123,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_survive_the_way_through_a_record() {
+    fn ids_round_trip() {
         let uuid = Uuid(*b"0123456789abcdef");
         assert_eq!(Uuid::from(Id::from(uuid)), uuid);
         assert_eq!(uuid_of(&None), Uuid::ZERO);
     }
 
     #[test]
-    fn the_batch_that_changes_the_voters_is_told_by_its_first_bytes() {
+    fn voter_change_is_detected_from_batch_prefix() {
         let many = (0..40).map(|node_id| Voter { node_id, ..Default::default() });
         for voters in [Voters::default(), Voters { voters: many.collect() }] {
             assert!(changes_voters(&encode_batch(&[voters.into()])));
@@ -144,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_reads_back_and_an_empty_entry_is_no_records() {
+    fn batch_round_trips_and_empty_entry_has_no_records() {
         let records = vec![
             MetadataRecord::from(NoOp {}),
             Topic { name: "t".into(), topic_id: Some(Uuid([7; 16]).into()) }.into(),

@@ -1,19 +1,20 @@
-//! Who votes in the metadata quorum (KIP-853): a value that the quorum's own log carries, so that a
-//! node finds it there and not only in its configuration.
+//! The voter set of the metadata quorum (KIP-853), stored in the metadata log itself.
 //!
-//! A quorum whose log names no voters is a fixed one: its members are those of
-//! `controller.quorum.voters`, on every node alike. Once a set is written it may change, by one node at
-//! a time: a new one is first an observer that gets the log, and votes once it has caught up (Q06).
-//! A voter is its id and the directory of its log: the same node with another disk is somebody else.
+//! Without a voter set in the log, the quorum is static and every node uses the same
+//! `controller.quorum.voters`. Once written, the set changes one node at a time: a new member
+//! replicates as a learner (an observer, in Kafka's terms) and votes after catching up (Q06). A
+//! voter is identified by node id and directory id, so a node with a replaced disk is a different
+//! voter.
 
 use std::collections::BTreeMap;
 
 use protocol::ErrorCode;
 use protocol::types::{NodeId, Uuid};
 
+use crate::collections::insert_all;
 use crate::records::{self, Endpoint, MetadataRecord, uuid_of};
 
-/// Where a controller listens under one listener name.
+/// A controller's endpoint for one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterEndpoint {
     /// The listener's name (`controller.listener.names`).
@@ -25,7 +26,7 @@ pub struct VoterEndpoint {
 }
 
 impl VoterEndpoint {
-    /// As `host:port`, an IPv6 address in brackets.
+    /// Formats as `host:port`, with IPv6 addresses in brackets.
     pub fn address(&self) -> String {
         if self.host.contains(':') {
             format!("[{}]:{}", self.host, self.port)
@@ -40,53 +41,53 @@ impl VoterEndpoint {
 pub struct Voter {
     /// Its node id.
     pub node_id: NodeId,
-    /// The directory of its log (`directory.id` in `meta.properties`); zero where it does not count.
+    /// The metadata log's `directory.id` from `meta.properties`, or zero if not tracked.
     pub directory_id: Uuid,
-    /// Where it listens.
+    /// Its listener endpoints.
     pub endpoints: Vec<VoterEndpoint>,
-    /// Whether it is still catching up and has no vote.
+    /// Whether it is a non-voting learner.
     pub is_observer: bool,
 }
 
-/// The members of a quorum by id; empty for a fixed quorum.
+/// Quorum members by id. Empty for a static quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
     members: BTreeMap<NodeId, Voter>,
 }
 
 impl VoterSet {
-    /// The set of `members`.
+    /// Creates a set from `members`.
     pub fn new(members: impl IntoIterator<Item = Voter>) -> Self {
-        Self { members: members.into_iter().map(|voter| (voter.node_id, voter)).collect() }
+        Self { members: insert_all(members.into_iter().map(|voter| (voter.node_id, voter))) }
     }
 
-    /// Whether the log names nobody: a fixed quorum, or one whose first leader has not written yet.
+    /// True for a static quorum, and for a dynamic one before its initial set is written.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Everybody in it, observers too, by id.
+    /// All members, including learners, ordered by id.
     pub fn members(&self) -> impl Iterator<Item = &Voter> {
         self.members.values()
     }
 
-    /// Those with a vote, by id.
+    /// Voting members, ordered by id.
     pub fn voters(&self) -> impl Iterator<Item = &Voter> {
         self.members().filter(|member| !member.is_observer)
     }
 
-    /// The one that is catching up, if there is one.
-    pub fn newcomer(&self) -> Option<&Voter> {
+    /// The non-voting member that is catching up, if any.
+    pub fn learner(&self) -> Option<&Voter> {
         self.members().find(|member| member.is_observer)
     }
 
-    /// A member by its id.
+    /// Looks up a member.
     pub fn get(&self, id: NodeId) -> Option<&Voter> {
         self.members.get(&id)
     }
 
-    /// Whether `id` with that directory is what this set means by `id`. Zero stands for any directory;
-    /// who is not in the set is contradicted by nothing.
+    /// Whether `directory_id` is consistent with the entry for `id`. Zero matches any directory,
+    /// and unknown ids always match.
     pub fn admits(&self, id: NodeId, directory_id: Uuid) -> bool {
         self.get(id).is_none_or(|known| {
             known.directory_id == Uuid::ZERO
@@ -95,41 +96,42 @@ impl VoterSet {
         })
     }
 
-    /// With `newcomer` in it as an observer.
+    /// Returns the set with `learner` added as a non-voting member.
     ///
     /// # Errors
-    /// DUPLICATE_VOTER when its id is taken, by whatever directory.
-    pub fn with_newcomer(&self, newcomer: Voter) -> Result<Self, ErrorCode> {
-        if self.members.contains_key(&newcomer.node_id) {
+    /// `DUPLICATE_VOTER` if its node id is present, with any directory.
+    pub fn with_learner(&self, learner: Voter) -> Result<Self, ErrorCode> {
+        if self.members.contains_key(&learner.node_id) {
             return Err(ErrorCode::DuplicateVoter);
         }
         let mut set = self.clone();
-        set.members.insert(newcomer.node_id, Voter { is_observer: true, ..newcomer });
+        set.members.insert(learner.node_id, Voter { is_observer: true, ..learner });
         Ok(set)
     }
 
-    /// With a vote for the one that was catching up.
-    pub fn with_newcomer_voting(&self) -> Self {
+    /// Returns the set with the learner promoted to voter.
+    pub fn with_learner_promoted(&self) -> Self {
         let voting = |member: &Voter| Voter { is_observer: false, ..member.clone() };
         Self::new(self.members().map(voting))
     }
 
-    /// Without the member `id` of that directory.
+    /// Returns the set without the given member.
     ///
     /// # Errors
-    /// VOTER_NOT_FOUND when there is no such member, or it is the last that votes.
+    /// `VOTER_NOT_FOUND` if no member matches both ids, or it is the last voter.
     pub fn without(&self, id: NodeId, directory_id: Uuid) -> Result<Self, ErrorCode> {
-        let is_meant = self.get(id).is_some_and(|known| known.directory_id == directory_id);
+        let directory_matches =
+            self.get(id).is_some_and(|known| known.directory_id == directory_id);
         let mut set = self.clone();
         set.members.remove(&id);
-        if is_meant && set.voters().next().is_some() {
+        if directory_matches && set.voters().next().is_some() {
             Ok(set)
         } else {
             Err(ErrorCode::VoterNotFound)
         }
     }
 
-    /// The record that puts this set in force.
+    /// Converts the set to its metadata record.
     pub fn to_record(&self) -> records::Voters {
         let endpoint = |endpoint: &VoterEndpoint| Endpoint {
             listener: endpoint.listener.clone(),
@@ -146,7 +148,8 @@ impl VoterSet {
         records::Voters { voters: self.members().map(voter).collect() }
     }
 
-    /// What [`VoterSet::to_record`] wrote. Members without a proper id and ports that are none are left out.
+    /// The inverse of [`VoterSet::to_record`]. Skips members with invalid ids and endpoints with
+    /// invalid ports.
     pub fn from_record(record: &records::Voters) -> Self {
         let endpoint = |endpoint: &Endpoint| {
             Some(VoterEndpoint {
@@ -164,8 +167,8 @@ impl VoterSet {
         }))
     }
 
-    /// What the last record of a batch says about the voters, if it says anything.
-    pub(crate) fn of_records(records: &[MetadataRecord]) -> Option<Self> {
+    /// The last voter set in a batch, if any.
+    pub(crate) fn from_records(records: &[MetadataRecord]) -> Option<Self> {
         records.iter().rev().find_map(|record| match &record.kind {
             Some(records::Kind::Voters(voters)) => Some(Self::from_record(voters)),
             _ => None,
@@ -189,17 +192,17 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_has_no_vote_until_it_is_given_one() {
-        let set = VoterSet::new([voter(1, 1)]).with_newcomer(voter(2, 2)).expect("a free id");
+    fn learner_does_not_vote_until_promoted() {
+        let set = VoterSet::new([voter(1, 1)]).with_learner(voter(2, 2)).expect("a free id");
         assert_eq!(set.voters().count(), 1);
-        assert_eq!(set.newcomer().map(|voter| voter.node_id), Some(NodeId(2)));
-        let set = set.with_newcomer_voting();
-        assert_eq!((set.voters().count(), set.newcomer()), (2, None));
-        assert_eq!(set.with_newcomer(voter(2, 3)), Err(ErrorCode::DuplicateVoter));
+        assert_eq!(set.learner().map(|voter| voter.node_id), Some(NodeId(2)));
+        let set = set.with_learner_promoted();
+        assert_eq!((set.voters().count(), set.learner()), (2, None));
+        assert_eq!(set.with_learner(voter(2, 3)), Err(ErrorCode::DuplicateVoter));
     }
 
     #[test]
-    fn only_the_very_directory_is_removed_and_never_the_last_voter() {
+    fn removal_requires_matching_directory_and_keeps_last_voter() {
         let set = VoterSet::new([voter(1, 1), voter(2, 2)]);
         assert_eq!(set.without(NodeId(2), Uuid([9; 16])), Err(ErrorCode::VoterNotFound));
         assert!(!set.admits(NodeId(2), Uuid([9; 16])));
@@ -208,8 +211,8 @@ mod tests {
     }
 
     #[test]
-    fn a_set_reads_back_from_its_record() {
-        let set = VoterSet::new([voter(1, 1)]).with_newcomer(voter(2, 2)).expect("a free id");
+    fn voter_set_round_trips() {
+        let set = VoterSet::new([voter(1, 1)]).with_learner(voter(2, 2)).expect("a free id");
         assert_eq!(VoterSet::from_record(&set.to_record()), set);
         assert_eq!(voter(1, 1).endpoints[0].address(), "[::1]:9093");
     }

@@ -1,5 +1,5 @@
-//! The committed metadata as a broker follows it: in offset order, without gaps, from the leader
-//! when it can be reached and from any other controller when not (they serve only what is committed).
+//! A broker's subscription to committed metadata, in offset order and without gaps. It prefers the
+//! leader but can use any controller, since all serve only committed data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use protocol::types::{LeaderEpoch, NodeId, Offset};
 use tokio::sync::mpsc;
 
 use super::Shared;
-use super::known::Target;
+use super::routing::Target;
 use crate::image::ClusterImage;
 use crate::records::{MetadataRecord, MetadataSnapshot, decode_batch};
 use crate::rpc::METADATA_STATUS_INTERVAL;
@@ -17,17 +17,17 @@ use crate::rpc::proto::metadata_frame::Frame;
 use crate::rpc::proto::{MetadataBatchFrame, MetadataRequest, MetadataSnapshotChunk};
 use crate::voters::VoterSet;
 
-/// Updates that wait for the broker.
+/// Updates buffered for the broker.
 const QUEUE: usize = 64;
-/// Largest snapshot that is put together.
+/// Maximum size of a reassembled snapshot.
 const MAX_SNAPSHOT_BYTES: usize = 256 * 1024 * 1024;
 
-/// One step of the committed metadata.
+/// An item in the metadata stream.
 #[derive(Clone, Debug)]
 pub enum MetadataUpdate {
-    /// Take this in place of everything known; its offset and epoch are in it.
+    /// An image, with its offset and epoch, that replaces all earlier state.
     Snapshot(Box<ClusterImage>),
-    /// Apply these records, the batch right after what is known.
+    /// The next batch of records to apply.
     Batch {
         /// The batch's offset.
         offset: Offset,
@@ -36,18 +36,18 @@ pub enum MetadataUpdate {
         /// Its records; none for a leader's first entry.
         records: Vec<MetadataRecord>,
     },
-    /// Where the quorum stands, as the serving controller knows it.
+    /// The serving controller's view of the quorum.
     Status {
-        /// Who leads; `None` when that controller knows nobody.
+        /// The leader, if known.
         leader: Option<NodeId>,
-        /// The epoch.
+        /// The quorum epoch.
         epoch: i32,
         /// The last committed offset.
         high_watermark: Offset,
     },
 }
 
-/// A running reader of the committed metadata. Dropping it ends the reading.
+/// A subscription to committed metadata. Dropping it stops the background task.
 #[derive(Debug)]
 pub struct MetadataStream {
     updates: mpsc::Receiver<MetadataUpdate>,
@@ -61,13 +61,13 @@ impl MetadataStream {
         Self { updates }
     }
 
-    /// The next update; waits as long as it takes. `None` only when the runtime shuts down or the
-    /// controllers belong to another cluster.
+    /// Waits for the next update. Returns `None` only if the runtime shuts down or the controllers
+    /// belong to another cluster.
     pub async fn next(&mut self) -> Option<MetadataUpdate> {
         self.updates.recv().await
     }
 
-    /// The next update if one is there already.
+    /// Returns a buffered update without waiting.
     pub fn try_next(&mut self) -> Option<MetadataUpdate> {
         self.updates.try_recv().ok()
     }
@@ -77,15 +77,15 @@ struct Reader {
     shared: Arc<Shared>,
     next: Offset,
     updates: mpsc::Sender<MetadataUpdate>,
-    /// A leader that could not be reached, and its epoch: others serve until the epoch changes.
+    /// An unreachable leader and its epoch. Other controllers are used until the epoch changes.
     unreachable: Option<(NodeId, i32)>,
 }
 
 /// Why one connection's stream ended.
 enum Ended {
-    /// The broker dropped its end, or will never be served.
-    ForGood,
-    /// Go to the leader that was named.
+    /// The receiver was dropped or the cluster id was rejected.
+    Permanently,
+    /// Reconnect to the reported leader.
     Redirected,
     /// Try the next controller.
     Broken(String),
@@ -96,7 +96,7 @@ impl Reader {
         let mut backoff = self.shared.config.backoff;
         let updates = self.updates.clone();
         loop {
-            let target = self.shared.known.lock().target();
+            let target = self.shared.router.lock().target();
             let before = self.next;
             let ended = tokio::select! {
                 ended = self.read_from(&target) => ended,
@@ -106,12 +106,12 @@ impl Reader {
                 backoff = self.shared.config.backoff;
             }
             match ended {
-                Ended::ForGood => return,
+                Ended::Permanently => return,
                 Ended::Redirected => {}
                 Ended::Broken(reason) => {
                     tracing::debug!(controller = %target.id, reason, "metadata stream ended");
                     self.note_unreachable(target.id);
-                    self.shared.known.lock().move_on(target.id);
+                    self.shared.router.lock().try_next(target.id);
                 }
             }
             tokio::time::sleep(backoff).await;
@@ -120,7 +120,7 @@ impl Reader {
     }
 
     fn note_unreachable(&mut self, id: NodeId) {
-        let leader = self.shared.known.lock().leader;
+        let leader = self.shared.router.lock().leader;
         if let Some((leader, epoch)) = leader
             && leader == id
         {
@@ -134,17 +134,17 @@ impl Reader {
             from_offset: self.next.get(),
             node_id: self.shared.config.node_id.get(),
         };
-        let patience = METADATA_STATUS_INTERVAL * 3;
+        let timeout = METADATA_STATUS_INTERVAL * 3;
         let mut client = self.shared.client(target);
-        let mut frames = match silence(patience, client.metadata(request)).await {
+        let mut frames = match with_timeout(timeout, client.metadata(request)).await {
             Ok(response) => response.into_inner(),
             Err(ended) => return ended,
         };
         let mut snapshot = BytesMut::new();
         loop {
-            let frame = match silence(patience, frames.message()).await {
+            let frame = match with_timeout(timeout, frames.message()).await {
                 Ok(Some(frame)) => frame.frame,
-                Ok(None) => return Ended::Broken("the controller ended it".to_owned()),
+                Ok(None) => return Ended::Broken("closed by the controller".to_owned()),
                 Err(ended) => return ended,
             };
             let outcome = match frame {
@@ -179,29 +179,29 @@ impl Reader {
                     .map_err(|error| Ended::Broken(error.to_string()))
             })?;
         self.next = image.offset().next();
-        self.learn_voters(image.voters());
+        self.update_voters(image.voters());
         self.emit(MetadataUpdate::Snapshot(Box::new(image))).await
     }
 
     async fn on_batch(&mut self, batch: MetadataBatchFrame) -> Result<(), Ended> {
         let offset = Offset(batch.offset);
         if offset != self.next.max(Offset(1)) {
-            let gap = format!("batch {offset} where {} was due", self.next);
+            let gap = format!("received batch {offset}, expected {}", self.next);
             return Err(Ended::Broken(gap));
         }
         let records = decode_batch(&batch.payload)
             .map_err(|error| Ended::Broken(format!("batch {offset}: {error}")))?;
         self.next = offset.next();
-        if let Some(voters) = VoterSet::of_records(&records) {
-            self.learn_voters(&voters);
+        if let Some(voters) = VoterSet::from_records(&records) {
+            self.update_voters(&voters);
         }
         let epoch = LeaderEpoch(batch.epoch);
         self.emit(MetadataUpdate::Batch { offset, epoch, records }).await
     }
 
-    fn learn_voters(&self, voters: &VoterSet) {
+    fn update_voters(&self, voters: &VoterSet) {
         let tls = self.shared.config.tls.as_ref();
-        self.shared.known.lock().learn_voters(voters, tls);
+        self.shared.router.lock().update_voters(voters, tls);
     }
 
     async fn on_status(
@@ -210,21 +210,21 @@ impl Reader {
         status: crate::rpc::proto::MetadataStatus,
     ) -> Result<(), Ended> {
         let serving = NodeId(status.node_id);
-        self.shared.known.lock().learn_id(target.id, serving);
+        self.shared.router.lock().resolve_id(target.id, serving);
         let leader = (status.leader_id >= 0).then_some(NodeId(status.leader_id));
         let epoch = status.leader_epoch;
         let high_watermark = Offset(status.high_watermark);
         self.emit(MetadataUpdate::Status { leader, epoch, high_watermark }).await?;
-        let mut known = self.shared.known.lock();
-        // A controller that lost touch with the others names nobody.
-        let Some((leader, epoch)) = leader.map(|leader| (leader, epoch)).or(known.leader) else {
+        let mut router = self.shared.router.lock();
+        // A partitioned controller reports no leader.
+        let Some((leader, epoch)) = leader.map(|leader| (leader, epoch)).or(router.leader) else {
             return Ok(());
         };
         let is_elsewhere = leader != serving && self.unreachable != Some((leader, epoch));
-        if is_elsewhere && known.get(leader).is_some() {
-            known.learn_leader(leader.get(), epoch);
-            // Only when the route really leads there: what is known may be newer.
-            if known.target().id != serving {
+        if is_elsewhere && router.get(leader).is_some() {
+            router.update_leader(leader.get(), epoch);
+            // Redirect only if the target changed; the router may know a newer epoch.
+            if router.target().id != serving {
                 return Err(Ended::Redirected);
             }
         }
@@ -232,22 +232,25 @@ impl Reader {
     }
 
     async fn emit(&self, update: MetadataUpdate) -> Result<(), Ended> {
-        self.updates.send(update).await.map_err(|_| Ended::ForGood)
+        self.updates.send(update).await.map_err(|_| Ended::Permanently)
     }
 }
 
-/// Waits at most `patience` for a controller.
-async fn silence<T>(
-    patience: Duration,
+/// Awaits a gRPC operation for up to `timeout` and classifies its failure.
+async fn with_timeout<T>(
+    timeout: Duration,
     call: impl Future<Output = Result<T, tonic::Status>>,
 ) -> Result<T, Ended> {
-    match tokio::time::timeout(patience, call).await {
+    match tokio::time::timeout(timeout, call).await {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => {
-            tracing::error!(reason = status.message(), "refused by a controller");
-            Err(Ended::ForGood)
+            tracing::error!(
+                reason = status.message(),
+                "the controller rejected the metadata stream"
+            );
+            Err(Ended::Permanently)
         }
         Ok(Err(status)) => Err(Ended::Broken(status.message().to_owned())),
-        Err(_) => Err(Ended::Broken("silent".to_owned())),
+        Err(_) => Err(Ended::Broken("timed out".to_owned())),
     }
 }

@@ -1,18 +1,17 @@
-//! What may change of a broker's configs while it runs (KIP-226): which keys, for one broker or for all,
-//! to which values, and how far the number of a pool's threads may move at once.
+//! Validates dynamic broker config changes (KIP-226): scope, values and thread pool resize limits.
 //!
-//! Keys that nobody knows are kept: a plug-in may know them.
+//! Unknown keys are accepted, as in Kafka, where they may belong to a plugin.
 
 use std::collections::BTreeMap;
 
 use super::{ConfigCatalogue, ConfigDef, ConfigError, ConfigScope, ConfigType, split_list};
 
-/// What a key begins with that is meant for one listener: `listener.name.<listener>.<key>`.
+/// Prefix of per-listener keys: `listener.name.<listener>.<key>`.
 const LISTENER_PREFIX: &str = "listener.name.";
-/// Keys of a listener that may change for every broker at once; others for one broker only.
-const LISTENER_KEYS_FOR_ALL: [&str; 3] =
+/// Listener keys that can be set cluster-wide. All others are per broker.
+const CLUSTER_WIDE_LISTENER_KEYS: [&str; 3] =
     ["max.connections", "max.connection.creation.rate", "num.network.threads"];
-/// Keys of stores of keys and certificates. They can change for a listener only: a store belongs to one.
+/// Key store and trust store configs. They can be changed only per listener.
 pub const STORE_KEYS: [&str; 10] = [
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -25,13 +24,13 @@ pub const STORE_KEYS: [&str; 10] = [
     "ssl.truststore.password",
     "ssl.truststore.type",
 ];
-/// Keys that exist at run time only: bytes a second that replication may take.
+/// Replication throttles, in bytes per second. They exist only as dynamic configs.
 pub const QUOTAS: [&str; 3] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
-/// Keys that name classes, and those that stand for what is built in. There are no others to load.
+/// Class-valued keys and the only class each accepts, which denotes the built-in behaviour.
 const CLASSES: [(&str, &str); 3] = [
     ("metric.reporters", "org.apache.kafka.common.metrics.JmxReporter"),
     (
@@ -40,12 +39,12 @@ const CLASSES: [(&str, &str); 3] = [
     ),
     ("ssl.engine.factory.class", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"),
 ];
-/// What a listener may speak.
+/// Valid security protocols.
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SASL_PLAINTEXT", "SASL_SSL", "SSL"];
-/// The least room for finding duplicate keys when a log is compacted, in bytes.
+/// Minimum size of the log cleaner's deduplication buffer.
 const MIN_DEDUPE_BUFFER_BYTES: i64 = 1 << 20;
 
-/// Keys that are the number of a pool's threads. One change may halve or double it, no more.
+/// Thread pool sizes. One change can at most halve or double them.
 pub const THREAD_COUNTS: [&str; 10] = [
     "background.threads",
     "log.cleaner.threads",
@@ -59,8 +58,8 @@ pub const THREAD_COUNTS: [&str; 10] = [
     "remote.log.reader.threads",
 ];
 
-/// Checks changes of a broker's dynamic configs, or, with `is_default`, of those of all brokers. A key
-/// without a value goes back to what it was; that is always allowed.
+/// Validates changes to one broker's dynamic configs or, with `is_default`, the cluster-wide
+/// defaults. A `None` value deletes the override, which is always allowed.
 pub fn validate_broker_changes(
     is_default: bool,
     changes: &BTreeMap<String, Option<String>>,
@@ -69,10 +68,10 @@ pub fn validate_broker_changes(
         changes.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))).collect();
     let catalogue = ConfigCatalogue::broker();
     let scope = |key: &str| catalogue.get(key).map(|def| def.scope);
-    refuse_keys(&set, "Cannot update these configs dynamically", |key| {
+    reject_keys(&set, "Cannot update these configs dynamically", |key| {
         scope(key) == Some(ConfigScope::Static)
     })?;
-    refuse_keys(
+    reject_keys(
         &set,
         "These security configs can be dynamically updated only per-listener using the listener prefix",
         |key| STORE_KEYS.contains(&key),
@@ -87,30 +86,30 @@ pub fn validate_broker_changes(
     if !is_default {
         return Ok(());
     }
-    refuse_keys(
+    reject_keys(
         &set,
         "Cannot update these configs at default cluster level, broker id must be specified",
         |key| match listener_key(key) {
-            Some(base) => !LISTENER_KEYS_FOR_ALL.contains(&base),
+            Some(base) => !CLUSTER_WIDE_LISTENER_KEYS.contains(&base),
             None => scope(key) == Some(ConfigScope::Broker),
         },
     )
 }
 
-/// Whether a pool of `current` threads may get `wanted`.
-pub fn check_thread_count(key: &str, wanted: i64, current: i64) -> Result<(), ConfigError> {
-    let refuse = |limit: String| {
+/// Checks that a pool may be resized from `current` to `requested` threads.
+pub fn check_thread_count(key: &str, requested: i64, current: i64) -> Result<(), ConfigError> {
+    let reject = |limit: String| {
         Err(ConfigError::Conflict(format!(
-            "Dynamic thread count update validation failed for {key}={wanted}, value should {limit} \
+            "Dynamic thread count update validation failed for {key}={requested}, value should {limit} \
              the current value {current}"
         )))
     };
-    if wanted < 1 {
-        refuse("be at least 1, not".to_owned())
-    } else if wanted < current / 2 {
-        refuse("be at least half".to_owned())
-    } else if wanted > current.saturating_mul(2) {
-        refuse("not be greater than double".to_owned())
+    if requested < 1 {
+        reject("be at least 1, not".to_owned())
+    } else if requested < current / 2 {
+        reject("be at least half".to_owned())
+    } else if requested > current.saturating_mul(2) {
+        reject("not be greater than double".to_owned())
     } else {
         Ok(())
     }
@@ -141,9 +140,11 @@ fn validate_classes(key: &str, text: &str) -> Result<(), ConfigError> {
         return Ok(());
     };
     match split_list(text).iter().find(|class| class != known) {
-        Some(class) => {
-            Err(invalid(key, text, &format!("there is no class {class}, only {known} is here")))
-        }
+        Some(class) => Err(invalid(
+            key,
+            text,
+            &format!("class {class} is not available; only {known} is supported"),
+        )),
         None => Ok(()),
     }
 }
@@ -152,8 +153,8 @@ fn invalid(key: &str, value: &str, reason: &str) -> ConfigError {
     ConfigError::Invalid { key: key.into(), value: value.into(), reason: reason.into() }
 }
 
-fn each(list: &str, is_right: fn(&str) -> bool) -> bool {
-    split_list(list).iter().all(|element| is_right(element))
+fn each(list: &str, is_valid: fn(&str) -> bool) -> bool {
+    split_list(list).iter().all(|element| is_valid(element))
 }
 
 fn is_override(element: &str) -> bool {
@@ -176,7 +177,7 @@ fn is_endpoint(element: &str) -> bool {
     !listener.is_empty() && matches!(port, Some(Ok(_)))
 }
 
-fn refuse_keys(
+fn reject_keys(
     set: &[(&str, &str)],
     why: &str,
     is_wrong: impl Fn(&str) -> bool,
@@ -188,7 +189,7 @@ fn refuse_keys(
     Err(ConfigError::Conflict(format!("{why}: [{}]", wrong.join(", "))))
 }
 
-/// The key within `listener.name.<listener>.<key>`; `None` for a key that is not a listener's.
+/// Strips `listener.name.<listener>.`, or returns `None` if the key has no such prefix.
 fn listener_key(key: &str) -> Option<&str> {
     let (_listener, base) = key.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
     Some(base)

@@ -1,38 +1,39 @@
-//! The catalogue: every key with its type, default, allowed values and whereabouts.
+//! Definitions of all config keys: type, default, valid values and update scope.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use super::{ConfigError, ConfigType, ConfigValue, ValidValues};
+use crate::collections::insert_all;
 
-/// What a key is worth when nobody set it.
+/// The value of an unset key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigDefault {
     /// It must be set.
     Required,
-    /// It has no value; other keys or the code decide.
+    /// No default; other keys or the code determine the behaviour.
     Null,
-    /// This text.
+    /// The default, as text.
     Value(&'static str),
 }
 
-/// How much a key matters, in Kafka's judgement.
+/// Kafka's importance rating of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Importance {
-    /// Look at it first.
+    /// Essential for most deployments.
     High,
     /// For tuning.
     Medium,
-    /// Rarely touched.
+    /// Rarely changed.
     Low,
 }
 
-/// Where a key can change while the cluster runs.
+/// The level at which a key can be updated dynamically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigScope {
-    /// Only in the properties, with a restart.
+    /// Read-only: changing it requires a restart.
     Static,
-    /// For every broker at once, or for one.
+    /// Cluster-wide or per broker.
     Cluster,
     /// For one broker only.
     Broker,
@@ -40,46 +41,46 @@ pub enum ConfigScope {
     Topic,
     /// For a group.
     Group,
-    /// For a subscription of client metrics.
+    /// For a client metrics subscription.
     Subscription,
 }
 
-/// A broker key that stands in for a key of a topic or a group that is not set.
+/// A broker key that provides the default for a topic or group key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fallback {
     /// The broker key.
     pub key: &'static str,
-    /// What its number is multiplied by to give the topic key's unit; 1 for the same text.
+    /// Multiplier that converts to the topic key's unit; 1 leaves the text unchanged.
     pub factor: i64,
 }
 
-/// One key.
+/// The definition of one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigDef {
     /// Its name.
     pub name: &'static str,
     /// Its type.
     pub kind: ConfigType,
-    /// Its value when nobody set it.
+    /// The default value.
     pub default: ConfigDefault,
-    /// The values it allows.
+    /// Constraints on the value.
     pub valid: ValidValues,
-    /// How much it matters.
+    /// Kafka's importance rating.
     pub importance: Importance,
     /// Whether it is hidden unless it is set.
     pub internal: bool,
     /// Whether its value is never shown.
     pub sensitive: bool,
-    /// Where it can change at run time.
+    /// The dynamic update scope.
     pub scope: ConfigScope,
-    /// For a key of a topic or a group: the broker keys it falls back to, in order.
+    /// Broker keys that a topic or group key falls back to, in order.
     pub fallbacks: Vec<Fallback>,
-    /// Whether Highwater acts on it. The others are accepted, checked and shown.
+    /// Whether Highwater implements it. Other keys are validated and described but have no effect.
     pub honoured: bool,
 }
 
 impl ConfigDef {
-    /// Reads and checks a value.
+    /// Parses and validates a value.
     pub fn validate(&self, text: &str) -> Result<ConfigValue, ConfigError> {
         let value = self.kind.parse(self.name, text)?;
         self.valid.check(self.name, text, &value)?;
@@ -89,7 +90,7 @@ impl ConfigDef {
     /// The default as a value; `None` for keys that have none.
     pub fn default_value(&self) -> Option<ConfigValue> {
         match self.default {
-            // Defaults are Kafka's own and some lie outside what a user may set, so only parsed.
+            // Skip validation: some of Kafka's defaults are outside the range users may set.
             ConfigDefault::Value(text) => self.kind.parse(self.name, text).ok(),
             ConfigDefault::Required | ConfigDefault::Null => None,
         }
@@ -134,13 +135,13 @@ impl ConfigCatalogue {
         CATALOGUE.get_or_init(|| Self::read(include_str!("../../configs/group.tsv")))
     }
 
-    /// The keys of a subscription of client metrics (KIP-714).
+    /// The keys of a client metrics subscription (KIP-714).
     pub fn client_metrics() -> &'static ConfigCatalogue {
         static CATALOGUE: OnceLock<ConfigCatalogue> = OnceLock::new();
         CATALOGUE.get_or_init(|| Self::read(include_str!("../../configs/client_metrics.tsv")))
     }
 
-    /// One key.
+    /// The definition of one key.
     pub fn get(&self, name: &str) -> Option<&ConfigDef> {
         self.defs.get(name)
     }
@@ -150,14 +151,14 @@ impl ConfigCatalogue {
         self.defs.values()
     }
 
-    /// Panics on a malformed line: the file is part of the program and a test reads all of it.
+    /// Panics on a malformed line. The tables are compiled in and covered by a test.
     fn read(table: &'static str) -> ConfigCatalogue {
         let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let defs = lines.map(|line| {
             let def = read_line(line).unwrap_or_else(|| panic!("malformed config line: {line}"));
             (def.name, def)
         });
-        ConfigCatalogue { defs: defs.collect() }
+        ConfigCatalogue { defs: insert_all(defs) }
     }
 }
 

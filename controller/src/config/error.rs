@@ -1,41 +1,41 @@
-//! Why a config was refused, in the words clients know from Kafka.
+//! Config validation errors, worded as in Kafka.
 
-/// A key or value that cannot be. The text names the key, the value and what is allowed.
+/// An invalid key or value. The message includes the key, value and constraint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// A value that does not parse or is out of its range.
     #[error("Invalid value {value} for configuration {key}: {reason}")]
     Invalid {
-        /// The key.
+        /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
         key: String,
         /// The value as given.
         value: String,
-        /// What is allowed.
+        /// The violated constraint.
         reason: String,
     },
     /// A topic key that does not exist.
     #[error("Unknown topic config name: {0}")]
     UnknownTopicKey(String),
-    /// A group's key that does not exist.
+    /// An unknown group key.
     #[error("Unknown group config name: {0}")]
     UnknownGroupKey(String),
-    /// A key of client metrics that does not exist.
+    /// An unknown client metrics key.
     #[error("Unknown client metrics configuration: {0}")]
     UnknownClientMetricsKey(String),
-    /// A number outside what the brokers' configs, or the code, allow.
+    /// A number outside fixed bounds or those set by broker configs.
     #[error("{key} must be in the range {min} to {max} inclusive.")]
     OutOfRange {
-        /// The key.
+        /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
         key: String,
-        /// The least allowed.
+        /// The inclusive minimum.
         min: i64,
-        /// The most allowed.
+        /// The inclusive maximum.
         max: i64,
     },
-    /// Keys that have no value and need one.
+    /// A required key is not set.
     #[error("Missing required configuration \"{0}\" which has no default value.")]
     Missing(String),
-    /// Values that are fine alone and not together.
+    /// Values that are individually valid but conflict.
     #[error("{0}")]
     Conflict(String),
 }

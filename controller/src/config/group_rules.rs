@@ -1,12 +1,13 @@
-//! What a group's configs (KIP-848, KIP-932, KIP-1071) and those of a subscription of client metrics
-//! (KIP-714) may be. Many of a group's numbers have bounds that the broker's configs set.
+//! Validates group configs (KIP-848, KIP-932, KIP-1071) and client metrics subscriptions (KIP-714).
+//! Many group configs are bounded by broker configs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ConfigCatalogue, ConfigError, ConfigLayers, ConfigValue};
+use crate::collections::insert_all;
 use crate::image::ConfigMap;
 
-/// The broker keys that bound a group's key: the least and the most.
+/// Group keys, each with the broker keys for its minimum and maximum.
 const BOUNDS: [(&str, &str, &str); 12] = [
     (
         "consumer.assignment.interval.ms",
@@ -69,16 +70,16 @@ const BOUNDS: [(&str, &str, &str); 12] = [
         "group.streams.max.session.timeout.ms",
     ),
 ];
-/// A group's keys that one broker key bounds; `true` where that is the most, `false` where the least.
+/// Group keys bounded by a single broker key: `true` for a maximum, `false` for a minimum.
 const ONE_SIDED: [(&str, &str, bool); 3] = [
     ("streams.num.standby.replicas", "group.streams.max.standby.replicas", true),
     ("streams.num.warmup.replicas", "group.streams.max.warmup.replicas", true),
     ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", false),
 ];
-/// Kinds of groups whose session must outlive the interval of their heartbeats.
+/// Group types whose session timeout must exceed the heartbeat interval.
 const KINDS: [&str; 3] = ["consumer", "share", "streams"];
-/// What a subscription may look at in a client.
-const CLIENT_FACTS: [&str; 6] = [
+/// Client attributes that a subscription can match on.
+const CLIENT_SELECTORS: [&str; 6] = [
     "client_id",
     "client_instance_id",
     "client_software_name",
@@ -86,10 +87,10 @@ const CLIENT_FACTS: [&str; 6] = [
     "client_source_address",
     "client_source_port",
 ];
-/// How often clients may be asked to push, in milliseconds.
+/// Allowed range of the telemetry push interval.
 const PUSH_INTERVAL_MS: (i64, i64) = (100, 3_600_000);
 
-/// Checks the whole set of a group's own configs.
+/// Validates a group's complete set of overrides.
 pub fn validate_group_configs(
     configs: &ConfigMap,
     layers: &ConfigLayers<'_>,
@@ -108,9 +109,9 @@ pub fn validate_group_configs(
             check_range(key, given, min, max)?;
         }
     }
-    for (key, bound, is_most) in ONE_SIDED {
+    for (key, bound, is_upper_bound) in ONE_SIDED {
         if let (Some(given), Some(bound)) = (number(key), limit(bound)) {
-            check_side(key, given, bound, is_most)?;
+            check_bound(key, given, bound, is_upper_bound)?;
         }
     }
     if let Some(given) = values.get("streams.assignor.name").and_then(ConfigValue::as_str) {
@@ -128,8 +129,8 @@ pub fn validate_group_configs(
     Ok(())
 }
 
-/// Checks the whole set of a subscription's configs. Values that do not parse, and patterns, are
-/// `Invalid`; the rest are other errors, as Kafka's codes differ for them.
+/// Validates a subscription's complete config. Only unparsable values and bad patterns return
+/// `Invalid`, because Kafka uses a different error code for the other failures.
 pub fn validate_client_metrics_configs(configs: &ConfigMap) -> Result<(), ConfigError> {
     let catalogue = ConfigCatalogue::client_metrics();
     let values = read(configs, catalogue, ConfigError::UnknownClientMetricsKey)?;
@@ -139,8 +140,8 @@ pub fn validate_client_metrics_configs(configs: &ConfigMap) -> Result<(), Config
     }
     let patterns = values.get("match").and_then(ConfigValue::as_list).unwrap_or_default();
     let is_known = |pattern: &&String| {
-        let fact = pattern.split_once('=').map(|(fact, _)| fact.trim());
-        fact.is_some_and(|fact| CLIENT_FACTS.contains(&fact))
+        let selector = pattern.split_once('=').map(|(selector, _)| selector.trim());
+        selector.is_some_and(|selector| CLIENT_SELECTORS.contains(&selector))
     };
     match patterns.iter().find(|pattern| !is_known(pattern)) {
         Some(pattern) => Err(ConfigError::Invalid {
@@ -157,7 +158,7 @@ fn read<'a>(
     catalogue: &ConfigCatalogue,
     unknown: impl Fn(String) -> ConfigError,
 ) -> Result<BTreeMap<&'a str, ConfigValue>, ConfigError> {
-    // Keys that do not exist are told of before values that cannot be.
+    // Report unknown keys before invalid values.
     if let Some(key) = configs.keys().find(|key| catalogue.get(key).is_none()) {
         return Err(unknown(key.clone()));
     }
@@ -176,21 +177,22 @@ fn check_range(key: &str, given: i64, min: i64, max: i64) -> Result<(), ConfigEr
     Err(ConfigError::OutOfRange { key: key.to_owned(), min, max })
 }
 
-fn check_side(key: &str, given: i64, bound: i64, is_most: bool) -> Result<(), ConfigError> {
-    let (is_fine, words) = match is_most {
+fn check_bound(key: &str, given: i64, bound: i64, is_upper_bound: bool) -> Result<(), ConfigError> {
+    let (is_valid, words) = match is_upper_bound {
         true => (given <= bound, "less"),
         false => (given >= bound, "greater"),
     };
-    if is_fine {
+    if is_valid {
         return Ok(());
     }
     Err(ConfigError::Conflict(format!("{key} must be {words} than or equal to {bound}")))
 }
 
-/// Keys of clients' tags: each once, and none empty.
+/// Client tag keys must be unique and non-empty.
 fn check_tags(tags: &[String]) -> Result<(), ConfigError> {
     let key = "streams.rack.aware.assignment.tags";
-    if tags.iter().collect::<BTreeSet<_>>().len() < tags.len() {
+    let distinct: BTreeSet<&str> = insert_all(tags.iter().map(String::as_str));
+    if distinct.len() < tags.len() {
         return Err(ConfigError::Conflict(format!("{key} must not contain duplicate tag keys.")));
     }
     if tags.iter().any(String::is_empty) {
@@ -230,9 +232,9 @@ fn check_offset_reset(given: &str) -> Result<(), ConfigError> {
     })
 }
 
-/// The nanoseconds of an ISO 8601 duration as Kafka's runtime reads it: a sign, `P`, days, `T`, hours,
-/// minutes and seconds, each at most once, in this order, with a sign of its own; seconds alone have a
-/// fraction, of nine digits at most after `.` or `,`. Whole seconds must fit 64 bits.
+/// Parses an ISO 8601 duration to nanoseconds, as Java does: a sign, `P`, days, `T`, hours, minutes
+/// and seconds. Each unit is optional, ordered and may have its own sign. Only seconds take a
+/// fraction, of up to nine digits after `.` or `,`. The total seconds must fit in 64 bits.
 fn duration_nanos(text: &str) -> Option<i128> {
     let upper = text.to_ascii_uppercase();
     let (negative, rest) = sign(&upper);
@@ -255,7 +257,7 @@ fn duration_nanos(text: &str) -> Option<i128> {
     is_all.then_some(if negative { -total } else { total })
 }
 
-/// Whether `text` begins with a minus, and the text after its sign if it has one.
+/// Strips an optional sign and returns whether it was negative.
 fn sign(text: &str) -> (bool, &str) {
     match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -266,7 +268,7 @@ fn sign(text: &str) -> (bool, &str) {
 /// The number before `unit` and the text after it; 0 and all of the text where `unit` does not occur.
 fn take_unit(text: &str, unit: char) -> Option<(i128, &str)> {
     match text.split_once(unit) {
-        Some((number, rest)) => Some((whole_number(number)?, rest)),
+        Some((number, rest)) => Some((parse_integer(number)?, rest)),
         None => Some((0, text)),
     }
 }
@@ -277,14 +279,14 @@ fn seconds_and_nanos(text: &str) -> Option<(i128, i128)> {
     let is_fraction = fraction.len() <= 9 && fraction.bytes().all(|byte| byte.is_ascii_digit());
     let nanos: i128 = format!("{fraction:0<9}").parse().ok().filter(|_| is_fraction)?;
     let nanos = if sign(whole).0 { -nanos } else { nanos };
-    Some((whole_number(whole)?, nanos))
+    Some((parse_integer(whole)?, nanos))
 }
 
-fn whole_number(text: &str) -> Option<i128> {
+fn parse_integer(text: &str) -> Option<i128> {
     text.parse::<i64>().ok().map(i128::from)
 }
 
-/// Members must have the time for a heartbeat within their session.
+/// The session timeout must exceed the heartbeat interval.
 fn check_session(
     kind: &str,
     configs: &ConfigMap,

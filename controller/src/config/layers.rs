@@ -1,64 +1,65 @@
-//! Which value is in force. From strongest to weakest: the topic's or group's own, the broker's dynamic
-//! one, the dynamic default of all brokers, the broker's properties, the key's default. A key that the
-//! topic or group does not set falls back to broker keys in each of the lower layers.
+//! Resolves effective config values. From highest to lowest precedence: topic or group override,
+//! per-broker dynamic config, cluster-wide dynamic default, static broker config, built-in default.
+//! An unset topic or group key falls back to its broker keys in each lower layer.
 
 use std::collections::BTreeMap;
 
 use super::{ConfigCatalogue, ConfigDef, ConfigSource, ConfigValue, Fallback};
+use crate::collections::insert_all;
 use crate::image::ConfigMap;
 
-/// One place where a value was found, for DescribeConfigs.
+/// A value from one config layer, as reported by DescribeConfigs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key that holds it: the topic's or a broker's.
+    /// The topic or broker key that provides the value.
     pub name: &'static str,
-    /// The text there; `None` when the key's default is no value.
+    /// The raw value, or `None` for a null default.
     pub value: Option<String>,
     /// The layer.
     pub source: ConfigSource,
 }
 
-/// The value in force for a key, and the layers below it.
+/// A key's effective value and its synonyms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectiveConfig {
-    /// The key.
+    /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
     pub name: &'static str,
     /// The value in the key's own unit; `None` when the key has no value.
     pub value: Option<String>,
-    /// Where it comes from.
+    /// The layer that provides the value.
     pub source: ConfigSource,
-    /// Every place that gives a value, the one in force first.
+    /// The value in every layer that has one, highest precedence first.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
-/// The layers that belong to one broker.
+/// One broker's config layers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ConfigLayers<'a> {
     /// The broker's own dynamic configs.
     pub dynamic_broker: Option<&'a ConfigMap>,
-    /// The dynamic configs of every broker.
+    /// Cluster-wide dynamic defaults.
     pub dynamic_default: Option<&'a ConfigMap>,
     /// The broker's properties.
     pub static_broker: Option<&'a BTreeMap<String, String>>,
 }
 
 impl<'a> ConfigLayers<'a> {
-    /// A broker key in force.
+    /// Resolves a broker key.
     pub fn broker_config(&self, def: &ConfigDef) -> EffectiveConfig {
         let own = Fallback { key: def.name, factor: 1 };
         self.effective(def, None, ConfigSource::Default, &[own])
     }
 
-    /// A topic key in force for a topic with the configs `topic`.
+    /// Resolves a topic key, given the topic's overrides.
     pub fn topic_config(&self, def: &ConfigDef, topic: Option<&ConfigMap>) -> EffectiveConfig {
         self.effective(def, topic, ConfigSource::DynamicTopic, &def.fallbacks)
     }
 
-    /// A group's key in force for a group with the configs `group`. What the group sets is told as the
-    /// value that was read, not as the text that came.
+    /// Resolves a group key, given the group's overrides. An override is returned in canonical
+    /// form.
     pub fn group_config(&self, def: &ConfigDef, group: Option<&ConfigMap>) -> EffectiveConfig {
         let own = group.and_then(|group| group.get(def.name)).map(|text| canonical(def, text));
-        let own = own.map(|text| ConfigMap::from([(def.name.to_owned(), text)]));
+        let own: Option<ConfigMap> = own.map(|text| insert_all([(def.name.to_owned(), text)]));
         let source = ConfigSource::DynamicGroup;
         let mut config = self.effective(def, own.as_ref(), source, &def.fallbacks);
         if let (true, Some(text)) = (def.fallbacks.is_empty(), def.default_text()) {
@@ -71,7 +72,7 @@ impl<'a> ConfigLayers<'a> {
         config
     }
 
-    /// A key in force for a subscription of client metrics, whose keys no broker key stands in for.
+    /// Resolves a client metrics key. These have no broker fallbacks.
     pub fn client_metrics_config(
         &self,
         def: &ConfigDef,
@@ -80,14 +81,15 @@ impl<'a> ConfigLayers<'a> {
         self.effective(def, subscription, ConfigSource::DynamicClientMetrics, &[])
     }
 
-    /// A broker key's value in force, parsed.
+    /// The parsed effective value of a broker key.
     pub fn broker_value(&self, key: &str) -> Option<ConfigValue> {
         let def = ConfigCatalogue::broker().get(key)?;
         let effective = self.broker_config(def).value;
         effective.and_then(|text| def.kind.parse(def.name, &text).ok()).or(def.default_value())
     }
 
-    /// A topic key's value in force, parsed; the default when a stored text does not parse any more.
+    /// The parsed effective value of a topic key, or its default if the stored value does not
+    /// parse.
     pub fn topic_value(&self, key: &str, topic: Option<&ConfigMap>) -> Option<ConfigValue> {
         let def = ConfigCatalogue::topic().get(key)?;
         let effective = self.topic_config(def, topic).value;
@@ -119,7 +121,7 @@ impl<'a> ConfigLayers<'a> {
         EffectiveConfig { name: def.name, value, source, synonyms }
     }
 
-    /// Adds what the layers say about one broker key, in their order.
+    /// Appends each layer's value for one broker key, in precedence order.
     fn collect(
         &self,
         fallback: &Fallback,
@@ -152,8 +154,8 @@ impl<'a> ConfigLayers<'a> {
     }
 }
 
-/// The value that `text` stands for, written as Kafka writes it: without white space, signs and zeros that
-/// say nothing. The text itself when it is no value, which no validated one is.
+/// Formats a value as Kafka does, without redundant whitespace, signs or zeros. Unparsable text,
+/// which validation rules out, is returned unchanged.
 fn canonical(def: &ConfigDef, text: &str) -> String {
     match def.kind.parse(def.name, text) {
         Ok(ConfigValue::Boolean(value)) => value.to_string(),
@@ -165,7 +167,7 @@ fn canonical(def: &ConfigDef, text: &str) -> String {
     }
 }
 
-/// `text` times `factor`; the text itself when it is no number, which no validated one is.
+/// Multiplies a numeric value by `factor`. Other text is returned unchanged.
 fn converted(text: &str, factor: i64) -> String {
     match text.trim().parse::<i64>() {
         Ok(number) if factor != 1 => number.saturating_mul(factor).to_string(),

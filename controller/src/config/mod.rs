@@ -1,8 +1,8 @@
-//! The config keys of brokers, topics, groups and client metrics: which exist, what values they take, where a value comes
-//! from. The keys, their types, defaults and ranges are Kafka 4.4's, in `configs/*.tsv`.
+//! Broker, topic, group and client metrics configs. Keys, types, defaults and ranges match Kafka
+//! 4.4 and are listed in `configs/*.tsv`.
 //!
-//! Three questions, three parts: [`ConfigCatalogue`] (what is this key?), [`ConfigDef::validate`]
-//! (may it have this value?) and [`ConfigLayers`] (what is in force, and why?).
+//! [`ConfigCatalogue`] defines the keys, [`ConfigDef::validate`] checks a value, and
+//! [`ConfigLayers`] resolves the effective value and its source.
 
 mod broker_rules;
 mod catalogue;

@@ -1,11 +1,11 @@
-//! What configs belong to, and where a value can come from.
+//! Config resources and sources.
 
 use std::fmt;
 use std::sync::Arc;
 
 use protocol::types::NodeId;
 
-/// Kafka's kinds of config resources.
+/// Kafka's config resource types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigResourceType {
     /// A topic, by name.
@@ -14,7 +14,7 @@ pub enum ConfigResourceType {
     Broker,
     /// A broker's loggers.
     BrokerLogger,
-    /// A subscription of client metrics.
+    /// A client metrics subscription.
     ClientMetrics,
     /// A consumer group.
     Group,
@@ -57,10 +57,10 @@ impl fmt::Display for ConfigResourceType {
     }
 }
 
-/// What a set of configs belongs to.
+/// The owner of a set of configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
-    /// The kind.
+    /// The resource type.
     pub kind: ConfigResourceType,
     /// The topic's name, the broker's id as text, or empty for every broker.
     pub name: Arc<str>,
@@ -83,7 +83,7 @@ impl ConfigResource {
     }
 }
 
-/// Where a config's value comes from, as DescribeConfigs tells it.
+/// The source of a config value, as reported by DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigSource {
     /// Set for the topic.
@@ -96,7 +96,7 @@ pub enum ConfigSource {
     StaticBroker,
     /// The key's default.
     Default,
-    /// Set for the subscription of client metrics.
+    /// Set for the client metrics subscription.
     DynamicClientMetrics,
     /// Set for the group.
     DynamicGroup,

@@ -1,4 +1,4 @@
-//! The catalogue, its values and the layers they come from.
+//! Tests for config definitions, validation and precedence.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ fn map(entries: &[(&str, &str)]) -> ConfigMap {
     entries.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-fn refusal(key: &str, value: &str) -> String {
+fn rejection(key: &str, value: &str) -> String {
     ConfigCatalogue::topic().get(key).unwrap().validate(value).unwrap_err().to_string()
 }
 
 #[test]
-fn the_catalogues_read_and_every_default_parses() {
+fn catalogues_and_defaults_parse() {
     assert_eq!(ConfigCatalogue::broker().iter().count(), 384);
     assert_eq!(ConfigCatalogue::topic().iter().count(), 38);
     assert_eq!(ConfigCatalogue::group().iter().count(), 27);
@@ -32,7 +32,7 @@ fn the_catalogues_read_and_every_default_parses() {
 }
 
 #[test]
-fn refusals_name_the_key_the_value_and_what_is_allowed() {
+fn errors_name_key_value_and_constraint() {
     let cases = [
         ("retention.ms", "abc", "Not a number of type LONG"),
         ("segment.bytes", "10", "Value must be at least 1048576"),
@@ -44,9 +44,9 @@ fn refusals_name_the_key_the_value_and_what_is_allowed() {
     ];
     for (key, value, reason) in cases {
         let expected = format!("Invalid value {value} for configuration {key}: {reason}");
-        assert_eq!(refusal(key, value), expected);
+        assert_eq!(rejection(key, value), expected);
     }
-    let throttled = refusal("leader.replication.throttled.replicas", "abc");
+    let throttled = rejection("leader.replication.throttled.replicas", "abc");
     assert!(throttled.starts_with("Invalid value [abc] for configuration leader."), "{throttled}");
 }
 
@@ -63,7 +63,7 @@ fn lists_of_known_names_and_case_insensitive_names_are_allowed() {
 }
 
 #[test]
-fn the_strongest_layer_wins_and_the_others_are_its_synonyms() {
+fn highest_precedence_layer_wins_and_others_are_synonyms() {
     let topic = map(&[("min.insync.replicas", "4")]);
     let dynamic_broker = map(&[("min.insync.replicas", "3")]);
     let dynamic_default = map(&[("min.insync.replicas", "2")]);
@@ -82,7 +82,7 @@ fn the_strongest_layer_wins_and_the_others_are_its_synonyms() {
 }
 
 #[test]
-fn a_topic_key_falls_back_through_broker_keys_of_other_units() {
+fn topic_config_fallback_converts_units() {
     let def = ConfigCatalogue::topic().get("retention.ms").unwrap();
     let default = ConfigLayers::default().topic_config(def, None);
     assert_eq!(default.value.as_deref(), Some("604800000"));
@@ -110,15 +110,15 @@ fn a_set_of_topic_configs_is_checked_as_a_whole() {
     assert!(check(&[("remote.storage.enable", "true")]).is_err());
 }
 
-fn group_refusal(key: &str, value: &str) -> Option<String> {
+fn group_rejection(key: &str, value: &str) -> Option<String> {
     let checked = validate_group_configs(&map(&[(key, value)]), &ConfigLayers::default());
     checked.err().map(|error| error.to_string())
 }
 
-/// Asked of a running Kafka 4.4.
+/// Expectations recorded from Kafka 4.4.
 #[test]
-fn a_group_s_numbers_are_bound_by_the_broker_s_configs() {
-    for (key, allowed, refused, bounds) in [
+fn group_configs_are_bounded_by_broker_configs() {
+    for (key, allowed, rejected, bounds) in [
         ("consumer.session.timeout.ms", ["45000", "60000"], ["44999", "60001"], "45000 to 60000"),
         ("consumer.heartbeat.interval.ms", ["5000", "15000"], ["4999", "15001"], "5000 to 15000"),
         ("consumer.assignment.interval.ms", ["0", "15000"], ["15001", "99999"], "0 to 15000"),
@@ -127,11 +127,11 @@ fn a_group_s_numbers_are_bound_by_the_broker_s_configs() {
         ("share.record.lock.duration.ms", ["15000", "60000"], ["14999", "60001"], "15000 to 60000"),
     ] {
         for value in allowed {
-            assert_eq!(group_refusal(key, value), None, "{key}={value}");
+            assert_eq!(group_rejection(key, value), None, "{key}={value}");
         }
         let text = format!("{key} must be in the range {bounds} inclusive.");
-        for value in refused {
-            assert_eq!(group_refusal(key, value).as_ref(), Some(&text), "{key}={value}");
+        for value in rejected {
+            assert_eq!(group_rejection(key, value).as_ref(), Some(&text), "{key}={value}");
         }
     }
     let wider =
@@ -141,9 +141,9 @@ fn a_group_s_numbers_are_bound_by_the_broker_s_configs() {
     assert_eq!(validate_group_configs(&configs, &layers), Ok(()));
 }
 
-/// Asked of a running Kafka 4.4.
+/// Expectations recorded from Kafka 4.4.
 #[test]
-fn a_group_s_other_keys_take_what_kafka_s_take() {
+fn group_config_validation_matches_kafka() {
     for (key, value, is_allowed) in [
         ("nosuch", "1", false),
         ("streams.assignor.name", "sticky", true),
@@ -162,10 +162,10 @@ fn a_group_s_other_keys_take_what_kafka_s_take() {
         ("share.auto.offset.reset", "x", false),
         ("errors.deadletterqueue.topic.name", "", true),
     ] {
-        let refused = group_refusal(key, value);
-        assert_eq!(refused.is_none(), is_allowed, "{key}={value}: {refused:?}");
+        let rejected = group_rejection(key, value);
+        assert_eq!(rejected.is_none(), is_allowed, "{key}={value}: {rejected:?}");
     }
-    // Where the bounds let them meet, the session must outlast the interval of heartbeats.
+    // Even if the bounds overlap, the session timeout must exceed the heartbeat interval.
     let near = [
         ("group.share.min.session.timeout.ms", "1"),
         ("group.share.max.heartbeat.interval.ms", "9000"),
@@ -177,9 +177,9 @@ fn a_group_s_other_keys_take_what_kafka_s_take() {
     assert!(validate_group_configs(&configs, &layers).is_err());
 }
 
-/// Asked of a running Kafka 4.4, in its words.
+/// Messages recorded from Kafka 4.4.
 #[test]
-fn a_group_s_refusals_say_what_is_allowed() {
+fn group_config_error_messages_match_kafka() {
     for (key, value, words) in [
         ("streams.num.standby.replicas", "3", "must be less than or equal to 2"),
         ("streams.num.warmup.replicas", "21", "must be less than or equal to 20"),
@@ -187,38 +187,38 @@ fn a_group_s_refusals_say_what_is_allowed() {
         ("streams.rack.aware.assignment.tags", "a, a", "must not contain duplicate tag keys."),
         ("streams.rack.aware.assignment.tags", ",", "must not contain duplicate tag keys."),
     ] {
-        assert_eq!(group_refusal(key, value), Some(format!("{key} {words}")), "{value}");
+        assert_eq!(group_rejection(key, value), Some(format!("{key} {words}")), "{value}");
     }
     let name = "errors.deadletterqueue.topic.name";
     let reserved = format!("{name}: DLQ topic name must not start with '__'");
-    assert_eq!(group_refusal(name, " __x").as_ref(), Some(&reserved));
-    assert_eq!(group_refusal(name, "no topic's name"), None);
+    assert_eq!(group_rejection(name, " __x").as_ref(), Some(&reserved));
+    assert_eq!(group_rejection(name, "no topic's name"), None);
     for list in ["a,,b", "a,b,"] {
         let empty = "Configuration 'streams.rack.aware.assignment.tags' values must not be empty."
             .to_owned();
-        assert_eq!(group_refusal("streams.rack.aware.assignment.tags", list), Some(empty));
+        assert_eq!(group_rejection("streams.rack.aware.assignment.tags", list), Some(empty));
     }
     for allowed in ["", " ", "a , b"] {
-        assert_eq!(group_refusal("streams.rack.aware.assignment.tags", allowed), None);
+        assert_eq!(group_rejection("streams.rack.aware.assignment.tags", allowed), None);
     }
     let reset = "Invalid value foo for configuration share.auto.offset.reset: Invalid value `foo` for \
                  configuration share.auto.offset.reset. The value must be either 'earliest', 'latest' \
                  or of the format 'by_duration:<PnDTnHnMn.nS>'.";
-    assert_eq!(group_refusal("share.auto.offset.reset", "foo").as_deref(), Some(reset));
+    assert_eq!(group_rejection("share.auto.offset.reset", "foo").as_deref(), Some(reset));
     let configs = map(&[("consumer.session.timeout.ms", "x"), ("zz", "1")]);
-    let refused = validate_group_configs(&configs, &ConfigLayers::default()).unwrap_err();
-    assert_eq!(refused, ConfigError::UnknownGroupKey("zz".to_owned()));
+    let rejected = validate_group_configs(&configs, &ConfigLayers::default()).unwrap_err();
+    assert_eq!(rejected, ConfigError::UnknownGroupKey("zz".to_owned()));
 }
 
-/// Asked of a running Kafka 4.4.
+/// Expectations recorded from Kafka 4.4.
 #[test]
-fn durations_to_reset_by_are_read_as_kafka_s_runtime_reads_them() {
+fn offset_reset_durations_parse_as_in_java() {
     for taken in ["P1D", "p1dt1h", "PT1.5S", "PT1,5S", "PT1.S", "PT0S", "-PT0S", "+PT1S", "PT2H-1M"]
     {
         let value = format!("by_duration:{taken}");
-        assert_eq!(group_refusal("share.auto.offset.reset", &value), None, "{taken}");
+        assert_eq!(group_rejection("share.auto.offset.reset", &value), None, "{taken}");
     }
-    for refused in [
+    for rejected in [
         "",
         "1",
         "P1W",
@@ -236,7 +236,7 @@ fn durations_to_reset_by_are_read_as_kafka_s_runtime_reads_them() {
         "P106751991167301D",
         "PT1.1234567891S",
     ] {
-        let value = format!("by_duration:{refused}");
-        assert!(group_refusal("share.auto.offset.reset", &value).is_some(), "{refused}");
+        let value = format!("by_duration:{rejected}");
+        assert!(group_rejection("share.auto.offset.reset", &value).is_some(), "{rejected}");
     }
 }

@@ -1,12 +1,12 @@
-//! What must hold between a topic's configs, and the check of a whole set.
+//! Validates topic configs, including constraints between keys.
 
 use std::collections::BTreeMap;
 
 use super::{ConfigCatalogue, ConfigError, ConfigLayers};
 use crate::image::ConfigMap;
 
-/// Checks the whole set of a topic's own configs: known keys, allowed values, and the rules between
-/// keys, for which unset keys count with what the broker layers give.
+/// Validates a topic's complete set of overrides: keys, values and cross-key constraints. Unset
+/// keys take their values from `layers`.
 pub fn validate_topic_configs(
     configs: &ConfigMap,
     layers: &ConfigLayers<'_>,

@@ -1,13 +1,13 @@
-//! The values a key allows, read from Kafka's own way of showing them: `[1,...]`, `[a, b]`, ...
+//! Value constraints, parsed from Kafka's notation such as `[1,...]` and `[a, b]`.
 
 use super::{ConfigError, ConfigValue};
 
-/// What a parsed value must still satisfy.
+/// A constraint on a parsed value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ValidValues {
     /// Anything of the type.
     Any,
-    /// A number in a range, both ends included; the texts are the ends as Kafka shows them.
+    /// A number in an inclusive range.
     Range {
         /// The lowest value.
         min: f64,
@@ -25,16 +25,16 @@ pub enum ValidValues {
     },
     /// One of these, or a list of these.
     OneOf(&'static [&'static str]),
-    /// One of these, in any case.
+    /// One of these, ignoring case.
     OneOfIgnoringCase(&'static [&'static str]),
     /// `*`, or a list of `partition:broker`.
     ThrottledReplicas,
-    /// Text of at least one character.
+    /// A non-empty string.
     NonEmpty,
 }
 
 impl ValidValues {
-    /// Reads the catalogue's column; `None` when it is none of the known forms.
+    /// Parses the catalogue's notation. Returns `None` for an unknown form.
     pub(super) fn from_text(text: &'static str) -> Option<Self> {
         match text {
             "" | "non-null string" | "non-empty list" => return Some(ValidValues::Any),
@@ -66,30 +66,30 @@ impl ValidValues {
         text: &str,
         value: &ConfigValue,
     ) -> Result<(), ConfigError> {
-        let refuse = |value: &str, reason: String| {
+        let reject = |value: &str, reason: String| {
             Err(ConfigError::Invalid { key: key.to_owned(), value: value.to_owned(), reason })
         };
         match self {
             ValidValues::Any => Ok(()),
             ValidValues::Range { min, max } => match value.as_f64() {
                 Some(number) if number < *min => {
-                    refuse(text, format!("Value must be at least {min}"))
+                    reject(text, format!("Value must be at least {min}"))
                 }
                 Some(number) if max.is_some_and(|max| number > max) => {
-                    refuse(text, format!("Value must be no more than {}", max.unwrap_or_default()))
+                    reject(text, format!("Value must be no more than {}", max.unwrap_or_default()))
                 }
                 _ => Ok(()),
             },
             ValidValues::RangeOr { min, max, other } => match value.as_i64() {
                 Some(number) if (*min..=*max).contains(&number) || number == *other => Ok(()),
-                _ => refuse(
+                _ => reject(
                     text,
                     format!("Value must be between {min} and {max} or equal to {other}"),
                 ),
             },
             ValidValues::OneOf(names) => match each(value).find(|given| !names.contains(given)) {
                 Some(given) => {
-                    refuse(given, format!("String must be one of: {}", names.join(", ")))
+                    reject(given, format!("String must be one of: {}", names.join(", ")))
                 }
                 None => Ok(()),
             },
@@ -97,7 +97,7 @@ impl ValidValues {
                 let known =
                     |given: &&str| names.iter().any(|name| name.eq_ignore_ascii_case(given));
                 match each(value).find(|given| !known(given)) {
-                    Some(given) => refuse(
+                    Some(given) => reject(
                         given,
                         format!("String must be one of (case insensitive): {}", names.join(", ")),
                     ),
@@ -105,7 +105,7 @@ impl ValidValues {
                 }
             }
             ValidValues::ThrottledReplicas if is_throttled_replicas(value) => Ok(()),
-            ValidValues::ThrottledReplicas => refuse(
+            ValidValues::ThrottledReplicas => reject(
                 &format!("[{}]", value.as_list().unwrap_or_default().join(", ")),
                 format!(
                     "{key} must be the literal '*' or a list of replicas in the following format: \
@@ -113,14 +113,14 @@ impl ValidValues {
                 ),
             ),
             ValidValues::NonEmpty => match value.as_str() {
-                Some("") => refuse(text, "String must be non-empty".to_owned()),
+                Some("") => reject(text, "String must be non-empty".to_owned()),
                 _ => Ok(()),
             },
         }
     }
 }
 
-/// The elements of a list, or the one text of a string.
+/// The elements of a list, or a string as a single element.
 fn each(value: &ConfigValue) -> impl Iterator<Item = &str> {
     let list = value.as_list().unwrap_or_default().iter().map(String::as_str);
     list.chain(value.as_str())

@@ -1,32 +1,32 @@
-//! The types of config values and how text becomes a value.
+//! Config value types and parsing.
 
 use super::ConfigError;
 
 /// Kafka's types of config values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigType {
-    /// `true` or `false`, in any case.
+    /// `true` or `false`, ignoring case.
     Boolean,
-    /// 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// 16 bits.
+    /// A 16-bit integer.
     Short,
     /// A floating-point number.
     Double,
-    /// Text.
+    /// A string.
     String,
-    /// Texts, separated by commas.
+    /// A comma-separated list.
     List,
-    /// The name of a class, or of the behaviour that it stands for.
+    /// A Java class name, which selects a built-in behaviour.
     Class,
-    /// Text that is never shown.
+    /// A sensitive string that is never displayed.
     Password,
 }
 
 impl ConfigType {
-    /// The number that DescribeConfigs shows.
+    /// The type id in DescribeConfigs.
     pub fn code(self) -> i8 {
         match self {
             ConfigType::Boolean => 1,
@@ -70,15 +70,15 @@ impl ConfigType {
         }
     }
 
-    /// Reads `text`; white space around it does not count.
+    /// Parses `text`, ignoring surrounding whitespace.
     pub fn parse(self, key: &str, text: &str) -> Result<ConfigValue, ConfigError> {
         let trimmed = text.trim();
-        let refuse = |reason: String| ConfigError::Invalid {
+        let reject = |reason: String| ConfigError::Invalid {
             key: key.to_owned(),
             value: text.to_owned(),
             reason,
         };
-        let not_a_number = || refuse(format!("Not a number of type {}", self.kafka_name()));
+        let not_a_number = || reject(format!("Not a number of type {}", self.kafka_name()));
         Ok(match self {
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => {
                 ConfigValue::Boolean(true)
@@ -87,7 +87,7 @@ impl ConfigType {
                 ConfigValue::Boolean(false)
             }
             ConfigType::Boolean => {
-                return Err(refuse("Expected value to be either true or false".to_owned()));
+                return Err(reject("Expected value to be either true or false".to_owned()));
             }
             ConfigType::Int => ConfigValue::Int(trimmed.parse().map_err(|_| not_a_number())?),
             ConfigType::Long => ConfigValue::Long(trimmed.parse().map_err(|_| not_a_number())?),
@@ -101,7 +101,7 @@ impl ConfigType {
     }
 }
 
-/// The elements of a list's text. Empty text is an empty list; white space around commas is dropped.
+/// Splits a comma-separated list and trims its elements. Empty text is an empty list.
 pub fn split_list(text: &str) -> Vec<String> {
     let text = text.trim();
     if text.is_empty() {
@@ -110,31 +110,31 @@ pub fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(|element| element.trim().to_owned()).collect()
 }
 
-/// A value of its key's type.
+/// A parsed config value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConfigValue {
-    /// Of a [`ConfigType::Boolean`].
+    /// A value of type [`ConfigType::Boolean`].
     Boolean(bool),
-    /// Of a [`ConfigType::Int`].
+    /// A value of type [`ConfigType::Int`].
     Int(i32),
-    /// Of a [`ConfigType::Long`].
+    /// A value of type [`ConfigType::Long`].
     Long(i64),
-    /// Of a [`ConfigType::Short`].
+    /// A value of type [`ConfigType::Short`].
     Short(i16),
-    /// Of a [`ConfigType::Double`].
+    /// A value of type [`ConfigType::Double`].
     Double(f64),
-    /// Of a [`ConfigType::String`].
+    /// A value of type [`ConfigType::String`].
     String(String),
-    /// Of a [`ConfigType::List`].
+    /// A value of type [`ConfigType::List`].
     List(Vec<String>),
-    /// Of a [`ConfigType::Class`].
+    /// A value of type [`ConfigType::Class`].
     Class(String),
-    /// Of a [`ConfigType::Password`].
+    /// A value of type [`ConfigType::Password`].
     Password(String),
 }
 
 impl ConfigValue {
-    /// The truth value of a boolean.
+    /// The value, if it is a boolean.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             ConfigValue::Boolean(value) => Some(*value),
@@ -142,7 +142,7 @@ impl ConfigValue {
         }
     }
 
-    /// The number of an int, long or short.
+    /// The value, if it is an int, long or short.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             ConfigValue::Int(value) => Some(i64::from(*value)),
@@ -152,7 +152,7 @@ impl ConfigValue {
         }
     }
 
-    /// The number of any numeric type.
+    /// The value, if it is numeric.
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             ConfigValue::Double(value) => Some(*value),

@@ -1,4 +1,4 @@
-//! Connections that others make to this node.
+//! Inbound TLS handshakes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,37 +11,37 @@ use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::explain::explained_io;
-use super::told::Told;
+use super::explain::explain_io_error;
+use super::reported::ReportedFailures;
 
-/// Accepts connections under TLS. Clones share what was told.
+/// Accepts TLS connections. Clones share log deduplication state.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     config: watch::Receiver<Arc<ServerConfig>>,
-    told: Arc<Told>,
+    reported: Arc<ReportedFailures>,
 }
 
 impl Acceptor {
-    /// Accepts with what `config` holds at the time.
+    /// Creates an acceptor that uses the latest `config` for each connection.
     pub fn new(config: watch::Receiver<Arc<ServerConfig>>) -> Self {
-        Self { config, told: Arc::default() }
+        Self { config, reported: Arc::default() }
     }
 
-    /// Agrees on keys with whoever connected. Nothing is told: clients may be many.
+    /// Performs the handshake. Failures are not logged, since there may be many clients.
     ///
     /// # Errors
-    /// What the system or TLS says, in plain words.
+    /// The I/O or TLS error, with a suggested remedy.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         socket: S,
     ) -> io::Result<TlsStream<S>> {
         let config = Arc::clone(&self.config.borrow());
         let accepted = TlsAcceptor::from(config).accept(socket).await;
-        accepted.map_err(|error| io::Error::new(error.kind(), explained_io(&error)))
+        accepted.map_err(|error| io::Error::new(error.kind(), explain_io_error(&error)))
     }
 
-    /// As [`Acceptor::accept`] where only nodes connect; what fails is told, once for each address and
-    /// cause. `None` for a connection that is of no use.
+    /// Like [`Acceptor::accept`], for inter-node listeners. On failure, logs once per address and
+    /// cause and returns `None`.
     pub async fn accept_node(
         &self,
         socket: TcpStream,
@@ -49,13 +49,13 @@ impl Acceptor {
     ) -> Option<TlsStream<TcpStream>> {
         let peer = peer.ip().to_canonical().to_string();
         match self.accept(socket).await {
-            // Nothing is forgotten by it: nodes may share an address.
+            // Keep recorded failures, because several nodes may share an address.
             Ok(stream) => Some(stream),
-            // Somebody who looks whether the port is open, or a node that stops.
+            // A port probe, or a node shutting down.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(error) => {
-                if self.told.is_news(&peer, &error.to_string()) {
-                    tracing::warn!(peer, "no TLS with a node that connects: {error}");
+                if self.reported.record_failure(&peer, &error.to_string()) {
+                    tracing::warn!(peer, "inbound TLS handshake failed: {error}");
                 }
                 None
             }

@@ -1,4 +1,4 @@
-//! Connections that this node makes to others.
+//! Outbound TLS handshakes.
 
 use std::io;
 use std::pin::Pin;
@@ -13,69 +13,72 @@ use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::explain::{explained_io, of_tls};
-use super::told::Told;
+use super::explain::{as_tls_error, explain_io_error};
+use super::reported::ReportedFailures;
 
-/// Makes connections under TLS. Clones share what was told.
+/// Opens TLS connections. Clones share log deduplication state.
 #[derive(Clone, Debug)]
 pub struct Connector {
     config: watch::Receiver<Arc<ClientConfig>>,
-    told: Arc<Told>,
+    reported: Arc<ReportedFailures>,
 }
 
 impl Connector {
-    /// Connects with what `config` holds at the time.
+    /// Creates a connector that uses the latest `config` for each connection.
     pub fn new(config: watch::Receiver<Arc<ClientConfig>>) -> Self {
-        Self { config, told: Arc::default() }
+        Self { config, reported: Arc::default() }
     }
 
-    /// Connects to a node and agrees on keys.
+    /// Connects to a node and performs the handshake.
     ///
     /// # Errors
-    /// What the system or TLS says; the latter is told, once for each peer and cause.
+    /// The I/O or TLS error. Handshake failures are logged once per peer and cause.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<Connected> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let socket = TcpStream::connect((host, port)).await?;
         socket.set_nodelay(true)?;
-        let watched = Watched { peer: format!("{host}:{port}"), told: Arc::clone(&self.told) };
+        let peer = UnconfirmedPeer {
+            peer: format!("{host}:{port}"),
+            reported: Arc::clone(&self.reported),
+        };
         let config = Arc::clone(&self.config.borrow());
         match TlsConnector::from(config).connect(name, socket).await {
-            Ok(stream) => Ok(Connected { stream, unproven: Some(watched) }),
-            Err(error) => Err(watched.tell(error)),
+            Ok(stream) => Ok(Connected { stream, unconfirmed: Some(peer) }),
+            Err(error) => Err(peer.report_failure(error)),
         }
     }
 }
 
-/// A peer of which nothing was heard yet.
+/// A peer that has not sent application data yet.
 #[derive(Debug)]
-struct Watched {
+struct UnconfirmedPeer {
     peer: String,
-    told: Arc<Told>,
+    reported: Arc<ReportedFailures>,
 }
 
-impl Watched {
-    /// Tells what failed, if that is news; gives it back in plain words.
-    fn tell(&self, error: io::Error) -> io::Error {
-        let cause = explained_io(&error);
-        if self.told.is_news(&self.peer, &cause) {
-            tracing::warn!(peer = self.peer, "no TLS with another node: {cause}");
+impl UnconfirmedPeer {
+    /// Logs the failure if it is new, and returns it with a suggested remedy.
+    fn report_failure(&self, error: io::Error) -> io::Error {
+        let cause = explain_io_error(&error);
+        if self.reported.record_failure(&self.peer, &cause) {
+            tracing::warn!(peer = self.peer, "TLS handshake with another node failed: {cause}");
         }
         io::Error::new(error.kind(), cause)
     }
 
-    fn is_proven(&self) {
-        if self.told.is_mended(&self.peer) {
-            tracing::info!(peer = self.peer, "TLS with another node works again");
+    fn report_success(&self) {
+        if self.reported.record_success(&self.peer) {
+            tracing::info!(peer = self.peer, "TLS connection to another node recovered");
         }
     }
 }
 
-/// A connection to another node, under TLS.
+/// A TLS connection to another node.
 #[derive(Debug)]
 pub struct Connected {
     stream: TlsStream<TcpStream>,
-    /// Until the first byte of an answer shows that the other side accepts this one's certificate.
-    unproven: Option<Watched>,
+    /// Set until the first received byte confirms that the peer accepted the local certificate.
+    unconfirmed: Option<UnconfirmedPeer>,
 }
 
 impl AsyncRead for Connected {
@@ -87,15 +90,15 @@ impl AsyncRead for Connected {
         let this = self.get_mut();
         let before = buffer.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(context, buffer);
-        let Some(unproven) = &this.unproven else { return read };
+        let Some(unconfirmed) = &this.unconfirmed else { return read };
         match read {
             Poll::Ready(Ok(())) if buffer.filled().len() > before => {
-                unproven.is_proven();
-                this.unproven = None;
+                unconfirmed.report_success();
+                this.unconfirmed = None;
                 read
             }
-            Poll::Ready(Err(error)) if of_tls(&error).is_some() => {
-                Poll::Ready(Err(unproven.tell(error)))
+            Poll::Ready(Err(error)) if as_tls_error(&error).is_some() => {
+                Poll::Ready(Err(unconfirmed.report_failure(error)))
             }
             other => other,
         }

@@ -1,25 +1,24 @@
-//! Failures of TLS in words of those who set it up, where rustls speaks of its insides. The same cause has
-//! the same words, whenever it is met: no times of day, no counts.
+//! Turns rustls errors into actionable messages for operators. Messages omit timestamps and counts,
+//! so that repeated failures can be deduplicated.
 
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// What went wrong, and what to look at.
-pub fn explained(error: &Error) -> String {
+/// Describes a TLS error and suggests a remedy.
+pub fn explain_error(error: &Error) -> String {
     let text = error.to_string();
     let advice = match error {
         Error::InconsistentKeys(_) => {
-            return "the private key does not belong to the first certificate of the key store"
-                .into();
+            return "the private key does not match the first certificate in the key store".into();
         }
-        Error::InvalidCertificate(reason) => return of_certificate(reason, text),
-        Error::AlertReceived(alert) => of_alert(*alert),
-        Error::InvalidMessage(_) => "does the other side speak TLS at all?",
+        Error::InvalidCertificate(reason) => return explain_certificate_error(reason, text),
+        Error::AlertReceived(alert) => alert_advice(*alert),
+        Error::InvalidMessage(_) => "check that the peer uses TLS",
         Error::NoCertificatesPresented => {
-            "ssl.client.auth asks it for one: give it a key and a certificate by its own ssl.keystore keys"
+            "ssl.client.auth requires a client certificate: configure ssl.keystore.* on the peer"
         }
-        Error::PeerIncompatible(_) => NOTHING_IN_COMMON,
+        Error::PeerIncompatible(_) => NEGOTIATION_ADVICE,
         _ => "",
     };
     match advice {
@@ -28,69 +27,74 @@ pub fn explained(error: &Error) -> String {
     }
 }
 
-const NOTHING_IN_COMMON: &str = "compare ssl.enabled.protocols and ssl.cipher.suites of both sides";
+const NEGOTIATION_ADVICE: &str =
+    "compare ssl.enabled.protocols and ssl.cipher.suites on both sides";
 
-fn of_certificate(reason: &CertificateError, text: String) -> String {
+fn explain_certificate_error(reason: &CertificateError, text: String) -> String {
     match reason {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the other side's certificate has expired: it needs a new one in its key store".into()
+            "the peer's certificate has expired: renew it in the peer's key store".into()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the other side's certificate is not valid yet: compare the clocks, or wait".into()
+            "the peer's certificate is not valid yet: check both clocks, or wait".into()
         }
-        CertificateError::UnknownIssuer => format!(
-            "{text}: whoever signed the other side's certificate is not among those that ssl.truststore trusts"
-        ),
+        CertificateError::UnknownIssuer => {
+            format!("{text}: the issuer of the peer's certificate is not in ssl.truststore")
+        }
         CertificateError::BadSignature => format!(
-            "{text}: whoever signed the other side's certificate has the name of one that ssl.truststore trusts, \
-             and another key"
+            "{text}: the issuer of the peer's certificate has the same name as a CA in \
+             ssl.truststore but a different key"
         ),
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => format!(
-            "{text}: the other side's certificate lacks the name it is reached by; sign one with that \
-             subjectAltName, or set ssl.endpoint.identification.algorithm to nothing"
-        ),
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            format!(
+                "{text}: the peer's certificate does not cover its host name; issue one with that \
+             subjectAltName, or set ssl.endpoint.identification.algorithm to an empty value"
+            )
+        }
         _ if text.contains("UnsupportedCertVersion") => {
-            "a certificate is X.509 version 1, and only version 3 is read: sign it with extensions, such as \
-             subjectAltName"
+            "a certificate is X.509 version 1, but only version 3 is supported: reissue it with an \
+             extension such as subjectAltName"
                 .into()
         }
         _ => text,
     }
 }
 
-fn of_alert(alert: AlertDescription) -> &'static str {
+fn alert_advice(alert: AlertDescription) -> &'static str {
     match alert {
         AlertDescription::UnknownCA
         | AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::DecryptError
         | AlertDescription::UnsupportedCertificate => {
-            "the other side refuses this one's certificate: does its trust store hold who signed it?"
+            "the peer rejected the local certificate: check that its trust store contains the issuer"
         }
         AlertDescription::CertificateExpired => {
-            "the other side refuses this one's certificate, which has expired or is not valid yet"
+            "the peer rejected the local certificate, which has expired or is not valid yet"
         }
         AlertDescription::CertificateRequired => {
-            "the other side asks for a certificate: give this one a key store by its ssl.keystore keys"
+            "the peer requires a client certificate: configure ssl.keystore.* on this side"
         }
-        AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => NOTHING_IN_COMMON,
+        AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => {
+            NEGOTIATION_ADVICE
+        }
         _ => "",
     }
 }
 
-/// As [`explained`], of an error of the connection that may hold one of TLS.
-pub(crate) fn explained_io(error: &io::Error) -> String {
-    match of_tls(error) {
-        Some(inner) => explained(inner),
+/// Like [`explain_error`], for an I/O error that may wrap a TLS error.
+pub(crate) fn explain_io_error(error: &io::Error) -> String {
+    match as_tls_error(error) {
+        Some(inner) => explain_error(inner),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "closed before keys were agreed on; does that port speak TLS?".into()
+            "connection closed during the TLS handshake; check that the port uses TLS".into()
         }
         None => error.to_string(),
     }
 }
 
-/// What rustls said, if it is that.
-pub(crate) fn of_tls(error: &io::Error) -> Option<&Error> {
+/// The wrapped rustls error, if any.
+pub(crate) fn as_tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref())
 }
 
@@ -101,20 +105,20 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_same_cause_has_the_same_words_at_any_time() {
+    fn message_does_not_depend_on_current_time() {
         let expired = |seconds| {
             let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             let not_after = UnixTime::since_unix_epoch(Duration::from_secs(1));
-            explained(&CertificateError::ExpiredContext { time, not_after }.into())
+            explain_error(&CertificateError::ExpiredContext { time, not_after }.into())
         };
         assert_eq!(expired(10), expired(20));
         assert!(expired(10).contains("has expired"));
     }
 
     #[test]
-    fn every_cause_says_what_to_look_at() {
+    fn every_message_suggests_a_remedy() {
         let cases: [(Error, &str); 7] = [
-            (CertificateError::BadSignature.into(), "another key"),
+            (CertificateError::BadSignature.into(), "different key"),
             (CertificateError::UnknownIssuer.into(), "ssl.truststore"),
             (CertificateError::NotValidForName.into(), "ssl.endpoint.identification.algorithm"),
             (CertificateError::NotValidYet.into(), "clocks"),
@@ -123,11 +127,11 @@ mod tests {
             (Error::AlertReceived(AlertDescription::ProtocolVersion), "ssl.enabled.protocols"),
         ];
         for (error, word) in cases {
-            let text = explained(&error);
+            let text = explain_error(&error);
             assert!(text.contains(word), "{text}");
         }
         let eof = io::Error::from(io::ErrorKind::UnexpectedEof);
-        assert!(explained_io(&eof).contains("does that port speak TLS"));
-        assert_eq!(explained_io(&io::Error::other("gone")), "gone");
+        assert!(explain_io_error(&eof).contains("check that the port uses TLS"));
+        assert_eq!(explain_io_error(&io::Error::other("gone")), "gone");
     }
 }

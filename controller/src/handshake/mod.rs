@@ -1,16 +1,19 @@
-//! TLS on both ends of a connection: the configuration of the moment is taken for each new one, so that
-//! certificates can change while a node runs, and what fails is told in words that say what to do.
+//! TLS handshakes with actionable errors. Each connection uses the latest configuration, so
+//! certificates can be rotated at run time.
 //!
-//! A node tries again and again to reach another. What is wrong is therefore told once for each peer and
-//! cause ([`Told`]), at WARN, and again only after it was right in between. Under TLS 1.3 a node learns
-//! from its first read that its certificate was refused; [`Connected`] watches for that.
+//! Nodes reconnect continuously, so a failure is logged at WARN once per peer and cause until the
+//! peer recovers ([`ReportedFailures`]). In TLS 1.3 a client learns that its certificate was
+//! rejected only on its first read; [`Connected`] detects that.
 
 mod accept;
 mod connect;
 mod explain;
-mod told;
+mod reported;
 
 pub use accept::Acceptor;
 pub use connect::{Connected, Connector};
-pub use explain::explained;
-pub use told::Told;
+pub use explain::explain_error;
+pub use reported::ReportedFailures;
+
+#[doc(hidden)]
+pub use crate::compat::handshake::*;

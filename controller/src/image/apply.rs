@@ -1,5 +1,4 @@
-//! From one image to the next. Records of a batch apply together; the caller gives the batch's
-//! offset and epoch.
+//! Applies metadata records and batches to an image.
 
 use std::sync::Arc;
 
@@ -13,17 +12,17 @@ use crate::records::{
 };
 use crate::voters::VoterSet;
 
-/// A record that cannot follow the image. The log is damaged or from another cluster.
+/// A record is inconsistent with the image. The log is corrupt or from another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// A record without content, from a newer version of the records.
-    #[error("a metadata record of a kind this version does not know")]
+    /// An unknown record type, written by a newer version.
+    #[error("unknown metadata record type, possibly written by a newer version")]
     UnknownKind,
     /// A topic that does not exist.
-    #[error("metadata record names topic {0}, which does not exist")]
+    #[error("metadata record refers to unknown topic {0}")]
     UnknownTopic(TopicId),
     /// A topic whose name or id is taken.
-    #[error("metadata record creates topic {name} with id {id}, which exists")]
+    #[error("metadata record creates topic {name} with id {id}, which already exists")]
     DuplicateTopic {
         /// The topic's name.
         name: String,
@@ -39,26 +38,26 @@ pub enum ApplyError {
         partition: i32,
     },
     /// A broker that is not registered, or not with this epoch.
-    #[error("metadata record names broker {broker} with epoch {epoch}, which is not registered")]
+    #[error("metadata record refers to unregistered broker {broker} with epoch {epoch}")]
     UnknownBroker {
         /// The broker's id.
         broker: NodeId,
         /// The epoch in the record.
         epoch: BrokerEpoch,
     },
-    /// A resource type that is none of Kafka's.
+    /// An unknown config resource type.
     #[error("metadata record has the unknown resource type {0}")]
     UnknownResourceType(i32),
-    /// A number that its field on the wire cannot hold.
+    /// A value that does not fit its Kafka protocol field.
     #[error("metadata record sets {what} to {value}, out of range")]
     OutOfRange {
-        /// Which field.
+        /// A description of the field.
         what: &'static str,
         /// The value.
         value: i64,
     },
     /// A batch at or below the image's offset.
-    #[error("metadata batch at offset {given} after offset {have}")]
+    #[error("out-of-order metadata batch: offset {given} follows offset {have}")]
     OutOfOrder {
         /// The image's offset.
         have: Offset,
@@ -68,8 +67,8 @@ pub enum ApplyError {
 }
 
 impl ClusterImage {
-    /// Applies the batch at `offset`, written in quorum epoch `epoch`. On an error the image is
-    /// between two batches and must be dropped.
+    /// Applies the batch written at `offset` in quorum epoch `epoch`. After an error the image may
+    /// be partially updated and must be discarded.
     pub fn apply_batch(
         &mut self,
         offset: Offset,
@@ -88,7 +87,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// Applies one record and notes in `delta` what it changed. The offset stays.
+    /// Applies one record and adds its changes to `delta`. Does not advance the offset.
     pub fn apply(
         &mut self,
         record: &MetadataRecord,
@@ -124,7 +123,7 @@ impl ClusterImage {
         delta: &mut ImageDelta,
     ) -> Result<(), ApplyError> {
         let level = i16::try_from(feature.level).map_err(|_| ApplyError::OutOfRange {
-            what: "a feature's level",
+            what: "a feature level",
             value: i64::from(feature.level),
         })?;
         let features = Arc::make_mut(&mut self.features);
@@ -138,7 +137,7 @@ impl ClusterImage {
     }
 
     fn apply_client_quota(&mut self, record: &records::ClientQuota, delta: &mut ImageDelta) {
-        let entity = QuotaEntity::of_record(record);
+        let entity = QuotaEntity::from_record(record);
         let all = Arc::make_mut(&mut self.quotas);
         let quotas = all.entry(entity.clone()).or_default();
         match record.value {
@@ -276,7 +275,7 @@ impl ClusterImage {
             delta.changed_configs.insert(resource);
         }
         delta.changed_partitions.retain(|(topic_id, _)| *topic_id != id);
-        // A topic that came and went within the delta was never there.
+        // A topic created and deleted within one delta is omitted.
         if !delta.created_topics.remove(&id) {
             delta.deleted_topics.insert(id, topic);
         }

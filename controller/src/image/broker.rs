@@ -7,7 +7,7 @@ use protocol::types::{BrokerEpoch, NodeId, Uuid};
 use super::directory_id;
 use crate::records::{self, Endpoint, FeatureRange, RegisterBroker, uuid_of};
 
-/// Where a broker listens under one listener name.
+/// A broker's endpoint for one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerListener {
     /// The listener's name, such as `PLAINTEXT`.
@@ -16,11 +16,11 @@ pub struct BrokerListener {
     pub host: Arc<str>,
     /// The advertised port.
     pub port: u16,
-    /// Kafka's number: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+    /// Kafka's protocol id: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
 }
 
-/// The versions of a feature that a broker can work with.
+/// The version range that a broker supports for a feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
     /// The feature's name, such as `metadata.version`.
@@ -31,31 +31,31 @@ pub struct SupportedFeature {
     pub max_version: i16,
 }
 
-/// One broker as the cluster knows it.
+/// A broker's registration and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerImage {
     /// Its node id.
     pub id: NodeId,
-    /// Names the process; a restart brings a new one.
+    /// Identifies the process. Changes on every restart.
     pub incarnation_id: Uuid,
-    /// Names the registration; the offset of the batch that held it.
+    /// The broker epoch: the offset of the batch that contains the registration.
     pub epoch: BrokerEpoch,
-    /// Its endpoints, in the order it gave them.
+    /// Endpoints, in registration order.
     pub listeners: Vec<BrokerListener>,
     /// `broker.rack`.
     pub rack: Option<Arc<str>>,
-    /// Whether it may neither lead nor be in an ISR.
+    /// A fenced broker cannot lead partitions or be in an ISR.
     pub fenced: bool,
-    /// Whether it is on its way out; may neither lead nor join an ISR.
+    /// A broker in controlled shutdown cannot lead partitions or join an ISR.
     pub in_controlled_shutdown: bool,
-    /// The ids of its log directories that work.
+    /// Ids of its online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// What it supports.
+    /// Supported feature ranges.
     pub features: Vec<SupportedFeature>,
 }
 
 impl BrokerImage {
-    /// Whether it may lead partitions and be in ISRs (I11, H10).
+    /// Whether it may lead partitions and be in ISRs (INV-I11, H10).
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -65,7 +65,7 @@ impl BrokerImage {
         directory_id::is_online(directory, &self.log_dirs)
     }
 
-    /// Its endpoint under a listener name.
+    /// Looks up an endpoint by listener name.
     pub fn listener(&self, name: &str) -> Option<&BrokerListener> {
         self.listeners.iter().find(|listener| &*listener.name == name)
     }
@@ -95,7 +95,7 @@ impl BrokerImage {
         }
     }
 
-    /// The one record that gives this broker again.
+    /// The record that recreates this broker.
     pub fn to_record(&self) -> RegisterBroker {
         let endpoints = self.listeners.iter().map(|listener| Endpoint {
             listener: listener.name.to_string(),

@@ -1,4 +1,4 @@
-//! What a run of records changed, so that a broker reacts to the difference instead of the whole.
+//! The difference between two images, so that brokers can apply metadata incrementally.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,20 +6,21 @@ use std::sync::Arc;
 use protocol::types::{NodeId, TopicId};
 
 use super::{ClusterImage, TopicImage};
+use crate::collections::insert_all;
 use crate::config::ConfigResource;
 
-/// The names of what changed between two images. It names; the values are in the images.
+/// The keys that changed between two images. Look up new values in the later image.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ImageDelta {
-    /// Topics that exist now and did not before.
+    /// Newly created topics.
     pub created_topics: BTreeSet<TopicId>,
-    /// Topics that are gone, as they last were.
+    /// Deleted topics, with their final state.
     pub deleted_topics: BTreeMap<TopicId, Arc<TopicImage>>,
     /// Partitions of existing topics that are new or changed.
     pub changed_partitions: BTreeSet<(TopicId, i32)>,
-    /// Brokers that are new, changed or gone.
+    /// Brokers that were added, changed or removed.
     pub changed_brokers: BTreeSet<NodeId>,
-    /// Resources of which some config changed, those of deleted topics among them.
+    /// Resources whose configs changed, including deleted topics.
     pub changed_configs: BTreeSet<ConfigResource>,
     /// Whether a finalized feature changed.
     pub features_changed: bool,
@@ -35,8 +36,7 @@ impl ImageDelta {
         *self == ImageDelta::default()
     }
 
-    /// The difference between two images that no run of records connects: what a broker needs that
-    /// was given a snapshot.
+    /// Computes a delta by comparing images. Used when a broker receives a snapshot.
     pub fn between(before: &ClusterImage, after: &ClusterImage) -> ImageDelta {
         let mut delta = ImageDelta::default();
         for (id, topic) in before.topics.iter() {
@@ -71,5 +71,5 @@ fn differing_keys<K: Ord + Clone, V: PartialEq>(
 ) -> BTreeSet<K> {
     let changed = after.iter().filter(|(key, value)| before.get(key) != Some(value));
     let gone = before.iter().filter(|(key, _)| !after.contains_key(key));
-    changed.chain(gone).map(|(key, _)| key.clone()).collect()
+    insert_all(changed.chain(gone).map(|(key, _)| key.clone()))
 }

@@ -1,16 +1,15 @@
-//! The ids of log directories that mean something else than a directory (KIP-858).
+//! Reserved log directory ids (KIP-858).
 
 use protocol::types::Uuid;
 
-/// A replica whose broker has not said where it lies, left from before directories had ids: it is
-/// expected to exist somewhere already.
+/// The replica predates directory ids. It should already exist in some directory.
 pub const MIGRATING: Uuid = reserved(0);
-/// A new replica that its broker has not placed yet.
+/// The broker has not yet assigned the new replica to a directory.
 pub const UNASSIGNED: Uuid = reserved(1);
-/// A replica in some directory that does not work.
+/// The replica is in an unspecified offline directory.
 pub const LOST: Uuid = reserved(2);
 
-/// How many of the lowest ids are no directory's.
+/// Ids below this value are reserved.
 const RESERVED: u128 = 100;
 
 const fn reserved(number: u8) -> Uuid {
@@ -19,13 +18,13 @@ const fn reserved(number: u8) -> Uuid {
     Uuid(bytes)
 }
 
-/// Whether no directory may have this id.
+/// Whether `id` is in the reserved range.
 pub fn is_reserved(id: Uuid) -> bool {
     u128::from_be_bytes(id.0) < RESERVED
 }
 
-/// Whether a replica assigned to `id` may be used, on a broker whose working directories are
-/// `online`. A broker that told no directories has none that it could lose.
+/// Whether a replica assigned to `id` is usable, given the broker's `online` directories. If the
+/// broker registered none, every ordinary id counts as online.
 pub fn is_online(id: Uuid, online: &[Uuid]) -> bool {
     match id {
         MIGRATING | UNASSIGNED => true,
@@ -39,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reserved_ids_are_those_of_kafka_kip_858() {
+    fn reserved_ids_match_kafka_kip_858() {
         assert_eq!(MIGRATING.to_base64(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(UNASSIGNED.to_base64(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!(LOST.to_base64(), "AAAAAAAAAAAAAAAAAAAAAg");
@@ -54,6 +53,6 @@ mod tests {
         }
         assert!(!is_online(LOST, &[here]) && !is_online(LOST, &[]));
         assert!(!is_online(gone, &[here]));
-        assert!(is_online(gone, &[]), "a broker that told no directories");
+        assert!(is_online(gone, &[]), "the broker registered no directories");
     }
 }

@@ -1,9 +1,9 @@
-//! The cluster as its metadata records add up to: what the active controller decides from and what
-//! every broker answers Metadata from.
+//! Cluster state built from metadata records. The active controller makes decisions from it and
+//! brokers serve Metadata requests from it.
 //!
-//! An image is a value. Cloning it copies a few pointers; applying records to one clone does not
-//! show in the others. Applying is total on records that a controller of ours decided; a record that
-//! contradicts the image (from a damaged disk) is an [`ApplyError`], never a panic.
+//! An image is copy-on-write: clones are cheap and independent. Records from a correct controller
+//! always apply. An inconsistent record, such as one from a corrupt disk, returns an [`ApplyError`]
+//! and never panics.
 
 mod apply;
 mod broker;
@@ -33,7 +33,7 @@ pub use topic::{LeaderRecoveryState, PartitionImage, TopicImage};
 /// The configs of one resource: key to value.
 pub type ConfigMap = BTreeMap<String, String>;
 
-/// Everything the metadata log says, up to an offset.
+/// The state of the cluster at one metadata log offset.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterImage {
     pub(crate) cluster_id: Arc<str>,
@@ -99,14 +99,14 @@ impl ClusterImage {
         self.broker(id).is_some_and(|broker| broker.is_active())
     }
 
-    /// Whether `node` could lead `partition` or be in its ISR as far as broker and disk go: it is active
-    /// and the replica's log directory works (I11, C08).
+    /// Whether `node` is active and its replica's log directory is online, as leadership and ISR
+    /// membership require (INV-I11, C08).
     pub fn may_lead(&self, node: NodeId, partition: &PartitionImage) -> bool {
         self.is_active(node) && self.has_online_replica(node, partition)
     }
 
-    /// Whether the log directory of the replica on `node` works, whatever the broker's state; false
-    /// when no such broker is registered.
+    /// Whether the replica's log directory on `node` is online, regardless of fencing. False for an
+    /// unregistered broker.
     pub fn has_online_replica(&self, node: NodeId, partition: &PartitionImage) -> bool {
         let directory = partition.directory_of(node);
         self.broker(node).is_some_and(|broker| broker.has_online_dir(directory))
@@ -176,12 +176,12 @@ impl ClusterImage {
         &self.quotas
     }
 
-    /// The members of the metadata quorum; empty where they are fixed by configuration.
+    /// The quorum's voter set. Empty for a static quorum.
     pub fn voters(&self) -> &Arc<VoterSet> {
         &self.voters
     }
 
-    /// The lowest producer id that no block has.
+    /// The lowest unallocated producer id.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }

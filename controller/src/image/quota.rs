@@ -1,22 +1,22 @@
-//! Client quotas as the metadata has them, and which of them holds for a client.
+//! Client quotas and their precedence.
 //!
-//! A quota belongs to an entity: a user, a client id, both together, or an address; every part names one or stands
-//! for all that have none of their own. The first of these that has the key holds for a client (KIP-55, KIP-257):
+//! A quota belongs to an entity: a user, a client id, both, or an IP address. Each component is a
+//! name or the default. The first entity below that sets the quota applies (KIP-55, KIP-257):
 //!
-//! | | user | client id | counted together |
+//! | | user | client id | usage is tracked per |
 //! |---|---|---|---|
-//! | 1 | named | named | this user with this client id |
-//! | 2 | named | default | the same |
-//! | 3 | named | - | this user |
-//! | 4 | default | named | this user with this client id |
-//! | 5 | default | default | the same |
-//! | 6 | default | - | this user |
-//! | 7 | - | named | this client id |
-//! | 8 | - | default | the same |
+//! | 1 | named | named | user and client id |
+//! | 2 | named | default | user and client id |
+//! | 3 | named | - | user |
+//! | 4 | default | named | user and client id |
+//! | 5 | default | default | user and client id |
+//! | 6 | default | - | user |
+//! | 7 | - | named | client id |
+//! | 8 | - | default | client id |
 //!
-//! A client without an id has those of 3 and 6 only. Addresses are compared as addresses: `127.1` is `127.0.0.1`. Of
-//! host names only `localhost` is one, where Kafka asks the resolver: what a controller decides must not depend
-//! on a name service.
+//! A client with an empty id matches only rows 3 and 6. Addresses are normalized, so `127.1` equals
+//! `127.0.0.1`. Kafka resolves host names; Highwater accepts only `localhost`, so that controller
+//! decisions do not depend on DNS.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -24,22 +24,25 @@ use std::sync::Arc;
 
 use crate::records;
 
-/// One part of an entity.
+#[doc(hidden)]
+pub use crate::compat::quota::*;
+
+/// One component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaName {
-    /// All that have no quota of their own.
+    /// Matches names that have no quota of their own.
     Default,
-    /// This one.
+    /// Matches one name.
     Named(Arc<str>),
 }
 
 impl QuotaName {
-    /// As requests have it: none for the default.
+    /// Converts from the wire form, where `None` is the default.
     pub fn of(name: Option<&str>) -> Self {
         name.map_or(QuotaName::Default, |name| QuotaName::Named(name.into()))
     }
 
-    /// The name; none for the default.
+    /// The name, or `None` for the default.
     pub fn name(&self) -> Option<&str> {
         match self {
             QuotaName::Default => None,
@@ -48,33 +51,34 @@ impl QuotaName {
     }
 }
 
-/// Whom quotas are for. Requests name the parts by [`QuotaEntity::CLIENT_ID`] and its like.
+/// The subject of a quota. Requests identify components by type, such as
+/// [`QuotaEntity::CLIENT_ID`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity {
-    /// The client id, if it is a part.
+    /// The client id component.
     pub client_id: Option<QuotaName>,
-    /// The user, if it is a part.
+    /// The user component.
     pub user: Option<QuotaName>,
-    /// The address, which stands alone.
+    /// The IP address. Cannot be combined with other components.
     pub ip: Option<QuotaName>,
 }
 
 impl QuotaEntity {
-    /// The name of a part in requests.
+    /// The entity type used in requests.
     pub const CLIENT_ID: &'static str = "client-id";
-    /// The name of a part in requests.
+    /// The entity type used in requests.
     pub const USER: &'static str = "user";
-    /// The name of a part in requests.
+    /// The entity type used in requests.
     pub const IP: &'static str = "ip";
 
-    /// The parts it has, by name, in Kafka's order.
+    /// The components and their types, in Kafka's order.
     pub fn parts(&self) -> impl Iterator<Item = (&'static str, &QuotaName)> {
         let all =
             [(Self::CLIENT_ID, &self.client_id), (Self::USER, &self.user), (Self::IP, &self.ip)];
         all.into_iter().filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
     }
 
-    /// The part of this name.
+    /// The component of the given type.
     pub fn part(&self, kind: &str) -> Option<&QuotaName> {
         self.parts().find(|(own, _)| *own == kind).map(|(_, name)| name)
     }
@@ -93,7 +97,7 @@ impl QuotaEntity {
         }
     }
 
-    pub(crate) fn of_record(record: &records::ClientQuota) -> Self {
+    pub(crate) fn from_record(record: &records::ClientQuota) -> Self {
         let name = |raw: &Option<records::QuotaName>| {
             raw.as_ref().map(|raw| QuotaName::of(raw.name.as_deref()))
         };
@@ -108,16 +112,16 @@ impl QuotaEntity {
 /// The quotas of every entity: key to value.
 pub type ClientQuotas = BTreeMap<QuotaEntity, BTreeMap<String, f64>>;
 
-/// Whose use is counted together against a quota.
+/// Identifies the clients that share one quota's usage.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Counted {
-    /// The user, where it matters.
+pub struct QuotaKey {
+    /// The user, if usage is tracked per user.
     pub user: Option<Arc<str>>,
-    /// The client id, where it matters.
+    /// The client id, if usage is tracked per client id.
     pub client_id: Option<Arc<str>>,
 }
 
-/// The quotas of one key, ready to be looked up.
+/// A lookup table for one quota type.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaLimits {
     limits: BTreeMap<QuotaEntity, f64>,
@@ -125,7 +129,7 @@ pub struct QuotaLimits {
 }
 
 impl QuotaLimits {
-    /// Those of `key`.
+    /// Extracts the limits for the quota type `key`.
     pub fn of(quotas: &ClientQuotas, key: &str) -> Self {
         let mut limits = Self::default();
         for (entity, values) in quotas {
@@ -139,13 +143,14 @@ impl QuotaLimits {
         limits
     }
 
-    /// Whether nobody has one.
+    /// Whether no entity has this quota.
     pub fn is_empty(&self) -> bool {
         self.limits.is_empty()
     }
 
-    /// The quota that holds for a client, and with whom it is counted; `client_id` may be empty.
-    pub fn find(&self, user: &Arc<str>, client_id: &Arc<str>) -> Option<(f64, Counted)> {
+    /// Returns a client's limit and the key under which its usage is tracked. `client_id` may be
+    /// empty.
+    pub fn find(&self, user: &Arc<str>, client_id: &Arc<str>) -> Option<(f64, QuotaKey)> {
         if self.limits.is_empty() {
             return None;
         }
@@ -162,11 +167,11 @@ impl QuotaLimits {
                     ip: None,
                 };
                 if let Some(limit) = self.limits.get(&entity) {
-                    let counted = Counted {
+                    let quota_key = QuotaKey {
                         user: entity_user.is_some().then(|| Arc::clone(user)),
                         client_id: entity_client.is_some().then(|| Arc::clone(client_id)),
                     };
-                    return Some((*limit, counted));
+                    return Some((*limit, quota_key));
                 }
             }
         }
@@ -180,7 +185,7 @@ impl QuotaLimits {
     }
 }
 
-/// An address as requests may name it: Java's short forms of IPv4 among them, and `localhost`.
+/// Parses an IP entity name, including Java's short IPv4 forms and `localhost`.
 pub fn parse_address(name: &str) -> Option<IpAddr> {
     if name == "localhost" {
         return Some(Ipv4Addr::LOCALHOST.into());
@@ -215,9 +220,9 @@ mod tests {
         }
     }
 
-    /// KIP-55's table: with all eight set, the first holds; each one removed makes way for the next.
+    /// KIP-55 precedence: with all eight set the first applies, and removing it exposes the next.
     #[test]
-    fn the_closest_entity_s_quota_holds_and_says_who_is_counted_together() {
+    fn most_specific_entity_determines_limit_and_quota_key() {
         let (user, client): (Arc<str>, Arc<str>) = ("u".into(), "c".into());
         let named = |name| Some(Some(name));
         let order = [
@@ -236,10 +241,10 @@ mod tests {
         }
         for (value, (entity, by_user, by_client)) in (1..).zip(&order) {
             let limits = QuotaLimits::of(&quotas, "k");
-            let (limit, counted) = limits.find(&user, &client).expect("one of them");
+            let (limit, quota_key) = limits.find(&user, &client).expect("a matching quota");
             assert_eq!(limit, f64::from(value), "{entity:?}");
             assert_eq!(
-                (counted.user.is_some(), counted.client_id.is_some()),
+                (quota_key.user.is_some(), quota_key.client_id.is_some()),
                 (*by_user, *by_client)
             );
             let unnamed = limits.find(&user, &"".into()).map(|(limit, _)| limit);
@@ -250,9 +255,9 @@ mod tests {
         assert_eq!(QuotaLimits::of(&quotas, "k").find(&user, &client), None);
     }
 
-    /// What Kafka 4.4.0 takes and does not take.
+    /// The forms that Kafka 4.4.0 accepts and rejects.
     #[test]
-    fn addresses_are_known_in_all_their_forms() {
+    fn all_address_forms_parse() {
         let of = |name: &str| parse_address(name).map(|address| address.to_string());
         let some = |text: &str| Some(text.to_owned());
         assert_eq!((of("1.2.3.4"), of("127.1")), (some("1.2.3.4"), some("127.0.0.1")));

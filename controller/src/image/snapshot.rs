@@ -1,4 +1,4 @@
-//! An image as the shortest sequence of records that gives it again.
+//! Converts an image to and from the shortest record sequence that recreates it.
 
 use protocol::types::{LeaderEpoch, Offset, ProducerId};
 
@@ -9,8 +9,8 @@ use crate::records::{
 use crate::voters::VoterSet;
 
 impl ClusterImage {
-    /// The records that, applied to an empty image, give this one (without its offset and the
-    /// quorum's voters, which a snapshot keeps apart).
+    /// Records that recreate this image, except for the offset and voters, which a snapshot stores
+    /// separately.
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         if !self.cluster_id.is_empty() {
@@ -60,7 +60,7 @@ impl ClusterImage {
         }
     }
 
-    /// The image that a snapshot holds.
+    /// Restores an image from a snapshot.
     pub fn from_snapshot(snapshot: &MetadataSnapshot) -> Result<Self, ApplyError> {
         let mut image = ClusterImage::default();
         let mut delta = ImageDelta::default();

@@ -1,4 +1,4 @@
-//! Applying records, the delta of what changed, and snapshots.
+//! Tests for record application, deltas and snapshots.
 
 use protocol::types::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicId, Uuid};
 
@@ -74,7 +74,7 @@ fn full_image() -> ClusterImage {
 }
 
 #[test]
-fn a_snapshot_gives_the_same_image_again() {
+fn snapshot_round_trips() {
     let image = full_image();
     let snapshot = image.to_snapshot();
     let read = crate::records::MetadataSnapshot::from_bytes(&snapshot.to_bytes()).unwrap();
@@ -112,14 +112,14 @@ fn a_clone_does_not_see_later_records() {
     later.apply(&remove.into(), &mut delta).unwrap();
     assert!(image.topic(TOPIC).is_some() && later.topic(TOPIC).is_none());
     assert!(later.topic_by_name("t").is_none());
-    // The topic's configs go with it.
+    // Deleting a topic deletes its configs.
     assert_eq!(later.configs(&ConfigResource::topic("t")), None);
     assert!(delta.changed_configs.contains(&ConfigResource::topic("t")));
     assert_eq!(delta.deleted_topics.keys().copied().collect::<Vec<_>>(), [TOPIC]);
 }
 
 #[test]
-fn a_topic_recreated_under_its_name_is_another_topic_i01() {
+fn recreated_topic_has_new_identity_i01() {
     let mut image = full_image();
     let mut delta = ImageDelta::default();
     let other = Uuid([8; 16]);
@@ -131,7 +131,7 @@ fn a_topic_recreated_under_its_name_is_another_topic_i01() {
 }
 
 #[test]
-fn the_difference_of_two_images_names_what_the_records_named() {
+fn delta_between_images_matches_delta_from_records() {
     let before = full_image();
     let mut after = before.clone();
     let mut delta = ImageDelta::default();

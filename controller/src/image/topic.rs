@@ -1,6 +1,5 @@
-//! Topics and the state of each partition at the controller: replicas, ISR, leader, epochs. The
-//! epoch rules (I10) live in [`PartitionImage::apply_change`]: every change bumps the partition
-//! epoch, every election the leader epoch.
+//! Topic and partition metadata: replicas, ISR, leader and epochs. [`PartitionImage::apply_change`]
+//! bumps the partition epoch on every change and the leader epoch on every election (INV-I10).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,13 +9,13 @@ use protocol::types::{LeaderEpoch, NodeId, PartitionEpoch, TopicId, Uuid};
 use super::directory_id;
 use crate::records::{self, Partition, PartitionChange, typed_nodes};
 
-/// Whether the leader still has to bring the partition together after an unclean election (C05).
+/// Whether the leader is still recovering from an unclean election (C05).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaderRecoveryState {
     /// The ordinary state.
     #[default]
     Recovered,
-    /// Elected uncleanly; the ISR may not grow until the leader says it recovered.
+    /// Elected uncleanly. The ISR cannot expand until the leader reports recovery.
     Recovering,
 }
 
@@ -44,32 +43,32 @@ impl LeaderRecoveryState {
 pub struct PartitionImage {
     /// Its replicas; the first is the preferred leader.
     pub replicas: Vec<NodeId>,
-    /// The log directory of each replica, in the order of `replicas`, or one of [`directory_id`]'s.
+    /// Each replica's log directory or a reserved [`directory_id`], in the order of `replicas`.
     pub directories: Vec<Uuid>,
-    /// The replicas that hold everything committed. Empty only with eligible leader replicas on, and then
-    /// nobody leads.
+    /// In-sync replicas, which hold all committed records. Can be empty only with eligible leader
+    /// replicas enabled, and the partition then has no leader.
     pub isr: Vec<NodeId>,
-    /// Replicas that left the ISR under min.insync.replicas and hold everything committed all the same,
-    /// ascending (C06).
+    /// Replicas that left the ISR as it fell below `min.insync.replicas` and so still hold all
+    /// committed records (C06). Sorted by id.
     pub eligible_leader_replicas: Vec<NodeId>,
     /// The last leader of a partition whose ISR is empty; empty otherwise (C06).
     pub last_known_elr: Vec<NodeId>,
-    /// Replicas that a reassignment brings in (C07).
+    /// Replicas being added by a reassignment (C07).
     pub adding_replicas: Vec<NodeId>,
-    /// Replicas that a reassignment takes out.
+    /// Replicas being removed by a reassignment.
     pub removing_replicas: Vec<NodeId>,
     /// The leader, or [`NodeId::NONE`].
     pub leader: NodeId,
-    /// Grows with every election.
+    /// Incremented by every election.
     pub leader_epoch: LeaderEpoch,
-    /// Grows with every change.
+    /// Incremented by every change.
     pub partition_epoch: PartitionEpoch,
-    /// Whether an unclean election is still being repaired.
+    /// Whether the leader is recovering from an unclean election.
     pub leader_recovery_state: LeaderRecoveryState,
 }
 
 impl PartitionImage {
-    /// Whether some broker leads it.
+    /// Whether the partition has a leader.
     pub fn has_leader(&self) -> bool {
         self.leader != NodeId::NONE
     }
@@ -84,13 +83,13 @@ impl PartitionImage {
         self.leader == self.preferred_leader()
     }
 
-    /// Whether a reassignment is going on.
+    /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The log directory assigned to the replica on `node`; [`directory_id::MIGRATING`] where none is
-    /// recorded, and without such a replica.
+    /// The log directory of the replica on `node`, or [`directory_id::MIGRATING`] if there is no
+    /// such replica or no assignment.
     pub fn directory_of(&self, node: NodeId) -> Uuid {
         let position = self.replicas.iter().position(|replica| *replica == node);
         let assigned = position.and_then(|at| self.directories.get(at).copied());
@@ -113,7 +112,7 @@ impl PartitionImage {
         }
     }
 
-    /// The record that gives this partition again.
+    /// The record that recreates this partition.
     pub fn to_record(&self, topic_id: TopicId, partition: i32) -> Partition {
         Partition {
             topic_id: Some(topic_id.into()),
@@ -132,7 +131,7 @@ impl PartitionImage {
         }
     }
 
-    /// The partition after `change` (I10).
+    /// Applies `change` and bumps the epochs (INV-I10).
     pub fn apply_change(&mut self, change: &PartitionChange) {
         let take = |list: &Option<records::NodeList>, into: &mut Vec<NodeId>| {
             if let Some(list) = list {
@@ -159,7 +158,7 @@ impl PartitionImage {
     }
 }
 
-/// Anything but 1 is the ordinary state: records are ours, and a third state does not exist.
+/// The controller writes only 0 and 1, so any other value is treated as recovered.
 fn recovery_state(code: i32) -> LeaderRecoveryState {
     if code == 1 { LeaderRecoveryState::Recovering } else { LeaderRecoveryState::Recovered }
 }
@@ -169,7 +168,7 @@ fn recovery_state(code: i32) -> LeaderRecoveryState {
 pub struct TopicImage {
     /// Its name, unique among the topics that exist.
     pub name: Arc<str>,
-    /// Its id, unique for ever (I01).
+    /// The topic id, which is never reused (I01).
     pub id: TopicId,
     /// Its partitions by index.
     pub partitions: BTreeMap<i32, Arc<PartitionImage>>,

@@ -1,5 +1,5 @@
-//! DescribeQuorum: the voters and observers as the leader sees them. Offsets are those of Kafka's
-//! answer: an end offset is one more than the last entry's, the high watermark likewise.
+//! DescribeQuorum: the leader's view of voters and observers. As in Kafka, the log end offset and
+//! high watermark in the response are exclusive.
 
 use std::time::Duration;
 
@@ -15,16 +15,15 @@ use super::{ControllerNode, Observer};
 use crate::quorum::{QuorumStorage, VoterProgress};
 use crate::voters::{Voter, VoterEndpoint};
 
-/// The one topic that DescribeQuorum knows.
+/// The only topic that DescribeQuorum accepts.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
-/// How long an observer that reads nothing is still listed.
+/// How long an observer stays listed after its last fetch.
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
-/// More observers than any cluster has brokers; beyond it the new ones are not listed.
+/// Limit on tracked observers, above any realistic broker count. Further ones are not listed.
 const MAX_OBSERVERS: usize = 10_000;
 
 impl<S: QuorumStorage> ControllerNode<S> {
-    /// Notes that `observer`, a node that reads the committed metadata, has everything before
-    /// `next_offset`. Voters are no observers.
+    /// Records that `observer` has read the committed metadata below `next_offset`. Ignores voters.
     pub fn on_observer(&mut self, observer: NodeId, next_offset: Offset, now: Now) {
         let is_voter = self.quorum.is_voter(observer);
         if observer.get() < 0 || is_voter {
@@ -51,7 +50,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         api_version: i16,
         now: Now,
     ) -> DescribeQuorumResponse {
-        let is_known = asks_for_the_metadata_partition(request);
+        let is_known = is_for_metadata_partition(request);
         let topics = request.topics.iter().map(|topic| TopicData {
             topic_name: topic.topic_name.clone(),
             partitions: topic
@@ -69,7 +68,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         });
         DescribeQuorumResponse {
             topics: topics.collect(),
-            // Versions below 2 have no place for them, and refusals tell none.
+            // Nodes are omitted before version 2 and from error responses.
             nodes: if api_version >= 2 && is_known { self.describe_nodes() } else { Vec::new() },
             ..Default::default()
         }
@@ -110,9 +109,9 @@ impl<S: QuorumStorage> ControllerNode<S> {
             ..Default::default()
         };
         let is_listed = |known: &&Observer| now.monotonic.since(known.at) < OBSERVER_TIMEOUT;
-        let newcomer = members.iter().find(|member| member.is_observer);
+        let learner = members.iter().find(|member| member.is_observer);
         let is_other = |id: &NodeId| {
-            !self.quorum.is_voter(*id) && newcomer.is_none_or(|newcomer| newcomer.node_id != *id)
+            !self.quorum.is_voter(*id) && learner.is_none_or(|learner| learner.node_id != *id)
         };
         let readers = self.observers.iter().filter(|(id, known)| is_other(id) && is_listed(known));
         let readers = readers.map(|(id, known)| ReplicaState {
@@ -128,14 +127,14 @@ impl<S: QuorumStorage> ControllerNode<S> {
             leader_epoch: status.epoch,
             high_watermark: status.committed as i64 + 1,
             current_voters: members.iter().filter(|voter| !voter.is_observer).map(member).collect(),
-            observers: newcomer.map(member).into_iter().chain(readers).collect(),
+            observers: learner.map(member).into_iter().chain(readers).collect(),
             ..Default::default()
         }
     }
 }
 
-/// The quorum has one partition, and a request must ask for that one and nothing else.
-fn asks_for_the_metadata_partition(request: &DescribeQuorumRequest) -> bool {
+/// A valid request names exactly the metadata partition.
+fn is_for_metadata_partition(request: &DescribeQuorumRequest) -> bool {
     match request.topics.as_slice() {
         [topic] if topic.topic_name == METADATA_TOPIC => {
             matches!(topic.partitions.as_slice(), [partition] if partition.partition_index == 0)

@@ -1,4 +1,4 @@
-//! What a controller hands to its host: messages, replies, and the committed metadata.
+//! A controller's outputs to its host: Raft messages, replies and committed metadata.
 
 use bytes::Bytes;
 use protocol::ErrorCode;
@@ -11,79 +11,79 @@ use crate::quorum::{LogEntry, QuorumRole};
 use crate::records::MetadataRecord;
 use crate::voters::VoterSet;
 
-/// Names a request to its host. The host picks it; the controller only gives it back.
+/// Correlates a reply with its request. Chosen by the host and opaque to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplyToken(pub u64);
 
-/// What became of a request. Answers are by far the most frequent, so they are not boxed.
+/// The outcome of a request. Responses are by far the most common case, so they are not boxed.
 #[allow(clippy::large_enum_variant)]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// The answer; all it rests on is committed.
+    /// The response. All state it depends on is committed.
     Answer(ResponseBody),
-    /// Not decided here, or decided and not known to be committed: ask `leader`.
+    /// The request was not handled here, or its commit is unconfirmed. Retry on `leader`.
     NotController {
-        /// The leader that this controller knows; `None` when it knows none.
+        /// The current leader, if known.
         leader: Option<NodeId>,
-        /// The epoch it is in.
+        /// The node's current quorum epoch.
         epoch: i32,
     },
-    /// Refused as a whole; nothing was decided.
+    /// The whole request was rejected and had no effect.
     Failed(ErrorCode),
 }
 
-/// Takes what [`super::ControllerNode::drain`] brings about.
+/// Receives the effects of [`super::ControllerNode::drain`].
 pub trait NodeSink {
-    /// A message for another controller. May be lost; order between two controllers should hold.
+    /// Sends a Raft message. Delivery may fail, but should preserve order per peer.
     fn send(&mut self, to: NodeId, message: Bytes);
 
-    /// Others are members of the quorum now, or the same ones listen elsewhere. Told before anything is sent
-    /// to a new one.
+    /// Called when quorum membership or endpoints change, before any message to a new member.
     fn voters(&mut self, _voters: &VoterSet) {}
 
-    /// The one reply to a request.
+    /// Delivers the reply to a request, exactly once.
     fn reply(&mut self, token: ReplyToken, reply: Reply);
 
-    /// The batch at `offset` is committed and applied here; in order, each once.
+    /// Called once per batch, in offset order, after it is committed and applied locally.
     fn committed(&mut self, offset: Offset, epoch: LeaderEpoch, records: &[MetadataRecord]);
 
-    /// What the batch at `offset` means, for the trace; without an offset, what this controller did. Every
-    /// controller finds out the same: `leads` is true on the one that leads the quorum, so that a cluster
-    /// of processes tells it once (in a rare change of leaders, twice).
+    /// Reports trace events for the batch at `offset`, or for this controller itself if `None`. All
+    /// controllers derive the same events. `leads` is true on the quorum leader, so that a
+    /// multi-process cluster can emit each event once (rarely twice, during a leader change).
     fn events(&mut self, _offset: Option<Offset>, _leads: bool, _events: Vec<Event>) {}
 
-    /// Whether anybody wants [`NodeSink::events`].
+    /// Whether to compute events for [`NodeSink::events`].
     fn wants_events(&self) -> bool {
         false
     }
 
-    /// A leader's snapshot took the place of everything committed here before.
+    /// Called when a snapshot from the leader replaces the committed image.
     fn replaced(&mut self, image: &ClusterImage);
 }
 
-/// Where a controller stands.
+/// A controller's role and commit position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// This controller.
+    /// This controller's node id.
     pub node_id: NodeId,
     /// Its role in the quorum.
     pub role: QuorumRole,
-    /// The quorum's leader as far as it knows.
+    /// The quorum leader, if known.
     pub leader: Option<NodeId>,
-    /// The epoch it is in.
+    /// The node's current quorum epoch.
     pub epoch: i32,
-    /// The last offset committed and applied here; -1 for none.
+    /// Last offset committed and applied locally, or -1.
     pub high_watermark: Offset,
-    /// Whether it decides.
+    /// Whether this is the active controller.
     pub is_active: bool,
-    /// Whether it has a vote. Who has none may never hear of new decisions, so readers go elsewhere.
+    /// Whether this node is a voter. A non-voter may receive no updates, so readers should use
+    /// another controller.
     pub is_voter: bool,
 }
 
-/// The next piece of the committed metadata for a reader.
+/// The result of reading committed metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataRead {
-    /// Everything up to and with `offset`, as an encoded `MetadataSnapshot`.
+    /// An encoded `MetadataSnapshot` of the state up to and including `offset`.
     Snapshot {
         /// The last offset contained.
         offset: Offset,
@@ -92,11 +92,11 @@ pub enum MetadataRead {
         /// The encoded snapshot.
         data: Bytes,
     },
-    /// The next batches, each an encoded `MetadataBatch`; none when there is nothing new.
+    /// Encoded `MetadataBatch` entries. Empty if the reader is caught up.
     Batches(Vec<LogEntry>),
 }
 
-/// A [`NodeSink`] that keeps everything, in order, for one-threaded hosts and tests.
+/// A [`NodeSink`] that records effects in order, for single-threaded hosts and tests.
 #[derive(Debug, Default)]
 pub struct CollectedEffects {
     /// Messages to other controllers.

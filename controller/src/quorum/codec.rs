@@ -1,5 +1,5 @@
-//! Quorum messages as bytes. The consensus core's own encoding never meets the network: what a peer
-//! sends is decoded here into Highwater's message, checked field by field, and only then handed on.
+//! Wire encoding of Raft messages. The `raft` crate's own encoding is never exposed to the network:
+//! input is decoded into Highwater's message type and validated before it reaches `raft`.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -9,26 +9,26 @@ use raft::eraftpb::{Message, MessageType, Snapshot};
 use super::members::Members;
 use super::storage::{LogEntry, from_raft_entry, to_raft_entry};
 use super::{QuorumError, node_id};
+use crate::control_proto::{RaftEntry, RaftMessage, RaftSnapshot};
 use crate::records;
-use crate::rpc::proto::{RaftEntry, RaftMessage, RaftSnapshot};
 use crate::voters::VoterSet;
 
-/// Longest context a message may carry; the only one in use is the mark of a handover (Q02).
+/// Maximum context size. The only context in use marks a leadership transfer (Q02).
 const MAX_CONTEXT_BYTES: usize = 64;
 
-/// The kind of the one message that is no business of the consensus core: "you are no member".
-const DISMISSAL: u32 = 100;
+/// Message kind that notifies a candidate that it is not a voter. Handled outside the `raft` crate.
+const NOT_A_VOTER: u32 = 100;
 
-/// What a peer said.
+/// A decoded message from a peer.
 #[derive(Debug, PartialEq)]
-pub(super) enum Heard {
-    /// Something for the consensus core, and the directory that its sender speaks for.
+pub(super) enum PeerMessage {
+    /// A Raft message and its sender's directory id.
     Message(Message, Uuid),
-    /// Who the members are, since the entry at `index`.
-    Dismissal { members: VoterSet, index: u64 },
+    /// The recipient is not a voter in `members`, which took effect at `index`.
+    NotAVoter { members: VoterSet, index: u64 },
 }
 
-/// The bytes of `message` for the node it goes to; `None` when it goes nowhere.
+/// Encodes `message` and returns its recipient, or `None` if the recipient id is invalid.
 pub(super) fn encode(message: Message, members: &Members) -> Option<(NodeId, Bytes)> {
     let to = node_id(message.to)?;
     let mut wire = to_wire(message);
@@ -36,10 +36,10 @@ pub(super) fn encode(message: Message, members: &Members) -> Option<(NodeId, Byt
     Some((to, Bytes::from(wire.encode_to_vec())))
 }
 
-/// Tells `to`, which wanted votes, who the members are.
-pub(super) fn encode_dismissal(members: &Members, to: u64, term: u64) -> Bytes {
+/// Encodes the current voter set for `to`, a non-voter that requested votes.
+pub(super) fn encode_not_a_voter(members: &Members, to: u64, term: u64) -> Bytes {
     let mut wire = RaftMessage {
-        kind: DISMISSAL,
+        kind: NOT_A_VOTER,
         to,
         from: members.me,
         term,
@@ -48,7 +48,7 @@ pub(super) fn encode_dismissal(members: &Members, to: u64, term: u64) -> Bytes {
         ..Default::default()
     };
     address(&mut wire, members);
-    // Its directory is not the one that was a member, perhaps.
+    // The recipient's directory may differ from the recorded one.
     wire.to_directory = Bytes::new();
     wire.encode_to_vec().into()
 }
@@ -66,13 +66,13 @@ fn directory(bytes: &Bytes) -> Result<Uuid, String> {
     match <[u8; 16]>::try_from(bytes.as_ref()) {
         Ok(id) => Ok(Uuid(id)),
         Err(_) if bytes.is_empty() => Ok(Uuid::ZERO),
-        Err(_) => Err(format!("a directory id of {} bytes", bytes.len())),
+        Err(_) => Err(format!("directory id has {} bytes, expected 16", bytes.len())),
     }
 }
 
-/// Whether these bytes give somebody the sender's vote. For who looks at messages between members; a wish to know
-/// who would get it (Q04) gives none.
-pub fn gives_vote(bytes: &Bytes) -> bool {
+/// Whether an encoded Raft message grants a vote. Pre-votes (Q04) do not count. For tools that
+/// inspect traffic between members.
+pub fn is_granted_vote(bytes: &Bytes) -> bool {
     RaftMessage::decode(bytes.clone())
         .is_ok_and(|wire| wire.kind == MessageType::MsgRequestVoteResponse as u32 && !wire.reject)
 }
@@ -105,27 +105,30 @@ fn to_wire(mut message: Message) -> RaftMessage {
     }
 }
 
-/// Reads a peer's message.
+/// Decodes and validates a peer's message.
 ///
 /// # Errors
-/// [`QuorumError::BadMessage`] for anything that a correct peer would not have sent to this member.
-pub(super) fn decode(bytes: Bytes, members: &Members) -> Result<Heard, QuorumError> {
+/// [`QuorumError::BadMessage`] if a correct peer would not have sent it to this member.
+pub(super) fn decode(bytes: Bytes, members: &Members) -> Result<PeerMessage, QuorumError> {
     let wire = RaftMessage::decode(bytes)
-        .map_err(|error| QuorumError::BadMessage(format!("undecodable: {error}")))?;
+        .map_err(|error| QuorumError::BadMessage(format!("malformed message: {error}")))?;
     let from_directory = check_addresses(&wire, members).map_err(QuorumError::BadMessage)?;
     check(&wire).map_err(QuorumError::BadMessage)?;
-    if wire.kind == DISMISSAL {
+    if wire.kind == NOT_A_VOTER {
         if !members.may_change() {
-            let reason = "a dismissal, but the voters are fixed".to_owned();
+            let reason = "not-a-voter notice in a static quorum".to_owned();
             return Err(QuorumError::BadMessage(reason));
         }
         let record = records::Voters::decode(wire.voters)
-            .map_err(|error| QuorumError::BadMessage(format!("undecodable members: {error}")))?;
+            .map_err(|error| QuorumError::BadMessage(format!("malformed voter set: {error}")))?;
         let members = VoterSet::from_record(&record);
-        return Ok(Heard::Dismissal { members, index: wire.index });
+        return Ok(PeerMessage::NotAVoter { members, index: wire.index });
     }
     let Some(kind) = message_type(wire.kind) else {
-        return Err(QuorumError::BadMessage(format!("kind {} is not for peers", wire.kind)));
+        return Err(QuorumError::BadMessage(format!(
+            "message kind {} is not valid between peers",
+            wire.kind
+        )));
     };
     let mut message = Message {
         msg_type: kind,
@@ -153,15 +156,15 @@ pub(super) fn decode(bytes: Bytes, members: &Members) -> Result<Heard, QuorumErr
     if let Some(snapshot) = wire.snapshot {
         message.set_snapshot(to_raft_snapshot(snapshot, members)?);
     }
-    Ok(Heard::Message(message, from_directory))
+    Ok(PeerMessage::Message(message, from_directory))
 }
 
 fn to_raft_snapshot(wire: RaftSnapshot, members: &Members) -> Result<Snapshot, QuorumError> {
     let set = records::voters_of_snapshot(&wire.data)
-        .map_err(|error| QuorumError::BadMessage(format!("a snapshot: {error}")))?;
+        .map_err(|error| QuorumError::BadMessage(format!("invalid snapshot: {error}")))?;
     let conf_state = members.conf_state(&set);
     if conf_state.voters.is_empty() {
-        return Err(QuorumError::BadMessage("a snapshot that names no voters".to_owned()));
+        return Err(QuorumError::BadMessage("snapshot has no voters".to_owned()));
     }
     let mut snapshot = Snapshot { data: wire.data, ..Default::default() };
     let metadata = snapshot.mut_metadata();
@@ -171,8 +174,8 @@ fn to_raft_snapshot(wire: RaftSnapshot, members: &Members) -> Result<Snapshot, Q
     Ok(snapshot)
 }
 
-/// The kinds that one voter sends to another. Proposals and reads are not forwarded (the leader's
-/// node takes requests itself), and local kinds never come from outside.
+/// Accepts only the message types exchanged between peers. Proposals and reads are never forwarded,
+/// and local types never arrive over the network.
 fn message_type(kind: u32) -> Option<MessageType> {
     [
         MessageType::MsgAppend,
@@ -190,37 +193,42 @@ fn message_type(kind: u32) -> Option<MessageType> {
     .find(|known| *known as u32 == kind)
 }
 
-/// Whether the message is from somebody who may say it, and for this node with this directory (Kafka's
-/// INVALID_VOTER_KEY); returns the sender's directory.
+/// Validates the sender, and the recipient's id and directory (Kafka's `INVALID_VOTER_KEY` check).
+/// Returns the sender's directory id.
 fn check_addresses(wire: &RaftMessage, members: &Members) -> Result<Uuid, String> {
     if wire.to != members.me {
-        return Err(format!("meant for {}, not for {}", wire.to, members.me));
+        return Err(format!("addressed to Raft id {}, but this node is {}", wire.to, members.me));
     }
-    if !members.hears(wire.from) {
-        return Err(format!("from {}, which is no other voter", wire.from));
+    if !members.accepts_from(wire.from) {
+        return Err(format!("sender with Raft id {} is not a peer voter", wire.from));
     }
     let (from, to) = (directory(&wire.from_directory)?, directory(&wire.to_directory)?);
     if to != Uuid::ZERO && members.directory_id != Uuid::ZERO && to != members.directory_id {
-        return Err(format!("meant for this node's directory {to}, which is gone"));
+        return Err(format!("addressed to directory {to}, which this node does not have"));
     }
-    let is_answer = [
+    let response_kinds = [
         MessageType::MsgAppendResponse,
         MessageType::MsgRequestVoteResponse,
         MessageType::MsgHeartbeatResponse,
         MessageType::MsgRequestPreVoteResponse,
     ];
-    if is_answer.iter().any(|kind| *kind as u32 == wire.kind) && !members.admits(wire.from, from) {
-        return Err(format!("from {} with directory {from}, which is no member", wire.from));
+    if response_kinds.iter().any(|kind| *kind as u32 == wire.kind)
+        && !members.admits(wire.from, from)
+    {
+        return Err(format!(
+            "sender with Raft id {} and directory {from} is not a member",
+            wire.from
+        ));
     }
     Ok(from)
 }
 
 fn check(wire: &RaftMessage) -> Result<(), String> {
     if wire.term == 0 {
-        return Err("without an epoch".to_owned());
+        return Err("missing epoch".to_owned());
     }
     if wire.context.len() > MAX_CONTEXT_BYTES {
-        return Err(format!("context of {} bytes", wire.context.len()));
+        return Err(format!("context of {} bytes is too long", wire.context.len()));
     }
     if wire.index.max(wire.commit).max(wire.reject_hint) >= u64::MAX / 2 {
         return Err("index out of range".to_owned());
@@ -230,7 +238,7 @@ fn check(wire: &RaftMessage) -> Result<(), String> {
     match &wire.snapshot {
         Some(snapshot) if is_snapshot && snapshot.index > 0 && snapshot.term <= wire.term => Ok(()),
         None if !is_snapshot => Ok(()),
-        _ => Err("snapshot missing or out of place".to_owned()),
+        _ => Err("missing, invalid or unexpected snapshot".to_owned()),
     }
 }
 
@@ -239,7 +247,7 @@ fn check_entries(wire: &RaftMessage) -> Result<(), String> {
     for entry in &wire.entries {
         if entry.index != expected.0 + 1 || entry.term < expected.1 || entry.term > wire.term {
             return Err(format!(
-                "entry ({}, {}) after ({}, {}) at epoch {}",
+                "entry ({}, {}) cannot follow ({}, {}) in epoch {}",
                 entry.index, entry.term, expected.0, expected.1, wire.term
             ));
         }
@@ -264,39 +272,39 @@ mod tests {
         message
     }
 
-    /// The member `me` (in the core's numbering) of a fixed quorum.
+    /// The member with Raft id `me` in a static quorum.
     fn member(me: i32, voters: &[i32]) -> Members {
         let voters = voters.iter().map(|id| NodeId(id - 1)).collect();
         Members::new(&QuorumConfig::new(NodeId(me - 1), voters), VoterSet::default(), 0)
     }
 
-    fn told(message: Message) -> Bytes {
+    fn encoded(message: Message) -> Bytes {
         encode(message, &member(1, &[1, 2])).expect("a receiver").1
     }
 
     #[test]
-    fn a_message_reads_back_as_it_was_sent() {
-        let heard = decode(told(append()), &member(2, &[1, 2])).expect("valid");
-        assert_eq!(heard, Heard::Message(append(), Uuid::ZERO));
+    fn message_round_trips() {
+        let received = decode(encoded(append()), &member(2, &[1, 2])).expect("valid");
+        assert_eq!(received, PeerMessage::Message(append(), Uuid::ZERO));
     }
 
     #[test]
-    fn messages_of_strangers_for_others_or_with_holes_are_refused() {
-        let bytes = told(append());
-        assert!(decode(bytes.clone(), &member(1, &[1, 2])).is_err(), "not for us");
+    fn misaddressed_and_malformed_messages_are_rejected() {
+        let bytes = encoded(append());
+        assert!(decode(bytes.clone(), &member(1, &[1, 2])).is_err(), "wrong recipient");
         assert!(decode(bytes, &member(2, &[2, 3])).is_err(), "not from a voter");
         let mut hole = append();
         hole.index = 6;
-        assert!(decode(told(hole), &member(2, &[1, 2])).is_err());
+        assert!(decode(encoded(hole), &member(2, &[1, 2])).is_err());
         let mut local = append();
         local.set_msg_type(MessageType::MsgPropose);
-        assert!(decode(told(local), &member(2, &[1, 2])).is_err());
+        assert!(decode(encoded(local), &member(2, &[1, 2])).is_err());
         assert!(decode(Bytes::from_static(b"\xff\xff\xff"), &member(2, &[1, 2])).is_err());
     }
 
-    /// Who believes it asks for no votes any more.
+    /// A node that accepts the notice stops campaigning.
     #[test]
-    fn a_dismissal_is_believed_where_voters_change_and_for_an_offset_that_can_be() {
+    fn not_a_voter_notice_requires_dynamic_quorum_and_valid_index() {
         let sender = |index: u64| {
             let set = VoterSet::new([Voter {
                 node_id: NodeId(0),
@@ -307,15 +315,18 @@ mod tests {
             Members::new(&QuorumConfig::new(NodeId(0), vec![NodeId(0)]), set, index)
         };
         let mut receiver = member(2, &[1, 2]);
-        let told = |index: u64| encode_dismissal(&sender(index), 2, 3);
-        assert!(decode(told(7), &receiver).is_err(), "the voters are fixed");
+        let encoded = |index: u64| encode_not_a_voter(&sender(index), 2, 3);
+        assert!(decode(encoded(7), &receiver).is_err(), "static quorum");
         receiver.is_dynamic = true;
-        assert!(matches!(decode(told(7), &receiver), Ok(Heard::Dismissal { index: 7, .. })));
-        assert!(decode(told(u64::MAX), &receiver).is_err(), "no log is that long");
+        assert!(matches!(
+            decode(encoded(7), &receiver),
+            Ok(PeerMessage::NotAVoter { index: 7, .. })
+        ));
+        assert!(decode(encoded(u64::MAX), &receiver).is_err(), "index out of range");
     }
 
     #[test]
-    fn another_directory_is_another_voter() {
+    fn voter_identity_includes_directory_id() {
         let of = |me: i32, directory: u8, set: VoterSet| {
             let mut config = QuorumConfig::new(NodeId(me), vec![]);
             (config.is_dynamic, config.directory_id) = (true, Uuid([directory; 16]));
@@ -330,12 +341,12 @@ mod tests {
         let (one, other) = (of(0, 1, set.clone()), of(1, 2, set.clone()));
         let bytes = encode(append(), &one).expect("a receiver").1;
         assert!(decode(bytes.clone(), &other).is_ok());
-        assert!(decode(bytes, &of(1, 9, set.clone())).is_err(), "the receiver's disk is another");
-        let mut answer = append();
-        answer.set_msg_type(MessageType::MsgAppendResponse);
-        answer.entries.clear();
-        let bytes = |sender: &Members| encode(answer.clone(), sender).expect("a receiver").1;
+        assert!(decode(bytes, &of(1, 9, set.clone())).is_err(), "receiver directory differs");
+        let mut response = append();
+        response.set_msg_type(MessageType::MsgAppendResponse);
+        response.entries.clear();
+        let bytes = |sender: &Members| encode(response.clone(), sender).expect("a receiver").1;
         assert!(decode(bytes(&one), &other).is_ok());
-        assert!(decode(bytes(&of(0, 9, set)), &other).is_err(), "the sender's disk is another");
+        assert!(decode(bytes(&of(0, 9, set)), &other).is_err(), "sender directory differs");
     }
 }

@@ -1,12 +1,15 @@
-//! The quorum's storage as files in one folder (Kafka's `__cluster_metadata-0` under
-//! `metadata.log.dir`, or the first of `log.dirs`); the format is Highwater's own.
+//! File-backed quorum storage, in `__cluster_metadata-0` under `metadata.log.dir` or the first of
+//! `log.dirs`. The format is Highwater's own.
 //!
-//! - `hard-state`: epoch and vote, replaced whole by rename (Q01: durable before the answer).
-//! - `<sequence>.log`: the entries, see [`super::segment`]. Synced once per batch of entries.
-//! - `<index>-<epoch>.checkpoint`: the newest snapshot.
+//! - `hard-state`: epoch and vote, replaced atomically and durable before the vote is sent (Q01).
+//! - `<sequence>.log`: entries, see [`segment`]. Synced once per batch of entries.
+//! - `<index>-<epoch>.checkpoint`: the latest snapshot.
 //!
-//! On opening, the torn end of the last log file is cut. Anything else that does not read is an
-//! error that names the file: an entry that was acknowledged may be in it (I13).
+//! Recovery truncates a torn write at the end of the last segment. Any other corruption is an error
+//! naming the file, because acknowledged entries must not be lost (INV-I13).
+
+mod retry;
+mod segment;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, OpenOptions};
@@ -16,30 +19,30 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::patience::patiently;
-use super::segment::{self, Place, read_u32, read_u64};
+use self::retry::retry_on_fd_exhaustion;
+use self::segment::{EntryLocation, read_u32, read_u64};
 use super::{HardState, LogEntry, QuorumError, QuorumSnapshot, QuorumStorage};
 
-/// A log file takes no more frames once it is this long.
+/// Size at which a segment rolls.
 const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
-/// Most entry data in one frame.
+/// Maximum entry data per frame.
 const FRAME_BYTES: usize = 32 * 1024 * 1024;
 const HARD_STATE_MAGIC: &[u8; 8] = b"HWQVOTE\x01";
 const SNAPSHOT_MAGIC: &[u8; 8] = b"HWQSNAP\x01";
-const SNAPSHOT_HEAD_BYTES: usize = 8 + 8 + 8 + 8 + 4;
+const SNAPSHOT_HEADER_BYTES: usize = 8 + 8 + 8 + 8 + 4;
 
-/// A [`QuorumStorage`] on disk. Not shared: one member, one folder.
+/// An on-disk [`QuorumStorage`]. Each member needs its own directory.
 #[derive(Debug)]
 pub struct FileQuorumStorage {
-    folder: PathBuf,
+    dir: PathBuf,
     segment_bytes: u64,
     hard_state: HardState,
-    /// Index and epoch of the newest snapshot; (0, 0) for none.
+    /// Index and epoch of the latest snapshot, or (0, 0).
     snapshot: (u64, u64),
-    /// Index and epoch of the entry before the first in `places`.
-    before: (u64, u64),
-    places: VecDeque<(u64, Place)>,
-    /// By sequence number; the last one is appended to.
+    /// Index and epoch of the entry preceding the first in `locations`.
+    prev_entry: (u64, u64),
+    locations: VecDeque<(u64, EntryLocation)>,
+    /// Keyed by sequence number. The last segment is the active one.
     segments: BTreeMap<u64, Segment>,
     needs_sync: bool,
 }
@@ -52,48 +55,48 @@ struct Segment {
 }
 
 impl FileQuorumStorage {
-    /// Opens the storage in `folder`, which is created when missing.
+    /// Opens the storage in `dir`, creating the directory if needed.
     ///
     /// # Errors
-    /// [`QuorumError::Corrupt`] when what is there is damaged by more than a torn last write.
-    pub fn open(folder: impl Into<PathBuf>) -> Result<Self, QuorumError> {
-        Self::open_with_segment_bytes(folder, SEGMENT_BYTES)
+    /// [`QuorumError::Corrupt`] for any corruption other than a torn final write.
+    pub fn open(dir: impl Into<PathBuf>) -> Result<Self, QuorumError> {
+        Self::open_with_segment_bytes(dir, SEGMENT_BYTES)
     }
 
-    /// As [`FileQuorumStorage::open`], with log files of about `segment_bytes`.
+    /// Like [`FileQuorumStorage::open`], with segments of about `segment_bytes`.
     ///
     /// # Errors
-    /// As [`FileQuorumStorage::open`].
+    /// See [`FileQuorumStorage::open`].
     pub fn open_with_segment_bytes(
-        folder: impl Into<PathBuf>,
+        dir: impl Into<PathBuf>,
         segment_bytes: u64,
     ) -> Result<Self, QuorumError> {
-        let folder = folder.into();
-        fs::create_dir_all(&folder).map_err(io_error(&folder))?;
-        let names = Names::list(&folder)?;
+        let dir = dir.into();
+        fs::create_dir_all(&dir).map_err(io_error(&dir))?;
+        let names = DirListing::list(&dir)?;
         let mut storage = Self {
             hard_state: HardState::default(),
             snapshot: (0, 0),
-            before: (0, 0),
-            places: VecDeque::new(),
+            prev_entry: (0, 0),
+            locations: VecDeque::new(),
             segments: BTreeMap::new(),
             needs_sync: false,
             segment_bytes,
-            folder,
+            dir,
         };
         storage.open_snapshots(&names)?;
         storage.open_segments(&names)?;
-        storage.settle_start()?;
+        storage.resolve_log_start()?;
         storage.open_hard_state()?;
         Ok(storage)
     }
 
-    /// The folder of this storage.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    /// The storage directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
-    fn open_snapshots(&mut self, names: &Names) -> Result<(), QuorumError> {
+    fn open_snapshots(&mut self, names: &DirListing) -> Result<(), QuorumError> {
         if let Some(newest) = names.snapshots.last() {
             self.snapshot = *newest;
             self.read_snapshot()?;
@@ -105,12 +108,12 @@ impl FileQuorumStorage {
         Ok(())
     }
 
-    fn open_segments(&mut self, names: &Names) -> Result<(), QuorumError> {
+    fn open_segments(&mut self, names: &DirListing) -> Result<(), QuorumError> {
         let last = names.segments.last().copied();
         for (position, sequence) in names.segments.iter().enumerate() {
             if *sequence != names.segments[0] + position as u64 {
                 let missing = self.segment_path(names.segments[0] + position as u64);
-                return Err(corrupt(&missing, "this log file is missing".to_owned()));
+                return Err(corrupt(&missing, "segment file is missing".to_owned()));
             }
             self.open_segment(*sequence, Some(*sequence) == last)?;
         }
@@ -120,28 +123,31 @@ impl FileQuorumStorage {
     fn open_segment(&mut self, sequence: u64, is_last: bool) -> Result<(), QuorumError> {
         let path = self.segment_path(sequence);
         let bytes = fs::read(&path).map_err(io_error(&path))?;
-        if is_last && bytes.len() < segment::HEAD_BYTES {
-            // Created, but the crash came before its head was synced: nothing was ever in it.
+        if is_last && bytes.len() < segment::HEADER_BYTES {
+            // The process crashed before the header was synced, so the segment never held entries.
             fs::remove_file(&path).map_err(io_error(&path))?;
             return Ok(());
         }
         let Some(scan) = segment::scan(&bytes, sequence) else {
-            return Err(corrupt(&path, "the head of the file is damaged".to_owned()));
+            return Err(corrupt(&path, "invalid segment header".to_owned()));
         };
-        if let Some(position) = scan.frame_after_damage {
-            let reason =
-                format!("damage at {} before a whole frame at {position}", scan.valid_bytes);
+        if let Some(position) = scan.frame_after_corruption {
+            let reason = format!(
+                "invalid data at byte {} precedes a valid frame at byte {position}",
+                scan.valid_bytes
+            );
             return Err(corrupt(&path, reason));
         }
         let file =
             OpenOptions::new().read(true).write(true).open(&path).map_err(io_error(&path))?;
         if scan.valid_bytes < bytes.len() {
             if !is_last {
-                let reason = format!("damage at {} with log files behind it", scan.valid_bytes);
+                let reason =
+                    format!("invalid data at byte {} of a sealed segment", scan.valid_bytes);
                 return Err(corrupt(&path, reason));
             }
-            let cut = bytes.len() - scan.valid_bytes;
-            tracing::warn!(path = %path.display(), cut, "cut the torn end of the metadata log");
+            let truncated_bytes = bytes.len() - scan.valid_bytes;
+            tracing::warn!(path = %path.display(), truncated_bytes, "truncating a torn write at the end of the metadata log");
             file.set_len(scan.valid_bytes as u64).map_err(io_error(&path))?;
             file.sync_all().map_err(io_error(&path))?;
         }
@@ -160,57 +166,59 @@ impl FileQuorumStorage {
         frame: segment::Frame,
     ) -> Result<(), QuorumError> {
         let first = frame.first_index;
-        if self.places.is_empty() {
-            self.before = (first - 1, 0);
+        if self.locations.is_empty() {
+            self.prev_entry = (first - 1, 0);
         }
         let next = self.last_index() + 1;
         if first > next && first > self.snapshot.0 + 1 {
-            return Err(corrupt(path, format!("entry {first} after entry {}", next - 1)));
+            return Err(corrupt(path, format!("gap: entry {first} follows entry {}", next - 1)));
         }
-        if first > next || first <= self.before.0 {
-            // Behind a snapshot that was installed, or below all that is left of older files.
-            self.places.clear();
-            self.before = (first - 1, 0);
+        if first > next || first <= self.prev_entry.0 {
+            // The frame follows an installed snapshot or overwrites all retained entries.
+            self.locations.clear();
+            self.prev_entry = (first - 1, 0);
         }
-        self.places.truncate((first - self.before.0 - 1) as usize);
-        self.places.extend(frame.places.into_iter().map(|place| (sequence, place)));
+        self.locations.truncate((first - self.prev_entry.0 - 1) as usize);
+        self.locations.extend(frame.locations.into_iter().map(|location| (sequence, location)));
         Ok(())
     }
 
-    /// Decides where the log starts: right behind the snapshot, or earlier with the first entry
-    /// given up for its epoch's sake. A log that contradicts the snapshot was replaced by it.
-    fn settle_start(&mut self) -> Result<(), QuorumError> {
+    /// Sets the log start: directly after the snapshot, or earlier, in which case the first entry
+    /// is kept only for its epoch. A log that conflicts with the snapshot was superseded and is
+    /// dropped.
+    fn resolve_log_start(&mut self) -> Result<(), QuorumError> {
         let (index, term) = self.snapshot;
-        if self.places.is_empty() {
-            self.before = self.snapshot;
+        if self.locations.is_empty() {
+            self.prev_entry = self.snapshot;
             return Ok(());
         }
-        let base = self.before.0 + 1;
+        let base = self.prev_entry.0 + 1;
         if base > index + 1 {
             let reason = format!("the log starts at {base} but the snapshot ends at {index}");
-            return Err(corrupt(&self.folder, reason));
+            return Err(corrupt(&self.dir, reason));
         }
         let continues = index < base || self.term(index) == Some(term);
         if !continues || self.last_index() < index {
             return self.drop_log();
         }
         if base == index + 1 {
-            self.before = self.snapshot;
+            self.prev_entry = self.snapshot;
         } else if base == 1 {
-            self.before = (0, 0);
-        } else if let Some((_, place)) = self.places.pop_front() {
-            self.before = (base, place.term);
+            self.prev_entry = (0, 0);
+        } else if let Some((_, location)) = self.locations.pop_front() {
+            self.prev_entry = (base, location.term);
         }
         Ok(())
     }
 
     fn open_hard_state(&mut self) -> Result<(), QuorumError> {
-        let path = self.folder.join("hard-state");
+        let path = self.dir.join("hard-state");
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if self.last_index() > 0 {
-                    let reason = "the vote is missing beside a log that is not empty".to_owned();
+                    let reason =
+                        "the hard state file is missing but the log is not empty".to_owned();
                     return Err(corrupt(&path, reason));
                 }
                 return Ok(());
@@ -218,14 +226,14 @@ impl FileQuorumStorage {
             Err(error) => return Err(io_error(&path)(error)),
         };
         let state = decode_hard_state(&bytes)
-            .ok_or_else(|| corrupt(&path, "the stored vote is damaged".to_owned()))?;
+            .ok_or_else(|| corrupt(&path, "invalid hard state file".to_owned()))?;
         if state.commit > self.last_index() {
             let reason = format!(
                 "entry {} was committed but the log ends at {}",
                 state.commit,
                 self.last_index()
             );
-            return Err(corrupt(&self.folder, reason));
+            return Err(corrupt(&self.dir, reason));
         }
         self.hard_state = state;
         Ok(())
@@ -237,14 +245,15 @@ impl FileQuorumStorage {
             return Ok(None);
         }
         let path = self.snapshot_path(index, term);
-        let bytes = Bytes::from(patiently(|| fs::read(&path)).map_err(io_error(&path))?);
+        let bytes =
+            Bytes::from(retry_on_fd_exhaustion(|| fs::read(&path)).map_err(io_error(&path))?);
         let data = decode_snapshot(&bytes, self.snapshot)
-            .ok_or_else(|| corrupt(&path, "the snapshot is damaged".to_owned()))?;
+            .ok_or_else(|| corrupt(&path, "invalid snapshot header or checksum".to_owned()))?;
         Ok(Some(QuorumSnapshot { index, term, data }))
     }
 
     fn write_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
-        let mut bytes = Vec::with_capacity(SNAPSHOT_HEAD_BYTES + snapshot.data.len());
+        let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + snapshot.data.len());
         bytes.extend_from_slice(SNAPSHOT_MAGIC);
         for word in [snapshot.index, snapshot.term, snapshot.data.len() as u64] {
             bytes.extend_from_slice(&word.to_be_bytes());
@@ -253,7 +262,7 @@ impl FileQuorumStorage {
         bytes.extend_from_slice(&snapshot.data);
         let old = self.snapshot;
         let path = self.snapshot_path(snapshot.index, snapshot.term);
-        replace_file(&self.folder, &path, &bytes)?;
+        replace_file(&self.dir, &path, &bytes)?;
         self.snapshot = (snapshot.index, snapshot.term);
         if old.0 > 0 && old != self.snapshot {
             let path = self.snapshot_path(old.0, old.1);
@@ -262,10 +271,10 @@ impl FileQuorumStorage {
         Ok(())
     }
 
-    /// Forgets every log file. The snapshot must already stand for them.
+    /// Deletes all segments. The snapshot must already cover them.
     fn drop_log(&mut self) -> Result<(), QuorumError> {
-        self.places.clear();
-        self.before = self.snapshot;
+        self.locations.clear();
+        self.prev_entry = self.snapshot;
         let next = self.segments.keys().next_back().map(|last| last + 1);
         self.remove_segments_below(u64::MAX)?;
         if let Some(next) = next {
@@ -278,27 +287,27 @@ impl FileQuorumStorage {
         while let Some(first) = self.segments.first_entry()
             && *first.key() < sequence
         {
-            // The oldest first: what a crash leaves has no hole.
+            // Delete the oldest first, so that a crash leaves no gap.
             let path = first.remove().path;
             fs::remove_file(&path).map_err(io_error(&path))?;
         }
-        sync_folder(&self.folder)
+        sync_dir(&self.dir)
     }
 
     fn add_segment(&mut self, sequence: u64) -> Result<(), QuorumError> {
         let path = self.segment_path(sequence);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
-        let file = patiently(|| options.open(&path)).map_err(io_error(&path))?;
-        file.write_all_at(&segment::head(sequence), 0).map_err(io_error(&path))?;
+        let file = retry_on_fd_exhaustion(|| options.open(&path)).map_err(io_error(&path))?;
+        file.write_all_at(&segment::header(sequence), 0).map_err(io_error(&path))?;
         file.sync_all().map_err(io_error(&path))?;
-        sync_folder(&self.folder)?;
-        let segment = Segment { path, file, bytes: segment::HEAD_BYTES as u64 };
+        sync_dir(&self.dir)?;
+        let segment = Segment { path, file, bytes: segment::HEADER_BYTES as u64 };
         self.segments.insert(sequence, segment);
         Ok(())
     }
 
-    /// Writes one frame to the active file, which is made or changed first where needed.
+    /// Writes one frame, first creating or rolling the active segment if needed.
     fn append_frame(&mut self, entries: &[LogEntry]) -> Result<(), QuorumError> {
         let active = self.segments.last_key_value().map(|(sequence, file)| (*sequence, file.bytes));
         match active {
@@ -310,47 +319,54 @@ impl FileQuorumStorage {
             Some(_) => {}
         }
         let Some(mut active) = self.segments.last_entry() else {
-            unreachable!("a log file was added above");
+            unreachable!("a segment was added above");
         };
         let sequence = *active.key();
         let active = active.get_mut();
         let mut frame = Vec::new();
-        let places = segment::encode_frame(entries, active.bytes, &mut frame);
+        let locations = segment::encode_frame(entries, active.bytes, &mut frame);
         active.file.write_all_at(&frame, active.bytes).map_err(io_error(&active.path))?;
         active.bytes += frame.len() as u64;
         self.needs_sync = true;
         if let Some(first) = entries.first() {
-            self.places.truncate((first.index - self.before.0 - 1) as usize);
+            self.locations.truncate((first.index - self.prev_entry.0 - 1) as usize);
         }
-        self.places.extend(places.into_iter().map(|place| (sequence, place)));
+        self.locations.extend(locations.into_iter().map(|location| (sequence, location)));
         Ok(())
     }
 
     fn read_entry(&self, index: u64) -> Result<LogEntry, QuorumError> {
-        let place =
-            index.checked_sub(self.before.0 + 1).and_then(|at| self.places.get(at as usize));
-        let Some((sequence, place)) = place else {
+        let location =
+            index.checked_sub(self.prev_entry.0 + 1).and_then(|at| self.locations.get(at as usize));
+        let Some((sequence, location)) = location else {
             let range = format!("{}..={}", self.first_index(), self.last_index());
-            return Err(corrupt(&self.folder, format!("entry {index} is not in the log {range}")));
+            return Err(corrupt(&self.dir, format!("entry {index} is not in the log {range}")));
         };
         let Some(segment) = self.segments.get(sequence) else {
-            return Err(corrupt(&self.segment_path(*sequence), "this log file is gone".to_owned()));
+            return Err(corrupt(
+                &self.segment_path(*sequence),
+                "segment file is missing".to_owned(),
+            ));
         };
-        let mut data = vec![0; place.length as usize];
-        segment.file.read_exact_at(&mut data, place.at).map_err(io_error(&segment.path))?;
-        if crc32c::crc32c(&data) != place.crc {
-            let reason = format!("entry {index} at {} is no longer what was written", place.at);
+        let mut data = vec![0; location.length as usize];
+        segment
+            .file
+            .read_exact_at(&mut data, location.file_position)
+            .map_err(io_error(&segment.path))?;
+        if crc32c::crc32c(&data) != location.crc {
+            let reason =
+                format!("checksum mismatch in entry {index} at byte {}", location.file_position);
             return Err(corrupt(&segment.path, reason));
         }
-        Ok(LogEntry { index, term: place.term, data: Bytes::from(data) })
+        Ok(LogEntry { index, term: location.term, data: Bytes::from(data) })
     }
 
     fn segment_path(&self, sequence: u64) -> PathBuf {
-        self.folder.join(format!("{sequence:020}.log"))
+        self.dir.join(format!("{sequence:020}.log"))
     }
 
     fn snapshot_path(&self, index: u64, term: u64) -> PathBuf {
-        self.folder.join(format!("{index:020}-{term:010}.checkpoint"))
+        self.dir.join(format!("{index:020}-{term:010}.checkpoint"))
     }
 }
 
@@ -360,17 +376,19 @@ impl QuorumStorage for FileQuorumStorage {
     }
 
     fn first_index(&self) -> u64 {
-        self.before.0 + 1
+        self.prev_entry.0 + 1
     }
 
     fn last_index(&self) -> u64 {
-        self.before.0 + self.places.len() as u64
+        self.prev_entry.0 + self.locations.len() as u64
     }
 
     fn term(&self, index: u64) -> Option<u64> {
-        match index.checked_sub(self.before.0)? {
-            0 => Some(self.before.1),
-            distance => self.places.get(distance as usize - 1).map(|(_, place)| place.term),
+        match index.checked_sub(self.prev_entry.0)? {
+            0 => Some(self.prev_entry.1),
+            distance => {
+                self.locations.get(distance as usize - 1).map(|(_, location)| location.term)
+            }
         }
     }
 
@@ -401,7 +419,7 @@ impl QuorumStorage for FileQuorumStorage {
             return Ok(());
         };
         assert!(
-            first.index > self.before.0 && first.index <= self.last_index() + 1,
+            first.index > self.prev_entry.0 && first.index <= self.last_index() + 1,
             "append at {} to a log of {}..={}",
             first.index,
             self.first_index(),
@@ -409,7 +427,8 @@ impl QuorumStorage for FileQuorumStorage {
         );
         let mut rest = entries;
         while !rest.is_empty() {
-            // At most one frame may be torn by a crash, so that damage elsewhere is told from it.
+            // A crash may tear at most one frame, so that recovery can distinguish it from
+            // corruption.
             self.sync()?;
             let mut bytes = 0;
             let count = rest.iter().take_while(|entry| {
@@ -425,8 +444,8 @@ impl QuorumStorage for FileQuorumStorage {
     }
 
     fn set_hard_state(&mut self, state: HardState) -> Result<(), QuorumError> {
-        let path = self.folder.join("hard-state");
-        replace_file(&self.folder, &path, &encode_hard_state(state))?;
+        let path = self.dir.join("hard-state");
+        replace_file(&self.dir, &path, &encode_hard_state(state))?;
         self.hard_state = state;
         Ok(())
     }
@@ -448,11 +467,11 @@ impl QuorumStorage for FileQuorumStorage {
         let Some(term) = self.term(index - 1) else {
             return Ok(());
         };
-        self.places.drain(..(index - self.before.0 - 1) as usize);
-        self.before = (index - 1, term);
-        // The active file stays even if nothing in it counts any more.
+        self.locations.drain(..(index - self.prev_entry.0 - 1) as usize);
+        self.prev_entry = (index - 1, term);
+        // Keep the active segment even if it has no live entries.
         let active = self.segments.keys().next_back().copied().unwrap_or(0);
-        let oldest = self.places.front().map_or(active, |(sequence, _)| *sequence);
+        let oldest = self.locations.front().map_or(active, |(sequence, _)| *sequence);
         if self.segments.keys().next().is_some_and(|first| *first < oldest) {
             self.remove_segments_below(oldest)?;
         }
@@ -470,17 +489,17 @@ impl QuorumStorage for FileQuorumStorage {
     }
 }
 
-/// The files of a folder by kind, in order. Half-written replacements are removed.
-struct Names {
+/// Sorted segments and snapshots in a directory. Listing also deletes leftover temporary files.
+struct DirListing {
     segments: Vec<u64>,
     snapshots: Vec<(u64, u64)>,
 }
 
-impl Names {
-    fn list(folder: &Path) -> Result<Self, QuorumError> {
-        let mut names = Names { segments: Vec::new(), snapshots: Vec::new() };
-        for item in fs::read_dir(folder).map_err(io_error(folder))? {
-            let path = item.map_err(io_error(folder))?.path();
+impl DirListing {
+    fn list(dir: &Path) -> Result<Self, QuorumError> {
+        let mut names = DirListing { segments: Vec::new(), snapshots: Vec::new() };
+        for item in fs::read_dir(dir).map_err(io_error(dir))? {
+            let path = item.map_err(io_error(dir))?.path();
             let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
                 continue;
             };
@@ -524,31 +543,33 @@ fn decode_hard_state(bytes: &[u8]) -> Option<HardState> {
 }
 
 fn decode_snapshot(bytes: &Bytes, position: (u64, u64)) -> Option<Bytes> {
-    let data_length = bytes.len().checked_sub(SNAPSHOT_HEAD_BYTES)?;
+    let data_length = bytes.len().checked_sub(SNAPSHOT_HEADER_BYTES)?;
     let matches = bytes.get(..8)? == SNAPSHOT_MAGIC
         && (read_u64(bytes, 8)?, read_u64(bytes, 16)?) == position
         && read_u64(bytes, 24)? == data_length as u64;
-    let data = bytes.slice(SNAPSHOT_HEAD_BYTES..);
+    let data = bytes.slice(SNAPSHOT_HEADER_BYTES..);
     (matches && read_u32(bytes, 32)? == crc32c::crc32c(&data)).then_some(data)
 }
 
-/// Puts `bytes` at `path` so that a crash leaves the old file or the new one, whole.
-fn replace_file(folder: &Path, path: &Path, bytes: &[u8]) -> Result<(), QuorumError> {
+/// Replaces the file at `path` atomically and durably.
+fn replace_file(dir: &Path, path: &Path, bytes: &[u8]) -> Result<(), QuorumError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let temporary = PathBuf::from(temporary);
     let write = || {
-        let file = patiently(|| File::create(&temporary))?;
+        let file = retry_on_fd_exhaustion(|| File::create(&temporary))?;
         file.write_all_at(bytes, 0)?;
         file.sync_all()?;
         fs::rename(&temporary, path)
     };
     write().map_err(io_error(path))?;
-    sync_folder(folder)
+    sync_dir(dir)
 }
 
-fn sync_folder(folder: &Path) -> Result<(), QuorumError> {
-    patiently(|| File::open(folder)).and_then(|handle| handle.sync_all()).map_err(io_error(folder))
+fn sync_dir(dir: &Path) -> Result<(), QuorumError> {
+    retry_on_fd_exhaustion(|| File::open(dir))
+        .and_then(|handle| handle.sync_all())
+        .map_err(io_error(dir))
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> QuorumError + use<'_> {

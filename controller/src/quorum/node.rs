@@ -1,8 +1,8 @@
-//! One member of the quorum: the consensus core with its time, its storage and its messages.
+//! One quorum member: `raft::RawNode` with its timers, storage and message validation.
 //!
-//! It decides when to ask for votes (early after a start, patiently later: Q04), when a leader may
-//! still speak for the quorum (the lease of Q03), and what of a peer's message is safe to hand to
-//! the core. Ready work is done in one order only, in [`QuorumNode::drain`].
+//! This wrapper schedules elections (quickly after startup, then on the normal timeout, with
+//! pre-vote: Q04), tracks the leader lease (Q03) and filters messages that are unsafe to pass to
+//! `raft`. [`QuorumNode::drain`] processes all ready work in a fixed order.
 
 mod contacts;
 mod log;
@@ -16,7 +16,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use replication::time::{Instant, Now};
 
-use super::codec::Heard;
+use super::codec::PeerMessage;
 use super::members::Members;
 use super::storage::{RaftStorage, from_raft_entry};
 use super::{
@@ -30,115 +30,118 @@ use contacts::Contact;
 pub use contacts::VoterProgress;
 pub use membership::CatchUp;
 
-/// Longest proposal, in bytes; larger decisions must be split by the caller.
+/// Maximum proposal size. The caller must split anything larger.
 const MAX_PROPOSAL_BYTES: usize = 16 * 1024 * 1024;
-/// Ticks made up for at once after the host was late. A process that was frozen must first hear what
-/// waits in its queues before it believes that its leader is silent.
-const MAX_TICKS_AT_ONCE: u128 = 2;
-/// Append messages on their way to one peer before the leader waits for answers.
+/// Maximum missed ticks to replay. After a pause, the node must process its queued messages before
+/// concluding that the leader is gone.
+const MAX_CATCH_UP_TICKS: u128 = 2;
+/// Maximum unacknowledged append messages per peer.
 const MAX_INFLIGHT_APPENDS: usize = 64;
 
-/// What a member is at the moment.
+/// A member's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumRole {
     /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether it could win (pre-vote, KIP-996); nothing is written for it.
+    /// Collects pre-votes (KIP-996), without persisting anything.
     Prospective,
-    /// Asks for votes in an epoch of its own.
+    /// Collects votes in a new epoch.
     Candidate,
-    /// Leads its epoch.
+    /// Leads the current epoch.
     Leader,
 }
 
-/// Where a member stands. Comparing two of them tells whether anything changed.
+/// A member's role and log position. Compare two values to detect a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumStatus {
     /// This member's role.
     pub role: QuorumRole,
-    /// The epoch it is in.
+    /// The node's current quorum epoch.
     pub epoch: i32,
-    /// That epoch's leader, if it knows one.
+    /// The leader of that epoch, if known.
     pub leader: Option<NodeId>,
     /// The last committed offset; 0 for none.
     pub committed: u64,
     /// The last offset in its log; 0 for none.
     pub last: u64,
-    /// Whether it leads and an entry of its own epoch is committed: only then is what it has applied
-    /// the whole committed state (Q01, last sentence).
+    /// Whether this is the leader and an entry of its own epoch has committed. Only then does it
+    /// know the complete committed state (Q01).
     pub is_settled_leader: bool,
 }
 
-/// Something that became committed here, in log order.
+/// A newly committed item. Items are returned in log order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Committed {
     /// The next entry.
     Entry(LogEntry),
-    /// A leader's snapshot that takes the place of everything before.
+    /// A snapshot from the leader that replaces all earlier state.
     Snapshot(QuorumSnapshot),
 }
 
-/// What one [`QuorumNode::drain`] brought about.
+/// The result of one [`QuorumNode::drain`].
 #[derive(Debug, Default)]
 pub struct QuorumUpdate {
-    /// Newly committed, each exactly once in the life of this member object.
+    /// Newly committed items, each returned once per [`QuorumNode`] instance.
     pub committed: Vec<Committed>,
-    /// Whether others vote now. There may be more to drain: messages to new members wait until the host has
-    /// heard where they listen.
+    /// Whether the voter set changed. If so, drain again: messages to new members are withheld
+    /// until the host has their addresses.
     pub has_new_voters: bool,
 }
 
-/// Why a proposal was not taken. Nothing was appended.
+/// A rejected proposal. Nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Somebody else leads, or nobody, or this leader is handing over.
+    /// This node is not the leader, or is transferring leadership.
     #[error("not the leader of the metadata quorum")]
     NotLeader,
-    /// Who votes changes one step at a time, and only once this leader has committed something of its own
-    /// (Q06).
-    #[error("another change of voters may be on its way")]
+    /// Voters change one at a time, and only after the leader has committed in its own epoch (Q06).
+    #[error("another voter change may be in progress")]
     ChangePending,
-    /// More bytes than one entry may have.
-    #[error("a decision of {0} bytes is too large for one entry")]
+    /// The proposal exceeds the maximum entry size.
+    #[error("a proposal of {0} bytes exceeds the entry size limit")]
     TooLarge(usize),
 }
 
-/// One voter of the quorum. Every input is followed, sooner or later, by [`QuorumNode::drain`].
+/// One quorum member. Every input must eventually be followed by [`QuorumNode::drain`].
 pub struct QuorumNode<S: QuorumStorage> {
     raw: RawNode<RaftStorage<S>>,
     config: QuorumConfig,
     members: Members,
     has_new_voters: bool,
-    /// Who asked for votes and is no member.
-    dismissed: BTreeSet<u64>,
+    /// Non-voters that requested votes.
+    non_voters_to_notify: BTreeSet<u64>,
     last_tick: Instant,
-    /// When and how often this member asked early for votes; `None` once it heard of a leader.
+    /// Time of the next startup campaign and the attempts so far. `None` once a leader is known.
     startup: Option<(Instant, u32)>,
-    /// When a candidate gives up waiting for votes.
-    campaign_until: Option<Instant>,
+    /// When the current campaign times out.
+    campaign_deadline: Option<Instant>,
+    /// Term and role after the previous input.
     seen: (u64, StateRole),
-    /// Campaigns in the current epoch, for the next draw.
+    /// Campaigns in the current epoch; an input to timeout randomization.
     round: u64,
     leader_since: Instant,
     contacts: BTreeMap<u64, Contact>,
-    /// Since when a snapshot is on its way to a peer.
+    /// Send time of the snapshot in flight to each peer.
     snapshots_sent: BTreeMap<u64, Instant>,
 }
 
 impl<S: QuorumStorage> QuorumNode<S> {
-    /// Starts a member from what its storage holds.
+    /// Restores a member from `storage`.
     ///
     /// # Errors
-    /// [`QuorumError::Config`] for voters that make no quorum, [`QuorumError::Corrupt`] when the
-    /// storage claims more committed than it has.
+    /// [`QuorumError::Config`] for invalid voters, or [`QuorumError::Corrupt`] if the stored commit
+    /// index is beyond the log end.
     pub fn new(config: QuorumConfig, storage: S, now: Now) -> Result<Self, QuorumError> {
         let config = config.checked()?;
         let last_index = storage.last_index();
         let stored = storage.hard_state();
         if stored.commit > last_index {
             return Err(QuorumError::Corrupt {
-                path: "the quorum's storage".to_owned(),
-                reason: format!("{} committed but the log ends at {last_index}", stored.commit),
+                path: "quorum storage".to_owned(),
+                reason: format!(
+                    "commit index is {} but the log ends at {last_index}",
+                    stored.commit
+                ),
             });
         }
         let applied = storage.snapshot_position().0;
@@ -165,17 +168,17 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let committed = membership::committed_by_changes(&storage)?;
         let storage = RaftStorage { inner: storage, conf_state, committed };
         let raw = RawNode::new(&raft_config, storage, &logger)?;
-        let first_try = now.monotonic + config.startup_patience(last_index == 0);
+        let first_try = now.monotonic + config.startup_delay(last_index == 0);
         let seen = (raw.raft.term, raw.raft.state);
         let mut node = Self {
             raw,
             config,
             members,
             has_new_voters: false,
-            dismissed: BTreeSet::new(),
+            non_voters_to_notify: BTreeSet::new(),
             last_tick: now.monotonic,
             startup: Some((first_try, 0)),
-            campaign_until: None,
+            campaign_deadline: None,
             seen,
             round: 0,
             leader_since: now.monotonic,
@@ -186,56 +189,56 @@ impl<S: QuorumStorage> QuorumNode<S> {
         Ok(node)
     }
 
-    /// Lets time pass. To be called at [`QuorumNode::next_wakeup`]; more often does no harm.
+    /// Runs timers. Call at [`QuorumNode::next_wakeup`]; extra calls are harmless.
     pub fn tick(&mut self, now: Now) {
         let interval = self.config.tick_interval();
         let due = now.monotonic.since(self.last_tick).as_micros() / interval.as_micros().max(1);
-        if due > MAX_TICKS_AT_ONCE {
+        if due > MAX_CATCH_UP_TICKS {
             self.last_tick = now.monotonic;
         } else {
             self.last_tick = self.last_tick + interval * due as u32;
         }
-        let ticks = due.min(MAX_TICKS_AT_ONCE);
-        if self.members.i_vote() || self.raw.raft.state == StateRole::Leader {
+        let ticks = due.min(MAX_CATCH_UP_TICKS);
+        if self.members.is_local_voter() || self.raw.raft.state == StateRole::Leader {
             for _ in 0..ticks {
                 self.raw.tick();
                 self.after_input(now);
             }
         } else {
-            // Who has no vote asks for none. But it may have one without knowing, and others wait for it
-            // then: a silent leader's lease ends here too.
+            // A non-voter never campaigns. But it may have been promoted without knowing, so it
+            // must still expire a silent leader's lease in order to grant votes.
             self.raw.raft.election_elapsed += ticks as usize;
         }
         self.maybe_campaign(now);
-        self.maybe_give_up_snapshots(now);
+        self.expire_snapshot_transfers(now);
     }
 
-    /// When [`QuorumNode::tick`] has something to do next.
+    /// When [`QuorumNode::tick`] is due next.
     pub fn next_wakeup(&self) -> Instant {
         let tick = self.last_tick + self.config.tick_interval();
         let early = self.startup.map(|(at, _)| at).filter(|_| self.may_campaign_early());
-        early.into_iter().chain(self.campaign_until).fold(tick, Instant::min)
+        early.into_iter().chain(self.campaign_deadline).fold(tick, Instant::min)
     }
 
-    /// Takes a peer's message.
+    /// Handles a peer's message.
     ///
     /// # Errors
-    /// [`QuorumError::BadMessage`] for what no correct voter sends; the message is dropped.
+    /// [`QuorumError::BadMessage`] if it is invalid. The message is dropped.
     pub fn step(&mut self, bytes: Bytes, now: Now) -> Result<(), QuorumError> {
         match codec::decode(bytes, &self.members)? {
-            Heard::Message(message, directory_id) => {
-                self.maybe_dismiss(&message, directory_id);
+            PeerMessage::Message(message, directory_id) => {
+                self.note_non_voter(&message, directory_id);
                 self.step_message(message, directory_id, now)
             }
-            Heard::Dismissal { members, index } => self.on_dismissal(members, index, now),
+            PeerMessage::NotAVoter { members, index } => self.on_not_a_voter(members, index, now),
         }
     }
 
-    /// Appends `data` (not empty) to the log if this member leads, and returns its offset. It is
-    /// committed when [`QuorumNode::drain`] returns that entry with the epoch of now; another entry
-    /// at that offset, or a snapshot over it, means that it was lost.
+    /// Appends non-empty `data` on the leader and returns its offset. The proposal is committed
+    /// when [`QuorumNode::drain`] returns that entry with the current epoch. A different entry at
+    /// that offset means it was lost; a snapshot covering the offset leaves it unconfirmed.
     pub fn propose(&mut self, data: Bytes, now: Now) -> Result<u64, ProposeError> {
-        assert!(!data.is_empty(), "an empty entry marks a new leader and is not for callers");
+        assert!(!data.is_empty(), "empty entries are reserved for new leaders");
         if data.len() > MAX_PROPOSAL_BYTES {
             return Err(ProposeError::TooLarge(data.len()));
         }
@@ -254,25 +257,25 @@ impl<S: QuorumStorage> QuorumNode<S> {
         message.set_entries(vec![entry].into());
         self.raw.raft.step(message).map_err(|_| ProposeError::NotLeader)?;
         if changes_voters {
-            self.mark_change_of_voters();
+            self.mark_conf_change();
         }
         self.after_input(now);
         Ok(self.raw.raft.raft_log.last_index())
     }
 
-    /// Whether [`QuorumNode::propose`] would be taken now.
+    /// Whether this member currently accepts proposals.
     pub fn can_propose(&self) -> bool {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader && raft.lead_transferee.is_none();
         leads && self.members.votes(raft.id)
     }
 
-    /// Does all outstanding work: a leader's messages are sent, then vote and entries are made
-    /// durable, then other messages are sent, and what is committed is returned.
+    /// Sends the leader's messages, persists the vote and entries, sends the remaining messages,
+    /// and returns newly committed items.
     ///
     /// # Errors
-    /// Any error is final: the storage may be behind what the core believes, so this member must
-    /// not be used again. Nothing that depends on the failed write was sent.
+    /// All errors are fatal, because storage may be behind the in-memory state. No message that
+    /// depends on the failed write has been sent.
     pub fn drain(
         &mut self,
         now: Now,
@@ -280,7 +283,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
     ) -> Result<QuorumUpdate, QuorumError> {
         let has_new_voters = std::mem::take(&mut self.has_new_voters);
         let mut update = QuorumUpdate { has_new_voters, ..Default::default() };
-        self.send_dismissals(send);
+        self.notify_non_voters(send);
         while !update.has_new_voters && self.raw.has_ready() {
             let before = update.committed.len();
             let mut ready = self.raw.ready();
@@ -292,7 +295,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
             self.send(light.take_messages(), now, send);
             extend(&mut update, light.take_committed_entries());
             self.raw.advance_apply();
-            update.has_new_voters |= self.follow_voters(&update.committed[before..])?;
+            update.has_new_voters |= self.apply_voter_changes(&update.committed[before..])?;
         }
         self.after_input(now);
         Ok(update)
@@ -308,9 +311,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
         if let Some(state) = ready.hs()
             && (state.term, state.vote) != (stored.term, stored.vote)
         {
-            // The vote first: an entry of an epoch that is not on disk must not be there before it.
-            // And it must not call committed what is only about to be written: a crash in between
-            // would leave another leader's entries under that name.
+            // Persist the hard state first: an entry must not reach the disk before its epoch. The
+            // commit index must exclude unwritten entries, or a crash in between would mark another
+            // leader's stale entries as committed.
             let written = ready.entries().first().map_or(state.commit, |entry| entry.index - 1);
             let is_replaced = !ready.snapshot().is_empty();
             let commit = if is_replaced { stored.commit } else { state.commit.min(written) };
@@ -324,7 +327,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
                 data: ready.snapshot().data.clone(),
             };
             storage.install_snapshot(&snapshot)?;
-            // The core has taken its members over already.
+            // `raft` has already adopted the snapshot's membership.
             (self.members.set, self.members.index) = (voters_of(&snapshot)?, snapshot.index);
             update.has_new_voters = true;
             update.committed.push(Committed::Snapshot(snapshot));
@@ -357,15 +360,15 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let (from, term) = (message.from, message.term);
         let last_index = self.raw.raft.raft_log.last_index();
         match message.get_msg_type() {
-            // A leader that remembers more than this log has: the disk was lost or replaced. The
-            // core would panic; instead the leader is told, and nothing is committed until then.
+            // The leader expects more entries than this log has, so the disk was lost or replaced.
+            // `raft` would panic. Notify the leader instead and leave the commit index unchanged.
             MessageType::MsgHeartbeat if message.commit > last_index => {
-                self.confess_loss(&message, last_index);
+                self.report_log_loss(&message, last_index);
                 message.commit = self.raw.raft.raft_log.committed;
             }
-            MessageType::MsgTimeoutNow if !self.members.i_vote() => return Ok(()),
+            MessageType::MsgTimeoutNow if !self.members.is_local_voter() => return Ok(()),
             MessageType::MsgAppendResponse if message.reject => {
-                self.forget_lost_progress(&message);
+                self.rewind_progress(&message);
             }
             MessageType::MsgAppendResponse
                 if message.index > last_index
@@ -380,7 +383,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
             _ => {}
         }
         match self.raw.step(message) {
-            // An answer of somebody who is no member any more.
+            // A response from a removed member.
             Err(raft::Error::StepPeerNotFound) => return Ok(()),
             stepped => stepped?,
         }
@@ -391,13 +394,17 @@ impl<S: QuorumStorage> QuorumNode<S> {
         Ok(())
     }
 
-    /// Rejects what the leader `heartbeat` came from believes to be here.
-    fn confess_loss(&mut self, heartbeat: &Message, last_index: u64) {
+    /// Rejects the log position implied by `heartbeat`, so that the leader resends entries.
+    fn report_log_loss(&mut self, heartbeat: &Message, last_index: u64) {
         let raft = &mut self.raw.raft;
         if heartbeat.term < raft.term {
             return;
         }
-        tracing::error!(last_index, known = heartbeat.commit, "this log lost acknowledged entries");
+        tracing::error!(
+            last_index,
+            known = heartbeat.commit,
+            "the metadata log has lost acknowledged entries"
+        );
         let mut rejection = Message::default();
         rejection.set_msg_type(MessageType::MsgAppendResponse);
         rejection.from = raft.id;
@@ -410,9 +417,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
         raft.msgs.push(rejection);
     }
 
-    /// A follower that rejects below what it once acknowledged has lost its disk. Believing less of
-    /// it is always safe; without this the leader would ask for the same append for ever.
-    fn forget_lost_progress(&mut self, message: &Message) {
+    /// A follower that rejects below its acknowledged offset has lost its disk. Lowering its match
+    /// index is always safe; otherwise the leader would retry the same append forever.
+    fn rewind_progress(&mut self, message: &Message) {
         if message.term != self.term() || self.raw.raft.state != StateRole::Leader {
             return;
         }
@@ -429,7 +436,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
         self.raw.raft.term
     }
 
-    /// Follows the core's changes of epoch and role, and replaces its random timeout by ours.
+    /// Tracks epoch and role changes, and replaces `raft`'s random timeout with a seeded one.
     fn after_input(&mut self, now: Now) {
         let current = (self.raw.raft.term, self.raw.raft.state);
         if current != self.seen {
@@ -439,10 +446,10 @@ impl<S: QuorumStorage> QuorumNode<S> {
             let campaigns = matches!(current.1, StateRole::PreCandidate | StateRole::Candidate);
             if campaigns {
                 self.round += 1;
-                let patience = self.config.draw_candidate_patience(current.0, self.round);
-                self.campaign_until = Some(now.monotonic + patience);
+                let timeout = self.config.draw_campaign_timeout(current.0, self.round);
+                self.campaign_deadline = Some(now.monotonic + timeout);
             } else {
-                self.campaign_until = None;
+                self.campaign_deadline = None;
             }
             if current.1 == StateRole::Leader {
                 self.leader_since = now.monotonic;
@@ -460,13 +467,13 @@ impl<S: QuorumStorage> QuorumNode<S> {
         }
     }
 
-    /// Early tries are only for a member that heard nothing since its start; one that already asks
-    /// for real votes, or gave its own away, waits for the outcome.
+    /// Startup campaigns run only while no leader is known. A candidate, or a member that has just
+    /// voted, waits for the outcome instead.
     fn may_campaign_early(&self) -> bool {
         let raft = &self.raw.raft;
         let waits_for_outcome = raft.state == StateRole::Candidate
             || (raft.vote != 0 && raft.vote != raft.id && self.round == 0 && self.voted_recently());
-        raft.leader_id == 0 && !waits_for_outcome && self.members.i_vote()
+        raft.leader_id == 0 && !waits_for_outcome && self.members.is_local_voter()
     }
 
     fn voted_recently(&self) -> bool {
@@ -478,8 +485,8 @@ impl<S: QuorumStorage> QuorumNode<S> {
             Some((at, _)) => now.monotonic >= at && self.may_campaign_early(),
             None => false,
         };
-        let again = self.campaign_until.is_some_and(|until| now.monotonic >= until);
-        if (!early && !again) || !self.members.i_vote() {
+        let again = self.campaign_deadline.is_some_and(|deadline| now.monotonic >= deadline);
+        if (!early && !again) || !self.members.is_local_voter() {
             return;
         }
         if let Some((at, tries)) = &mut self.startup {
@@ -487,24 +494,24 @@ impl<S: QuorumStorage> QuorumNode<S> {
             *tries += 1;
         }
         if again {
-            // Draw anew even when the role stays the same.
+            // Pick a new timeout even if the role is unchanged.
             self.round += 1;
-            let patience = self.config.draw_candidate_patience(self.term(), self.round);
-            self.campaign_until = Some(now.monotonic + patience);
+            let timeout = self.config.draw_campaign_timeout(self.term(), self.round);
+            self.campaign_deadline = Some(now.monotonic + timeout);
         }
         if let Err(error) = self.raw.campaign() {
-            tracing::debug!(%error, "campaign refused");
+            tracing::debug!(%error, "failed to start an election");
         }
         self.after_input(now);
     }
 
-    /// A snapshot whose message was lost would pause its peer for ever.
-    fn maybe_give_up_snapshots(&mut self, now: Now) {
-        let patience = self.config.fetch_timeout * 4;
+    /// Fails overdue snapshot transfers. A lost snapshot would otherwise stall its peer forever.
+    fn expire_snapshot_transfers(&mut self, now: Now) {
+        let timeout = self.config.fetch_timeout * 4;
         let overdue: Vec<_> = self
             .snapshots_sent
             .iter()
-            .filter(|(_, sent)| now.monotonic.since(**sent) >= patience)
+            .filter(|(_, sent)| now.monotonic.since(**sent) >= timeout)
             .map(|(to, _)| *to)
             .collect();
         for to in overdue {
@@ -513,7 +520,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
         }
     }
 
-    /// Where this member stands.
+    /// Current role, epoch and log position.
     pub fn status(&self) -> QuorumStatus {
         let raft = &self.raw.raft;
         let role = match raft.state {
@@ -532,24 +539,24 @@ impl<S: QuorumStorage> QuorumNode<S> {
         }
     }
 
-    /// Tells the core that messages to `peer` were lost, so that it probes instead of streaming.
+    /// Reports lost messages to `peer`, so that replication switches from streaming to probing.
     pub fn report_unreachable(&mut self, peer: NodeId) {
         if self.raw.raft.prs().get(raft_id(peer)).is_some() {
             self.raw.report_unreachable(raft_id(peer));
         }
     }
 
-    /// What this member keeps.
+    /// This member's storage.
     pub fn storage(&self) -> &S {
         &self.raw.raft.store().inner
     }
 
-    /// This member's fixed facts.
+    /// This member's configuration.
     pub fn config(&self) -> &QuorumConfig {
         &self.config
     }
 
-    /// Ends this member and gives its storage back.
+    /// Consumes the member and returns its storage.
     pub fn into_storage(self) -> S {
         self.raw.raft.r.raft_log.store.inner
     }
@@ -557,8 +564,8 @@ impl<S: QuorumStorage> QuorumNode<S> {
 
 fn voters_of(snapshot: &QuorumSnapshot) -> Result<VoterSet, QuorumError> {
     records::voters_of_snapshot(&snapshot.data).map_err(|error| QuorumError::Corrupt {
-        path: "the quorum's storage".to_owned(),
-        reason: format!("the snapshot at {}: {error}", snapshot.index),
+        path: "quorum storage".to_owned(),
+        reason: format!("invalid snapshot at offset {}: {error}", snapshot.index),
     })
 }
 
@@ -568,7 +575,8 @@ fn extend(update: &mut QuorumUpdate, entries: Vec<Entry>) {
         .extend(entries.into_iter().map(|entry| Committed::Entry(from_raft_entry(entry))));
 }
 
-/// The core's own warnings, for the operator. Everything below is noise beside our own events.
+/// Forwards `raft`'s warnings and errors to `tracing`. Lower levels are redundant with trace
+/// events.
 struct WarningsToTracing;
 
 impl slog::Drain for WarningsToTracing {

@@ -1,6 +1,5 @@
-//! What a quorum member keeps: its vote, its log and one snapshot. [`QuorumStorage`] is the seam
-//! between the real disk ([`super::FileQuorumStorage`]) and a simulated one; [`RaftStorage`] shows
-//! it to the consensus core.
+//! A member's durable state: vote, log and one snapshot. [`QuorumStorage`] abstracts over real and
+//! simulated disks; [`RaftStorage`] adapts it to the `raft` crate.
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, Snapshot as RaftSnapshot};
@@ -12,94 +11,94 @@ use crate::records::changes_voters;
 /// One entry of the quorum's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its offset; the first ever is 1.
+    /// The entry's offset, starting at 1.
     pub index: u64,
     /// The epoch of the leader that appended it.
     pub term: u64,
-    /// The caller's bytes; empty for a leader's first entry of its epoch.
+    /// Opaque payload. Empty for a leader's first entry in its epoch.
     pub data: Bytes,
 }
 
-/// What must survive a restart beside the log (Q01).
+/// Election state that must survive a restart (Q01).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The highest epoch ever seen.
     pub term: u64,
-    /// Whom this member voted for in that epoch, in the consensus core's numbering; 0 for nobody.
+    /// Raft id of the candidate voted for in that epoch, or 0.
     pub vote: u64,
-    /// A lower bound of what is committed. Only a hint that saves work: it may be written lazily.
+    /// A lower bound on the commit index. It is only a hint and may be written lazily.
     pub commit: u64,
 }
 
-/// The caller's whole state after the entry at `index`.
+/// The application's state after the entry at `index`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumSnapshot {
     /// The last entry contained.
     pub index: u64,
     /// That entry's epoch.
     pub term: u64,
-    /// The caller's bytes.
+    /// Opaque payload.
     pub data: Bytes,
 }
 
 /// The durable state of one quorum member.
 ///
-/// Reads see every write at once. A write survives a crash only when a later [`sync`] returned, but
-/// for the two snapshot writes and `set_hard_state`, which are durable when they return. After a
-/// crash, unsynced appends are there as a prefix or not at all.
+/// Writes are visible to reads immediately. Snapshot writes and `set_hard_state` are durable on
+/// return; other writes are durable after [`sync`]. A crash preserves a possibly empty prefix of
+/// the unsynced appends.
 ///
 /// [`sync`]: QuorumStorage::sync
 pub trait QuorumStorage {
-    /// The stored vote; the default on a new storage.
+    /// The stored hard state, or the default if the storage is new.
     fn hard_state(&self) -> HardState;
 
-    /// The first index that [`QuorumStorage::entries`] can give; 1 on a new storage, one more than
-    /// the snapshot's index at most.
+    /// The first index available from [`QuorumStorage::entries`]. Starts at 1 and never exceeds the
+    /// snapshot index plus one.
     fn first_index(&self) -> u64;
 
-    /// The last entry's index, the snapshot's when there is none behind it, 0 on a new storage.
+    /// Index of the last entry, or of the snapshot if no entry follows it; 0 if the storage is new.
     fn last_index(&self) -> u64;
 
     /// The epoch of the entry at `index`, for `first_index - 1` to `last_index`; `None` outside.
     fn term(&self, index: u64) -> Option<u64>;
 
-    /// The entries in `low..high`, of at most `max_bytes` of data together, but at least one. The
-    /// range must lie within `first_index..=last_index`.
+    /// Reads entries in `low..high`: up to `max_bytes` of data, but at least one entry. The range
+    /// must be within `first_index..=last_index`.
     fn entries(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, QuorumError>;
 
-    /// The newest snapshot; `None` when there was never one.
+    /// The latest snapshot, if any.
     fn snapshot(&self) -> Result<Option<QuorumSnapshot>, QuorumError>;
 
-    /// Index and epoch of the newest snapshot; (0, 0) when there was never one.
+    /// Index and epoch of the latest snapshot, or (0, 0).
     fn snapshot_position(&self) -> (u64, u64);
 
-    /// Puts `entries`, contiguous in themselves, in place of everything from the first one's index
-    /// on. That index is at most `last_index + 1`.
+    /// Appends contiguous `entries`, replacing the log from the first one's index onward. That
+    /// index must not exceed `last_index + 1`.
     fn append(&mut self, entries: &[LogEntry]) -> Result<(), QuorumError>;
 
-    /// Keeps the vote, durably.
+    /// Durably stores the hard state.
     fn set_hard_state(&mut self, state: HardState) -> Result<(), QuorumError>;
 
-    /// Replaces everything by a leader's snapshot, durably: the log continues after it.
+    /// Durably replaces the log with a snapshot from the leader.
     fn install_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError>;
 
-    /// Keeps a snapshot of this member's own applied state, durably. The log stays.
+    /// Durably stores a snapshot of locally applied state, leaving the log intact.
     fn create_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError>;
 
-    /// Allows the storage to forget entries below `index`, which is at most one more than the
-    /// snapshot's. It may keep some of them, never more than it had.
+    /// Allows entries below `index` to be discarded; the storage may retain some. `index` must not
+    /// exceed the snapshot index plus one.
     fn compact(&mut self, index: u64) -> Result<(), QuorumError>;
 
     /// Makes every append so far durable.
     fn sync(&mut self) -> Result<(), QuorumError>;
 }
 
-/// A storage that lives as long as its owner. For tests, and to show how small the trait is.
+/// An in-memory [`QuorumStorage`], for tests and as a reference implementation.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryQuorumStorage {
     hard_state: HardState,
     snapshot: Option<QuorumSnapshot>,
-    /// Index and epoch of the entry before the first kept one.
+    /// Index and epoch of the entry preceding the first retained one.
     before: (u64, u64),
     entries: Vec<LogEntry>,
 }
@@ -191,12 +190,12 @@ impl QuorumStorage for MemoryQuorumStorage {
     }
 }
 
-/// A [`QuorumStorage`] as the consensus core wants to see it.
+/// Adapts a [`QuorumStorage`] to `raft::Storage`.
 pub(super) struct RaftStorage<S> {
     pub(super) inner: S,
-    /// The members at the snapshot, where the core starts.
+    /// Membership as of the snapshot, where `raft` starts.
     pub(super) conf_state: ConfState,
-    /// What the log itself proves to be committed.
+    /// A lower bound on the commit index, inferred from the log.
     pub(super) committed: u64,
 }
 
@@ -210,7 +209,7 @@ impl<S: QuorumStorage> raft::Storage for RaftStorage<S> {
         let hard_state = raft::eraftpb::HardState {
             term: stored.term,
             vote: stored.vote,
-            // What a snapshot contains is committed, whatever the lazily written hint says.
+            // The snapshot is committed even if the lazily written hint is behind it.
             commit: stored.commit.max(self.inner.snapshot_position().0).max(self.committed),
             ..Default::default()
         };
@@ -254,10 +253,11 @@ impl<S: QuorumStorage> raft::Storage for RaftStorage<S> {
     }
 
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<RaftSnapshot> {
-        // An unreadable snapshot is reported when it is next written or opened; here the peer waits.
+        // If the snapshot is unreadable the peer waits; the error surfaces on the next write or
+        // open.
         match self.inner.snapshot() {
             Ok(Some(snapshot)) if snapshot.index >= request_index => {
-                // Who the members were stands in the data; the receiver reads it there.
+                // The receiver reads the membership from the payload.
                 let mut message = RaftSnapshot { data: snapshot.data, ..Default::default() };
                 let metadata = message.mut_metadata();
                 metadata.index = snapshot.index;
@@ -270,8 +270,8 @@ impl<S: QuorumStorage> raft::Storage for RaftStorage<S> {
 }
 
 pub(super) fn to_raft_entry(entry: LogEntry) -> Entry {
-    // The core must know a change of members: nobody asks for votes with one in the log that is committed
-    // and not in force yet.
+    // `raft` must recognize membership changes, so that it does not campaign while one is committed
+    // but not applied.
     let entry_type = match changes_voters(&entry.data) {
         true => EntryType::EntryConfChangeV2,
         false => EntryType::EntryNormal,

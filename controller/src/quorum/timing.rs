@@ -1,33 +1,35 @@
-//! When a quorum member ticks, beats and gives up on a leader. The crate's own draw from thread
-//! randomness is replaced by a function of (seed, node, term, round), so that a simulated run
-//! repeats itself (design: no global randomness).
+//! Quorum configuration and timeouts. The `raft` crate's thread-local randomness is overridden by a
+//! function of (seed, node, term, round), which makes simulations reproducible.
 
 use protocol::types::{NodeId, Uuid};
+use rand::{RngCore, SeedableRng};
+use rand_xoshiro::SplitMix64;
 use std::time::Duration;
 
 use super::QuorumError;
 
-/// The fixed facts about one member of the quorum.
+/// Static configuration of a quorum member.
 #[derive(Clone, Debug)]
 pub struct QuorumConfig {
-    /// This member.
+    /// This member's node id.
     pub node_id: NodeId,
-    /// The voters while the log names none (`controller.quorum.voters`). In a fixed quorum this one is
-    /// among them; in one whose voters come and go, a new node knows nobody.
+    /// Voters used until the log contains a voter set (`controller.quorum.voters`). In a static
+    /// quorum it must include this node. Empty on a node joining a dynamic quorum.
     pub voters: Vec<NodeId>,
-    /// Whether voters may come and go at run time (Q06).
+    /// Whether voters can be added and removed at run time (Q06).
     pub is_dynamic: bool,
-    /// The directory of this member's log, its other half of a voter's name; zero where it does not count.
+    /// The metadata log's directory id, which with the node id identifies a voter. Zero if not
+    /// tracked.
     pub directory_id: Uuid,
-    /// `controller.quorum.election.timeout.ms`: how long a candidate waits before it tries again,
-    /// and the spread of the followers' patience.
+    /// `controller.quorum.election.timeout.ms`: a candidate's retry timeout, and the maximum jitter
+    /// added to a follower's timeout.
     pub election_timeout: Duration,
     /// `controller.quorum.fetch.timeout.ms`: how long a follower waits for its leader, and how long
     /// a leader's lease lasts without a majority (Q03).
     pub fetch_timeout: Duration,
-    /// Where this member's random timeouts come from.
+    /// Seed for randomized timeouts.
     pub seed: u64,
-    /// Upper bound of the entries in one message to a peer, in bytes.
+    /// Maximum size of the entries in one message.
     pub max_message_bytes: u64,
 }
 
@@ -46,7 +48,7 @@ impl QuorumConfig {
         }
     }
 
-    /// Sorts the voters and checks that they make a quorum with this member in it.
+    /// Sorts, deduplicates and validates the voters.
     pub(super) fn checked(mut self) -> Result<Self, QuorumError> {
         self.voters.sort_unstable();
         self.voters.dedup();
@@ -62,17 +64,17 @@ impl QuorumConfig {
         Ok(self)
     }
 
-    /// How many voters were started before this one by id; the lowest has rank 0.
+    /// The number of voters with a lower id.
     pub(super) fn rank(&self) -> u32 {
         self.voters.iter().filter(|voter| **voter < self.node_id).count() as u32
     }
 
-    /// The length of one tick of the consensus core: 100 ms at the default timeouts.
+    /// The Raft tick interval: 100 ms with default timeouts.
     pub fn tick_interval(&self) -> Duration {
         (self.fetch_timeout / 20).clamp(Duration::from_millis(5), Duration::from_millis(100))
     }
 
-    /// How often a leader makes itself heard: 500 ms at the default timeouts.
+    /// The leader's heartbeat interval: 500 ms with default timeouts.
     pub fn heartbeat_interval(&self) -> Duration {
         self.tick_interval() * self.heartbeat_ticks() as u32
     }
@@ -82,41 +84,41 @@ impl QuorumConfig {
         self.ticks(interval).max(1)
     }
 
-    /// Ticks without a leader before a follower may be asked for its vote again, at least.
+    /// Minimum ticks without leader contact before a follower grants votes again.
     pub(super) fn lease_ticks(&self) -> usize {
         self.ticks(self.fetch_timeout).max(self.heartbeat_ticks() + 1)
     }
 
-    fn spread_ticks(&self) -> usize {
+    fn jitter_ticks(&self) -> usize {
         self.ticks(self.election_timeout).max(1)
     }
 
     /// Exclusive upper bound of [`QuorumConfig::draw_election_ticks`].
     pub(super) fn max_election_ticks(&self) -> usize {
-        self.lease_ticks() + self.spread_ticks() + 1
+        self.lease_ticks() + self.jitter_ticks() + 1
     }
 
     fn ticks(&self, duration: Duration) -> usize {
         (duration.as_micros() / self.tick_interval().as_micros().max(1)) as usize
     }
 
-    /// This member's patience with a leader in `term`, after `round` elections seen in that term.
+    /// The randomized election timeout for `term` after `round` campaigns.
     pub(super) fn draw_election_ticks(&self, term: u64, round: u64) -> usize {
-        let spread = self.spread_ticks() as u64 + 1;
-        self.lease_ticks() + (self.draw(term, round) % spread) as usize
+        let jitter = self.jitter_ticks() as u64 + 1;
+        self.lease_ticks() + (self.draw(term, round) % jitter) as usize
     }
 
     /// How long a candidate waits for votes: between one and two election timeouts.
-    pub(super) fn draw_candidate_patience(&self, term: u64, round: u64) -> Duration {
+    pub(super) fn draw_campaign_timeout(&self, term: u64, round: u64) -> Duration {
         let micros = self.election_timeout.as_micros() as u64;
         let extra = self.draw(term, !round) % micros.max(1);
         self.election_timeout + Duration::from_micros(extra)
     }
 
-    /// When this member may first ask for votes after it started, if no leader was heard until then.
-    /// On an empty log the lowest voter asks at once. A member with history first leaves a running
-    /// leader the time for a heartbeat; the others follow by rank, so that they do not split votes.
-    pub(super) fn startup_patience(&self, empty_log: bool) -> Duration {
+    /// Delay before the first campaign after startup. With an empty log, the lowest voter campaigns
+    /// immediately; otherwise it first waits for a heartbeat from an existing leader. Voters are
+    /// staggered by rank to avoid split votes.
+    pub(super) fn startup_delay(&self, empty_log: bool) -> Duration {
         let step = (self.election_timeout / 6).min(Duration::from_millis(150));
         let staggered = step * self.rank();
         if empty_log || self.voters.len() == 1 {
@@ -126,7 +128,7 @@ impl QuorumConfig {
         }
     }
 
-    /// The pause between two early tries for votes, after `tries` of them.
+    /// Backoff between startup campaigns after `tries` attempts.
     pub(super) fn startup_retry(tries: u32) -> Duration {
         if tries < 40 { Duration::from_millis(25) } else { Duration::from_millis(100) }
     }
@@ -134,18 +136,10 @@ impl QuorumConfig {
     fn draw(&self, term: u64, round: u64) -> u64 {
         let mut word = self.seed;
         for part in [super::raft_id(self.node_id), term, round] {
-            word = mix(word ^ part);
+            word = SplitMix64::seed_from_u64(word ^ part).next_u64();
         }
         word
     }
-}
-
-/// The finalizer of SplitMix64: spreads every input bit over the whole word.
-fn mix(word: u64) -> u64 {
-    let mut z = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 #[cfg(test)]
@@ -153,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_timeouts_tick_slowly_and_beat_twice_a_second() {
+    fn default_tick_and_heartbeat_intervals() {
         let config = QuorumConfig::new(NodeId(1), vec![NodeId(1), NodeId(2), NodeId(3)]);
         assert_eq!(config.tick_interval(), Duration::from_millis(100));
         assert_eq!(config.heartbeat_interval(), Duration::from_millis(500));
@@ -173,17 +167,17 @@ mod tests {
                 seen.insert(ticks);
             }
         }
-        assert_eq!(seen.len(), 11, "every value of the spread occurs: {seen:?}");
+        assert_eq!(seen.len(), 11, "every jitter value occurs: {seen:?}");
         let same_everywhere = (0..100)
             .filter(|term| {
                 configs[0].draw_election_ticks(*term, 0) == configs[1].draw_election_ticks(*term, 0)
             })
             .count();
-        assert!(same_everywhere < 30, "two nodes draw alike in {same_everywhere} of 100 terms");
+        assert!(same_everywhere < 30, "timeouts collide in {same_everywhere} of 100 terms");
     }
 
     #[test]
-    fn a_member_outside_the_voters_is_refused() {
+    fn static_quorum_rejects_non_voter() {
         let config = QuorumConfig::new(NodeId(9), vec![NodeId(1), NodeId(2)]);
         assert!(matches!(config.checked(), Err(QuorumError::Config(_))));
     }

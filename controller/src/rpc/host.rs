@@ -1,6 +1,5 @@
-//! The real host of a controller: one thread that owns it, waits for an input or the next tick, lets
-//! the controller work, and carries out the effects. Disk writes happen on this thread only, so no
-//! task of the async runtime ever waits for the disk.
+//! Runs a controller on a dedicated thread that waits for an input or tick, steps the node and
+//! performs its effects. All disk writes happen on this thread, so async tasks never block on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,9 +14,9 @@ use replication::time::{Instant, Now};
 use replication::trace::{Event, NoTrace, TraceSink};
 use tokio::sync::{oneshot, watch};
 
-use super::peers::{Links, Peers};
-use super::secure::ControlSecurity;
+use super::peers::{PeerContext, Peers};
 use super::server;
+use super::tls::ControlSecurity;
 use crate::image::ClusterImage;
 use crate::node::{
     ControllerNode, MetadataRead, NodeConfig, NodeError, NodeSink, NodeStatus, Reply, ReplyToken,
@@ -27,26 +26,29 @@ use crate::records::MetadataRecord;
 use crate::state::RequestContext;
 use crate::voters::VoterSet;
 
-/// Inputs that wait for the controller's thread. Quorum messages beyond it are dropped, calls refused.
-const INPUT_QUEUE: usize = 4096;
-/// Inputs handled before their effects are carried out together (one disk write for all of them).
-const INPUTS_AT_ONCE: usize = 256;
-/// How long a clean stop waits for another controller to take over.
-pub const HANDOVER_PATIENCE: Duration = Duration::from_millis(1000);
+#[doc(hidden)]
+pub use crate::compat::rpc::*;
 
-/// Reads the two clocks of the real host.
+/// Input queue capacity. When it is full, Raft messages are dropped and calls are rejected.
+const INPUT_QUEUE: usize = 4096;
+/// Maximum number of inputs that share one drain, and so one disk write.
+const MAX_INPUT_BATCH: usize = 256;
+/// How long shutdown waits for a leadership transfer.
+pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1000);
+
+/// Reads the system's monotonic and wall clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct MonotonicClock {
     start: std::time::Instant,
 }
 
 impl MonotonicClock {
-    /// A clock whose monotonic zero is now.
+    /// Creates a clock whose monotonic time starts at zero.
     pub fn start() -> Self {
         Self { start: std::time::Instant::now() }
     }
 
-    /// Both clocks, read once.
+    /// Reads both clocks.
     pub fn now(&self) -> Now {
         let wall_clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now {
@@ -56,49 +58,48 @@ impl MonotonicClock {
     }
 }
 
-/// What a controller process needs to know.
+/// Configuration of a [`ControllerHost`].
 #[derive(Clone, Debug)]
 pub struct HostConfig {
-    /// The cluster that this controller is part of; others are refused (104).
+    /// The cluster id. Nodes with another id get `INCONSISTENT_CLUSTER_ID`.
     pub cluster_id: String,
-    /// The controller's own facts.
+    /// Configuration of the controller node.
     pub node: NodeConfig,
-    /// The folder of its log and snapshots.
+    /// Directory for the metadata log and snapshots.
     pub folder: PathBuf,
-    /// Where the other voters of the configuration listen, as `host:port`.
+    /// Addresses of the configured voters, as `host:port`.
     pub peers: BTreeMap<NodeId, String>,
-    /// Where this controller listens, as `host:port`, where voters come and go: others learn it from its
-    /// messages. Empty in a fixed quorum.
+    /// The `host:port` advertised to peers in a dynamic quorum. Empty in a static quorum.
     pub address: String,
     /// The process's clock.
     pub clock: MonotonicClock,
-    /// The TLS of the listener, and of the way to the others.
+    /// TLS for inbound and outbound connections.
     pub security: ControlSecurity,
-    /// How long a clean stop waits for a successor, [`HANDOVER_PATIENCE`] as a rule.
+    /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
     pub handover_patience: Duration,
 }
 
-/// Why a controller did not start or stopped.
+/// A controller failed to start or stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// Its storage or its state is unusable.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The gRPC service did not start or failed.
-    #[error("the controller's service: {0}")]
+    #[error("controller gRPC service failed: {0}")]
     Service(String),
     /// The thread could not be started.
-    #[error("the controller's thread: {0}")]
+    #[error("cannot start the controller thread: {0}")]
     Thread(std::io::Error),
 }
 
-/// Why an in-process call has no reply of the controller.
+/// An in-process call produced no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallFailure {
-    /// More calls wait than the controller takes.
+    /// The controller's input queue is full.
     #[error("the controller is overloaded")]
     Overloaded,
-    /// The controller stopped; whether it decided is not known.
+    /// The controller stopped. The request may or may not have taken effect.
     #[error("the controller stopped")]
     Stopped,
 }
@@ -106,7 +107,7 @@ pub enum CallFailure {
 pub(crate) enum Input {
     Raft(Bytes),
     Unreachable(NodeId),
-    /// Where a controller says that it listens.
+    /// The address that a peer advertises.
     Address(NodeId, String),
     Call {
         context: RequestContext,
@@ -124,7 +125,7 @@ pub(crate) enum Input {
     Stop,
 }
 
-/// Talks to the controller of this process. Cheap to clone.
+/// A handle to the controller in this process. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
     inputs: SyncSender<Input>,
@@ -133,10 +134,10 @@ pub struct ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Asks this controller, whether it leads or not.
+    /// Sends a request to this controller, whether or not it is the leader.
     ///
     /// # Errors
-    /// [`CallFailure`] when it gives no reply.
+    /// If the controller is overloaded or has stopped.
     pub async fn call(
         &self,
         context: RequestContext,
@@ -148,10 +149,10 @@ impl ControllerHandle {
         receiver.await.map_err(|_| CallFailure::Stopped)
     }
 
-    /// The next committed metadata from `from` on, for the reader `observer` (-1: unnamed).
+    /// Reads committed metadata starting at `from`, on behalf of `observer` (-1 if anonymous).
     ///
     /// # Errors
-    /// [`CallFailure`] when it gives no reply; also when its storage cannot be read.
+    /// If the controller is overloaded, has stopped or cannot read its storage.
     pub async fn read_metadata(
         &self,
         from: Offset,
@@ -163,24 +164,24 @@ impl ControllerHandle {
         match receiver.await {
             Ok(Ok(read)) => Ok(read),
             Ok(Err(error)) => {
-                tracing::error!(%error, "the committed metadata could not be read");
+                tracing::error!(%error, "failed to read committed metadata");
                 Err(CallFailure::Stopped)
             }
             Err(_) => Err(CallFailure::Stopped),
         }
     }
 
-    /// The committed image of this controller.
+    /// Returns the committed image.
     ///
     /// # Errors
-    /// [`CallFailure`] when it gives no reply.
+    /// If the controller is overloaded or has stopped.
     pub async fn image(&self) -> Result<ClusterImage, CallFailure> {
         let (reply, receiver) = oneshot::channel();
         self.send(Input::Image(reply))?;
         receiver.await.map_err(|_| CallFailure::Stopped)
     }
 
-    /// Where this controller stands, and every change of it. Closed when it stopped.
+    /// Subscribes to status changes. The channel closes when the controller stops.
     pub fn status(&self) -> watch::Receiver<NodeStatus> {
         self.status.clone()
     }
@@ -191,10 +192,10 @@ impl ControllerHandle {
         while status.changed().await.is_ok() {}
     }
 
-    /// Hands in a quorum message; drops it when the controller is behind.
+    /// Queues a Raft input, or drops it if the queue is full.
     pub(crate) fn offer(&self, input: Input) {
         if let Err(TrySendError::Full(_)) = self.inputs.try_send(input) {
-            tracing::debug!("dropped a quorum input, the controller is behind");
+            tracing::debug!("dropped a Raft input: the controller's queue is full");
         }
     }
 
@@ -206,11 +207,11 @@ impl ControllerHandle {
     }
 }
 
-/// A running controller: its thread, its service and its streams to the others.
+/// A running controller: its thread, gRPC server and peer streams.
 #[derive(Debug)]
 pub struct ControllerHost {
     handle: ControllerHandle,
-    /// `None` once its end was heard of.
+    /// The thread's result. `None` once received.
     ended: Option<oneshot::Receiver<Result<(), HostError>>>,
     stop_service: Option<oneshot::Sender<()>>,
     service: tokio::task::JoinHandle<Result<(), HostError>>,
@@ -228,11 +229,11 @@ impl ControllerHost {
         Self::start_traced(config, listener, Arc::new(NoTrace)).await
     }
 
-    /// As [`ControllerHost::start`], and tells `trace` what the cluster decides while this controller
-    /// leads.
+    /// Like [`ControllerHost::start`], and emits metadata changes to `trace` while this controller
+    /// is the leader.
     ///
     /// # Errors
-    /// As [`ControllerHost::start`].
+    /// See [`ControllerHost::start`].
     pub async fn start_traced(
         config: HostConfig,
         listener: tokio::net::TcpListener,
@@ -249,20 +250,21 @@ impl ControllerHost {
             .name(format!("controller-{}", config.node.quorum.node_id))
             .spawn(move || run_thread(&runtime, config, trace, feedback, &queue, started, end))
             .map_err(HostError::Thread)?;
-        let stopped_early = || HostError::Service("the thread ended while it started".to_owned());
+        let stopped_early =
+            || HostError::Service("the controller thread exited during startup".to_owned());
         let status = on_start.await.map_err(|_| stopped_early())??;
         let handle = ControllerHandle { inputs, status, cluster_id };
         let (stop_service, service_stops) = oneshot::channel();
-        let service = tokio::spawn(server::serve(handle.clone(), listener, tls, service_stops));
+        let service = server::spawn(handle.clone(), listener, tls, service_stops);
         Ok(Self { handle, ended: Some(ended), stop_service: Some(stop_service), service })
     }
 
-    /// Talks to this controller within the process.
+    /// Returns a handle for in-process calls.
     pub fn handle(&self) -> ControllerHandle {
         self.handle.clone()
     }
 
-    /// Waits until the controller ends by itself, which it only does on a final error. Told once.
+    /// Waits for a fatal error. It is returned once; later calls never complete.
     pub async fn wait_for_failure(&mut self) -> HostError {
         let Some(ended) = &mut self.ended else {
             return std::future::pending().await;
@@ -271,14 +273,14 @@ impl ControllerHost {
         self.ended = None;
         match result {
             Ok(Err(error)) => error,
-            _ => HostError::Service("the controller's thread ended".to_owned()),
+            _ => HostError::Service("the controller thread exited".to_owned()),
         }
     }
 
-    /// Stops cleanly: leadership is handed over first where there is somebody to take it.
+    /// Shuts down, first transferring leadership if a successor is available.
     ///
     /// # Errors
-    /// What the controller failed with, if it did.
+    /// The controller's fatal error, if it had one.
     pub async fn stop(mut self) -> Result<(), HostError> {
         let mut input = Input::Stop;
         // The queue may be full for a moment.
@@ -293,7 +295,7 @@ impl ControllerHost {
         if let Some(stop) = self.stop_service.take() {
             let _ = stop.send(());
         }
-        // Streams of brokers end with the service's task.
+        // Broker streams end with the server task.
         let _ = tokio::time::timeout(Duration::from_millis(200), &mut self.service).await;
         self.service.abort();
         ended
@@ -330,7 +332,7 @@ fn run_thread(
         }
     };
     let (status, status_receiver) = watch::channel(node.status());
-    let links = Links {
+    let peer_context = PeerContext {
         runtime: runtime.clone(),
         cluster_id: config.cluster_id,
         me: config.node.quorum.node_id,
@@ -338,8 +340,8 @@ fn run_thread(
         tls: config.security.client,
         feedback,
     };
-    let mut peers = Peers::connect(links, &config.peers);
-    peers.learn_voters(node.quorum().voter_set());
+    let mut peers = Peers::connect(peer_context, &config.peers);
+    peers.update_voters(node.quorum().voter_set());
     let mut thread = Thread {
         node,
         clock,
@@ -353,7 +355,7 @@ fn run_thread(
         },
         next_token: 0,
         stopping: None,
-        handover_patience: config.handover_patience,
+        handover_timeout: config.handover_patience,
     };
     if started.send(Ok(status_receiver)).is_err() {
         return;
@@ -362,7 +364,7 @@ fn run_thread(
     if let Err(error) = &result {
         tracing::error!(%error, "the controller stopped");
     }
-    // The storage is closed before anybody hears of the end.
+    // Close the storage before reporting the exit.
     drop(thread);
     let _ = end.send(result.map_err(HostError::from));
 }
@@ -374,16 +376,16 @@ struct Thread {
     effects: Effects,
     next_token: u64,
     stopping: Option<Stopping>,
-    handover_patience: Duration,
+    handover_timeout: Duration,
 }
 
-/// A controller that leaves once another leads, or nobody is there to.
+/// A shutdown in progress. It completes when leadership has moved or no successor is left.
 struct Stopping {
-    /// For so long at most.
-    until: Instant,
-    /// Those that could not be reached since and do not count as successors: nodes that are told to stop
-    /// together must not wait for each other.
-    lost: BTreeSet<NodeId>,
+    /// When to stop waiting for the transfer.
+    deadline: Instant,
+    /// Peers found unreachable since shutdown began. They are excluded as successors, so that nodes
+    /// stopping together do not wait for each other.
+    unreachable: BTreeSet<NodeId>,
 }
 
 impl Thread {
@@ -395,14 +397,15 @@ impl Thread {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
-            for _ in 1..INPUTS_AT_ONCE {
+            for _ in 1..MAX_INPUT_BATCH {
                 let Ok(input) = queue.try_recv() else { break };
                 self.on_input(input)?;
             }
             let now = self.clock.now();
             self.node.on_tick(now);
             let has_successor = self.stopping.as_ref().map(|stopping| {
-                now.monotonic < stopping.until && self.node.resign(&stopping.lost, now).is_some()
+                now.monotonic < stopping.deadline
+                    && self.node.resign(&stopping.unreachable, now).is_some()
             });
             self.node.drain(now, &mut self.effects)?;
             let status = self.node.status();
@@ -424,11 +427,11 @@ impl Thread {
             Input::Unreachable(peer) => {
                 self.node.report_unreachable(peer);
                 if let Some(stopping) = &mut self.stopping {
-                    stopping.lost.insert(peer);
+                    stopping.unreachable.insert(peer);
                 }
             }
             Input::Address(id, address) if self.node.quorum().config().is_dynamic => {
-                self.effects.peers.hear_of(id, &address);
+                self.effects.peers.add_advertised_address(id, &address);
             }
             Input::Address(..) => {}
             Input::Call { context, api_version, body, reply } => {
@@ -445,8 +448,8 @@ impl Thread {
                 let _ = reply.send(self.node.image().clone());
             }
             Input::Stop => {
-                let until = now.monotonic + self.handover_patience;
-                self.stopping.get_or_insert(Stopping { until, lost: BTreeSet::new() });
+                let deadline = now.monotonic + self.handover_timeout;
+                self.stopping.get_or_insert(Stopping { deadline, unreachable: BTreeSet::new() });
             }
         }
         Ok(())
@@ -467,17 +470,17 @@ impl NodeSink for Effects {
     }
 
     fn voters(&mut self, voters: &VoterSet) {
-        self.peers.learn_voters(voters);
+        self.peers.update_voters(voters);
     }
 
     fn reply(&mut self, token: ReplyToken, reply: Reply) {
         if let Some(waiting) = self.waiting.remove(&token.0) {
-            // The asker may have given up.
+            // The caller may have timed out.
             let _ = waiting.send(reply);
         }
     }
 
-    // Readers of the metadata follow the status and read from the log at their own pace.
+    // Metadata readers watch the status and read the log at their own pace.
     fn committed(&mut self, _offset: Offset, _epoch: LeaderEpoch, _records: &[MetadataRecord]) {}
 
     fn replaced(&mut self, _image: &ClusterImage) {}

@@ -1,6 +1,7 @@
-//! Connections to the controller's port, once they speak: a peer that connects and says nothing, or
-//! speaks something else than HTTP/2, costs a socket for a few seconds and no more. Those that fall silent
-//! later are found by HTTP/2's own pings.
+//! Accepts connections on the controller port and yields those that complete a handshake.
+//!
+//! A peer that sends nothing, or something other than HTTP/2, holds a socket for a few seconds at
+//! most. HTTP/2 keep-alive pings detect peers that go silent later.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,29 +14,29 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_stream::Stream;
 
-use super::secure::ControlStream;
+use super::tls::ControlStream;
 
-/// What every HTTP/2 client says first.
+/// The HTTP/2 client connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// How long a connection may take to say it.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause between two looks at a connection that has said a part of it.
-const PAUSE: Duration = Duration::from_millis(10);
+/// Time allowed for the preface or the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Polling interval while the preface is incomplete.
+const PEEK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The connections of a listener that speak. The port is free once this is dropped.
-pub(super) struct Speaking {
+/// A stream of established connections. Dropping it closes the listener.
+pub(super) struct Incoming {
     listener: TcpListener,
     tls: Option<Acceptor>,
-    listening_to: JoinSet<Option<ControlStream>>,
+    handshakes: JoinSet<Option<ControlStream>>,
 }
 
-impl Speaking {
-    pub(super) fn on(listener: TcpListener, tls: Option<Acceptor>) -> Self {
-        Self { listener, tls, listening_to: JoinSet::new() }
+impl Incoming {
+    pub(super) fn new(listener: TcpListener, tls: Option<Acceptor>) -> Self {
+        Self { listener, tls, handshakes: JoinSet::new() }
     }
 }
 
-impl Stream for Speaking {
+impl Stream for Incoming {
     type Item = io::Result<ControlStream>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -43,24 +44,24 @@ impl Stream for Speaking {
             match accepted {
                 Ok((stream, peer)) => {
                     let tls = self.tls.clone();
-                    self.listening_to.spawn(once_it_speaks(stream, peer, tls));
+                    self.handshakes.spawn(await_handshake(stream, peer, tls));
                 }
                 Err(error) => return Poll::Ready(Some(Err(error))),
             }
         }
         loop {
-            match self.listening_to.poll_join_next(context) {
+            match self.handshakes.poll_join_next(context) {
                 Poll::Ready(Some(Ok(Some(stream)))) => return Poll::Ready(Some(Ok(stream))),
                 Poll::Ready(Some(_)) => {}
-                // Without any, the listener wakes this.
+                // With no handshake in progress, the listener wakes this task.
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,
             }
         }
     }
 }
 
-/// Under TLS, whoever agrees on keys in time speaks.
-async fn once_it_speaks(
+/// Waits for the TLS handshake or, on a plaintext listener, the HTTP/2 preface.
+async fn await_handshake(
     stream: TcpStream,
     peer: SocketAddr,
     tls: Option<Acceptor>,
@@ -68,26 +69,27 @@ async fn once_it_speaks(
     stream.set_nodelay(true).ok()?;
     match tls {
         None => {
-            let speaks = tokio::time::timeout(PATIENCE, speaks_http2(&stream)).await;
-            speaks.unwrap_or(false).then_some(ControlStream::Plain(stream))
+            let is_http2 =
+                tokio::time::timeout(HANDSHAKE_TIMEOUT, has_http2_preface(&stream)).await;
+            is_http2.unwrap_or(false).then_some(ControlStream::Plain(stream))
         }
         Some(acceptor) => {
             let accepting = acceptor.accept_node(stream, peer);
-            let stream = tokio::time::timeout(PATIENCE, accepting).await.ok()??;
+            let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.ok()??;
             Some(ControlStream::Tls(Box::new(stream)))
         }
     }
 }
 
-/// Whether the first bytes are the preface; they stay unread.
-async fn speaks_http2(stream: &TcpStream) -> bool {
+/// Checks for the preface without consuming it.
+async fn has_http2_preface(stream: &TcpStream) -> bool {
     let mut first = [0; PREFACE.len()];
     loop {
         match stream.peek(&mut first).await {
             Ok(0) | Err(_) => return false,
             Ok(count) if first[..count] != PREFACE[..count] => return false,
             Ok(count) if count == PREFACE.len() => return true,
-            Ok(_) => tokio::time::sleep(PAUSE).await,
+            Ok(_) => tokio::time::sleep(PEEK_INTERVAL).await,
         }
     }
 }

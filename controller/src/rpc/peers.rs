@@ -1,9 +1,10 @@
-//! The streams to the other controllers: one task each, connected when there is something to send.
-//! A queue that is full, and whatever waits while a peer cannot be reached, is dropped: the quorum
-//! repeats what matters, and an old message is worth less than the next one.
+//! Outbound Raft streams: one task per peer, connected on demand.
 //!
-//! Where a controller listens is told by the configuration, by the log that names the voters, and by itself;
-//! each may be out of date. Whoever cannot be reached at one address is tried at the next.
+//! Messages are dropped when a queue is full or a peer is unreachable. Raft retransmits, and a
+//! fresh message is more useful than a stale one.
+//!
+//! A peer's address comes from the configuration, the voters record or the peer itself. Any of
+//! these may be stale, so a failed connection moves on to the next address.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,49 +25,49 @@ use super::FRAME_PAYLOAD_BYTES;
 use super::host::Input;
 use super::proto::RaftFrame;
 use super::proto::control_client::ControlClient;
-use super::secure;
+use super::tls;
 
-/// More controllers than any quorum has; strangers beyond it are not answered.
+/// Limit on tracked peers, above any realistic quorum size. Further unknown senders get no replies.
 const MAX_PEERS: usize = 100;
-/// Messages that wait for one peer.
+/// Send queue capacity per peer, in messages.
 const QUEUE: usize = 256;
-/// Addresses that are remembered of one controller; the oldest goes for the next.
+/// Addresses kept per peer. The oldest is evicted first.
 const MAX_ADDRESSES: usize = 8;
-/// Frames handed to a stream before it must make room: flow control by the peer shows here.
+/// Frames buffered per stream before the peer's flow control applies backpressure.
 const FRAMES_IN_FLIGHT: usize = 8;
-const FIRST_BACKOFF: Duration = Duration::from_millis(10);
-const LONGEST_BACKOFF: Duration = Duration::from_millis(500);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a silent connection with an open stream is trusted.
+/// HTTP/2 keep-alive interval and timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// What every stream to another controller needs.
-pub(super) struct Links {
+/// Settings shared by all peer streams.
+pub(super) struct PeerContext {
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) cluster_id: String,
     pub(super) me: NodeId,
-    /// Where this controller listens, for those that do not know it yet; empty where all know each other.
+    /// The address advertised to peers. Empty in a static quorum.
     pub(super) address: String,
     pub(super) tls: Option<Connector>,
     pub(super) feedback: SyncSender<Input>,
 }
 
-/// Where one controller may be reached.
+/// Candidate addresses of one peer.
 #[derive(Debug, Default)]
 struct Addresses {
     known: Vec<String>,
-    /// The one to try next.
+    /// Index of the address to try next.
     current: usize,
 }
 
 impl Addresses {
-    /// Takes the word of the configuration or of the log: that one is tried first.
+    /// Makes an address from the configuration or the log the current one.
     fn prefer(&mut self, address: &str) {
         self.add(address);
         self.current = self.known.iter().position(|known| known == address).unwrap_or(0);
     }
 
-    /// Keeps `address` for when the current one fails, which stays.
+    /// Adds a fallback address. Never evicts the current one.
     fn add(&mut self, address: &str) {
         if self.known.iter().any(|known| known == address) {
             return;
@@ -83,84 +84,87 @@ impl Addresses {
         self.known[self.current].clone()
     }
 
-    fn move_on(&mut self) {
+    fn try_next(&mut self) {
         self.current = (self.current + 1) % self.known.len();
     }
 }
 
-/// The way to one controller.
-struct Line {
-    /// What was said last by those that count, the configuration and the log.
-    told: String,
+/// A handle to one peer's send task.
+struct PeerHandle {
+    /// The latest address from the configuration or the log.
+    preferred_address: String,
     addresses: Arc<Mutex<Addresses>>,
     queue: mpsc::Sender<Bytes>,
 }
 
-/// The queues to all other controllers. Dropping it ends their tasks.
+/// Send queues to all peers. Dropping this ends their tasks.
 pub(super) struct Peers {
-    links: Links,
-    lines: BTreeMap<NodeId, Line>,
+    peer_context: PeerContext,
+    handles: BTreeMap<NodeId, PeerHandle>,
 }
 
 impl Peers {
-    pub(super) fn connect(links: Links, addresses: &BTreeMap<NodeId, String>) -> Self {
-        let mut peers = Self { links, lines: BTreeMap::new() };
+    pub(super) fn connect(peer_context: PeerContext, addresses: &BTreeMap<NodeId, String>) -> Self {
+        let mut peers = Self { peer_context, handles: BTreeMap::new() };
         for (id, address) in addresses {
-            peers.learn(*id, address);
+            peers.set_address(*id, address);
         }
         peers
     }
 
-    /// Takes the quorum's members as they are now. Who left can still be reached: it may ask what became
-    /// of it.
-    pub(super) fn learn_voters(&mut self, voters: &VoterSet) {
+    /// Updates addresses from the voter set. Removed members are kept so that they can be notified
+    /// of their removal.
+    pub(super) fn update_voters(&mut self, voters: &VoterSet) {
         for member in voters.members() {
             if let Some(endpoint) = member.endpoints.first() {
-                self.learn(member.node_id, &endpoint.address());
+                self.set_address(member.node_id, &endpoint.address());
             }
         }
     }
 
-    /// Takes what a controller says of itself: for a stranger there is nothing else, and who is known may have
-    /// moved.
-    pub(super) fn hear_of(&mut self, id: NodeId, address: &str) {
+    /// Records a peer's advertised address. It is the only one for an unknown peer, and a fallback
+    /// in case a known peer has moved.
+    pub(super) fn add_advertised_address(&mut self, id: NodeId, address: &str) {
         if address.is_empty() {
             return;
         }
-        match self.lines.get(&id) {
-            Some(line) => line.addresses.lock().add(address),
-            None if self.lines.len() < MAX_PEERS => self.learn(id, address),
+        match self.handles.get(&id) {
+            Some(peer_handle) => peer_handle.addresses.lock().add(address),
+            None if self.handles.len() < MAX_PEERS => self.set_address(id, address),
             None => {}
         }
     }
 
-    fn learn(&mut self, id: NodeId, address: &str) {
-        let known = self.lines.get(&id);
-        if known.is_some_and(|line| line.told == address) || id == self.links.me {
+    fn set_address(&mut self, id: NodeId, address: &str) {
+        let known = self.handles.get(&id);
+        if known.is_some_and(|peer_handle| peer_handle.preferred_address == address)
+            || id == self.peer_context.me
+        {
             return;
         }
-        let addresses = known.map(|line| line.addresses.clone()).unwrap_or_default();
+        let addresses = known.map(|peer_handle| peer_handle.addresses.clone()).unwrap_or_default();
         addresses.lock().prefer(address);
         let (queue, messages) = mpsc::channel(QUEUE);
         let peer = Peer {
             id,
-            me: self.links.me,
-            cluster_id: self.links.cluster_id.clone(),
-            own_address: self.links.address.clone(),
+            me: self.peer_context.me,
+            cluster_id: self.peer_context.cluster_id.clone(),
+            own_address: self.peer_context.address.clone(),
             addresses: addresses.clone(),
-            tls: self.links.tls.clone(),
+            tls: self.peer_context.tls.clone(),
             messages,
-            feedback: self.links.feedback.clone(),
+            feedback: self.peer_context.feedback.clone(),
         };
-        self.links.runtime.spawn(peer.run());
-        self.lines.insert(id, Line { told: address.to_owned(), addresses, queue });
+        self.peer_context.runtime.spawn(peer.run());
+        self.handles
+            .insert(id, PeerHandle { preferred_address: address.to_owned(), addresses, queue });
     }
 
     pub(super) fn send(&self, to: NodeId, message: Bytes) {
-        if let Some(line) = self.lines.get(&to)
-            && line.queue.try_send(message).is_err()
+        if let Some(peer_handle) = self.handles.get(&to)
+            && peer_handle.queue.try_send(message).is_err()
         {
-            tracing::debug!(%to, "dropped a quorum message, its queue is full");
+            tracing::debug!(%to, "dropped a Raft message: the send queue is full");
         }
     }
 }
@@ -178,33 +182,33 @@ struct Peer {
 
 impl Peer {
     async fn run(mut self) {
-        let mut backoff = FIRST_BACKOFF;
+        let mut backoff = INITIAL_BACKOFF;
         while let Some(first) = self.messages.recv().await {
             let address = self.addresses.lock().current();
             match connect(&address, self.tls.as_ref()).await {
                 Ok(client) => {
-                    backoff = FIRST_BACKOFF;
+                    backoff = INITIAL_BACKOFF;
                     let ended = self.stream(client, first).await;
                     tracing::debug!(peer = %self.id, reason = ended.message(), "quorum stream ended");
                     if ended.code() == tonic::Code::FailedPrecondition {
-                        tracing::error!(%address, reason = ended.message(), "refused by another controller");
-                        self.addresses.lock().move_on();
+                        tracing::error!(%address, reason = ended.message(), "peer controller rejected the Raft stream");
+                        self.addresses.lock().try_next();
                     }
                 }
                 Err(error) => {
-                    tracing::debug!(peer = %self.id, %address, %error, "peer not reachable");
-                    self.addresses.lock().move_on();
-                    backoff = (backoff * 2).min(LONGEST_BACKOFF);
+                    tracing::debug!(peer = %self.id, %address, %error, "peer unreachable");
+                    self.addresses.lock().try_next();
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
             }
-            // At most one report per attempt, and none that waits for the controller's thread.
+            // Report once per attempt, without blocking on the controller thread.
             let _ = self.feedback.try_send(Input::Unreachable(self.id));
             tokio::time::sleep(backoff).await;
             while self.messages.try_recv().is_ok() {}
         }
     }
 
-    /// `message` in frames that fit.
+    /// Splits `message` into frames.
     fn split(&self, mut message: Bytes) -> Vec<RaftFrame> {
         let mut frames = Vec::new();
         loop {
@@ -218,7 +222,7 @@ impl Peer {
         }
     }
 
-    /// Sends `first` and all that follows until the stream breaks; says why it did.
+    /// Sends `first` and subsequent messages until the stream fails, and returns the reason.
     async fn stream(&mut self, mut client: ControlClient<Channel>, first: Bytes) -> Status {
         let (frames, receiver) = mpsc::channel(FRAMES_IN_FLIGHT);
         let mut call = std::pin::pin!(client.raft(ReceiverStream::new(receiver)));
@@ -229,7 +233,7 @@ impl Peer {
                 None => tokio::select! {
                     message = self.messages.recv() => match message {
                         Some(message) => message,
-                        None => return Status::cancelled("this controller stops"),
+                        None => return Status::cancelled("controller is shutting down"),
                     },
                     ended = &mut call => return reason(ended),
                 },
@@ -247,10 +251,10 @@ impl Peer {
 }
 
 fn reason<T>(ended: Result<T, Status>) -> Status {
-    ended.err().unwrap_or_else(|| Status::unavailable("the peer closed it"))
+    ended.err().unwrap_or_else(|| Status::unavailable("closed by peer"))
 }
 
-/// An endpoint of the control plane at `host:port`, set up for small messages that must not wait.
+/// Builds an endpoint for `host:port`, tuned for small, latency-sensitive messages.
 pub(crate) fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
         .tcp_nodelay(true)
@@ -263,7 +267,7 @@ async fn connect(
     address: &str,
     tls: Option<&Connector>,
 ) -> Result<ControlClient<Channel>, tonic::transport::Error> {
-    Ok(ControlClient::new(secure::connect(endpoint(address)?, tls).await?))
+    Ok(ControlClient::new(tls::connect(endpoint(address)?, tls).await?))
 }
 
 #[cfg(test)]
@@ -271,17 +275,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_controller_that_moves_for_ever_is_found_at_its_last_address() {
+    fn latest_address_is_kept_after_many_address_changes() {
         let mut addresses = Addresses::default();
         addresses.prefer("configured");
         addresses.prefer("logged");
         for at in 0..100 {
             addresses.add(&at.to_string());
-            assert_eq!(addresses.current(), "logged", "it works still");
+            assert_eq!(addresses.current(), "logged", "the working address is retained");
         }
         assert_eq!(addresses.known.len(), MAX_ADDRESSES);
         let tried = (0..MAX_ADDRESSES).map(|_| {
-            addresses.move_on();
+            addresses.try_next();
             addresses.current()
         });
         assert!(tried.collect::<Vec<_>>().contains(&"99".to_owned()));

@@ -1,5 +1,5 @@
-//! The Control service over one controller: checks the cluster id, turns bytes into inputs and
-//! replies into bytes. Nothing here waits for the disk or holds a lock.
+//! The gRPC Control service: checks the cluster id, decodes requests and encodes replies. It never
+//! blocks on the disk or holds a lock.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::host::{CallFailure, ControllerHandle, HostError, Input};
-use super::incoming::Speaking;
+use super::incoming::Incoming;
 use super::proto::control_server::{Control, ControlServer};
 use super::proto::metadata_frame::Frame;
 use super::proto::{
@@ -26,14 +26,26 @@ use super::{
 use crate::node::{MetadataRead, NodeStatus, Reply};
 use crate::state::RequestContext;
 
-/// Frames of one metadata stream that wait for its reader.
+/// Frames buffered per metadata stream.
 const METADATA_QUEUE: usize = 16;
-/// About how much of the log is read for one stream at a time, in bytes.
+/// Approximate size of one log read for a metadata stream.
 const METADATA_READ_BYTES: u64 = 1024 * 1024;
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// Serves until `stop` fires or is dropped.
-pub(super) async fn serve(
+/// Starts the gRPC server, which runs until `stop` fires or is dropped.
+///
+/// Not `async`: the body of an `async fn` is compiled again in each crate that awaits it, and this
+/// one contains a whole HTTP/2 server.
+pub(super) fn spawn(
+    handle: ControllerHandle,
+    listener: tokio::net::TcpListener,
+    tls: Option<crate::handshake::Acceptor>,
+    stop: oneshot::Receiver<()>,
+) -> tokio::task::JoinHandle<Result<(), HostError>> {
+    tokio::spawn(serve(handle, listener, tls, stop))
+}
+
+async fn serve(
     handle: ControllerHandle,
     listener: tokio::net::TcpListener,
     tls: Option<crate::handshake::Acceptor>,
@@ -45,7 +57,7 @@ pub(super) async fn serve(
     Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
-        .serve_with_incoming_shutdown(service, Speaking::on(listener, tls), async {
+        .serve_with_incoming_shutdown(service, Incoming::new(listener, tls), async {
             let _ = stop.await;
         })
         .await
@@ -57,15 +69,16 @@ struct Service {
 }
 
 impl Service {
-    /// Kafka's 104 as a gRPC status: a node of another cluster is told so and goes away.
+    /// Rejects a node from another cluster with `INCONSISTENT_CLUSTER_ID`, as a gRPC status.
     fn check_cluster(&self, cluster_id: &str) -> Result<(), Status> {
         if cluster_id == &*self.handle.cluster_id {
             return Ok(());
         }
         let own = &self.handle.cluster_id;
         let code = ErrorCode::InconsistentClusterId.kafka_name();
-        let message = format!("{code}: this is cluster {own}, not {cluster_id}");
-        tracing::warn!(%message, "refused a node of another cluster");
+        let message =
+            format!("{code}: cluster id {cluster_id} does not match this cluster's id {own}");
+        tracing::warn!(%message, "rejected a node from another cluster");
         Err(Status::failed_precondition(message))
     }
 }
@@ -81,7 +94,7 @@ impl Control for Service {
         let mut is_known = false;
         let mut stopped = std::pin::pin!(self.handle.stopped());
         loop {
-            // A stopped controller's streams end with it, so that its peers look for the next one.
+            // End the stream when the controller stops, so that the peer reconnects.
             let frame = tokio::select! {
                 frame = frames.message() => frame?,
                 () = &mut stopped => return Err(Status::unavailable("the controller stopped")),
@@ -97,7 +110,7 @@ impl Control for Service {
                 continue;
             }
             if assembled.len() + frame.payload.len() > MAX_RAFT_MESSAGE_BYTES {
-                return Err(Status::resource_exhausted("a quorum message is too large"));
+                return Err(Status::resource_exhausted("Raft message exceeds the size limit"));
             }
             assembled.extend_from_slice(&frame.payload);
             if !frame.more {
@@ -113,14 +126,15 @@ impl Control for Service {
         let version = i16::try_from(request.api_version).unwrap_or(-1);
         let api_key = i16::try_from(request.api_key).ok().and_then(ApiKey::from_i16);
         let Some(api_key) = api_key.filter(|key| key.valid_versions().contains(&version)) else {
-            let text = format!("api {} version {version}", request.api_key);
-            return Ok(Response::new(self.refusal(ErrorCode::UnsupportedVersion, text)));
+            let text = format!("unsupported API key {} or version {version}", request.api_key);
+            return Ok(Response::new(self.error_response(ErrorCode::UnsupportedVersion, text)));
         };
         let body = match RequestBody::from_bytes(api_key, version, request.body) {
             Ok(body) => body,
             Err(error) => {
-                let refusal = self.refusal(ErrorCode::InvalidRequest, error.to_string());
-                return Ok(Response::new(refusal));
+                let error_response =
+                    self.error_response(ErrorCode::InvalidRequest, error.to_string());
+                return Ok(Response::new(error_response));
             }
         };
         let context = request_context(request.context.unwrap_or_default());
@@ -149,7 +163,7 @@ impl Control for Service {
 }
 
 impl Service {
-    fn refusal(&self, code: ErrorCode, message: String) -> CallResponse {
+    fn error_response(&self, code: ErrorCode, message: String) -> CallResponse {
         let status = *self.handle.status().borrow();
         CallResponse {
             error_code: i32::from(code.code()),
@@ -162,32 +176,34 @@ impl Service {
 
     fn call_response(&self, version: i16, reply: Result<Reply, CallFailure>) -> CallResponse {
         match reply {
-            Ok(Reply::Answer(body)) => self.answer(version, &body),
+            Ok(Reply::Answer(body)) => self.success_response(version, &body),
             Ok(Reply::NotController { leader, epoch }) => CallResponse {
                 error_code: i32::from(ErrorCode::NotController.code()),
-                error_message: "this controller does not lead".to_owned(),
+                error_message: "not the active controller".to_owned(),
                 leader_id: leader.map_or(-1, NodeId::get),
                 leader_epoch: epoch,
                 body: Bytes::new(),
             },
-            Ok(Reply::Failed(code)) => self.refusal(code, "the controller refused".to_owned()),
+            Ok(Reply::Failed(code)) => {
+                self.error_response(code, "the controller rejected the request".to_owned())
+            }
             Err(error @ CallFailure::Overloaded) => {
-                self.refusal(ErrorCode::RequestTimedOut, error.to_string())
+                self.error_response(ErrorCode::RequestTimedOut, error.to_string())
             }
             Err(error @ CallFailure::Stopped) => {
-                self.refusal(ErrorCode::NotController, error.to_string())
+                self.error_response(ErrorCode::NotController, error.to_string())
             }
         }
     }
 
-    fn answer(&self, version: i16, body: &ResponseBody) -> CallResponse {
+    fn success_response(&self, version: i16, body: &ResponseBody) -> CallResponse {
         match body.to_bytes(version) {
             Ok(bytes) => {
-                let mut response = self.refusal(ErrorCode::None, String::new());
+                let mut response = self.error_response(ErrorCode::None, String::new());
                 response.body = bytes;
                 response
             }
-            Err(error) => self.refusal(ErrorCode::UnknownServerError, error.to_string()),
+            Err(error) => self.error_response(ErrorCode::UnknownServerError, error.to_string()),
         }
     }
 }
@@ -202,8 +218,8 @@ fn request_context(context: CallContext) -> RequestContext {
     }
 }
 
-/// Feeds one metadata stream: what is committed from an offset on, at the reader's pace, and the
-/// quorum's status first, after every change, and every few seconds.
+/// Feeds committed metadata to one stream at the reader's pace. The quorum status is sent first,
+/// after every change, and periodically as a heartbeat.
 struct MetadataReader {
     handle: ControllerHandle,
     next: Offset,
@@ -214,39 +230,39 @@ struct MetadataReader {
 impl MetadataReader {
     async fn run(mut self) {
         let mut statuses = self.handle.status();
-        let mut told = None;
+        let mut last_sent = None;
         loop {
             let status = *statuses.borrow_and_update();
             if !status.is_voter {
-                let refusal = Status::unavailable("this controller is no voter");
-                let _ = self.frames.send(Err(refusal)).await;
+                let error_response = Status::unavailable("this controller is not a voter");
+                let _ = self.frames.send(Err(error_response)).await;
                 return;
             }
-            if told != Some(status)
+            if last_sent != Some(status)
                 && self.send(Frame::Status(status_frame(&status))).await.is_err()
             {
                 return;
             }
-            told = Some(status);
-            match self.send_news().await {
+            last_sent = Some(status);
+            match self.send_updates().await {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(Ended) => return,
             }
             tokio::select! {
                 changed = statuses.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(METADATA_STATUS_INTERVAL) => told = None,
+                () = tokio::time::sleep(METADATA_STATUS_INTERVAL) => last_sent = None,
                 () = self.frames.closed() => return,
             }
         }
     }
 
-    /// Sends the next committed metadata; whether there was any.
-    async fn send_news(&mut self) -> Result<bool, Ended> {
+    /// Sends newly committed metadata and returns whether there was any.
+    async fn send_updates(&mut self) -> Result<bool, Ended> {
         let read = self.handle.read_metadata(self.next, METADATA_READ_BYTES, self.observer).await;
         match read {
             Ok(MetadataRead::Batches(batches)) => {
-                let has_news = !batches.is_empty();
+                let has_updates = !batches.is_empty();
                 for batch in batches {
                     self.next = Offset(batch.index as i64 + 1);
                     let frame = MetadataBatchFrame {
@@ -256,7 +272,7 @@ impl MetadataReader {
                     };
                     self.send(Frame::Batch(frame)).await?;
                 }
-                Ok(has_news)
+                Ok(has_updates)
             }
             Ok(MetadataRead::Snapshot { offset, epoch, mut data }) => {
                 loop {
@@ -282,7 +298,7 @@ impl MetadataReader {
     }
 }
 
-/// The reader went away or the controller stopped.
+/// The reader disconnected or the controller stopped.
 struct Ended;
 
 fn status_frame(status: &NodeStatus) -> MetadataStatus {

@@ -1,10 +1,11 @@
-//! A leader asks for another ISR (KIP-497). The checks and their order are H13; who may not join is
-//! H10 (fenced, shutting down, unregistered) and H11 (another registration than the leader judged).
+//! AlterPartition: a leader requests an ISR change (KIP-497). Validation follows Kafka's order
+//! (H13). A replica is ineligible if its broker is fenced, shutting down or unregistered (H10), or
+//! its broker epoch is stale (H11).
 
 use std::sync::Arc;
 
 use protocol::ErrorCode;
-use protocol::messages::alter_partition_request::PartitionData as Wanted;
+use protocol::messages::alter_partition_request::PartitionData as Requested;
 use protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
@@ -15,7 +16,7 @@ use super::ControllerState;
 use super::partition_change::Election;
 use crate::image::{LeaderRecoveryState, PartitionImage};
 
-/// A proposed member of an ISR, with the registration that the leader judged; -1 for none.
+/// A proposed ISR member and the broker epoch that the leader saw, or -1.
 type Member = (NodeId, BrokerEpoch);
 
 impl ControllerState {
@@ -33,10 +34,10 @@ impl ControllerState {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for wanted in &topic.partitions {
-                let answer = self.alter_partition(api_version, leader, topic.topic_id, wanted);
-                partitions.push(answer.unwrap_or_else(|error| PartitionData {
-                    partition_index: wanted.partition_index,
+            for requested in &topic.partitions {
+                let result = self.alter_partition(api_version, leader, topic.topic_id, requested);
+                partitions.push(result.unwrap_or_else(|error| PartitionData {
+                    partition_index: requested.partition_index,
                     error_code: error.code(),
                     ..Default::default()
                 }));
@@ -51,18 +52,18 @@ impl ControllerState {
         api_version: i16,
         sender: NodeId,
         topic_id: TopicId,
-        wanted: &Wanted,
+        requested: &Requested,
     ) -> Result<PartitionData, ErrorCode> {
-        let index = wanted.partition_index;
+        let index = requested.partition_index;
         let topic = self.image.topic(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partitions.get(&index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let members: Vec<Member> = if api_version >= 3 {
-            let members = wanted.new_isr_with_epochs.iter();
+            let members = requested.new_isr_with_epochs.iter();
             members.map(|member| (member.broker_id.into(), member.broker_epoch.into())).collect()
         } else {
-            wanted.new_isr.iter().map(|id| (NodeId(*id), BrokerEpoch::NONE)).collect()
+            requested.new_isr.iter().map(|id| (NodeId(*id), BrokerEpoch::NONE)).collect()
         };
-        let recovery = self.validate(sender, partition, wanted, &members)?;
+        let recovery = self.validate(sender, partition, requested, &members)?;
         self.elect(topic_id, index, Some(Election::Online), |builder| {
             builder.target_isr = members.iter().map(|(id, _)| *id).collect();
             builder.target_recovery = recovery;
@@ -70,8 +71,8 @@ impl ControllerState {
         let after = self.image.partition(topic_id, index).map(Arc::clone);
         let after = after.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if after.leader != sender {
-            // The change completed a reassignment that leaves the sender out (C07). It stands; the
-            // sender learns the rest from the metadata.
+            // The change completed a reassignment that removes the sender (C07). It still applies;
+            // the sender learns the new state from the metadata.
             return Err(ErrorCode::NewLeaderElected);
         }
         Ok(PartitionData {
@@ -85,21 +86,22 @@ impl ControllerState {
         })
     }
 
-    /// The checks of H13 behind the unknown topic and partition, in their order.
+    /// Validates a change to an existing partition, in Kafka's order (H13).
     fn validate(
         &self,
         sender: NodeId,
         partition: &PartitionImage,
-        wanted: &Wanted,
+        requested: &Requested,
         members: &[Member],
     ) -> Result<LeaderRecoveryState, ErrorCode> {
-        let leader_epoch = LeaderEpoch(wanted.leader_epoch);
-        let partition_epoch = PartitionEpoch(wanted.partition_epoch);
+        let leader_epoch = LeaderEpoch(requested.leader_epoch);
+        let partition_epoch = PartitionEpoch(requested.partition_epoch);
         if leader_epoch > partition.leader_epoch || partition_epoch > partition.partition_epoch {
-            // The sender knows more than this controller, which therefore is not the active one.
+            // The sender has newer metadata, so this controller cannot be the active one.
             return Err(ErrorCode::NotController);
         }
-        // With the bug on wrong (KIP-320): a leader that was deposed would set the ISR of today.
+        // Injected bug (KIP-320): without fencing, a deposed leader could overwrite the current
+        // ISR.
         let is_fencing = !bugs::is_on(Bug::NoEpochFencing);
         if is_fencing && leader_epoch < partition.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -111,13 +113,13 @@ impl ControllerState {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
         let is_subset = members.iter().enumerate().all(|(at, (id, _))| {
-            let is_repeated = members[..at].iter().any(|(earlier, _)| earlier == id);
-            partition.replicas.contains(id) && !is_repeated
+            let is_duplicate = members[..at].iter().any(|(earlier, _)| earlier == id);
+            partition.replicas.contains(id) && !is_duplicate
         });
         if !is_subset || !members.iter().any(|(id, _)| *id == sender) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let recovery = LeaderRecoveryState::from_code(wanted.leader_recovery_state)
+        let recovery = LeaderRecoveryState::from_code(requested.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
         if recovery == LeaderRecoveryState::Recovering
             && (members.len() > 1
@@ -132,15 +134,15 @@ impl ControllerState {
     }
 
     fn is_eligible(&self, partition: &PartitionImage, (id, epoch): Member) -> bool {
-        // A replica whose directory failed since the leader judged it is no more use than a fenced
-        // broker's (C08).
+        // A replica whose log directory has failed since the proposal is ineligible too (C08).
         let mut may_lead = self.image.may_lead(id, partition);
         if bugs::is_on(Bug::FencedReplicaJoins) {
-            may_lead = self.image.has_online_replica(id, partition); // wrong (KIP-841)
+            may_lead = self.image.has_online_replica(id, partition); // Injected bug (KIP-841).
         }
-        let is_any_start = epoch == BrokerEpoch::NONE || bugs::is_on(Bug::StaleBrokerEpochJoins); // wrong (KIP-903)
+        let skip_epoch_check =
+            epoch == BrokerEpoch::NONE || bugs::is_on(Bug::StaleBrokerEpochJoins); // Injected bug (KIP-903).
         self.image
             .broker(id)
-            .is_some_and(|broker| may_lead && (is_any_start || epoch == broker.epoch))
+            .is_some_and(|broker| may_lead && (skip_epoch_check || epoch == broker.epoch))
     }
 }

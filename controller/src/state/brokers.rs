@@ -1,6 +1,8 @@
-//! The life of a broker: registration (C02), heartbeats, fencing and unfencing (C01), controlled
-//! shutdown (C03), unregistration; failed log directories are in [`super::directories`] (C08). Keeps I11: a broker leaves every ISR that has another member in
-//! the batch that fences it or starts its shutdown.
+//! Broker lifecycle: registration (C02), heartbeats and fencing (C01), controlled shutdown (C03)
+//! and unregistration. [`super::directories`] handles log directory failures (C08).
+//!
+//! The batch that fences a broker or starts its shutdown also removes it from every ISR that has
+//! another member (INV-I11).
 
 use protocol::ErrorCode;
 use protocol::messages::{
@@ -13,7 +15,7 @@ use replication::time::{Instant, Now};
 use super::ControllerState;
 use crate::records::{BrokerChange, Endpoint, FeatureRange, Id, RegisterBroker, UnregisterBroker};
 
-/// Where a broker stands in its life.
+/// A broker's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BrokerControlState {
     Fenced,
@@ -44,8 +46,9 @@ impl ControllerState {
         if request.cluster_id != self.image.cluster_id() {
             return Err(ErrorCode::InconsistentClusterId);
         }
-        // Its epoch was an offset of the metadata that it followed. This one has not come that far, so it is
-        // another's: of controllers that were wiped and began anew, say, and none of the broker's logs is in it.
+        // A broker epoch is a metadata offset. One beyond this log's end comes from a different
+        // log, for example from before the controllers were wiped, so none of the broker's
+        // partitions exist here.
         if request.previous_broker_epoch >= self.next_offset.get() {
             return Err(ErrorCode::InconsistentClusterId);
         }
@@ -60,17 +63,17 @@ impl ControllerState {
         if let Some(old) = &existing
             && same.is_none()
             && !old.in_controlled_shutdown
-            && self.contacts.has_valid_session(id, old.epoch, now)
+            && self.sessions.has_valid_session(id, old.epoch, now)
         {
             return Err(ErrorCode::DuplicateBrokerRegistration);
         }
         let mut record = registration_record(request);
         if let Some(old) = same {
-            // A repeated request of the same process: its place in the cluster stays.
+            // A retry from the same process keeps its epoch and state.
             record.broker_epoch = old.epoch.get();
             record.fenced = old.fenced;
             record.in_controlled_shutdown = old.in_controlled_shutdown;
-            // What failed in this process's life stays so (C08).
+            // A failed directory stays offline until the broker restarts (C08).
             record.log_dirs.retain(|dir| old.log_dirs.contains(&Uuid::from(*dir)));
         } else {
             record.broker_epoch = self.next_offset.get();
@@ -78,23 +81,23 @@ impl ControllerState {
         }
         let broker_epoch = record.broker_epoch;
         if same.is_none() {
-            // What the former process knew may be gone with it (H11); what it wrote, unless it says that
-            // it ended the registration known here cleanly (C06).
-            self.contacts.forget(id);
+            // The previous incarnation's in-memory state is gone (H11). It may also have lost
+            // writes, unless it shut down cleanly in the epoch registered here (C06).
+            self.sessions.remove(id);
             let previous = BrokerEpoch(request.previous_broker_epoch);
             match &existing {
                 Some(former) if former.epoch == previous => self.remove_from_isrs(id),
-                _ => self.distrust(id),
+                _ => self.handle_unclean_shutdown(id),
             }
         }
         if same.is_none_or(|old| old.to_record() != record) {
-            self.decide(record);
+            self.emit(record);
         }
-        self.contacts.touch(id, broker_epoch.into(), now);
+        self.sessions.touch(id, broker_epoch.into(), now);
         Ok(broker_epoch)
     }
 
-    /// A broker must be able to work with every finalized feature that it names.
+    /// Each feature range that a broker lists must include the finalized level.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), ErrorCode> {
         let fits = request.features.iter().all(|feature| {
             let range = feature.min_supported_version..=feature.max_supported_version;
@@ -114,7 +117,7 @@ impl ControllerState {
                 return BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() };
             }
         };
-        self.contacts.touch(id, request.broker_epoch.into(), now.monotonic);
+        self.sessions.touch(id, request.broker_epoch.into(), now.monotonic);
         let mut request = request.clone();
         request.want_fence |= self.has_no_dir_left(id, &request.offline_log_dirs);
         let current = self.broker_state(id);
@@ -127,10 +130,10 @@ impl ControllerState {
             }
         }
         self.take_dirs_offline(id, &request.offline_log_dirs);
-        self.contacts.set_metadata_offset(id, Offset(request.current_metadata_offset));
+        self.sessions.set_metadata_offset(id, Offset(request.current_metadata_offset));
         if next == BrokerControlState::ShutdownNow {
-            // This process is gone; the next one need not wait for a session to end.
-            self.contacts.forget(id);
+            // End the session, so that the next incarnation can register immediately.
+            self.sessions.remove(id);
         }
         BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= request.broker_epoch,
@@ -172,8 +175,8 @@ impl ControllerState {
             Unfenced => Unfenced,
             ControlledShutdown if self.leads_any(id) => ControlledShutdown,
             ControlledShutdown | ShutdownNow => {
-                let needed = self.contacts.shutdown_offset(id).unwrap_or(self.image.offset());
-                let lowest = self.contacts.lowest_active_offset(&self.image);
+                let needed = self.sessions.shutdown_offset(id).unwrap_or(self.image.offset());
+                let lowest = self.sessions.lowest_active_offset(&self.image);
                 if lowest.is_none_or(|lowest| needed <= lowest) { ShutdownNow } else { current }
             }
         }
@@ -188,30 +191,30 @@ impl ControllerState {
         BrokerChange { broker_id: id.get(), broker_epoch: epoch, ..Default::default() }
     }
 
-    /// Fences a broker: first it leaves the ISRs and loses its leaderships, then it is marked.
+    /// Removes a broker from ISRs and leadership, then marks it fenced.
     pub(super) fn fence(&mut self, id: NodeId) {
-        self.contacts.end_shutdown(id);
+        self.sessions.end_shutdown(id);
         if self.image.broker(id).is_none_or(|broker| broker.fenced) {
             return;
         }
         self.remove_from_isrs(id);
-        self.decide(BrokerChange { fenced: Some(true), ..self.broker_change(id) });
+        self.emit(BrokerChange { fenced: Some(true), ..self.broker_change(id) });
     }
 
     fn unfence(&mut self, id: NodeId) {
-        self.decide(BrokerChange { fenced: Some(false), ..self.broker_change(id) });
+        self.emit(BrokerChange { fenced: Some(false), ..self.broker_change(id) });
         self.elect_for_leaderless_partitions();
     }
 
     fn begin_controlled_shutdown(&mut self, id: NodeId) {
-        self.contacts.begin_shutdown(id, self.next_offset);
-        self.decide(BrokerChange { in_controlled_shutdown: Some(true), ..self.broker_change(id) });
+        self.sessions.begin_shutdown(id, self.next_offset);
+        self.emit(BrokerChange { in_controlled_shutdown: Some(true), ..self.broker_change(id) });
         self.remove_from_isrs(id);
     }
 
     pub(super) fn fence_one_stale_broker(&mut self, now: Instant) {
-        if let Some(id) = self.contacts.stalest(&self.image, now) {
-            self.contacts.forget(id);
+        if let Some(id) = self.sessions.stalest(&self.image, now) {
+            self.sessions.remove(id);
             self.fence(id);
         }
     }
@@ -229,13 +232,13 @@ impl ControllerState {
             };
         };
         self.remove_from_isrs(id);
-        self.contacts.forget(id);
-        self.decide(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });
+        self.sessions.remove(id);
+        self.emit(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });
         UnregisterBrokerResponse::default()
     }
 }
 
-/// What the request says about the broker; epoch and fencing are for the caller.
+/// Builds the registration record. The caller sets the epoch and fencing state.
 fn registration_record(request: &BrokerRegistrationRequest) -> RegisterBroker {
     let endpoints = request.listeners.iter().map(|listener| Endpoint {
         listener: listener.name.clone(),

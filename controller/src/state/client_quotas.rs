@@ -1,9 +1,12 @@
-//! AlterClientQuotas (KIP-546): sets and removes quotas of users, client ids and addresses.
+//! AlterClientQuotas (KIP-546): sets and removes quotas for users, client ids and IP addresses.
 //!
-//! An entity's change applies as a whole or not at all, whatever becomes of the others. Answered is each entity
-//! once, at its first place. As in Kafka, of an entity that comes twice the first change applies and the answer
-//! says that there was another; one key twice within a change is refused with the same words and applies not at
-//! all. A part that comes twice counts by its last name. What is removed need not exist.
+//! Each entity's change is atomic and independent, and the response lists each entity once, in
+//! order of first appearance. Duplicates behave as in Kafka:
+//! - For a repeated entity, the first change applies but the response reports an error.
+//! - A repeated key within one change returns the same error and nothing applies.
+//! - For a repeated entity type, the last name wins.
+//!
+//! Removing a quota that does not exist succeeds.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +15,12 @@ use protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use protocol::messages::alter_client_quotas_response as response;
 use protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
+use super::duplicates::duplicates;
 use super::{ApiError, ControllerState, code_and_message};
+use crate::collections::insert_all;
 use crate::image::quota::{QuotaEntity, QuotaName, parse_address};
 
-/// What kind of number a key's value is.
+/// The numeric type of a quota value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Number {
     Long,
@@ -23,128 +28,126 @@ enum Number {
     Double,
 }
 
-const OF_CLIENTS: [(&str, Number); 4] = [
+const CLIENT_QUOTAS: [(&str, Number); 4] = [
     ("producer_byte_rate", Number::Long),
     ("consumer_byte_rate", Number::Long),
     ("request_percentage", Number::Double),
     ("controller_mutation_rate", Number::Double),
 ];
-const OF_ADDRESSES: [(&str, Number); 1] = [("connection_creation_rate", Number::Int)];
-/// What a whole number may miss being one by.
-const WHOLE: f64 = 1e-6;
+const IP_QUOTAS: [(&str, Number); 1] = [("connection_creation_rate", Number::Int)];
+/// The largest fractional part still accepted as an integer.
+const INTEGER_TOLERANCE: f64 = 1e-6;
 
-/// An entity as a request names it: part to name, the last one where a part comes twice.
-type Named = BTreeMap<String, Option<String>>;
+/// A requested entity, as a map from entity type to name. The last duplicate wins.
+type EntityNames = BTreeMap<String, Option<String>>;
 
 impl ControllerState {
     pub(super) fn on_alter_client_quotas(
         &mut self,
         request: &AlterClientQuotasRequest,
     ) -> AlterClientQuotasResponse {
-        self.deciding(request.validate_only, |state| {
-            let mut answers: Vec<(Named, Result<(), ApiError>)> = Vec::new();
-            let mut places: BTreeMap<Named, usize> = BTreeMap::new();
+        self.apply_or_validate(request.validate_only, |state| {
+            let mut results: Vec<(EntityNames, Result<(), ApiError>)> = Vec::new();
+            let mut positions: BTreeMap<EntityNames, usize> = BTreeMap::new();
             for entry in &request.entries {
-                let named = named(entry);
-                if let Some(place) = places.get(&named) {
-                    answers[*place].1 = Err(duplicate(&named));
+                let entity_names = entity_names(entry);
+                if let Some(position) = positions.get(&entity_names) {
+                    results[*position].1 = Err(duplicate(&entity_names));
                     continue;
                 }
-                let outcome = state.alter_quotas_of(&named, &entry.ops);
-                places.insert(named.clone(), answers.len());
-                answers.push((named, outcome));
+                let outcome = state.alter_quotas_of(&entity_names, &entry.ops);
+                positions.insert(entity_names.clone(), results.len());
+                results.push((entity_names, outcome));
             }
-            let entries = answers.into_iter().map(|(named, outcome)| {
+            let entries = results.into_iter().map(|(entity_names, outcome)| {
                 let (error_code, error_message) = code_and_message(outcome);
-                let entity = told(named);
+                let entity = response_entity(entity_names);
                 response::EntryData { error_code, error_message, entity, ..Default::default() }
             });
             AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
         })
     }
 
-    fn alter_quotas_of(&mut self, named: &Named, ops: &[OpData]) -> Result<(), ApiError> {
-        let mut keys: Vec<&str> = ops.iter().map(|op| op.key.as_str()).collect();
-        keys.sort_unstable();
-        if keys.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(duplicate(named));
+    fn alter_quotas_of(
+        &mut self,
+        entity_names: &EntityNames,
+        ops: &[OpData],
+    ) -> Result<(), ApiError> {
+        if !duplicates(ops.iter().map(|op| op.key.as_str())).is_empty() {
+            return Err(duplicate(entity_names));
         }
-        let entity = entity(named)?;
+        let entity = entity(entity_names)?;
         let known: &[(&str, Number)] =
-            if entity.ip.is_some() { &OF_ADDRESSES } else { &OF_CLIENTS };
+            if entity.ip.is_some() { &IP_QUOTAS } else { &CLIENT_QUOTAS };
         for op in ops.iter().filter(|op| !op.remove) {
             check_value(known, &op.key, op.value)?;
         }
         for op in ops {
             let current = self.image.quotas.get(&entity).and_then(|quotas| quotas.get(&op.key));
-            let wanted = (!op.remove).then_some(op.value);
-            if current.copied() != wanted {
-                self.decide(entity.record(&op.key, wanted));
+            let requested = (!op.remove).then_some(op.value);
+            if current.copied() != requested {
+                self.emit(entity.record(&op.key, requested));
             }
         }
         Ok(())
     }
 }
 
-fn named(entry: &EntryData) -> Named {
+fn entity_names(entry: &EntryData) -> EntityNames {
     let parts = entry.entity.iter();
-    parts.map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
+    insert_all(parts.map(|part| (part.entity_type.clone(), part.entity_name.clone())))
 }
 
-/// The entity in the answer: client id, user, address, as Kafka orders them; unknown parts after.
-fn told(named: Named) -> Vec<response::EntityData> {
-    let place = |kind: &str| match kind {
-        QuotaEntity::CLIENT_ID => 0,
-        QuotaEntity::USER => 1,
-        QuotaEntity::IP => 2,
-        _ => 3,
-    };
-    let mut parts: Vec<(String, Option<String>)> = named.into_iter().collect();
-    parts.sort_by_key(|(kind, _)| place(kind));
-    let told = parts.into_iter().map(|(entity_type, entity_name)| response::EntityData {
-        entity_type,
-        entity_name,
-        ..Default::default()
-    });
-    told.collect()
+/// Orders components as Kafka's response does: client id, user, IP, then unknown types.
+fn response_entity(mut entity_names: EntityNames) -> Vec<response::EntityData> {
+    let known = [QuotaEntity::CLIENT_ID, QuotaEntity::USER, QuotaEntity::IP]
+        .map(|kind| entity_names.remove_entry(kind));
+    let parts = known.into_iter().flatten().chain(entity_names);
+    parts
+        .map(|(entity_type, entity_name)| response::EntityData {
+            entity_type,
+            entity_name,
+            ..Default::default()
+        })
+        .collect()
 }
 
 fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
-fn duplicate(named: &Named) -> ApiError {
-    let parts: Vec<String> = named
+fn duplicate(entity_names: &EntityNames) -> ApiError {
+    let parts: Vec<String> = entity_names
         .iter()
         .map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")))
         .collect();
-    invalid(format!("the request changes [{}] more than once", parts.join(", ")))
+    invalid(format!("duplicate quota change for entity [{}]", parts.join(", ")))
 }
 
-fn entity(named: &Named) -> Result<QuotaEntity, ApiError> {
+fn entity(entity_names: &EntityNames) -> Result<QuotaEntity, ApiError> {
     let mut entity = QuotaEntity::default();
-    for (kind, name) in named {
+    for (kind, name) in entity_names {
         let part = match kind.as_str() {
             QuotaEntity::CLIENT_ID => &mut entity.client_id,
             QuotaEntity::USER => &mut entity.user,
             QuotaEntity::IP => &mut entity.ip,
-            _ => return Err(invalid(format!("{kind:?} is not something that quotas are for"))),
+            _ => return Err(invalid(format!("unknown quota entity type {kind:?}"))),
         };
         if name.as_deref() == Some("") {
-            return Err(invalid(format!("the name of a {kind} is empty")));
+            return Err(invalid(format!("the {kind} name must not be empty")));
         }
         *part = Some(QuotaName::of(name.as_deref()));
     }
-    if named.is_empty() {
-        return Err(invalid("a quota is for a user, a client id or an address"));
+    if entity_names.is_empty() {
+        return Err(invalid("a quota entity must specify a user, a client id or an IP address"));
     }
     let Some(ip) = &entity.ip else { return Ok(entity) };
     if entity.user.is_some() || entity.client_id.is_some() {
-        return Err(invalid("a quota of an address has no user and no client id"));
+        return Err(invalid("an IP quota cannot be combined with a user or client id"));
     }
     match ip.name() {
         Some(name) if parse_address(name).is_none() => {
-            Err(invalid(format!("{name} is not an address")))
+            Err(invalid(format!("{name} is not a valid IP address")))
         }
         _ => Ok(entity),
     }
@@ -152,13 +155,13 @@ fn entity(named: &Named) -> Result<QuotaEntity, ApiError> {
 
 fn check_value(known: &[(&str, Number)], key: &str, value: f64) -> Result<(), ApiError> {
     let Some((_, number)) = known.iter().find(|(known, _)| *known == key) else {
-        return Err(invalid(format!("{key:?} is not a quota of this kind of entity")));
+        return Err(invalid(format!("{key:?} is not a valid quota for this entity type")));
     };
     if !value.is_finite() {
-        return Err(invalid(format!("{key} is not a number")));
+        return Err(invalid(format!("{key} must be a finite number")));
     }
     if value <= 0.0 {
-        return Err(invalid(format!("{key} is not above 0")));
+        return Err(invalid(format!("{key} must be greater than 0")));
     }
     let largest = match number {
         Number::Long => i64::MAX as f64,
@@ -166,10 +169,10 @@ fn check_value(known: &[(&str, Number)], key: &str, value: f64) -> Result<(), Ap
         Number::Double => return Ok(()),
     };
     if value > largest {
-        return Err(invalid(format!("{key} is above {largest}")));
+        return Err(invalid(format!("{key} must not exceed {largest}")));
     }
-    if (value % 1.0).abs() > WHOLE {
-        return Err(invalid(format!("{key} is not a whole number")));
+    if (value % 1.0).abs() > INTEGER_TOLERANCE {
+        return Err(invalid(format!("{key} must be an integer")));
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! Dynamic configs of topics, brokers, groups and client metrics: single steps (KIP-339) and the older replacement of a
-//! resource's whole set. A resource's change applies as a whole or not at all.
+//! IncrementalAlterConfigs (KIP-339) and the legacy AlterConfigs, which replaces a resource's
+//! entire config. Covers topics, brokers, groups and client metrics. Changes are atomic per
+//! resource.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +15,8 @@ use protocol::messages::{
 use protocol::types::NodeId;
 use replication::time::Instant;
 
+use super::duplicates::duplicates;
 use super::eligible::MIN_INSYNC_REPLICAS;
-use super::repeats::repeated;
 use super::topics::invalid_name_reason;
 use super::{ApiError, ControllerState, code_and_message};
 use crate::config::{
@@ -26,7 +27,7 @@ use crate::config::{
 use crate::image::ConfigMap;
 use crate::records::Config;
 
-/// One step of one key, by Kafka's number.
+/// An incremental config operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
     Set,
@@ -47,17 +48,17 @@ impl Operation {
     }
 }
 
-/// One key's step as a request gives it.
-struct Step<'a> {
+/// A requested operation on one key.
+struct ConfigOp<'a> {
     key: &'a str,
-    /// `None` for one that does not exist.
+    /// `None` for an unknown operation code.
     operation: Option<Operation>,
     value: Option<&'a str>,
 }
 
-impl<'a> Step<'a> {
+impl<'a> ConfigOp<'a> {
     fn of(config: &'a incremental::AlterableConfig) -> Self {
-        Step {
+        ConfigOp {
             key: &config.name,
             operation: Operation::from_code(config.config_operation),
             value: config.value.as_deref(),
@@ -66,11 +67,11 @@ impl<'a> Step<'a> {
 
     fn setting(config: &'a AlterableConfig) -> Self {
         let value = config.value.as_deref();
-        Step { key: &config.name, operation: Some(Operation::Set), value }
+        ConfigOp { key: &config.name, operation: Some(Operation::Set), value }
     }
 }
 
-/// The keys of a resource that get a new value, or none.
+/// New values by key. `None` deletes the key.
 type Changes = BTreeMap<String, Option<String>>;
 
 impl ControllerState {
@@ -79,24 +80,25 @@ impl ControllerState {
         request: &IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         let resources = &request.resources;
-        let responses = self.deciding(request.validate_only, |state| {
+        let responses = self.apply_or_validate(request.validate_only, |state| {
             let mut responses = Vec::with_capacity(resources.len());
             let names = resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
-            let repeated = repeated(names);
-            // A step that does not exist makes nonsense of the whole request, not of its resource alone.
+            let duplicates = duplicates(names);
+            // An unknown operation fails the whole request, not just its resource.
             let mut operations = resources.iter().flat_map(|resource| &resource.configs);
             let has_unknown =
                 operations.any(|config| Operation::from_code(config.config_operation).is_none());
             for resource in resources {
                 let key = (resource.resource_type, resource.resource_name.as_str());
-                let outcome = once(repeated.contains(&key)).and_then(|()| {
-                    let steps: Vec<Step<'_>> = resource.configs.iter().map(Step::of).collect();
-                    check_steps(&steps)?;
+                let outcome = check_unique(duplicates.contains(&key)).and_then(|()| {
+                    let ops: Vec<ConfigOp<'_>> =
+                        resource.configs.iter().map(ConfigOp::of).collect();
+                    check_ops(&ops)?;
                     if has_unknown {
                         return Err(ErrorCode::UnknownServerError.into());
                     }
                     let target = state.config_resource(key.0, key.1)?;
-                    let changes = state.incremental_changes(&target, &steps)?;
+                    let changes = state.incremental_changes(&target, &ops)?;
                     state.change_configs(&target, changes)
                 });
                 let (error_code, error_message) = code_and_message(outcome);
@@ -118,18 +120,19 @@ impl ControllerState {
         request: &AlterConfigsRequest,
     ) -> AlterConfigsResponse {
         let resources = &request.resources;
-        let responses = self.deciding(request.validate_only, |state| {
+        let responses = self.apply_or_validate(request.validate_only, |state| {
             let mut responses = Vec::with_capacity(resources.len());
             let names = resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
-            let repeated = repeated(names);
+            let duplicates = duplicates(names);
             for resource in resources {
                 let key = (resource.resource_type, resource.resource_name.as_str());
-                let outcome = once(repeated.contains(&key)).and_then(|()| {
-                    let steps: Vec<Step<'_>> = resource.configs.iter().map(Step::setting).collect();
-                    check_steps(&steps)?;
+                let outcome = check_unique(duplicates.contains(&key)).and_then(|()| {
+                    let ops: Vec<ConfigOp<'_>> =
+                        resource.configs.iter().map(ConfigOp::setting).collect();
+                    check_ops(&ops)?;
                     let target = state.config_resource(key.0, key.1)?;
-                    let mut changes = state.incremental_changes(&target, &steps)?;
-                    // What the request leaves out is removed.
+                    let mut changes = state.incremental_changes(&target, &ops)?;
+                    // Keys omitted from the request are deleted.
                     for key in state.image.configs(&target).into_iter().flat_map(ConfigMap::keys) {
                         changes.entry(key.clone()).or_insert(None);
                     }
@@ -149,7 +152,7 @@ impl ControllerState {
         AlterConfigsResponse { responses, ..Default::default() }
     }
 
-    /// The resource a request names, if it exists.
+    /// Validates and resolves a requested resource.
     fn config_resource(&self, kind: i8, name: &str) -> Result<ConfigResource, ApiError> {
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidRequest, text);
         let kind = ConfigResourceType::from_code(kind)
@@ -190,7 +193,9 @@ impl ControllerState {
                 return Err(invalid("Subscription name can't be empty".to_owned()));
             }
             ConfigResourceType::BrokerLogger => {
-                return Err(invalid("Log levels are not for the controller to change.".to_owned()));
+                return Err(invalid(
+                    "Log levels cannot be changed through the controller.".to_owned(),
+                ));
             }
             _ => {}
         }
@@ -200,24 +205,24 @@ impl ControllerState {
     fn incremental_changes(
         &self,
         resource: &ConfigResource,
-        steps: &[Step<'_>],
+        ops: &[ConfigOp<'_>],
     ) -> Result<Changes, ApiError> {
         let mut changes = Changes::new();
-        for step in steps {
-            let value = match (step.operation, step.value) {
+        for op in ops {
+            let value = match (op.operation, op.value) {
                 (Some(Operation::Set), Some(value)) => Some(value.to_owned()),
                 (Some(operation @ (Operation::Append | Operation::Subtract)), Some(value)) => {
-                    Some(self.edited_list(resource, step.key, operation, value)?)
+                    Some(self.edited_list(resource, op.key, operation, value)?)
                 }
-                // Deletions; `check_steps` let no other step without a value pass.
+                // A deletion; `check_ops` rejects other operations without a value.
                 _ => None,
             };
-            changes.insert(step.key.to_owned(), value);
+            changes.insert(op.key.to_owned(), value);
         }
         Ok(changes)
     }
 
-    /// A list with elements added that it lacks, or without the given ones.
+    /// Applies APPEND, skipping duplicates, or SUBTRACT to a list value.
     fn edited_list(
         &self,
         resource: &ConfigResource,
@@ -225,7 +230,7 @@ impl ControllerState {
         operation: Operation,
         value: &str,
     ) -> Result<String, ApiError> {
-        // Lists of groups and subscriptions are set as a whole, as in Kafka.
+        // As in Kafka, group and client metrics lists can only be replaced.
         let def = match resource.kind {
             ConfigResourceType::Topic => ConfigCatalogue::topic().get(key),
             ConfigResourceType::Broker => ConfigCatalogue::broker().get(key),
@@ -252,7 +257,7 @@ impl ControllerState {
         Ok(elements.join(","))
     }
 
-    /// Whether a resource may have the configs `after`, which `changes` lead to.
+    /// Validates `changes` and the resulting config, `after`.
     fn check_configs(
         &self,
         resource: &ConfigResource,
@@ -301,19 +306,20 @@ impl ControllerState {
             self.check_min_isr_change(resource, value.as_deref())?;
         }
         for (key, value) in changes {
-            // A broker reads its files again when it is told what it knows.
-            let is_known = current.get(&key) == value.as_ref();
-            if is_known && resource.kind != ConfigResourceType::Broker {
+            // Broker configs are written even if unchanged, which makes the broker reload its
+            // files.
+            let is_unchanged = current.get(&key) == value.as_ref();
+            if is_unchanged && resource.kind != ConfigResourceType::Broker {
                 continue;
             }
             if key == "unclean.leader.election.enable" {
-                // Leaderless partitions need not wait for the next poll (C05).
+                // Attempt unclean elections on the next tick instead of the next interval (C05).
                 self.next_unclean_check = Instant::ZERO;
             }
             if key == MIN_INSYNC_REPLICAS {
-                self.forget_eligible(resource);
+                self.clear_elr(resource);
             }
-            self.decide(Config {
+            self.emit(Config {
                 resource_type: i32::from(resource.kind.code()),
                 resource_name: resource.name.to_string(),
                 key,
@@ -324,24 +330,24 @@ impl ControllerState {
     }
 }
 
-fn once(is_repeated: bool) -> Result<(), ApiError> {
-    if is_repeated {
+fn check_unique(is_duplicate: bool) -> Result<(), ApiError> {
+    if is_duplicate {
         let text = "Each resource must appear at most once.";
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     }
     Ok(())
 }
 
-/// What can be said of a resource's steps without looking at the resource.
-fn check_steps(steps: &[Step<'_>]) -> Result<(), ApiError> {
+/// Checks for duplicate keys and missing values.
+fn check_ops(ops: &[ConfigOp<'_>]) -> Result<(), ApiError> {
     let invalid = |text: String| Err(ApiError::new(ErrorCode::InvalidRequest, text));
-    if !repeated(steps.iter().map(|step| step.key)).is_empty() {
+    if !duplicates(ops.iter().map(|op| op.key)).is_empty() {
         return invalid("Error due to duplicate config keys".to_owned());
     }
-    let needs_value = |step: &&Step<'_>| step.operation != Some(Operation::Delete);
-    let mut without = steps.iter().filter(needs_value).filter(|step| step.value.is_none());
+    let needs_value = |op: &&ConfigOp<'_>| op.operation != Some(Operation::Delete);
+    let mut without = ops.iter().filter(needs_value).filter(|op| op.value.is_none());
     match without.next() {
-        Some(step) => invalid(format!("Null value not supported for : {}", step.key)),
+        Some(op) => invalid(format!("Null value not supported for : {}", op.key)),
         None => Ok(()),
     }
 }

@@ -1,5 +1,5 @@
-//! Topics go, by name or by id (KIP-516). Of the names and ids that a request gives more than once, and of
-//! a topic that it names both ways, nothing is deleted: each such name and id is refused once.
+//! DeleteTopics, by name or id (KIP-516). A duplicated name or id, or a topic specified both ways,
+//! is rejected with a single result.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,9 @@ use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::types::{TopicId, Uuid};
 
-use super::repeats::repeated;
+use super::duplicates::duplicates;
 use super::{ApiError, ControllerState};
+use crate::collections::insert_all;
 use crate::records::RemoveTopic;
 
 const NO_SUCH_NAME: &str = "This server does not host this topic-partition.";
@@ -21,27 +22,27 @@ impl ControllerState {
         api_version: i16,
         request: &DeleteTopicsRequest,
     ) -> DeleteTopicsResponse {
-        let wanted: Vec<(Option<&str>, TopicId)> = if api_version >= 6 {
+        let requested: Vec<(Option<&str>, TopicId)> = if api_version >= 6 {
             request.topics.iter().map(|topic| (topic.name.as_deref(), topic.topic_id)).collect()
         } else {
             request.topic_names.iter().map(|name| (Some(name.as_str()), Uuid::ZERO)).collect()
         };
         let responses = if self.config.delete_topics {
-            self.delete_each(&wanted)
+            self.delete_each(&requested)
         } else {
             let error = match api_version {
                 ..3 => invalid("Topic deletion is disabled."),
                 3.. => ErrorCode::TopicDeletionDisabled.into(),
             };
-            wanted.iter().map(|(name, id)| not_deleted(*name, *id, error.clone())).collect()
+            requested.iter().map(|(name, id)| not_deleted(*name, *id, error.clone())).collect()
         };
         DeleteTopicsResponse { responses, ..Default::default() }
     }
 
-    fn delete_each(&mut self, wanted: &[(Option<&str>, TopicId)]) -> Vec<DeletableTopicResult> {
-        let mut responses = Vec::with_capacity(wanted.len());
+    fn delete_each(&mut self, requested: &[(Option<&str>, TopicId)]) -> Vec<DeletableTopicResult> {
+        let mut responses = Vec::with_capacity(requested.len());
         let (mut names, mut ids) = (Vec::new(), Vec::new());
-        for (name, id) in wanted {
+        for (name, id) in requested {
             match name {
                 Some(name) if id.is_zero() => names.push(*name),
                 None if !id.is_zero() => ids.push(*id),
@@ -57,16 +58,16 @@ impl ControllerState {
                 )),
             }
         }
-        let given_ids: BTreeSet<TopicId> = ids.iter().copied().collect();
-        let repeated_names = repeated(names.iter().copied());
-        let mut refused_ids = repeated(ids.iter().copied());
-        for name in &repeated_names {
+        let given_ids: BTreeSet<TopicId> = insert_all(ids.iter().copied());
+        let duplicate_names = duplicates(names.iter().copied());
+        let mut rejected_ids = duplicates(ids.iter().copied());
+        for name in &duplicate_names {
             responses.push(not_deleted(Some(name), Uuid::ZERO, invalid("Duplicate topic name.")));
         }
-        for id in &refused_ids {
+        for id in &rejected_ids {
             responses.push(not_deleted(None, *id, invalid("Duplicate topic id.")));
         }
-        for name in names.into_iter().filter(|name| !repeated_names.contains(name)) {
+        for name in names.into_iter().filter(|name| !duplicate_names.contains(name)) {
             match self.image.topic_id(name) {
                 None => {
                     let error = ApiError::new(ErrorCode::UnknownTopicOrPartition, NO_SUCH_NAME);
@@ -75,12 +76,12 @@ impl ControllerState {
                 Some(id) if given_ids.contains(&id) => {
                     let text = "The provided topic name maps to an ID that was already supplied.";
                     responses.push(not_deleted(Some(name), id, invalid(text)));
-                    refused_ids.insert(id);
+                    rejected_ids.insert(id);
                 }
                 Some(id) => responses.push(self.delete(id)),
             }
         }
-        for id in given_ids.into_iter().filter(|id| !refused_ids.contains(id)) {
+        for id in given_ids.into_iter().filter(|id| !rejected_ids.contains(id)) {
             responses.push(self.delete(id));
         }
         responses
@@ -94,7 +95,7 @@ impl ControllerState {
         if let Err(error) = self.count_mutations(partitions) {
             return not_deleted(Some(&name), id, error);
         }
-        self.decide(RemoveTopic { topic_id: Some(id.into()) });
+        self.emit(RemoveTopic { topic_id: Some(id.into()) });
         DeletableTopicResult {
             name: Some(name),
             topic_id: id,

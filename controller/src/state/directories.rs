@@ -1,11 +1,12 @@
-//! Log directories (C08, KIP-858): where each replica lies as its broker tells, and what a directory
-//! that failed costs. Its replicas leave the ISRs that have another member and lead no more; the
-//! broker and its other directories are as before. A directory is back with the next process of its
-//! broker, whose registration lists it again.
+//! Replica-to-directory assignments and log directory failures (C08, KIP-858).
+//!
+//! Replicas in a failed directory lose leadership and leave every ISR that has another member. The
+//! broker's other directories are unaffected. A directory comes back online when a restarted broker
+//! registers it again.
 
 use protocol::ErrorCode;
 use protocol::messages::assign_replicas_to_dirs_request::{
-    DirectoryData as Wanted, TopicData as WantedTopic,
+    DirectoryData as Requested, TopicData as RequestedTopic,
 };
 use protocol::messages::assign_replicas_to_dirs_response::{
     DirectoryData, PartitionData, TopicData,
@@ -21,8 +22,7 @@ use crate::image::directory_id;
 use crate::records::{BrokerChange, Id, IdList};
 
 impl ControllerState {
-    /// The directories of a registration: none of the reserved ids, none twice, none of another
-    /// broker's.
+    /// Rejects directory ids that are reserved, duplicated or registered by another broker.
     pub(super) fn check_directories(
         &self,
         request: &BrokerRegistrationRequest,
@@ -41,8 +41,8 @@ impl ControllerState {
         Ok(())
     }
 
-    /// A heartbeat said that these directories of `id` failed. Said again and again; only the first
-    /// time changes anything.
+    /// Takes directories offline as reported in a heartbeat. Idempotent, because every heartbeat
+    /// repeats the list.
     pub(super) fn take_dirs_offline(&mut self, id: NodeId, failed: &[Uuid]) {
         let Some(broker) = self.image.broker(id).cloned() else {
             return;
@@ -50,7 +50,7 @@ impl ControllerState {
         let (gone, left): (Vec<Uuid>, Vec<Uuid>) =
             broker.log_dirs.iter().copied().partition(|dir| failed.contains(dir));
         if gone.is_empty() || left.is_empty() {
-            // With nothing left the broker is fenced, see `has_no_dir_left`.
+            // A broker with no directory left is fenced instead; see `has_no_dir_left`.
             return;
         }
         let lost: Vec<(TopicId, i32)> = self
@@ -63,18 +63,18 @@ impl ControllerState {
             self.leave_isr(topic, index, id);
         }
         let left = IdList { ids: left.into_iter().map(Id::from).collect() };
-        self.decide(BrokerChange { log_dirs: Some(left), ..self.broker_change(id) });
+        self.emit(BrokerChange { log_dirs: Some(left), ..self.broker_change(id) });
     }
 
-    /// Whether all directories of a broker failed, by its heartbeat: it can be nobody's replica, and is
-    /// fenced until a process of it comes that has some.
+    /// Whether all of a broker's directories have failed. It then stays fenced until it restarts
+    /// with a usable one.
     pub(super) fn has_no_dir_left(&self, id: NodeId, failed: &[Uuid]) -> bool {
         self.image.broker(id).is_some_and(|broker| {
             !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|dir| failed.contains(dir))
         })
     }
 
-    /// Takes one replica out of the ISR if it has another member, and its leadership away.
+    /// Revokes a replica's leadership and removes it from the ISR, if that has another member.
     fn leave_isr(&mut self, topic: TopicId, index: i32, id: NodeId) {
         self.elect(topic, index, None, |builder| {
             builder.excluded = Some(id);
@@ -95,20 +95,24 @@ impl ControllerState {
                 };
             }
         };
-        let directories =
-            request.directories.iter().map(|wanted| self.assign_to_dir(broker, wanted)).collect();
+        let directories = request
+            .directories
+            .iter()
+            .map(|requested| self.assign_to_dir(broker, requested))
+            .collect();
         AssignReplicasToDirsResponse { directories, ..Default::default() }
     }
 
-    fn assign_to_dir(&mut self, broker: NodeId, wanted: &Wanted) -> DirectoryData {
-        let topics = wanted.topics.iter().map(|topic| self.assign_topic(broker, wanted.id, topic));
-        DirectoryData { id: wanted.id, topics: topics.collect(), ..Default::default() }
+    fn assign_to_dir(&mut self, broker: NodeId, requested: &Requested) -> DirectoryData {
+        let topics =
+            requested.topics.iter().map(|topic| self.assign_topic(broker, requested.id, topic));
+        DirectoryData { id: requested.id, topics: topics.collect(), ..Default::default() }
     }
 
-    fn assign_topic(&mut self, broker: NodeId, dir: Uuid, wanted: &WantedTopic) -> TopicData {
-        let partitions = wanted.partitions.iter().map(|partition| {
+    fn assign_topic(&mut self, broker: NodeId, dir: Uuid, requested: &RequestedTopic) -> TopicData {
+        let partitions = requested.partitions.iter().map(|partition| {
             let index = partition.partition_index;
-            let outcome = self.assign_replica(broker, dir, wanted.topic_id, index);
+            let outcome = self.assign_replica(broker, dir, requested.topic_id, index);
             PartitionData {
                 partition_index: index,
                 error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
@@ -116,7 +120,7 @@ impl ControllerState {
             }
         });
         TopicData {
-            topic_id: wanted.topic_id,
+            topic_id: requested.topic_id,
             partitions: partitions.collect(),
             ..Default::default()
         }
@@ -140,11 +144,12 @@ impl ControllerState {
         if !has_online(dir) {
             self.leave_isr(topic_id, index, broker);
         } else if !directory_id::is_reserved(recorded) && !has_online(recorded) {
-            // Its directory was taken out of the broker's configuration, and its log with it: this is a new
-            // and empty one, unless somebody moved the folder.
-            self.distrust_replica(topic_id, index, broker);
+            // The previous directory was removed from the broker's configuration, so this replica
+            // is empty unless an operator moved its files.
+            self.exclude_unclean_replica(topic_id, index, broker);
         }
-        // Nobody is elected for it: where a replica lies says nothing about who is ahead.
+        // A directory assignment implies nothing about log contents, so never elect uncleanly for
+        // it.
         self.elect(topic_id, index, Some(Election::Online), |builder| {
             builder.target_directory = Some((broker, dir));
         });

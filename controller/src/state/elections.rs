@@ -1,4 +1,5 @@
-//! Leaders and ISRs when brokers come and go, and elections on demand (C03, C04, C05, C06).
+//! Leader elections: on fencing and controlled shutdown (C03), preferred and on demand (C04),
+//! unclean (C05), and from eligible leader replicas (C06).
 
 use std::sync::Arc;
 
@@ -17,12 +18,11 @@ use crate::config::{ConfigResource, ConfigValue};
 use crate::image::PartitionImage;
 
 impl ControllerState {
-    /// Takes a broker that is about to go out of every ISR that has another member, and gives what
-    /// it leads to somebody else.
+    /// Removes a departing broker from every ISR that has another member and moves its leaderships.
     pub(super) fn remove_from_isrs(&mut self, id: NodeId) {
-        let is_concerned =
+        let is_affected =
             |partition: &PartitionImage| partition.isr.contains(&id) || partition.leader == id;
-        for (topic, index) in self.partitions_where(is_concerned) {
+        for (topic, index) in self.partitions_where(is_affected) {
             self.elect(topic, index, None, |builder| {
                 builder.excluded = Some(id);
                 builder.target_isr.retain(|member| *member != id);
@@ -30,23 +30,22 @@ impl ControllerState {
         }
     }
 
-    /// Takes a broker whose last process did not end cleanly out of every ISR, and out of the eligible
-    /// leader replicas too: its disk may lack what was committed (C06). Without those, as
-    /// [`Self::remove_from_isrs`].
-    pub(super) fn distrust(&mut self, id: NodeId) {
+    /// Removes a broker from every ISR and ELR after an unclean shutdown, because it may have lost
+    /// committed records (C06). With ELR disabled, equals [`Self::remove_from_isrs`].
+    pub(super) fn handle_unclean_shutdown(&mut self, id: NodeId) {
         if !self.is_elr_enabled() || bugs::is_on(Bug::UncleanReplicaStaysEligible) {
-            return self.remove_from_isrs(id); // wrong with eligible leader replicas (KIP-966)
+            return self.remove_from_isrs(id); // With ELR enabled, an injected bug (KIP-966).
         }
-        let is_concerned = |partition: &PartitionImage| {
+        let is_affected = |partition: &PartitionImage| {
             partition.isr.contains(&id) || partition.eligible_leader_replicas.contains(&id)
         };
-        for (topic, index) in self.partitions_where(is_concerned) {
-            self.distrust_replica(topic, index, id);
+        for (topic, index) in self.partitions_where(is_affected) {
+            self.exclude_unclean_replica(topic, index, id);
         }
     }
 
-    /// The same for one replica.
-    pub(super) fn distrust_replica(&mut self, topic: TopicId, index: i32, id: NodeId) {
+    /// Removes one replica that may have lost records from the ISR and ELR.
+    pub(super) fn exclude_unclean_replica(&mut self, topic: TopicId, index: i32, id: NodeId) {
         self.elect(topic, index, None, |builder| {
             builder.excluded = Some(id);
             builder.unclean_shutdown = Some(id);
@@ -54,19 +53,19 @@ impl ControllerState {
         });
     }
 
-    /// After a broker came back: partitions that nobody leads may have found their leader.
+    /// Retries elections for leaderless partitions, for example after a broker is unfenced.
     pub(super) fn elect_for_leaderless_partitions(&mut self) {
         for (topic, index) in self.partitions_where(|partition| !partition.has_leader()) {
             self.elect(topic, index, None, |_| {});
         }
     }
 
-    /// Partitions without a leader in topics that allow an unclean election (C05).
+    /// Elects leaders for leaderless partitions whose topics allow unclean election (C05).
     pub(super) fn elect_unclean_leaders(&mut self) {
         self.elect_for_leaderless_partitions();
     }
 
-    /// Leadership goes back to first replicas that are in the ISR and active.
+    /// Moves leadership to preferred replicas that are active and in sync.
     pub(super) fn elect_preferred_leaders(&mut self) {
         for (topic, index) in self.partitions_where(|partition| !partition.has_preferred_leader()) {
             self.elect(topic, index, Some(Election::Preferred), |_| {});
@@ -75,16 +74,16 @@ impl ControllerState {
 
     fn partitions_where(
         &self,
-        is_concerned: impl Fn(&PartitionImage) -> bool,
+        is_affected: impl Fn(&PartitionImage) -> bool,
     ) -> Vec<(TopicId, i32)> {
         let all = self.image.partitions();
-        all.filter(|(_, _, partition)| is_concerned(partition))
+        all.filter(|(_, _, partition)| is_affected(partition))
             .map(|(topic, index, _)| (topic.id, index))
             .collect()
     }
 
-    /// Decides one partition's step; false when there is none to make. Without an `election` the
-    /// topic's config says whether it may be unclean.
+    /// Emits a change for one partition, or returns false if nothing changes. If `election` is
+    /// `None`, the topic config determines whether it may be unclean.
     pub(super) fn elect(
         &mut self,
         topic: TopicId,
@@ -101,7 +100,7 @@ impl ControllerState {
         set_targets(&mut builder);
         match builder.build(&self.image) {
             Some(change) => {
-                self.decide(change);
+                self.emit(change);
                 true
             }
             None => false,
@@ -110,18 +109,18 @@ impl ControllerState {
 
     fn election_of(&self, topic: TopicId) -> Election {
         if bugs::is_on(Bug::UncleanLeaderUnasked) {
-            return Election::Unclean; // wrong (KIP-106): nobody gave up what was committed
+            return Election::Unclean; // Injected bug (KIP-106): data loss without opting in.
         }
         if self.is_unclean_election_enabled(topic) { Election::Unclean } else { Election::Online }
     }
 
-    /// `unclean.leader.election.enable` in force for a topic.
+    /// The topic's effective `unclean.leader.election.enable`.
     pub(super) fn is_unclean_election_enabled(&self, topic: TopicId) -> bool {
         let value = self.topic_value(topic, "unclean.leader.election.enable");
         value.and_then(|value| value.as_bool()).unwrap_or(false)
     }
 
-    /// `min.insync.replicas` in force for a topic.
+    /// The topic's effective `min.insync.replicas`.
     fn min_isr(&self, topic: TopicId) -> usize {
         let value = self.topic_value(topic, MIN_INSYNC_REPLICAS);
         let value = value.and_then(|value| value.as_i64());
@@ -147,9 +146,9 @@ impl ControllerState {
         };
         let results = match &request.topic_partitions {
             Some(topics) => {
-                let wanted =
+                let requested =
                     topics.iter().map(|topic| (topic.topic.clone(), topic.partitions.clone()));
-                self.elect_each(wanted.collect(), election, false)
+                self.elect_each(requested.collect(), election, false)
             }
             None => {
                 let all = self.image.topics_by_name().map(|topic| {
@@ -161,15 +160,15 @@ impl ControllerState {
         ElectLeadersResponse { replica_election_results: results, ..Default::default() }
     }
 
-    /// With `omit_unneeded`, partitions that need no election are left out of the answer (C04).
+    /// With `omit_unneeded`, the response omits partitions that need no election (C04).
     fn elect_each(
         &mut self,
-        wanted: Vec<(String, Vec<i32>)>,
+        requested: Vec<(String, Vec<i32>)>,
         election: Election,
         omit_unneeded: bool,
     ) -> Vec<ReplicaElectionResult> {
-        let mut results = Vec::with_capacity(wanted.len());
-        for (topic, partitions) in wanted {
+        let mut results = Vec::with_capacity(requested.len());
+        for (topic, partitions) in requested {
             let mut partition_result = Vec::new();
             for partition_id in partitions {
                 let outcome = self.elect_on_demand(&topic, partition_id, election);
@@ -230,22 +229,25 @@ impl ControllerState {
     }
 }
 
-/// An election of a type that does not exist: refused at the top and for each partition asked for. A
-/// request that asks for none has nothing to refuse.
-fn unknown_election(election_type: i8, wanted: Option<&[TopicPartitions]>) -> ElectLeadersResponse {
-    let refused = |partition_id: &i32| PartitionResult {
+/// Rejects an unknown election type at the top level and for each partition. An empty request
+/// succeeds.
+fn unknown_election(
+    election_type: i8,
+    requested: Option<&[TopicPartitions]>,
+) -> ElectLeadersResponse {
+    let rejected = |partition_id: &i32| PartitionResult {
         partition_id: *partition_id,
         error_code: ErrorCode::InvalidRequest.code(),
         error_message: Some(format!("Unknown election type {election_type}")),
         ..Default::default()
     };
-    let results = wanted.unwrap_or_default().iter().map(|topic| ReplicaElectionResult {
+    let results = requested.unwrap_or_default().iter().map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
-        partition_result: topic.partitions.iter().map(refused).collect(),
+        partition_result: topic.partitions.iter().map(rejected).collect(),
         ..Default::default()
     });
-    let asks_for_nothing = wanted.is_some_and(<[_]>::is_empty);
-    let error = if asks_for_nothing { ErrorCode::None } else { ErrorCode::InvalidRequest };
+    let is_empty_request = requested.is_some_and(<[_]>::is_empty);
+    let error = if is_empty_request { ErrorCode::None } else { ErrorCode::InvalidRequest };
     ElectLeadersResponse {
         error_code: error.code(),
         replica_election_results: results.collect(),

@@ -1,10 +1,9 @@
-//! Eligible leader replicas (C06, KIP-966) as a feature of the cluster: whether it is on, and what else of
-//! the metadata must hold for that. Who is eligible is decided step by step in
-//! [`super::partition_change`].
+//! Enables and disables eligible leader replicas (ELR; C06, KIP-966). [`super::partition_change`]
+//! maintains each partition's ELR.
 //!
-//! The rule rests on one value of `min.insync.replicas` at controllers and leaders. So with the feature on
-//! the default of all brokers is recorded and stays, no broker has one of its own, and a change of the value,
-//! for a topic or for all, forgets who was eligible under the former one.
+//! ELR is safe only if controllers and leaders agree on `min.insync.replicas`. While it is enabled,
+//! the cluster-wide default must be set and per-broker overrides are forbidden. Changing the value
+//! for a topic or the cluster clears the affected ELRs.
 
 use protocol::ErrorCode;
 use protocol::types::TopicId;
@@ -16,23 +15,23 @@ use crate::records::{Config, NodeList, PartitionChange};
 
 /// The feature's name.
 pub(super) const ELR_FEATURE: &str = "eligible.leader.replicas.version";
-/// The config that decides who becomes eligible.
+/// The config that determines when replicas enter the ELR.
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 impl ControllerState {
-    /// Whether the cluster keeps eligible leader replicas.
+    /// Whether the ELR feature is enabled.
     pub(super) fn is_elr_enabled(&self) -> bool {
         self.image.features().get(ELR_FEATURE).is_some_and(|level| *level > 0)
     }
 
-    /// What must be recorded before the feature is: the default of all brokers, from this controller's
-    /// properties where there is none, and no broker's own value.
+    /// Sets a missing cluster-wide `min.insync.replicas` from the controller's static config and
+    /// removes per-broker overrides. Must precede the feature record.
     pub(super) fn prepare_for_elr(&mut self) {
         let default = ConfigResource::default_broker();
         if !self.image.configs(&default).is_some_and(|set| set.contains_key(MIN_INSYNC_REPLICAS)) {
             let value = self.config.properties.get(MIN_INSYNC_REPLICAS).map(|text| text.trim());
             let value = value.unwrap_or("1").to_owned();
-            self.decide(min_isr_record(&default, Some(value)));
+            self.emit(min_isr_record(&default, Some(value)));
         }
         let own = self.image.config_resources().filter(|(resource, configs)| {
             resource.kind == ConfigResourceType::Broker
@@ -41,30 +40,29 @@ impl ControllerState {
         });
         let own: Vec<ConfigResource> = own.map(|(resource, _)| resource.clone()).collect();
         for resource in own {
-            self.decide(min_isr_record(&resource, None));
+            self.emit(min_isr_record(&resource, None));
         }
     }
 
-    /// What goes with the feature: nobody is eligible any more. A partition without ISR gets back the one
-    /// that it would have without the feature, its last leader (C03). Kafka leaves both as they are until
-    /// the partition changes.
-    pub(super) fn end_elr(&mut self) {
-        let concerned = self.image.partitions().filter(|(_, _, partition)| knows_any(partition));
-        let changes: Vec<PartitionChange> = concerned
+    /// Clears all ELRs. An empty ISR is reset to the last leader, as it would be without the
+    /// feature (C03). Kafka leaves both unchanged until the partition next changes.
+    pub(super) fn disable_elr(&mut self) {
+        let affected = self.image.partitions().filter(|(_, _, partition)| has_elr_state(partition));
+        let changes: Vec<PartitionChange> = affected
             .map(|(topic, index, partition)| {
                 let mut last = partition.last_known_elr.clone();
                 last.retain(|node| partition.replicas.contains(node));
                 let is_without = !partition.has_leader() && partition.isr.is_empty();
                 let isr = is_without.then(|| NodeList::of(&last));
-                PartitionChange { isr, ..forgets_eligible(topic.id, index) }
+                PartitionChange { isr, ..clear_elr_record(topic.id, index) }
             })
             .collect();
         for change in changes {
-            self.decide(change);
+            self.emit(change);
         }
     }
 
-    /// Whether a resource's `min.insync.replicas` may get this value, or none.
+    /// Checks that setting or deleting `min.insync.replicas` is compatible with ELR.
     pub(super) fn check_min_isr_change(
         &self,
         resource: &ConfigResource,
@@ -73,42 +71,42 @@ impl ControllerState {
         if !self.is_elr_enabled() || resource.kind != ConfigResourceType::Broker {
             return Ok(());
         }
-        let refused = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
+        let rejected = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
         match value {
             _ if !resource.name.is_empty() => {
-                refused("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+                rejected("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
             }
-            None => {
-                refused("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
-            }
+            None => rejected(
+                "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
+            ),
             Some(_) => Ok(()),
         }
     }
 
-    /// `min.insync.replicas` of a resource changes: who is eligible by the former value is so no more.
-    pub(super) fn forget_eligible(&mut self, resource: &ConfigResource) {
-        let is_concerned = |topic: &str| match resource.kind {
+    /// Clears the ELRs invalidated by a change to `min.insync.replicas` on `resource`.
+    pub(super) fn clear_elr(&mut self, resource: &ConfigResource) {
+        let is_affected = |topic: &str| match resource.kind {
             ConfigResourceType::Topic => *resource.name == *topic,
             _ => true,
         };
         let partitions = self
             .image
             .partitions()
-            .filter(|(topic, _, partition)| knows_any(partition) && is_concerned(&topic.name));
+            .filter(|(topic, _, partition)| has_elr_state(partition) && is_affected(&topic.name));
         let changes: Vec<PartitionChange> =
-            partitions.map(|(topic, index, _)| forgets_eligible(topic.id, index)).collect();
+            partitions.map(|(topic, index, _)| clear_elr_record(topic.id, index)).collect();
         for change in changes {
-            self.decide(change);
+            self.emit(change);
         }
     }
 }
 
-/// Whether anybody is eligible, or was the last to lead.
-fn knows_any(partition: &PartitionImage) -> bool {
+/// Whether the partition has an ELR or a last known leader.
+fn has_elr_state(partition: &PartitionImage) -> bool {
     !partition.eligible_leader_replicas.is_empty() || !partition.last_known_elr.is_empty()
 }
 
-fn forgets_eligible(topic: TopicId, index: i32) -> PartitionChange {
+fn clear_elr_record(topic: TopicId, index: i32) -> PartitionChange {
     PartitionChange {
         topic_id: Some(topic.into()),
         partition: index,

@@ -1,4 +1,4 @@
-//! Finalized features (KIP-584): which levels the cluster is at.
+//! UpdateFeatures: changes finalized feature levels (KIP-584).
 
 use protocol::ErrorCode;
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -10,7 +10,7 @@ use super::{ApiError, ControllerState};
 use crate::records::FeatureLevel;
 
 impl ControllerState {
-    /// All updates of a request apply, or none.
+    /// Applies all updates atomically.
     pub(super) fn on_update_features(
         &mut self,
         api_version: i16,
@@ -35,17 +35,17 @@ impl ControllerState {
                 ..Default::default()
             };
         }
-        self.deciding(request.validate_only, |state| {
+        self.apply_or_validate(request.validate_only, |state| {
             for update in updates {
                 let level = i32::from(update.max_version_level);
                 let current = state.image.features().get(&update.feature).copied().unwrap_or(0);
                 if i32::from(current) != level {
                     match level {
                         _ if update.feature != ELR_FEATURE => {}
-                        0 => state.end_elr(),
+                        0 => state.disable_elr(),
                         _ => state.prepare_for_elr(),
                     }
-                    state.decide(FeatureLevel { name: update.feature.clone(), level });
+                    state.emit(FeatureLevel { name: update.feature.clone(), level });
                 }
             }
         });
@@ -85,13 +85,13 @@ impl ControllerState {
                     .to_owned(),
             );
         }
-        let refusing = self.image.brokers().find(|broker| {
+        let incompatible = self.image.brokers().find(|broker| {
             broker.features.iter().any(|feature| {
                 *feature.name == **name
                     && !(feature.min_version..=feature.max_version).contains(&level)
             })
         });
-        match refusing {
+        match incompatible {
             Some(broker) => invalid(format!("Broker {} does not support this level.", broker.id)),
             None => Ok(()),
         }

@@ -1,13 +1,12 @@
-//! The active controller: Kafka's requests and time in, records and answers out.
+//! The active controller: Kafka requests and time in, metadata records and responses out.
 //!
-//! It decides from a working image that contains everything decided so far, committed or not; the
-//! caller proposes each batch of records in the order given, and lets an answer go when everything
-//! decided before it is committed. A batch takes the next offset of the quorum's log, which is how a
-//! registration knows its epoch (C02). Losing leadership drops the whole value; the next leader
-//! makes one from its committed image (Q07). Deterministic: no clock, randomness from a seed.
+//! It operates on a working image that includes uncommitted records. The caller proposes batches in
+//! order and releases a response once all preceding records have committed. Each batch takes the
+//! next log offset, which lets a registration know its broker epoch (C02). On failover the state is
+//! discarded and the next leader rebuilds it from the committed image (Q07). It reads no clock and
+//! all randomness is seeded.
 //!
-//! What only the active controller knows and no record holds (who was heard from, when) is in
-//! [`heartbeat`], and starts anew with each leader.
+//! Broker sessions (`heartbeat`) are not replicated and restart with each leader.
 
 mod alter_partition;
 mod brokers;
@@ -16,15 +15,15 @@ mod configs;
 mod create_partitions;
 mod delete_topics;
 mod directories;
+mod duplicates;
 mod elections;
 mod eligible;
 mod features;
 mod heartbeat;
-mod mutations;
+mod mutation_quota;
 mod partition_change;
 mod producer_ids;
 mod reassignment;
-mod repeats;
 mod settings;
 mod topics;
 
@@ -43,24 +42,24 @@ use crate::image::{ClusterImage, ImageDelta};
 use crate::records::{ClusterBoot, FeatureLevel, MetadataRecord};
 use crate::voters::VoterSet;
 use eligible::ELR_FEATURE;
-use heartbeat::Contacts;
-use mutations::Mutations;
+use heartbeat::BrokerSessions;
+use mutation_quota::MutationQuotas;
 
 pub use settings::{
     ControllerConfig, FeatureSupport, METADATA_VERSION, METADATA_VERSION_MIN, RequestContext,
     default_features,
 };
 
-/// What became of a request.
+/// The result of handling a request.
 #[derive(Clone, Debug)]
 pub struct Decision {
     /// One batch, already part of the working image; empty when nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// The answer, true once the records and all before them are committed.
+    /// The response. Valid only after these and all earlier records commit.
     pub response: ResponseBody,
 }
 
-/// Why part of a request was refused.
+/// The error for one item of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ApiError {
     code: ErrorCode,
@@ -79,7 +78,7 @@ impl From<ErrorCode> for ApiError {
     }
 }
 
-/// An outcome as the two fields of an answer.
+/// Converts a result to a response's error code and message.
 fn code_and_message(outcome: Result<(), ApiError>) -> (i16, Option<String>) {
     match outcome {
         Ok(()) => (ErrorCode::None.code(), None),
@@ -87,23 +86,23 @@ fn code_and_message(outcome: Result<(), ApiError>) -> (i16, Option<String>) {
     }
 }
 
-/// The state that an active controller decides from.
+/// The working state of the active controller.
 #[derive(Debug)]
 pub struct ControllerState {
     config: ControllerConfig,
     image: ClusterImage,
     epoch: LeaderEpoch,
     next_offset: Offset,
-    /// Records of the decision being made; already applied to `image`.
-    decided: Vec<MetadataRecord>,
-    contacts: Contacts,
+    /// The batch being built. Its records are already applied to `image`.
+    batch: Vec<MetadataRecord>,
+    sessions: BrokerSessions,
     rng: StdRng,
     next_rebalance: Instant,
     next_unclean_check: Instant,
-    mutations: Mutations,
+    mutations: MutationQuotas,
 }
 
-/// Whether the active controller answers requests of this API.
+/// Whether [`ControllerState`] handles this API.
 pub fn is_served(api_key: ApiKey) -> bool {
     matches!(
         api_key,
@@ -127,16 +126,15 @@ pub fn is_served(api_key: ApiKey) -> bool {
 }
 
 impl ControllerState {
-    /// Takes over from the committed image, in quorum epoch `epoch`. The image's offset must be the
-    /// end of the log: the first batch decided gets the next one. Returns what a new cluster needs
-    /// first; nothing in the life of an old one.
+    /// Activates in quorum epoch `epoch`. The committed image must be at the log end, because the
+    /// first batch takes the next offset. Also returns the bootstrap records if the cluster is new.
     pub fn become_active(
         config: ControllerConfig,
         committed: ClusterImage,
         epoch: LeaderEpoch,
         now: Now,
     ) -> (Self, Vec<MetadataRecord>) {
-        let contacts = Contacts::new(&committed, config.session_timeout, now.monotonic);
+        let sessions = BrokerSessions::new(&committed, config.session_timeout, now.monotonic);
         let rng = StdRng::seed_from_u64(config.seed ^ (epoch.get() as u64).rotate_left(32));
         let mut state = ControllerState {
             next_offset: committed.offset().next(),
@@ -145,10 +143,10 @@ impl ControllerState {
             image: committed,
             config,
             epoch,
-            decided: Vec::new(),
-            contacts,
+            batch: Vec::new(),
+            sessions,
             rng,
-            mutations: Mutations::default(),
+            mutations: MutationQuotas::default(),
         };
         if state.image.cluster_id().is_empty() {
             state.boot();
@@ -157,8 +155,8 @@ impl ControllerState {
         (state, records)
     }
 
-    /// Answers one request. Requests for which [`is_served`] is false get ApiVersions' answer to an
-    /// unknown API, UNSUPPORTED_VERSION, and should not come here.
+    /// Handles one request. The caller should check [`is_served`]; other APIs get an ApiVersions
+    /// response with `UNSUPPORTED_VERSION`.
     pub fn on_request(
         &mut self,
         context: &RequestContext,
@@ -195,15 +193,14 @@ impl ControllerState {
             }
             .into(),
         };
-        if let Some(hold) = self.end_mutations() {
-            response.set_throttle_time_ms(i32::try_from(hold.as_millis()).unwrap_or(i32::MAX));
+        if let Some(throttle) = self.end_mutations() {
+            response.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
         }
         Decision { records: self.take_batch(), response }
     }
 
-    /// What time alone decides: at most one silent broker is fenced per pass (C01), leaders return to
-    /// the preferred replicas, partitions without a leader get one where unclean elections are
-    /// allowed (C05).
+    /// Runs periodic work: fences at most one expired broker (C01), rebalances to preferred leaders
+    /// and runs unclean elections where enabled (C05).
     pub fn on_tick(&mut self, now: Now) -> Vec<MetadataRecord> {
         self.fence_one_stale_broker(now.monotonic);
         if self.config.auto_leader_rebalance && now.monotonic >= self.next_rebalance {
@@ -217,55 +214,55 @@ impl ControllerState {
         self.take_batch()
     }
 
-    /// Makes `voters` the quorum's members (Q06). Whether they may be is the quorum's to say.
+    /// Emits a new voter set (Q06). The caller validates the change.
     pub fn decide_voters(&mut self, voters: &VoterSet) -> Vec<MetadataRecord> {
-        self.decide(voters.to_record());
+        self.emit(voters.to_record());
         self.take_batch()
     }
 
-    /// Gives leadership up: what was decided and not committed is forgotten with this value.
+    /// Discards the working state, including uncommitted changes.
     pub fn resign(self) {}
 
-    /// The working image: everything decided, committed or not.
+    /// The working image, including uncommitted records.
     pub fn image(&self) -> &ClusterImage {
         &self.image
     }
 
-    /// The offset that the next batch gets.
+    /// The offset of the next batch.
     pub fn next_offset(&self) -> Offset {
         self.next_offset
     }
 
-    /// The quorum epoch it decides in.
+    /// The quorum epoch in which this state is active.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
     fn boot(&mut self) {
-        self.decide(ClusterBoot { cluster_id: self.config.cluster_id.clone() });
+        self.emit(ClusterBoot { cluster_id: self.config.cluster_id.clone() });
         for feature in self.config.features.clone() {
             if feature.initial_level > 0 {
                 if feature.name == ELR_FEATURE {
                     self.prepare_for_elr();
                 }
                 let level = i32::from(feature.initial_level);
-                self.decide(FeatureLevel { name: feature.name, level });
+                self.emit(FeatureLevel { name: feature.name, level });
             }
         }
     }
 
-    /// Adds a record to the decision being made and applies it, so that what follows sees it.
-    fn decide(&mut self, record: impl Into<MetadataRecord>) {
+    /// Adds a record to the current batch and applies it, so that later steps see it.
+    fn emit(&mut self, record: impl Into<MetadataRecord>) {
         let record = record.into();
         if let Err(error) = self.image.apply(&record, &mut ImageDelta::default()) {
-            panic!("decided a record that does not apply: {error}: {record:?}");
+            panic!("generated a record that does not apply: {error}: {record:?}");
         }
-        self.decided.push(record);
+        self.batch.push(record);
     }
 
-    /// Ends the decision being made.
+    /// Completes and returns the current batch.
     fn take_batch(&mut self) -> Vec<MetadataRecord> {
-        let records = std::mem::take(&mut self.decided);
+        let records = std::mem::take(&mut self.batch);
         if !records.is_empty() {
             self.image.offset = self.next_offset;
             self.image.epoch = self.epoch;
@@ -274,19 +271,23 @@ impl ControllerState {
         records
     }
 
-    /// Runs `decide`; with `validate_only` nothing of it stays but its answer.
-    fn deciding<T>(&mut self, validate_only: bool, decide: impl FnOnce(&mut Self) -> T) -> T {
+    /// Runs `change`, then rolls back its records if `validate_only` is set.
+    fn apply_or_validate<T>(
+        &mut self,
+        validate_only: bool,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         if !validate_only {
-            return decide(self);
+            return change(self);
         }
         let before = self.image.clone();
-        let answer = decide(self);
+        let result = change(self);
         self.image = before;
-        self.decided.clear();
-        answer
+        self.batch.clear();
+        result
     }
 
-    /// Whether `epoch` names the registration of `broker`; else what the answer says (77).
+    /// Returns `STALE_BROKER_EPOCH` unless `broker` is registered with `epoch`.
     fn check_broker_epoch(&self, broker: i32, epoch: i64) -> Result<NodeId, ErrorCode> {
         let id = NodeId(broker);
         match self.image.broker(id) {
@@ -295,7 +296,7 @@ impl ControllerState {
         }
     }
 
-    /// The config layers under a topic's own configs.
+    /// The broker-level layers that topic configs fall back to.
     fn config_layers(&self) -> Layers {
         Layers {
             broker: self.image.configs.get(&ConfigResource::broker(self.config.node_id)).cloned(),
@@ -305,7 +306,7 @@ impl ControllerState {
     }
 }
 
-/// Owned layers, so that decisions can be made while they are in use.
+/// Owned config layers, which do not borrow the state.
 struct Layers {
     broker: Option<std::sync::Arc<crate::image::ConfigMap>>,
     default: Option<std::sync::Arc<crate::image::ConfigMap>>,

@@ -1,39 +1,44 @@
-//! One step of one partition: from what should be (ISR, replicas, who may lead) to the record that
-//! brings it there, or none when nothing changes.
+//! Builds the record that moves a partition to a target ISR, replica set and leader.
 //!
-//! In order: a reassignment whose target replicas are all in the ISR completes (C07); who leaves an ISR
-//! that is under min.insync.replicas becomes an eligible leader replica (C06, KIP-966); the leader
-//! stays when it may, else the first replica of the ISR that is active and whose log directory works
-//! (C08) leads (C04), of the eligible ones when the ISR is empty; without any of both the last known
-//! leader does, and without that one an unclean election takes any replica, where allowed (C05). These two
-//! may have lost records: the leader is the whole ISR and the partition is marked as recovering. Else nobody
-//! leads. The leader epoch grows with a new leader and when replicas are dropped, not with a plain ISR
-//! change or added replicas (C07, I10).
+//! 1. A reassignment completes if all its target replicas are in the ISR (C07).
+//! 2. If the ISR is below `min.insync.replicas`, departing members become eligible leader replicas
+//!    (ELR; C06, KIP-966).
+//! 3. The leader stays if it can. Otherwise the first active replica in the ISR leads (C04), or in
+//!    the ELR if the ISR is empty. Its log directory must be online (C08).
+//! 4. If both sets are empty, the last known leader is elected. Failing that, an unclean election
+//!    picks any replica, where enabled (C05). Either may lose records, so the leader becomes the
+//!    only ISR member and is marked as recovering.
+//! 5. Otherwise the partition has no leader.
 //!
-//! With eligible leader replicas off the ISR is never recorded empty: the last member stays in it, fenced,
-//! so that it can lead again without loss (C03). With them on it is, and the last member is eligible.
-//! Unlike Kafka, a replica that a reassignment dropped is no more eligible, and min.insync.replicas counts
-//! no more than the replicas of the partition itself (Kafka: of the topic's first partition).
+//! The leader epoch increases when the leader changes or replicas are removed, but not for a plain
+//! ISR change or added replicas (C07, INV-I10).
+//!
+//! With ELR disabled the ISR never becomes empty: its last member stays, even if fenced, and can
+//! lead again without loss (C03). With ELR enabled that member moves to the ELR.
+//!
+//! Unlike Kafka, a replica removed by reassignment also leaves the ELR, and `min.insync.replicas`
+//! is capped by this partition's replica count instead of that of the topic's first partition.
 
 use std::collections::BTreeSet;
 
 use protocol::types::{NodeId, TopicId, Uuid};
 
+use crate::collections::insert_all;
 use crate::image::{ClusterImage, LeaderRecoveryState, PartitionImage, directory_id};
 use crate::records::{Id, IdList, NodeList, PartitionChange};
 
-/// How a leader is found.
+/// The election strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Election {
-    /// Keep the leader if it may lead, else any of the ISR.
+    /// Keep the leader if possible, otherwise choose from the ISR.
     Online,
-    /// The first replica if it may lead, else as [`Election::Online`].
+    /// Choose the first replica if possible, otherwise like [`Election::Online`].
     Preferred,
-    /// As [`Election::Online`], and outside the ISR when nobody in it is active.
+    /// Like [`Election::Online`], but choose an out-of-sync replica if no ISR member is active.
     Unclean,
 }
 
-/// Collects the targets of one step.
+/// The target state of one partition change.
 pub(super) struct PartitionChangeBuilder<'a> {
     partition: &'a PartitionImage,
     topic_id: TopicId,
@@ -47,11 +52,11 @@ pub(super) struct PartitionChangeBuilder<'a> {
     target_elr: Vec<NodeId>,
     /// `min.insync.replicas` of the topic; `None` with eligible leader replicas off.
     pub min_isr: Option<usize>,
-    /// A broker whose last process did not end cleanly: what it held may be lost (C06).
+    /// A broker that shut down uncleanly and may have lost records (C06).
     pub unclean_shutdown: Option<NodeId>,
-    /// A broker that may not lead although the image shows it active: the one about to leave.
+    /// A departing broker that must not lead, although the image still shows it as active.
     pub excluded: Option<NodeId>,
-    /// Where the replica of a broker lies from now on (KIP-858).
+    /// A new directory assignment for one replica (KIP-858).
     pub target_directory: Option<(NodeId, Uuid)>,
 }
 
@@ -61,7 +66,7 @@ fn same_nodes(left: &[NodeId], right: &[NodeId]) -> bool {
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
-    /// Starts from the partition as it is.
+    /// Starts with the current state as the target.
     pub fn new(partition: &'a PartitionImage, topic_id: TopicId, index: i32) -> Self {
         PartitionChangeBuilder {
             partition,
@@ -81,7 +86,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// The record, given who is active in `image`.
+    /// Builds the record from the broker states in `image`. Returns `None` if nothing changes.
     pub fn build(mut self, image: &ClusterImage) -> Option<PartitionChange> {
         let mut change = PartitionChange {
             topic_id: Some(self.topic_id.into()),
@@ -130,21 +135,21 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// Whether the target ISR is as large as min.insync.replicas wants it.
+    /// Whether the target ISR satisfies `min.insync.replicas`.
     fn has_min_isr(&self) -> bool {
-        let wanted = self.min_isr.unwrap_or(0).min(self.target_replicas.len());
-        self.target_isr.len() >= wanted
+        let requested = self.min_isr.unwrap_or(0).min(self.target_replicas.len());
+        self.target_isr.len() >= requested
     }
 
-    /// Below min.insync.replicas nothing commits (H06), so that who was in the ISR then has everything
-    /// that is committed until the ISR is large enough again; unless its disk may have lost some.
+    /// Nothing commits below `min.insync.replicas` (H06). Former ISR members therefore hold all
+    /// committed records until the ISR recovers, unless they shut down uncleanly.
     fn populate_elr(&mut self) {
         if self.min_isr.is_none() || self.has_min_isr() {
             self.target_elr.clear();
             return;
         }
         let candidates: BTreeSet<NodeId> =
-            self.target_elr.iter().chain(&self.partition.isr).copied().collect();
+            insert_all(self.target_elr.iter().chain(&self.partition.isr).copied());
         let is_eligible = |node: &NodeId| {
             !self.target_isr.contains(node)
                 && self.target_replicas.contains(node)
@@ -153,7 +158,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.target_elr = candidates.into_iter().filter(is_eligible).collect();
     }
 
-    /// A partition whose ISR becomes empty remembers who led it, for as long as nobody does.
+    /// Records the last leader when the ISR becomes empty, and clears it on the next election.
     fn set_last_known_leader(&self, change: &mut PartitionChange) {
         let known = &self.partition.last_known_elr;
         let leader = change.leader.map_or(self.partition.leader, NodeId);
@@ -161,7 +166,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         let mut now = if self.min_isr.is_none() || leader != NodeId::NONE {
             Vec::new()
         } else if becomes_empty {
-            // One that has been without a leader since before KIP-966 was on has its last one in the ISR.
+            // If the partition was leaderless before ELR was enabled, its last leader is still in
+            // the ISR.
             let last = Some(self.partition.leader).filter(|last| *last != NodeId::NONE);
             last.or_else(|| self.partition.isr.first().copied()).into_iter().collect()
         } else {
@@ -180,7 +186,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             && image.broker(node).is_some_and(|broker| broker.has_online_dir(directory))
     }
 
-    /// Where a replica lies after this step.
+    /// A replica's directory after this change.
     fn directory_of(&self, image: &ClusterImage, replica: NodeId) -> Uuid {
         match self.target_directory {
             Some((node, directory)) if node == replica => directory,
@@ -229,7 +235,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// Who led last, if it may lead and nobody is left who certainly has everything (C06).
+    /// The last known leader, if it can lead and both the ISR and ELR are empty (C06).
     fn last_known_leader(&self, image: &ClusterImage) -> Option<NodeId> {
         let known = match self.partition.last_known_elr.as_slice() {
             [known] if self.min_isr.is_some() => *known,
@@ -261,8 +267,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 }
 
-/// Where a new replica on `node` will lie, as far as the controller can know: in its only log
-/// directory, else unassigned until the broker says (KIP-858).
+/// The initial directory of a new replica: the broker's only directory, or unassigned until the
+/// broker chooses one (KIP-858).
 pub(super) fn default_directory(image: &ClusterImage, node: NodeId) -> Uuid {
     match image.broker(node).map(|broker| broker.log_dirs.as_slice()) {
         Some([only]) => *only,

@@ -1,4 +1,4 @@
-//! Blocks of producer ids for brokers. An id is never handed out twice.
+//! AllocateProducerIds: assigns non-overlapping blocks of producer ids to brokers.
 
 use protocol::ErrorCode;
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
@@ -6,7 +6,7 @@ use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse
 use super::ControllerState;
 use crate::records::ProducerIds;
 
-/// How many ids a broker gets at a time.
+/// Producer ids per block.
 pub(super) const BLOCK_SIZE: i32 = 1000;
 
 impl ControllerState {
@@ -14,18 +14,18 @@ impl ControllerState {
         &mut self,
         request: &AllocateProducerIdsRequest,
     ) -> AllocateProducerIdsResponse {
-        let refuse = |error: ErrorCode| AllocateProducerIdsResponse {
+        let reject = |error: ErrorCode| AllocateProducerIdsResponse {
             error_code: error.code(),
             ..Default::default()
         };
         if let Err(error) = self.check_broker_epoch(request.broker_id, request.broker_epoch) {
-            return refuse(error);
+            return reject(error);
         }
         let start = self.image.next_producer_id().get();
         let Some(next_producer_id) = start.checked_add(i64::from(BLOCK_SIZE)) else {
-            return refuse(ErrorCode::UnknownServerError);
+            return reject(ErrorCode::UnknownServerError);
         };
-        self.decide(ProducerIds {
+        self.emit(ProducerIds {
             broker_id: request.broker_id,
             broker_epoch: request.broker_epoch,
             next_producer_id,

@@ -1,8 +1,8 @@
-//! Moving partitions to other brokers (C07, KIP-455).
+//! Partition reassignment (C07, KIP-455).
 //!
-//! A reassignment makes the replica list the wanted replicas and behind them those to be removed.
-//! The added ones catch up, the leader takes them into the ISR, and the change of ISR that completes
-//! the wanted set drops the rest (see [`super::partition_change`]). Cancelling drops the added ones.
+//! During a reassignment, the replica list is the target replicas followed by those being removed.
+//! New replicas catch up and join the ISR. The ISR change that includes the whole target set
+//! removes the rest (see [`super::partition_change`]). Cancelling removes the added replicas.
 
 use std::sync::Arc;
 
@@ -34,11 +34,11 @@ impl ControllerState {
         let mut responses = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for wanted in &topic.partitions {
-                let outcome = self.reassign(&topic.name, wanted, may_resize);
+            for requested in &topic.partitions {
+                let outcome = self.reassign(&topic.name, requested, may_resize);
                 let (error_code, error_message) = code_and_message(outcome);
                 partitions.push(ReassignablePartitionResponse {
-                    partition_index: wanted.partition_index,
+                    partition_index: requested.partition_index,
                     error_code,
                     error_message,
                     ..Default::default()
@@ -52,7 +52,7 @@ impl ControllerState {
         }
         AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: may_resize,
-            // Empty where nothing is asked, as Kafka's is.
+            // Kafka returns an empty message for an empty request.
             error_message: request.topics.is_empty().then(String::new),
             responses,
             ..Default::default()
@@ -62,11 +62,11 @@ impl ControllerState {
     fn reassign(
         &mut self,
         name: &str,
-        wanted: &ReassignablePartition,
+        requested: &ReassignablePartition,
         may_resize: bool,
     ) -> Result<(), ApiError> {
         let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
-        let index = wanted.partition_index;
+        let index = requested.partition_index;
         let topic = self
             .image
             .topic_id(name)
@@ -76,7 +76,7 @@ impl ControllerState {
             .partition(topic, index)
             .map(Arc::clone)
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-        match &wanted.replicas {
+        match &requested.replicas {
             None => self.cancel_reassignment(name, topic, index, &partition),
             Some(replicas) => {
                 let target: Vec<NodeId> = replicas.iter().copied().map(NodeId).collect();
@@ -107,7 +107,8 @@ impl ControllerState {
         original: &[NodeId],
     ) {
         let mut removing: Vec<NodeId> = without(&partition.replicas, target);
-        // A replica that an earlier reassignment was adding and nobody relies on yet just goes.
+        // Immediately drop replicas that an earlier reassignment added but that are not yet in
+        // sync.
         removing.retain(|node| original.contains(node) || partition.isr.contains(node));
         removing.sort_unstable();
         let mut adding = without(target, original);
@@ -132,7 +133,7 @@ impl ControllerState {
         let replicas = without(&partition.replicas, &partition.adding_replicas);
         let isr = without(&partition.isr, &partition.adding_replicas);
         let would_lose = isr.is_empty();
-        // Without any of the ISR, only an unclean election among the old replicas could go back.
+        // If no original replica is in sync, reverting requires an unclean election.
         let could_elect = self.is_unclean_election_enabled(topic)
             && replicas.iter().any(|replica| self.image.may_lead(*replica, partition));
         if replicas.is_empty() || would_lose && !could_elect {
@@ -163,11 +164,11 @@ impl ControllerState {
                 let all = self.image.topics_by_name();
                 all.filter_map(|topic| ongoing(topic, |_| true)).collect()
             }
-            Some(wanted) => wanted
+            Some(requested) => requested
                 .iter()
-                .filter_map(|wanted| {
-                    let topic = self.image.topic_by_name(&wanted.name)?;
-                    ongoing(topic, |index| wanted.partition_indexes.contains(&index))
+                .filter_map(|requested| {
+                    let topic = self.image.topic_by_name(&requested.name)?;
+                    ongoing(topic, |index| requested.partition_indexes.contains(&index))
                 })
                 .collect(),
         };

@@ -1,4 +1,4 @@
-//! The fixed facts about a controller, and who asks it.
+//! Controller configuration, supported features and the request context.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use replication::quota::QuotaWindow;
 use super::eligible::ELR_FEATURE;
 use crate::config::{ConfigCatalogue, ConfigError, ConfigValue};
 
-/// A feature that this controller knows, and the level of new clusters.
+/// A supported feature and its initial level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureSupport {
     /// Its name.
     pub name: String,
-    /// The lowest level it can be at; 0 when it can be off.
+    /// The lowest level; 0 if the feature can be disabled.
     pub min_level: i16,
     /// The highest level.
     pub max_level: i16,
@@ -22,14 +22,14 @@ pub struct FeatureSupport {
     pub initial_level: i16,
 }
 
-/// What a controller is told at its start.
+/// Static configuration of the active controller.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
-    /// The cluster's id, given to the cluster with its first records.
+    /// The cluster id, written in the bootstrap records.
     pub cluster_id: String,
-    /// This controller.
+    /// This controller's node id.
     pub node_id: NodeId,
-    /// What random choices (placement, topic ids) start from; mixed with the quorum's epoch.
+    /// Seed for replica placement and topic ids. Mixed with the quorum epoch.
     pub seed: u64,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
@@ -49,15 +49,15 @@ pub struct ControllerConfig {
     pub quota_window: QuotaWindow,
     /// The properties this controller was started with: the static layer of topic configs.
     pub properties: BTreeMap<String, String>,
-    /// The features it knows.
+    /// Supported features.
     pub features: Vec<FeatureSupport>,
 }
 
 impl ControllerConfig {
-    /// From `server.properties`; keys that are not set have Kafka's defaults.
+    /// Reads `server.properties`, using Kafka's defaults for unset keys.
     ///
     /// # Errors
-    /// When a key that matters here has a value it does not allow.
+    /// If a key used by the controller has an invalid value.
     pub fn from_properties(
         cluster_id: &str,
         node_id: NodeId,
@@ -94,7 +94,7 @@ impl ControllerConfig {
     /// Kafka's defaults.
     pub fn new(cluster_id: &str, node_id: NodeId, seed: u64) -> Self {
         Self::from_properties(cluster_id, node_id, seed, &BTreeMap::new())
-            .unwrap_or_else(|error| panic!("the catalogue's defaults are values: {error}"))
+            .unwrap_or_else(|error| panic!("invalid default in the config catalogue: {error}"))
     }
 }
 
@@ -110,7 +110,7 @@ fn value_of(properties: &BTreeMap<String, String>, key: &str) -> Result<ConfigVa
     }
 }
 
-/// What Highwater's clusters have.
+/// The features that Highwater supports.
 pub fn default_features() -> Vec<FeatureSupport> {
     let feature = |name: &str, min_level, max_level, initial_level| FeatureSupport {
         name: name.to_owned(),
@@ -134,10 +134,10 @@ pub const METADATA_VERSION_MIN: i16 = 7;
 /// The `metadata.version` level of new clusters: that of Kafka 4.4.
 pub const METADATA_VERSION: i16 = 33;
 
-/// Who asks, as the broker that took the request saw it.
+/// The origin of a request, as seen by the broker that received it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestContext {
-    /// Kafka's principal text, such as `User:alice`; empty for a broker itself.
+    /// The Kafka principal, such as `User:alice`. Empty for a broker's own requests.
     pub principal: String,
     /// The client's id.
     pub client_id: String,
@@ -145,6 +145,6 @@ pub struct RequestContext {
     pub client_address: String,
     /// The listener that the client used.
     pub listener: String,
-    /// The broker that forwards or asks; [`NodeId::NONE`] when none.
+    /// The forwarding or originating broker, or [`NodeId::NONE`].
     pub broker_id: NodeId,
 }

@@ -1,7 +1,7 @@
-//! Topics come to be. A topic's id is drawn once and never returns (I01, KIP-516).
+//! CreateTopics. Topic ids are random and never reused (I01, KIP-516).
 //!
-//! A request for too many partitions is refused as a whole; names that it gives more than once are not
-//! counted for that.
+//! A request over the partition limit is rejected entirely. Duplicated topic names do not count
+//! toward the limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +12,20 @@ use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::types::{NodeId, TopicId, Uuid};
 use rand::Rng;
 
+use super::duplicates::duplicates;
 use super::partition_change::default_directory;
-use super::repeats::repeated;
 use super::{ApiError, ControllerState};
+use crate::collections::insert_all;
 use crate::config::{ConfigCatalogue, ConfigResourceType, validate_topic_configs};
 use crate::image::{ConfigMap, PartitionImage};
 use crate::placement::{UsableBroker, place_replicas};
 use crate::records::{Config, Topic};
 
-/// The longest name of a topic, so that the names of its folders fit.
+/// Keeps partition directory names within file system limits.
 pub(super) const MAX_NAME_LENGTH: usize = 249;
-/// More partitions in one request are refused.
+/// Maximum partitions created per request.
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
-/// The metadata log's own name.
+/// The name reserved for the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 impl ControllerState {
@@ -32,10 +33,10 @@ impl ControllerState {
         &mut self,
         request: &CreateTopicsRequest,
     ) -> CreateTopicsResponse {
-        let repeated = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
-        let is_single = |topic: &&CreatableTopic| !repeated.contains(topic.name.as_str());
+        let duplicates = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
+        let is_single = |topic: &&CreatableTopic| !duplicates.contains(topic.name.as_str());
         let single: Vec<&CreatableTopic> = request.topics.iter().filter(is_single).collect();
-        if self.partitions_wanted(&single) > MAX_PARTITIONS_PER_REQUEST {
+        if self.requested_partitions(&single) > MAX_PARTITIONS_PER_REQUEST {
             let error = ApiError::new(
                 ErrorCode::PolicyViolation,
                 "Excessively large number of partitions per request.",
@@ -43,27 +44,28 @@ impl ControllerState {
             let topics = request.topics.iter().map(|topic| not_created(&topic.name, error.clone()));
             return CreateTopicsResponse { topics: topics.collect(), ..Default::default() };
         }
-        // Names that collide with each other are let pass, as by Kafka; one that exists collides.
+        // As in Kafka, check collisions against existing topics only, not within the request.
         let is_new = |topic: &&&CreatableTopic| self.image.topic_id(&topic.name).is_none();
         let new: BTreeSet<&str> =
-            single.iter().filter(is_new).map(|topic| topic.name.as_str()).collect();
-        let mut topics: Vec<CreatableTopicResult> = self.deciding(request.validate_only, |state| {
-            let created = single.iter().map(|topic| {
-                let created = state.create_topic(topic, &new);
-                created.unwrap_or_else(|error| not_created(&topic.name, error))
+            insert_all(single.iter().filter(is_new).map(|topic| topic.name.as_str()));
+        let mut topics: Vec<CreatableTopicResult> =
+            self.apply_or_validate(request.validate_only, |state| {
+                let created = single.iter().map(|topic| {
+                    let created = state.create_topic(topic, &new);
+                    created.unwrap_or_else(|error| not_created(&topic.name, error))
+                });
+                created.collect()
             });
-            created.collect()
-        });
-        // A name that comes more than once is answered once, behind the others.
-        topics.extend(repeated.iter().map(|name| {
+        // Each duplicated name gets one result, after the others.
+        topics.extend(duplicates.iter().map(|name| {
             let text = "Duplicate topic name.";
             not_created(name, ApiError::new(ErrorCode::InvalidRequest, text))
         }));
         CreateTopicsResponse { topics, ..Default::default() }
     }
 
-    fn partitions_wanted(&self, topics: &[&CreatableTopic]) -> i64 {
-        let wanted = topics.iter().map(|topic| {
+    fn requested_partitions(&self, topics: &[&CreatableTopic]) -> i64 {
+        let requested = topics.iter().map(|topic| {
             if !topic.assignments.is_empty() {
                 topic.assignments.len() as i64
             } else if topic.num_partitions == -1 {
@@ -72,7 +74,7 @@ impl ControllerState {
                 i64::from(topic.num_partitions.max(0))
             }
         });
-        wanted.sum()
+        requested.sum()
     }
 
     fn create_topic(
@@ -88,12 +90,12 @@ impl ControllerState {
             self.check_manual_topic(topic)?
         };
         self.count_mutations(assignments.len())?;
-        let topic_id = self.draw_topic_id();
+        let topic_id = self.generate_topic_id();
         let replication_factor = assignments.first().map_or(0, Vec::len) as i16;
         let num_partitions = assignments.len() as i32;
-        self.decide(Topic { name: topic.name.clone(), topic_id: Some(topic_id.into()) });
+        self.emit(Topic { name: topic.name.clone(), topic_id: Some(topic_id.into()) });
         for (key, value) in &configs {
-            self.decide(Config {
+            self.emit(Config {
                 resource_type: i32::from(ConfigResourceType::Topic.code()),
                 resource_name: topic.name.clone(),
                 key: key.clone(),
@@ -102,7 +104,7 @@ impl ControllerState {
         }
         for (index, replicas) in assignments.into_iter().enumerate() {
             let partition = self.new_partition(replicas);
-            self.decide(partition.to_record(topic_id, index as i32));
+            self.emit(partition.to_record(topic_id, index as i32));
         }
         Ok(CreatableTopicResult {
             name: topic.name.clone(),
@@ -133,7 +135,7 @@ impl ControllerState {
             return invalid(format!("Topic name is invalid: {reason}"));
         }
         if name.contains(['.', '_']) {
-            // Metric names turn '.' into '_', so two such names would be one.
+            // Metric names replace '.' with '_', so such topics would be indistinguishable.
             let unified = name.replace('.', "_");
             let existing = self.image.topics_by_name().map(|topic| &*topic.name);
             let mut existing = existing.filter(|other| !new.contains(other));
@@ -250,7 +252,8 @@ impl ControllerState {
         Ok(by_index.into_values().collect())
     }
 
-    /// Whether replicas given by hand exist, once each, and as many as `replication_factor` says.
+    /// Checks that manually assigned replicas are registered, distinct and match
+    /// `replication_factor`.
     pub(super) fn check_manual_replicas(
         &self,
         replicas: &[NodeId],
@@ -276,9 +279,9 @@ impl ControllerState {
             }
         }
         match replication_factor {
-            Some(wanted) if wanted != replicas.len() => bad(format!(
+            Some(requested) if requested != replicas.len() => bad(format!(
                 "The manual partition assignment includes a partition with {} replica(s), but this \
-                 is not consistent with previous partitions, which have {wanted} replica(s).",
+                 is not consistent with previous partitions, which have {requested} replica(s).",
                 replicas.len()
             )),
             _ => Ok(()),
@@ -302,7 +305,7 @@ impl ControllerState {
         ))
     }
 
-    /// A partition at its beginning: the active replicas are in the ISR, the first of them leads.
+    /// The initial partition state: active replicas form the ISR and the first of them leads.
     pub(super) fn new_partition(&self, replicas: Vec<NodeId>) -> PartitionImage {
         let active = replicas.iter().copied().filter(|replica| self.image.is_active(*replica));
         let isr: Vec<NodeId> = active.collect();
@@ -316,8 +319,8 @@ impl ControllerState {
         }
     }
 
-    /// A random (version 4) id whose text does not begin with a dash, as Kafka's tools want it.
-    fn draw_topic_id(&mut self) -> TopicId {
+    /// A random version 4 UUID. Kafka's tools require that its text not start with a dash.
+    fn generate_topic_id(&mut self) -> TopicId {
         loop {
             let mut bytes: [u8; 16] = self.rng.random();
             bytes[6] = bytes[6] & 0x0f | 0x40;
@@ -351,7 +354,7 @@ impl ControllerState {
     }
 }
 
-/// The answer for a topic that was refused.
+/// The result for a rejected topic.
 fn not_created(name: &str, error: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.to_owned(),
@@ -361,7 +364,7 @@ fn not_created(name: &str, error: ApiError) -> CreatableTopicResult {
     }
 }
 
-/// What is wrong with a topic's name; `None` when nothing is.
+/// The reason a topic name is invalid, if it is.
 pub(super) fn invalid_name_reason(name: &str) -> Option<String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() {

@@ -1,5 +1,5 @@
-//! What a leader knows of the other voters: whom it heard from when (its lease, Q03), who could take
-//! over (Q02), and how far each one is (DescribeQuorum).
+//! The leader's tracking of its peers, for the leader lease (Q03), leadership transfer (Q02) and
+//! DescribeQuorum.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +10,20 @@ use replication::time::{Instant, Now};
 use super::QuorumNode;
 use crate::quorum::{QuorumStorage, node_id, raft_id};
 
-/// How far one voter is, as the leader sees it (DescribeQuorum).
+/// The leader's view of one member's replication progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterProgress {
-    /// The voter.
+    /// The member's node id.
     pub node_id: NodeId,
-    /// The directory of its log; zero where it does not count.
+    /// Its metadata log directory id, or zero if not tracked.
     pub directory_id: Uuid,
-    /// Whether it is still catching up, without a vote.
+    /// Whether it is a non-voting learner.
     pub is_observer: bool,
     /// The last offset known to be in its log; -1 when not known.
     pub last: i64,
-    /// Wall clock of its last message, in milliseconds; -1 when none was heard.
+    /// Wall-clock time of its last message, or -1.
     pub last_contact_ms: i64,
-    /// Wall clock of the last time it had everything, in milliseconds; -1 when never.
+    /// Wall-clock time when it was last caught up, or -1.
     pub last_caught_up_ms: i64,
 }
 
@@ -46,25 +46,25 @@ impl<S: QuorumStorage> QuorumNode<S> {
         self.contacts.insert(from, contact);
     }
 
-    /// Whether this leader heard from a majority within the fetch timeout, so that no other leader
-    /// can have been elected unless voters restarted meanwhile (Q03). A single voter always has it.
+    /// Whether this leader had contact with a majority within the fetch timeout (Q03). If so, no
+    /// other leader can have been elected unless voters restarted. A sole voter always holds the
+    /// lease.
     pub fn has_lease(&self, now: Now) -> bool {
         if self.raw.raft.state != StateRole::Leader {
             return false;
         }
         let fresh = |at: Instant| now.monotonic.since(at) < self.config.fetch_timeout;
-        let heard = self
+        let received = self
             .contacts
             .iter()
             .filter(|(id, contact)| fresh(contact.at) && self.members.votes(**id));
-        let heard = heard.count() + usize::from(self.members.votes(self.raw.raft.id));
-        fresh(self.leader_since) || heard >= self.members.majority()
+        let received = received.count() + usize::from(self.members.votes(self.raw.raft.id));
+        fresh(self.leader_since) || received >= self.members.majority()
     }
 
-    /// Hands leadership to the voter that is furthest, if this member leads and another is heard
-    /// from that is not in `lost`. Proposals are refused from now on until it is done or given up (one
-    /// fetch timeout).
-    pub fn resign(&mut self, lost: &BTreeSet<NodeId>, now: Now) -> Option<NodeId> {
+    /// On the leader, transfers leadership to the most up-to-date responsive voter not in
+    /// `excluded`. Proposals are rejected until the transfer completes or one fetch timeout passes.
+    pub fn resign(&mut self, excluded: &BTreeSet<NodeId>, now: Now) -> Option<NodeId> {
         if self.raw.raft.state != StateRole::Leader {
             return None;
         }
@@ -74,7 +74,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
             .contacts
             .iter()
             .filter(|(id, contact)| {
-                let is_lost = node_id(**id).is_none_or(|id| lost.contains(&id));
+                let is_lost = node_id(**id).is_none_or(|id| excluded.contains(&id));
                 fresh(contact) && self.members.votes(**id) && !is_lost
             })
             .map(|(id, _)| (progress.get(*id).map_or(0, |progress| progress.matched), *id))
@@ -85,7 +85,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
         node_id(successor)
     }
 
-    /// Every member's progress, by id, as far as a leader knows it.
+    /// Each member's progress, ordered by id. Only the leader knows the progress of its peers.
     pub fn voters(&self, now: Now) -> Vec<VoterProgress> {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader;

@@ -1,5 +1,4 @@
-//! What a member's log is good for besides elections: snapshots of the caller's state shorten it, and readers
-//! follow what is committed in it.
+//! Snapshots, compaction and reads of the committed log.
 
 use bytes::Bytes;
 
@@ -7,11 +6,11 @@ use super::QuorumNode;
 use crate::quorum::{LogEntry, QuorumError, QuorumSnapshot, QuorumStorage};
 
 impl<S: QuorumStorage> QuorumNode<S> {
-    /// Keeps `data` as the caller's state after the committed entry at `index`, and lets the log
-    /// forget what lies more than `keep` entries behind it.
+    /// Stores `data` as a snapshot at the committed `index` and compacts the log, retaining `keep`
+    /// entries up to that index.
     ///
     /// # Errors
-    /// The storage's; final, as in [`QuorumNode::drain`].
+    /// Storage errors, which are fatal as in [`QuorumNode::drain`].
     pub fn create_snapshot(
         &mut self,
         index: u64,
@@ -22,7 +21,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
         assert!(index <= committed, "snapshot at {index} but only {committed} is committed");
         let storage = &mut self.raw.raft.mut_store().inner;
         let Some(term) = storage.term(index) else {
-            return Ok(()); // A leader's snapshot further on has just been installed.
+            return Ok(()); // A newer snapshot from the leader has just been installed.
         };
         if index <= storage.snapshot_position().0 {
             return Ok(());
@@ -31,11 +30,11 @@ impl<S: QuorumStorage> QuorumNode<S> {
         storage.compact((index + 1).saturating_sub(keep).max(1))
     }
 
-    /// Committed entries from `from` on, of about `max_bytes`; empty when there are none yet, and
-    /// `None` when the log no longer reaches back that far.
+    /// Reads about `max_bytes` of committed entries starting at `from`. Returns an empty list if
+    /// there are none yet, or `None` if `from` has been compacted.
     ///
     /// # Errors
-    /// The storage's.
+    /// If the storage cannot be read.
     pub fn read_committed(
         &self,
         from: u64,

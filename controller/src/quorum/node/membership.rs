@@ -1,8 +1,8 @@
-//! Voters that come and go (Q06, KIP-853). A change is an entry like others; it is in force here once it
-//! is committed and applied, as the consensus core wants it. One change at a time is the caller's duty.
+//! Dynamic quorum membership (Q06, KIP-853). A change is a log entry that takes effect when
+//! committed and applied, as the `raft` crate requires. The caller must serialize changes.
 //!
-//! Who is removed gets nothing any more, not even the news. It will ask for votes one day, which nobody
-//! gives while there is a leader (Q04), and is told then who votes now.
+//! A removed node stops receiving entries and may miss its own removal. It eventually campaigns,
+//! loses the pre-vote while a leader exists (Q04), and receives the current voter set in reply.
 
 use std::collections::BTreeSet;
 
@@ -19,10 +19,10 @@ use crate::quorum::{HardState, QuorumError, QuorumStorage, codec, node_id, raft_
 use crate::records::{changes_voters, decode_batch};
 use crate::voters::VoterSet;
 
-/// How much of the log is looked through at once when a member starts, in bytes.
+/// Read size for the startup log scan.
 const SCAN_BYTES: u64 = 1024 * 1024;
 
-/// Where the newcomer of a quorum stands, as its leader sees it.
+/// The leader's view of the learner's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchUp {
     /// The last offset known to be in its log; 0 for none.
@@ -31,9 +31,9 @@ pub struct CatchUp {
     pub last: u64,
 }
 
-/// The offset up to which the log itself proves that everything is committed: a change of voters is only
-/// proposed once the one before it is, so with two of them the earlier one counts. The stored mark may be
-/// older, and a member that went back to the voters of long ago could elect itself with them.
+/// A lower bound on the commit index, inferred from the log. A voter change is proposed only after
+/// the previous one commits, so the second-to-last change is committed. The stored commit index may
+/// be older, and reverting to a stale voter set could let this member elect itself.
 pub(super) fn committed_by_changes<S: QuorumStorage>(storage: &S) -> Result<u64, QuorumError> {
     let (mut earlier, mut latest) = (0, 0);
     let end = storage.last_index() + 1;
@@ -49,30 +49,30 @@ pub(super) fn committed_by_changes<S: QuorumStorage>(storage: &S) -> Result<u64,
 }
 
 impl<S: QuorumStorage> QuorumNode<S> {
-    /// Who votes, as far as it is committed and applied here; empty while the log names nobody.
+    /// The applied voter set. Empty until the log contains one.
     pub fn voter_set(&self) -> &VoterSet {
         &self.members.set
     }
 
-    /// Whether `node` has a vote here and now.
+    /// Whether `node` is currently a voter.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.members.votes(raft_id(node))
     }
 
-    /// Whether this very node has one: another may vote by its id, with the disk that this one had before.
+    /// Whether this node is a voter. False if the voter with its id has a different directory id.
     pub fn has_vote(&self) -> bool {
-        self.members.i_vote()
+        self.members.is_local_voter()
     }
 
-    /// How far the one is that is catching up, if this member leads and there is one.
+    /// The learner's progress, if there is a learner and this member is the leader.
     pub fn catch_up(&self) -> Option<CatchUp> {
-        let newcomer = raft_id(self.members.set.newcomer()?.node_id);
+        let learner = raft_id(self.members.set.learner()?.node_id);
         let raft = &self.raw.raft;
-        let progress = raft.prs().get(newcomer).filter(|_| raft.state == StateRole::Leader)?;
+        let progress = raft.prs().get(learner).filter(|_| raft.state == StateRole::Leader)?;
         Some(CatchUp { matched: progress.matched, last: raft.raft_log.last_index() })
     }
 
-    /// The directory that `voter` last spoke for, as far as this leader heard from it.
+    /// The directory id in the last message from `voter`.
     pub fn directory_of(&self, voter: NodeId) -> Option<Uuid> {
         if voter == self.config.node_id {
             return Some(self.config.directory_id);
@@ -81,8 +81,8 @@ impl<S: QuorumStorage> QuorumNode<S> {
         Some(contact.directory_id).filter(|id| *id != Uuid::ZERO)
     }
 
-    /// A leader whose removal is committed hands over to a voter that knows of it: before, the other could
-    /// need the vote of the one that goes.
+    /// Transfers leadership after this leader's removal has committed. The successor must know of
+    /// the commit, or it might still need the removed node's vote.
     pub fn maybe_leave(&mut self, now: Now) {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader && raft.lead_transferee.is_none();
@@ -100,9 +100,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
         self.resign(&unaware, now);
     }
 
-    /// Tells the core that the entry just appended changes the members. It would have read a proposal of that
-    /// type, in an encoding of its own.
-    pub(super) fn mark_change_of_voters(&mut self) {
+    /// Marks the entry just appended as a configuration change. Proposing it with that type would
+    /// make `raft` parse it in its own encoding.
+    pub(super) fn mark_conf_change(&mut self) {
         let raft = &mut self.raw.raft;
         raft.pending_conf_index = raft.raft_log.last_index();
         if let Some(entry) = raft.r.raft_log.unstable.entries.last_mut() {
@@ -110,30 +110,36 @@ impl<S: QuorumStorage> QuorumNode<S> {
         }
     }
 
-    /// Puts the last change of voters among newly committed entries in force; whether there was one.
-    pub(super) fn follow_voters(&mut self, news: &[Committed]) -> Result<bool, QuorumError> {
+    /// Applies voter changes among newly committed entries and returns whether there were any.
+    pub(super) fn apply_voter_changes(
+        &mut self,
+        newly_committed: &[Committed],
+    ) -> Result<bool, QuorumError> {
         let mut has_changed = false;
-        for committed in news {
+        for committed in newly_committed {
             let Committed::Entry(entry) = committed else { continue };
             if !changes_voters(&entry.data) {
                 continue;
             }
             let records = decode_batch(&entry.data).map_err(|error| {
-                QuorumError::Diverged(format!("the voters at {}: {error}", entry.index))
+                QuorumError::Diverged(format!(
+                    "invalid voters record at offset {}: {error}",
+                    entry.index
+                ))
             })?;
-            if let Some(set) = VoterSet::of_records(&records) {
+            if let Some(set) = VoterSet::from_records(&records) {
                 has_changed |= self.adopt(set, entry.index)?;
             }
         }
         if has_changed {
-            self.keep_commit()?;
+            self.persist_commit_index()?;
         }
         Ok(has_changed)
     }
 
-    /// Writes down how much is committed, which is otherwise left to the next vote: a member that starts again
-    /// must not need the votes of those that left.
-    fn keep_commit(&mut self) -> Result<(), QuorumError> {
+    /// Persists the commit index, normally written only with a vote, so that a restarted member
+    /// does not need votes from removed nodes.
+    fn persist_commit_index(&mut self) -> Result<(), QuorumError> {
         let index = self.members.index;
         let storage = &mut self.raw.raft.mut_store().inner;
         let stored = storage.hard_state();
@@ -143,14 +149,14 @@ impl<S: QuorumStorage> QuorumNode<S> {
         Ok(())
     }
 
-    /// Takes `set` for the members, in force since `index`, unless something later is known.
+    /// Activates `set` as of `index`, unless a newer set is known.
     pub(super) fn adopt(&mut self, set: VoterSet, index: u64) -> Result<bool, QuorumError> {
         if index <= self.members.index || set.voters().next().is_none() {
             return Ok(false);
         }
-        let wanted = self.members.conf_state(&set);
+        let target = self.members.conf_state(&set);
         let current = self.raw.raft.prs().conf().to_conf_state();
-        for change in steps(&current, &wanted) {
+        for change in steps(&current, &target) {
             let mut step = ConfChangeV2::default();
             step.set_changes(vec![change].into());
             self.raw.apply_conf_change(&step)?;
@@ -159,30 +165,30 @@ impl<S: QuorumStorage> QuorumNode<S> {
         Ok(true)
     }
 
-    /// Has somebody that asks for votes and is no member be told so.
-    pub(super) fn maybe_dismiss(&mut self, message: &Message, directory_id: Uuid) {
-        let asks = matches!(
+    /// Queues a notice for a non-voter that requests votes.
+    pub(super) fn note_non_voter(&mut self, message: &Message, directory_id: Uuid) {
+        let is_vote_request = matches!(
             message.get_msg_type(),
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         );
         let members = &self.members;
         let is_member = members.votes(message.from) && members.admits(message.from, directory_id);
-        if asks && !members.set.is_empty() && !is_member {
-            self.dismissed.insert(message.from);
+        if is_vote_request && !members.set.is_empty() && !is_member {
+            self.non_voters_to_notify.insert(message.from);
         }
     }
 
-    /// Tells those that asked for votes without having one who the members are.
-    pub(super) fn send_dismissals(&mut self, send: &mut dyn FnMut(NodeId, Bytes)) {
-        for to in std::mem::take(&mut self.dismissed) {
+    /// Sends the current voter set to non-voters that requested votes.
+    pub(super) fn notify_non_voters(&mut self, send: &mut dyn FnMut(NodeId, Bytes)) {
+        for to in std::mem::take(&mut self.non_voters_to_notify) {
             if let Some(node) = node_id(to) {
-                send(node, codec::encode_dismissal(&self.members, to, self.raw.raft.term));
+                send(node, codec::encode_not_a_voter(&self.members, to, self.raw.raft.term));
             }
         }
     }
 
-    /// Learns that it is no member any more. What is committed stays as it was.
-    pub(super) fn on_dismissal(
+    /// Handles a notice that this node is not a voter. The commit index is unchanged.
+    pub(super) fn on_not_a_voter(
         &mut self,
         set: VoterSet,
         index: u64,
@@ -194,9 +200,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
             return Ok(());
         }
         if self.raw.raft.state != StateRole::Leader && self.adopt(set, index)? {
-            tracing::warn!(offset = index, "this controller is no voter any more");
+            tracing::warn!(offset = index, "this controller is no longer a voter");
             self.has_new_voters = true;
-            // It may be asking for votes at this moment.
+            // Abort any campaign in progress.
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, 0);
             self.after_input(now);
@@ -205,8 +211,8 @@ impl<S: QuorumStorage> QuorumNode<S> {
     }
 }
 
-/// The single changes that lead from one configuration to another, additions first.
-fn steps(current: &ConfState, wanted: &ConfState) -> Vec<ConfChangeSingle> {
+/// The single-node changes from one configuration to another, additions first.
+fn steps(current: &ConfState, target: &ConfState) -> Vec<ConfChangeSingle> {
     let change = |id: u64, kind: ConfChangeType| {
         let mut change = ConfChangeSingle { node_id: id, ..Default::default() };
         change.set_change_type(kind);
@@ -215,15 +221,15 @@ fn steps(current: &ConfState, wanted: &ConfState) -> Vec<ConfChangeSingle> {
     let is_in = |state: &ConfState, id: &u64| {
         state.get_voters().contains(id) || state.get_learners().contains(id)
     };
-    let voters = wanted.get_voters().iter().filter(|id| !current.get_voters().contains(id));
-    let observers = wanted.get_learners().iter().filter(|id| !current.get_learners().contains(id));
+    let voters = target.get_voters().iter().filter(|id| !current.get_voters().contains(id));
+    let observers = target.get_learners().iter().filter(|id| !current.get_learners().contains(id));
     let before = current.get_voters().iter().chain(current.get_learners());
     voters
         .map(|id| change(*id, ConfChangeType::AddNode))
         .chain(observers.map(|id| change(*id, ConfChangeType::AddLearnerNode)))
         .chain(
             before
-                .filter(|id| !is_in(wanted, id))
+                .filter(|id| !is_in(target, id))
                 .map(|id| change(*id, ConfChangeType::RemoveNode)),
         )
         .collect()

@@ -1,4 +1,4 @@
-//! AlterClientQuotas, as Kafka 4.4.0 answers (measured), but for its words.
+//! AlterClientQuotas. Error codes, but not messages, were recorded from Kafka 4.4.0.
 
 use protocol::messages::AlterClientQuotasRequest;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -30,10 +30,10 @@ fn entry(parts: &[Part<'_>], ops: &[(&str, Option<f64>)]) -> EntryData {
     }
 }
 
-/// The error codes of the answer's entries.
+/// Returns each entry's error code.
 fn alter(cluster: &mut Cluster, validate_only: bool, entries: Vec<EntryData>) -> Vec<i16> {
     let request = AlterClientQuotasRequest { entries, validate_only, ..Default::default() };
-    let response = cluster.ask(1, request);
+    let response = cluster.send(1, request);
     response.entries.iter().map(|entry| entry.error_code).collect()
 }
 
@@ -50,7 +50,7 @@ fn quota(cluster: &Cluster, name: &str, key: &str) -> Option<f64> {
 }
 
 #[test]
-fn a_quota_is_set_changed_and_removed_and_outlives_the_controller_and_a_snapshot() {
+fn quotas_can_be_altered_and_survive_failover_and_snapshot() {
     let mut cluster = Cluster::empty();
     let alice = [("user", Some("alice"))];
     assert_eq!(one(&mut cluster, &alice, PRODUCER, Some(1000.0)), 0);
@@ -61,17 +61,17 @@ fn a_quota_is_set_changed_and_removed_and_outlives_the_controller_and_a_snapshot
     let snapshot = cluster.follower.to_snapshot();
     assert_eq!(ClusterImage::from_snapshot(&snapshot).unwrap(), cluster.follower);
     for key in [PRODUCER, "consumer_byte_rate", "request_percentage", "nosuch"] {
-        assert_eq!(one(&mut cluster, &alice, key, None), 0, "what is not there can be removed");
+        assert_eq!(one(&mut cluster, &alice, key, None), 0, "removing an absent quota succeeds");
     }
     assert!(cluster.follower.quotas().is_empty());
 }
 
 #[test]
-fn entities_that_quotas_cannot_be_for_are_refused() {
+fn invalid_entities_are_rejected() {
     let mut cluster = Cluster::empty();
     let (user, client, ip) =
         (("user", Some("u")), ("client-id", Some("c")), ("ip", Some("1.2.3.4")));
-    let refused: [&[Part<'_>]; 11] = [
+    let rejected: [&[Part<'_>]; 11] = [
         &[],
         &[("user", Some(""))],
         &[("client-id", Some(""))],
@@ -84,7 +84,7 @@ fn entities_that_quotas_cannot_be_for_are_refused() {
         &[("ip", Some("300.1.1.1"))],
         &[("ip", Some("no such host"))],
     ];
-    for parts in refused {
+    for parts in rejected {
         let key = if parts.iter().any(|(kind, _)| *kind == "ip") { CONNECTIONS } else { PRODUCER };
         assert_eq!(one(&mut cluster, parts, key, Some(5.0)), 42, "{parts:?}");
     }
@@ -108,7 +108,7 @@ fn entities_that_quotas_cannot_be_for_are_refused() {
 }
 
 #[test]
-fn keys_and_values_are_those_of_the_kind_of_entity() {
+fn keys_and_values_are_validated_per_entity_type() {
     let mut cluster = Cluster::empty();
     let (user, ip) = ([("user", Some("u"))], [("ip", Some("1.2.3.4"))]);
     let cases: [(&[Part<'_>], &str, f64, i16); 20] = [
@@ -139,7 +139,7 @@ fn keys_and_values_are_those_of_the_kind_of_entity() {
 }
 
 #[test]
-fn an_entity_s_change_applies_as_a_whole_and_of_two_the_first() {
+fn entity_change_is_atomic_and_first_duplicate_applies() {
     let mut cluster = Cluster::empty();
     let of = |name| [("user", Some(name))];
     let bad = entry(&of("a"), &[(PRODUCER, Some(1.0)), ("consumer_byte_rate", Some(-2.0))]);

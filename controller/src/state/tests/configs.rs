@@ -1,4 +1,4 @@
-//! Dynamic configs, with the errors Kafka 4.4 gives (asked of a running one).
+//! Dynamic configs, with errors recorded from Kafka 4.4.
 
 use protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, UpdateFeaturesRequest,
@@ -16,7 +16,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// One step of one key; the error and its text.
+/// Applies one operation and returns the error code and message.
 pub(super) fn alter(
     cluster: &mut Cluster,
     resource_type: i8,
@@ -39,7 +39,7 @@ pub(super) fn alter(
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response = cluster.ask(1, request).responses.remove(0);
+    let response = cluster.send(1, request).responses.remove(0);
     (response.error_code, response.error_message.unwrap_or_default())
 }
 
@@ -49,7 +49,7 @@ fn of_topic(cluster: &Cluster, key: &str) -> Option<String> {
 }
 
 #[test]
-fn a_topic_s_keys_are_set_and_deleted_one_by_one() {
+fn topic_configs_are_set_and_deleted_incrementally() {
     let mut cluster = Cluster::with_topic();
     let mut step = |operation, value| {
         alter(&mut cluster, TOPIC_TYPE, TOPIC, "retention.ms", operation, value).0
@@ -66,23 +66,23 @@ fn a_topic_s_keys_are_set_and_deleted_one_by_one() {
     assert_eq!(alter(&mut cluster, TOPIC_TYPE, "nope", "retention.ms", SET, Some("1")).0, 3);
 }
 
-/// As with Kafka 4.4, where a broker reads its certificates again by it.
+/// As in Kafka 4.4, where this triggers a certificate reload.
 #[test]
-fn a_broker_is_told_of_a_value_that_it_has_already_and_a_topic_is_not() {
+fn unchanged_value_writes_record_for_broker_but_not_topic() {
     let mut cluster = Cluster::with_topic();
-    let mut told = |kind: i8, name: &str, key: &str, value: &str| {
+    let mut outcome = |kind: i8, name: &str, key: &str, value: &str| {
         let before = cluster.follower.offset();
         assert_eq!(alter(&mut cluster, kind, name, key, SET, Some(value)).0, 0);
         cluster.follower.offset() > before
     };
     let key = "listener.name.ssl.ssl.keystore.location";
-    assert!(told(BROKER_TYPE, "1", key, "/a.pem") && told(BROKER_TYPE, "1", key, "/a.pem"));
+    assert!(outcome(BROKER_TYPE, "1", key, "/a.pem") && outcome(BROKER_TYPE, "1", key, "/a.pem"));
     let key = "retention.ms";
-    assert!(told(TOPIC_TYPE, TOPIC, key, "1000") && !told(TOPIC_TYPE, TOPIC, key, "1000"));
+    assert!(outcome(TOPIC_TYPE, TOPIC, key, "1000") && !outcome(TOPIC_TYPE, TOPIC, key, "1000"));
 }
 
 #[test]
-fn lists_grow_from_their_default_and_shrink_to_nothing() {
+fn append_starts_from_default_and_subtract_can_empty_list() {
     let mut cluster = Cluster::with_topic();
     let mut step = |operation, value: &str| {
         let key = "cleanup.policy";
@@ -100,7 +100,7 @@ fn lists_grow_from_their_default_and_shrink_to_nothing() {
 }
 
 #[test]
-fn broker_keys_change_only_where_they_can() {
+fn broker_config_scope_is_enforced() {
     let mut cluster = Cluster::of(&[1]);
     let mut set = |name: &str, key: &str, value: &str| {
         alter(&mut cluster, BROKER_TYPE, name, key, SET, Some(value))
@@ -122,9 +122,9 @@ fn broker_keys_change_only_where_they_can() {
     assert_eq!(default.get("log.retention.ms").map(String::as_str), Some("60000"));
 }
 
-/// As Kafka refuses, and what it lets pass.
+/// Accepts and rejects the same values as Kafka.
 #[test]
-fn keys_of_stores_are_a_listener_s_and_a_listener_s_keys_are_mostly_one_broker_s() {
+fn store_configs_are_per_listener_and_most_listener_configs_per_broker() {
     let mut cluster = Cluster::of(&[1]);
     let mut set = |name: &str, key: &str, value: &str| {
         alter(&mut cluster, BROKER_TYPE, name, key, SET, Some(value))
@@ -132,8 +132,8 @@ fn keys_of_stores_are_a_listener_s_and_a_listener_s_keys_are_mostly_one_broker_s
     let per_listener = "These security configs can be dynamically updated only per-listener using \
                         the listener prefix: [ssl.keystore.password]";
     for name in ["", "1"] {
-        let refused = set(name, "ssl.keystore.password", "x");
-        assert_eq!((refused.0, refused.1.as_str()), (42, per_listener));
+        let rejected = set(name, "ssl.keystore.password", "x");
+        assert_eq!((rejected.0, rejected.1.as_str()), (42, per_listener));
     }
     assert_eq!(set("1", "listener.name.tls.ssl.keystore.password", "x").0, 0);
     let (code, text) = set("", "listener.name.tls.ssl.keystore.password", "x");
@@ -158,9 +158,9 @@ fn keys_of_stores_are_a_listener_s_and_a_listener_s_keys_are_mostly_one_broker_s
     assert_eq!(set("1", "log.retention.ms", "-2").0, 0);
 }
 
-/// As Kafka answers.
+/// Matches Kafka's responses.
 #[test]
-fn groups_and_client_metrics_have_configs_with_errors_of_their_own() {
+fn group_and_client_metrics_configs_have_distinct_errors() {
     let mut cluster = Cluster::of(&[1]);
     let mut code = |kind: i8, name: &str, key: &str, operation: i8, value: &str| {
         alter(&mut cluster, kind, name, key, operation, Some(value)).0
@@ -187,7 +187,7 @@ fn groups_and_client_metrics_have_configs_with_errors_of_their_own() {
     for key in ["consumer.session.timeout.ms", "streams.rack.aware.assignment.tags"] {
         assert_eq!(alter(&mut cluster, group, "g", key, DELETE, None).0, 0);
     }
-    // A group with nothing left is no config resource.
+    // A group with no overrides is no longer listed.
     assert!(!cluster.follower.config_resources().any(|(known, _)| *known == resource));
 }
 
@@ -199,9 +199,9 @@ fn a_broker_key_that_cannot_be_set_can_be_deleted() {
     }
 }
 
-/// As Kafka answers.
+/// Matches Kafka's responses.
 #[test]
-fn a_topic_that_cannot_be_is_told_apart_from_one_that_is_not() {
+fn invalid_topic_is_distinguished_from_unknown_topic() {
     let mut cluster = Cluster::with_topic();
     let mut set =
         |name: &str| alter(&mut cluster, TOPIC_TYPE, name, "retention.ms", SET, Some("5"));
@@ -213,9 +213,9 @@ fn a_topic_that_cannot_be_is_told_apart_from_one_that_is_not() {
     assert_eq!(set(".."), (17, "Topic name is invalid: '..' is not allowed".to_owned()));
 }
 
-/// As Kafka answers: -1 for every resource of the request but for those with errors of their own.
+/// As in Kafka, every resource without its own error gets `UNKNOWN_SERVER_ERROR`.
 #[test]
-fn a_step_that_does_not_exist_fails_the_whole_request() {
+fn unknown_operation_fails_whole_request() {
     let mut cluster = Cluster::with_topic();
     let resource = |name: &str, keys: &[(&str, i8)]| incremental::AlterConfigsResource {
         resource_type: TOPIC_TYPE,
@@ -239,15 +239,17 @@ fn a_step_that_does_not_exist_fails_the_whole_request() {
         ],
         ..Default::default()
     };
-    let responses = cluster.ask(1, request).responses;
-    let told: Vec<(i16, Option<&str>)> =
-        responses.iter().map(|told| (told.error_code, told.error_message.as_deref())).collect();
-    assert_eq!(told, [(-1, None), (-1, None), (42, Some("Error due to duplicate config keys"))]);
+    let responses = cluster.send(1, request).responses;
+    let outcome: Vec<(i16, Option<&str>)> = responses
+        .iter()
+        .map(|outcome| (outcome.error_code, outcome.error_message.as_deref()))
+        .collect();
+    assert_eq!(outcome, [(-1, None), (-1, None), (42, Some("Error due to duplicate config keys"))]);
     assert_eq!(of_topic(&cluster, "retention.ms"), None);
 }
 
 #[test]
-fn the_older_request_replaces_the_whole_set() {
+fn legacy_alter_configs_replaces_all_overrides() {
     let mut cluster = Cluster::of(&[1, 2]);
     cluster.create(&[&[1, 2]], &[("retention.ms", "1"), ("segment.ms", "2")]);
     let mut replace = |key: &str, value: &str, validate_only| {
@@ -264,7 +266,7 @@ fn the_older_request_replaces_the_whole_set() {
         };
         let resources = vec![resource];
         let request = AlterConfigsRequest { resources, validate_only, ..Default::default() };
-        cluster.ask(2, request).responses[0].error_code
+        cluster.send(2, request).responses[0].error_code
     };
     assert_eq!(replace("retention.ms", "x", false), 40);
     assert_eq!(replace("retention.ms", "5", true), 0);
@@ -274,7 +276,7 @@ fn the_older_request_replaces_the_whole_set() {
 }
 
 #[test]
-fn feature_levels_outside_the_supported_range_are_refused() {
+fn unsupported_feature_levels_are_rejected() {
     let mut cluster = Cluster::of(&[1]);
     let mut update = |feature: &str, level: i16, upgrade_type: i8| {
         let update = FeatureUpdateKey {
@@ -284,7 +286,7 @@ fn feature_levels_outside_the_supported_range_are_refused() {
             ..Default::default()
         };
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-        cluster.ask(2, request).error_code
+        cluster.send(2, request).error_code
     };
     assert_eq!(update("nope", 1, 1), 95);
     assert_eq!(update("metadata.version", METADATA_VERSION + 1, 1), 95);

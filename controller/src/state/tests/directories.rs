@@ -1,4 +1,4 @@
-//! C08, KIP-858: brokers with several log directories, and what the controller does when one fails.
+//! Multiple log directories and directory failures (C08, KIP-858).
 
 use protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
@@ -8,14 +8,14 @@ use protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsRespon
 use super::*;
 use crate::image::directory_id;
 
-/// A directory of a broker.
+/// A unique directory id for a broker.
 pub(super) fn dir(broker: i32, at: u8) -> Uuid {
     let mut bytes = [at; 16];
     bytes[0] = broker as u8;
     Uuid(bytes)
 }
 
-/// The code and the codes per partition, in the request's order.
+/// The top-level and per-partition error codes, in request order.
 fn codes(response: &AssignReplicasToDirsResponse) -> (i16, Vec<i16>) {
     let topics = response.directories.iter().flat_map(|dir| &dir.topics);
     let partitions = topics.flat_map(|topic| &topic.partitions);
@@ -23,7 +23,7 @@ fn codes(response: &AssignReplicasToDirsResponse) -> (i16, Vec<i16>) {
 }
 
 impl Cluster {
-    /// A new process registers; `is_clean` when it says that the last one ended cleanly.
+    /// Registers a new incarnation. With `is_clean` it reports a clean shutdown.
     pub(super) fn register_with_dirs(
         &mut self,
         id: i32,
@@ -34,7 +34,7 @@ impl Cluster {
         let mut request = Self::registration(id, incarnation);
         request.log_dirs = dirs.to_vec();
         request.previous_broker_epoch = if is_clean { self.broker_epoch(id) } else { -1 };
-        self.ask(4, request).error_code
+        self.send(4, request).error_code
     }
 
     pub(super) fn join_with_dirs(&mut self, id: i32, dirs: &[Uuid]) {
@@ -43,7 +43,7 @@ impl Cluster {
         self.unfence(id);
     }
 
-    /// Brokers 1 to 3 with two directories each; partitions 0 and 1 of broker 1 in one each.
+    /// Brokers 1 to 3 with two directories each. Broker 1 has one partition in each directory.
     pub(super) fn with_dirs() -> Self {
         let mut cluster = Self::empty();
         for id in 1..=3 {
@@ -80,10 +80,10 @@ impl Cluster {
             directories: vec![directory],
             ..Default::default()
         };
-        codes(&self.ask(0, request))
+        codes(&self.send(0, request))
     }
 
-    /// A heartbeat that reports failed directories; how many batches it decided.
+    /// Reports failed directories in a heartbeat and returns the number of batches written.
     pub(super) fn report_failed(&mut self, id: i32, dirs: &[Uuid]) -> i64 {
         let before = self.follower.offset().get();
         let request = BrokerHeartbeatRequest {
@@ -93,13 +93,13 @@ impl Cluster {
             offline_log_dirs: dirs.to_vec(),
             ..Default::default()
         };
-        self.ask(1, request);
+        self.send(1, request);
         self.follower.offset().get() - before
     }
 }
 
 #[test]
-fn a_failed_directory_loses_its_leaders_and_isr_members_and_the_other_keeps_them_c08() {
+fn directory_failure_affects_only_its_own_replicas_c08() {
     let mut cluster = Cluster::with_dirs();
     assert_eq!(cluster.report_failed(1, &[dir(1, 1)]), 1);
     assert_eq!(cluster.state_of(0).0, 2);
@@ -108,7 +108,7 @@ fn a_failed_directory_loses_its_leaders_and_isr_members_and_the_other_keeps_them
     let broker = cluster.follower.broker(NodeId(1)).unwrap();
     assert_eq!(broker.log_dirs, [dir(1, 2)]);
     assert!(broker.is_active());
-    // Every later heartbeat says it again, and nothing more follows.
+    // Later heartbeats repeat the report and have no effect.
     assert_eq!(cluster.report_failed(1, &[dir(1, 1)]), 0);
 }
 
@@ -116,13 +116,13 @@ fn a_failed_directory_loses_its_leaders_and_isr_members_and_the_other_keeps_them
 fn a_replica_in_a_failed_directory_is_neither_elected_nor_taken_into_an_isr_c08() {
     let mut cluster = Cluster::with_dirs();
     cluster.report_failed(1, &[dir(1, 1)]);
-    cluster.pass(1000);
+    cluster.advance_ms(1000);
     for id in 1..=3 {
-        cluster.heartbeat(id, Wish::default());
+        cluster.heartbeat(id, HeartbeatOptions::default());
     }
-    cluster.pass(400_000);
+    cluster.advance_ms(400_000);
     for id in 1..=3 {
-        cluster.heartbeat(id, Wish::default());
+        cluster.heartbeat(id, HeartbeatOptions::default());
     }
     cluster.tick();
     assert_eq!(cluster.state_of(0).0, 2, "the preferred leader's directory is gone");
@@ -142,23 +142,23 @@ fn without_eligible_replicas_the_last_isr_member_in_a_failed_directory_stays_in_
     cluster.report_failed(1, &[dir(1, 1)]);
     assert_eq!((cluster.state_of(0).0, cluster.state_of(0).3), (-1, vec![1]));
     // Restarted without the directory: alive, and still not the leader.
-    cluster.pass(10_000);
+    cluster.advance_ms(10_000);
     cluster.join_with_dirs(1, &[dir(1, 2)]);
     assert_eq!((cluster.state_of(0).0, cluster.state_of(0).3), (-1, vec![1]));
-    cluster.pass(10_000);
+    cluster.advance_ms(10_000);
     cluster.join_with_dirs(1, &[dir(1, 1), dir(1, 2)]);
     assert_eq!((cluster.state_of(0).0, cluster.state_of(0).3), (1, vec![1]));
 }
 
 #[test]
-fn a_broker_without_any_working_directory_is_fenced_until_it_comes_with_one_c08() {
+fn broker_without_online_directory_is_fenced_until_restart_c08() {
     let mut cluster = Cluster::with_dirs();
     cluster.report_failed(1, &[dir(1, 1), dir(1, 2)]);
     assert!(cluster.follower.broker(NodeId(1)).unwrap().fenced);
     assert_eq!((cluster.state_of(0).0, cluster.state_of(0).3), (2, vec![2, 3]));
     assert_eq!((cluster.state_of(1).0, cluster.state_of(1).3), (2, vec![2, 3]));
     assert_eq!(cluster.report_failed(1, &[dir(1, 1), dir(1, 2)]), 0);
-    cluster.pass(10_000);
+    cluster.advance_ms(10_000);
     cluster.join_with_dirs(1, &[dir(1, 1)]);
     assert!(cluster.follower.is_active(NodeId(1)));
 }
@@ -172,11 +172,11 @@ fn an_assignment_changes_the_directory_and_no_leader_epoch_kip_858() {
     assert_eq!(cluster.partition(0).directory_of(NodeId(2)), directory_id::UNASSIGNED);
     let before = cluster.follower.offset();
     assert_eq!(cluster.assign(1, dir(1, 1), &[0]), (0, vec![0]));
-    assert_eq!(cluster.follower.offset(), before, "what is so already needs no record");
+    assert_eq!(cluster.follower.offset(), before, "an unchanged assignment writes no record");
 }
 
 #[test]
-fn an_assignment_that_cannot_be_is_refused_for_its_own_partition_only_kip_858() {
+fn invalid_assignment_fails_only_its_partition_kip_858() {
     let mut cluster = Cluster::with_dirs();
     let stale = cluster.assign_in(cluster.topic_id(), 1, 12_345, dir(1, 1), &[0]);
     assert_eq!(stale, (ErrorCode::StaleBrokerEpoch.code(), vec![]));
@@ -192,14 +192,14 @@ fn an_assignment_that_cannot_be_is_refused_for_its_own_partition_only_kip_858() 
 }
 
 #[test]
-fn an_assignment_to_a_directory_that_does_not_work_moves_the_leader_kip_858() {
+fn assignment_to_offline_directory_moves_leader_kip_858() {
     let mut cluster = Cluster::with_dirs();
     assert_eq!(cluster.assign(1, directory_id::LOST, &[0]), (0, vec![0]));
     assert_eq!((cluster.state_of(0).0, cluster.state_of(0).3), (2, vec![2, 3]));
 }
 
 #[test]
-fn a_new_replica_s_directory_is_the_only_one_or_unassigned_or_unknown_kip_858() {
+fn initial_directory_depends_on_directory_count_kip_858() {
     let mut cluster = Cluster::empty();
     cluster.join_with_dirs(1, &[dir(1, 1)]);
     cluster.join_with_dirs(2, &[dir(2, 1), dir(2, 2)]);
@@ -210,7 +210,7 @@ fn a_new_replica_s_directory_is_the_only_one_or_unassigned_or_unknown_kip_858() 
 }
 
 #[test]
-fn a_registration_with_directories_of_another_broker_twice_or_reserved_is_refused_kip_858() {
+fn registration_rejects_foreign_duplicate_and_reserved_directories_kip_858() {
     let mut cluster = Cluster::empty();
     cluster.join_with_dirs(1, &[dir(1, 1), dir(1, 2)]);
     let invalid = ErrorCode::InvalidRegistration.code();
@@ -221,7 +221,7 @@ fn a_registration_with_directories_of_another_broker_twice_or_reserved_is_refuse
 }
 
 #[test]
-fn a_repeated_registration_of_one_process_does_not_bring_a_failed_directory_back_c08() {
+fn registration_retry_keeps_failed_directory_offline_c08() {
     let mut cluster = Cluster::empty();
     assert_eq!(cluster.register_with_dirs(1, 9, &[dir(1, 1), dir(1, 2)], false), 0);
     cluster.unfence(1);

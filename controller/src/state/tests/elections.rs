@@ -1,4 +1,4 @@
-//! C04, C05: elections on demand, by preference, and unclean ones.
+//! On-demand and preferred elections (C04), and unclean elections (C05).
 
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -12,9 +12,9 @@ pub(super) const UNCLEAN: i8 = 1;
 fn elect(
     cluster: &mut Cluster,
     election_type: i8,
-    wanted: Option<(&str, i32)>,
+    requested: Option<(&str, i32)>,
 ) -> ElectLeadersResponse {
-    let topics = wanted.map(|(topic, partition)| {
+    let topics = requested.map(|(topic, partition)| {
         vec![TopicPartitions {
             topic: topic.into(),
             partitions: vec![partition],
@@ -23,7 +23,7 @@ fn elect(
     });
     let request =
         ElectLeadersRequest { election_type, topic_partitions: topics, ..Default::default() };
-    cluster.ask(2, request)
+    cluster.send(2, request)
 }
 
 pub(super) fn error_of(
@@ -59,20 +59,20 @@ fn a_preferred_election_moves_leadership_and_bumps_the_leader_epoch_c04() {
 }
 
 #[test]
-fn elections_of_what_does_not_exist_or_is_not_needed_say_so_c04() {
+fn unknown_partition_and_unneeded_election_return_errors_c04() {
     let mut cluster = Cluster::with_topic();
     assert_eq!(error_of(&mut cluster, PREFERRED, "nope", 0), 3);
     assert_eq!(error_of(&mut cluster, PREFERRED, TOPIC, 9), 3);
     assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 84);
 }
 
-/// As Kafka answers.
+/// Matches Kafka's responses.
 #[test]
-fn an_election_of_an_unknown_type_is_refused_for_each_partition_asked_for_c04() {
+fn unknown_election_type_is_rejected_per_partition_c04() {
     let mut cluster = Cluster::with_topic();
-    let told = elect(&mut cluster, 9, Some((TOPIC, 7)));
-    assert_eq!(told.error_code, 42);
-    let partition = &told.replica_election_results[0].partition_result[0];
+    let outcome = elect(&mut cluster, 9, Some((TOPIC, 7)));
+    assert_eq!(outcome.error_code, 42);
+    let partition = &outcome.replica_election_results[0].partition_result[0];
     assert_eq!((partition.partition_id, partition.error_code), (7, 42));
     assert_eq!(partition.error_message.as_deref(), Some("Unknown election type 9"));
     let of_all = elect(&mut cluster, 7, None);
@@ -82,11 +82,11 @@ fn an_election_of_an_unknown_type_is_refused_for_each_partition_asked_for_c04() 
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    assert_eq!(cluster.ask(2, request).error_code, 0);
+    assert_eq!(cluster.send(2, request).error_code, 0);
 }
 
 #[test]
-fn an_election_of_everything_names_every_topic_and_only_partitions_that_mattered_c04() {
+fn electing_all_lists_every_topic_and_omits_unneeded_partitions_c04() {
     let mut cluster = Cluster::of(&[1, 2]);
     cluster.create(&[&[1, 2], &[2, 1]], &[]);
     let quiet = elect(&mut cluster, PREFERRED, None);
@@ -119,11 +119,11 @@ fn leaderless(configs: &[(&str, &str)]) -> Cluster {
 }
 
 #[test]
-fn without_unclean_elections_nobody_leads_and_the_last_member_is_waited_for_c05() {
+fn without_unclean_election_partition_waits_for_last_isr_member_c05() {
     let mut cluster = leaderless(&[]);
     assert_eq!(cluster.state_of(0), (-1, 1, 2, vec![]));
-    cluster.pass(1);
-    cluster.heartbeat(2, Wish::default());
+    cluster.advance_ms(1);
+    cluster.heartbeat(2, HeartbeatOptions::default());
     assert_eq!(cluster.state_of(0), (-1, 1, 2, vec![]));
     cluster.unfence(1);
     assert_eq!(cluster.state_of(0), (1, 2, 3, vec![1]));
@@ -137,7 +137,7 @@ fn an_unclean_leader_is_the_whole_isr_and_recovers_c05() {
 }
 
 #[test]
-fn an_administrator_can_ask_for_an_unclean_election_c05() {
+fn unclean_election_can_be_requested_c05() {
     let mut cluster = leaderless(&[]);
     assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
     assert_eq!(cluster.state_of(0), (2, 2, 3, vec![2]));
@@ -149,13 +149,13 @@ fn allowing_unclean_elections_later_elects_at_the_next_tick_c05() {
     let mut cluster = leaderless(&[]);
     configs::alter(&mut cluster, 2, TOPIC, "unclean.leader.election.enable", 0, Some("true"));
     assert_eq!(cluster.state_of(0).0, -1);
-    cluster.heartbeat(2, Wish::default());
+    cluster.heartbeat(2, HeartbeatOptions::default());
     cluster.tick();
     assert_eq!(cluster.state_of(0), (2, 2, 3, vec![2]));
 }
 
 #[test]
-fn an_unclean_election_goes_by_replica_order_c05() {
+fn unclean_election_follows_replica_order_c05() {
     let mut cluster = Cluster::of(&[1, 2, 3]);
     cluster.create(&[&[1, 3, 2]], &[("unclean.leader.election.enable", "true")]);
     cluster.set_isr(&[1]);
@@ -164,16 +164,16 @@ fn an_unclean_election_goes_by_replica_order_c05() {
 }
 
 #[test]
-fn leadership_returns_to_the_preferred_replica_by_itself_after_the_interval_c04() {
+fn auto_rebalance_restores_preferred_leader_c04() {
     let mut cluster = Cluster::with_topic();
     cluster.fence(1);
     cluster.unfence(1);
     cluster.set_isr(&[1, 2, 3]);
     for _ in 0..40 {
         assert_eq!(cluster.state_of(0).0, 2);
-        cluster.pass(7500);
+        cluster.advance_ms(7500);
         for id in [1, 2, 3] {
-            cluster.heartbeat(id, Wish::default());
+            cluster.heartbeat(id, HeartbeatOptions::default());
         }
         cluster.tick();
     }

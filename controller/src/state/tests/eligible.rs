@@ -1,5 +1,5 @@
-//! C06: eligible leader replicas, as Kafka 4.4.0 showed them when its brokers were killed, stopped and
-//! started in turn: who enters and leaves, who is elected, and what goes with the feature.
+//! Eligible leader replicas (C06): membership, elections and the feature flag. Expectations were
+//! recorded by killing, stopping and restarting Kafka 4.4.0 brokers.
 
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -9,10 +9,10 @@ use super::*;
 use crate::image::LeaderRecoveryState;
 
 const MIN_ISR: &str = "min.insync.replicas";
-const NOBODY: Vec<i32> = Vec::new();
+const EMPTY: Vec<i32> = Vec::new();
 
 impl Cluster {
-    /// As [`Cluster::of`], in a cluster that keeps no eligible leader replicas.
+    /// Like [`Cluster::of`], with ELR disabled.
     pub(super) fn without_elr(brokers: &[i32]) -> Self {
         let mut cluster = Self::empty();
         assert_eq!(cluster.set_elr(0), 0);
@@ -30,18 +30,18 @@ impl Cluster {
             ..Default::default()
         };
         let feature_updates = vec![update];
-        self.ask(2, UpdateFeaturesRequest { feature_updates, ..Default::default() }).error_code
+        self.send(2, UpdateFeaturesRequest { feature_updates, ..Default::default() }).error_code
     }
 
-    /// A broker's session ends, and a new process of it comes.
+    /// Fences and restarts a broker.
     fn restart(&mut self, id: i32, cleanly: bool) {
         self.fence(id);
         self.start(id, cleanly);
     }
 
-    /// A new process of a fenced broker comes, and is let in.
+    /// Registers and unfences a new incarnation of a fenced broker.
     fn start(&mut self, id: i32, cleanly: bool) {
-        self.pass(10_000);
+        self.advance_ms(10_000);
         let incarnation = 1 + self.follower.offset().get() as u8;
         let error = match cleanly {
             true => self.register_after_clean_stop(id, incarnation),
@@ -59,153 +59,153 @@ fn partition_of(replicas: &[i32], min_isr: &str) -> Cluster {
     cluster
 }
 
-/// Kafka 4.4.0: brokers 4 and 5 of three killed, then started.
+/// Observed on Kafka 4.4.0 by killing and restarting two of three brokers.
 #[test]
-fn who_leaves_an_isr_that_is_too_small_is_eligible_until_it_is_large_enough_c06() {
+fn replicas_leaving_isr_below_min_are_eligible_until_it_recovers_c06() {
     let mut cluster = partition_of(&[1, 2, 3], "2");
     cluster.fence(2);
-    assert_eq!(cluster.standing(), (1, vec![1, 3], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1, 3], EMPTY, EMPTY));
     cluster.fence(3);
-    assert_eq!(cluster.standing(), (1, vec![1], vec![3], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![3], EMPTY));
     cluster.fence(1);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 3], vec![1]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 3], vec![1]));
     cluster.unfence(3);
-    assert_eq!(cluster.standing(), (3, vec![3], vec![1], NOBODY));
+    assert_eq!(cluster.elr_state(), (3, vec![3], vec![1], EMPTY));
     cluster.unfence(2);
     cluster.set_isr(&[3, 2]);
-    assert_eq!(cluster.standing(), (3, vec![3, 2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (3, vec![3, 2], EMPTY, EMPTY));
 }
 
-/// Kafka 4.4.0: "a", by a proposal of the leader instead of a fence.
+/// As observed on Kafka 4.4.0, but triggered by AlterPartition instead of fencing.
 #[test]
-fn a_leader_that_shrinks_its_isr_makes_who_leaves_eligible_c06() {
+fn isr_shrink_moves_replicas_to_elr_c06() {
     let mut cluster = partition_of(&[1, 2, 3], "3");
     cluster.set_isr(&[1]);
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2, 3], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2, 3], EMPTY));
     cluster.set_isr(&[1, 3]);
-    assert_eq!(cluster.standing(), (1, vec![1, 3], vec![2], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1, 3], vec![2], EMPTY));
     cluster.set_isr(&[1, 2, 3]);
-    assert_eq!(cluster.standing(), (1, vec![1, 2, 3], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1, 2, 3], EMPTY, EMPTY));
 }
 
-/// As many replicas as there are, if min.insync.replicas is more (H06).
+/// `min.insync.replicas` is capped at the replica count (H06).
 #[test]
-fn the_isr_needs_no_more_members_than_there_are_replicas_c06() {
+fn min_isr_is_capped_at_replica_count_c06() {
     let mut cluster = partition_of(&[1], "2");
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
     cluster.fence(1);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1], vec![1]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1], vec![1]));
     cluster.unfence(1);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
     assert_eq!(cluster.partition(0).leader_recovery_state, LeaderRecoveryState::Recovered);
 }
 
-/// Kafka 4.4.0: "b", both killed and started again.
+/// Observed on Kafka 4.4.0 by killing and restarting both replicas.
 #[test]
-fn after_an_unclean_end_a_broker_is_eligible_no_more_and_the_last_known_leader_leads_c06() {
+fn unclean_shutdown_leaves_elr_and_last_known_leader_is_elected_c06() {
     let mut cluster = partition_of(&[1, 2], "2");
     cluster.fence(1);
-    assert_eq!(cluster.standing(), (2, vec![2], vec![1], NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], vec![1], EMPTY));
     cluster.fence(2);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2], vec![2]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2], vec![2]));
     assert_eq!(error_of(&mut cluster, PREFERRED, TOPIC, 0), 80);
     assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 83);
     cluster.start(1, false);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![2], vec![2]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![2], vec![2]));
     cluster.start(2, false);
-    assert_eq!(cluster.standing(), (2, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], EMPTY, EMPTY));
     assert_eq!(cluster.partition(0).leader_recovery_state, LeaderRecoveryState::Recovering);
 }
 
-/// Kafka 4.4.0: "b", both stopped and started again.
+/// Observed on Kafka 4.4.0 by stopping and restarting both replicas.
 #[test]
-fn after_a_clean_stop_a_broker_is_eligible_still_c06() {
+fn clean_shutdown_keeps_replica_in_elr_c06() {
     let mut cluster = partition_of(&[1, 2], "2");
-    cluster.heartbeat(2, Wish { shut_down: true, ..Default::default() });
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2], NOBODY));
-    cluster.heartbeat(1, Wish { shut_down: true, ..Default::default() });
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2], vec![1]));
-    cluster.heartbeat(1, Wish { shut_down: true, ..Default::default() });
+    cluster.heartbeat(2, HeartbeatOptions { shut_down: true, ..Default::default() });
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], EMPTY));
+    cluster.heartbeat(1, HeartbeatOptions { shut_down: true, ..Default::default() });
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2], vec![1]));
+    cluster.heartbeat(1, HeartbeatOptions { shut_down: true, ..Default::default() });
     cluster.start(2, true);
-    assert_eq!(cluster.standing(), (2, vec![2], vec![1], NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], vec![1], EMPTY));
     assert_eq!(cluster.partition(0).leader_recovery_state, LeaderRecoveryState::Recovered);
 }
 
-/// The clean stop that counts is that of the registration that the controller knows.
+/// A clean shutdown counts only for the currently registered epoch.
 #[test]
-fn a_clean_stop_of_an_earlier_registration_proves_nothing_c06() {
+fn clean_shutdown_of_older_epoch_is_ignored_c06() {
     let mut cluster = partition_of(&[1, 2], "2");
     cluster.fence(2);
     let older = cluster.broker_epoch(2);
-    cluster.pass(10_000);
+    cluster.advance_ms(10_000);
     assert_eq!(cluster.register_after_clean_stop(2, 90), 0);
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], EMPTY));
     let mut request = Cluster::registration(2, 91);
     request.previous_broker_epoch = older;
-    cluster.pass(10_000);
-    assert_eq!(cluster.ask(4, request).error_code, 0);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    cluster.advance_ms(10_000);
+    assert_eq!(cluster.send(4, request).error_code, 0);
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
-/// A member of the ISR whose process ended uncleanly does not become eligible by leaving it.
+/// An ISR member that shut down uncleanly does not move to the ELR.
 #[test]
-fn an_unclean_end_takes_a_member_of_the_isr_out_and_leaves_it_nothing_c06() {
+fn unclean_shutdown_removes_replica_from_isr_without_elr_c06() {
     let mut cluster = partition_of(&[1, 2, 3], "2");
     cluster.set_isr(&[1, 2]);
-    cluster.pass(10_000);
+    cluster.advance_ms(10_000);
     for id in [1, 3] {
-        cluster.heartbeat(id, Wish::default());
+        cluster.heartbeat(id, HeartbeatOptions::default());
     }
-    // Its session is over; nobody has looked yet.
+    // The session has expired, but no tick has fenced the broker yet.
     assert_eq!(cluster.register(2, 95).error_code, 0);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
 #[test]
-fn an_unclean_end_of_the_only_member_leaves_the_last_known_leader_c06() {
+fn unclean_shutdown_of_sole_member_records_last_known_leader_c06() {
     let mut cluster = partition_of(&[1, 2, 3], "2");
     cluster.set_isr(&[1]);
     cluster.restart(2, false);
     cluster.restart(3, false);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
-    cluster.pass(10_000);
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
+    cluster.advance_ms(10_000);
     assert_eq!(cluster.register(1, 97).error_code, 0);
-    assert_eq!(cluster.standing(), (-1, NOBODY, NOBODY, vec![1]));
-    // Who is alive and was not the leader does not lead, but for somebody's order.
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, EMPTY, vec![1]));
+    // Any other live replica needs an explicit unclean election.
     cluster.unfence(2);
-    assert_eq!(cluster.standing().0, -1);
+    assert_eq!(cluster.elr_state().0, -1);
     assert_eq!(error_of(&mut cluster, PREFERRED, TOPIC, 0), 80);
     assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
-    assert_eq!(cluster.standing(), (2, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], EMPTY, EMPTY));
 }
 
-/// KAFKA-19522 was that it led although it was not there.
+/// In KAFKA-19522, a fenced last known leader was elected.
 #[test]
-fn the_last_known_leader_leads_only_when_it_is_there_c06() {
+fn last_known_leader_is_elected_only_when_unfenced_c06() {
     let mut cluster = partition_of(&[1, 2], "1");
     cluster.set_isr(&[1]);
-    cluster.pass(10_000);
-    cluster.heartbeat(2, Wish::default());
+    cluster.advance_ms(10_000);
+    cluster.heartbeat(2, HeartbeatOptions::default());
     assert_eq!(cluster.register(1, 97).error_code, 0);
-    assert_eq!(cluster.standing(), (-1, NOBODY, NOBODY, vec![1]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, EMPTY, vec![1]));
     cluster.tick();
-    assert_eq!(cluster.standing().0, -1);
+    assert_eq!(cluster.elr_state().0, -1);
     cluster.unfence(1);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
 #[test]
-fn an_unclean_election_forgets_who_was_eligible_c06() {
+fn unclean_election_clears_elr_c06() {
     let mut cluster = partition_of(&[1, 2, 3], "2");
     cluster.set_isr(&[1, 2]);
     cluster.fence(2);
     cluster.fence(1);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2], vec![1]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2], vec![1]));
     assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
-    assert_eq!(cluster.standing(), (3, vec![3], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (3, vec![3], EMPTY, EMPTY));
 }
 
-/// An eligible replica goes before one outside, even where unclean elections are allowed.
+/// ELR members take precedence even if unclean elections are enabled.
 #[test]
 fn an_eligible_replica_is_elected_before_an_unclean_leader_c06() {
     let mut cluster = Cluster::of(&[1, 2, 3]);
@@ -213,9 +213,9 @@ fn an_eligible_replica_is_elected_before_an_unclean_leader_c06() {
     cluster.create(&[&[3, 1, 2]], &[(MIN_ISR, "2"), unclean]);
     cluster.set_isr(&[3, 2]);
     cluster.alter(cluster.proposal(&[3]));
-    assert_eq!(cluster.standing(), (3, vec![3], vec![2], NOBODY));
+    assert_eq!(cluster.elr_state(), (3, vec![3], vec![2], EMPTY));
     cluster.fence(3);
-    assert_eq!(cluster.standing(), (2, vec![2], vec![3], NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], vec![3], EMPTY));
     assert_eq!(cluster.partition(0).leader_recovery_state, LeaderRecoveryState::Recovered);
 }
 
@@ -224,81 +224,80 @@ fn a_failed_directory_leaves_its_replica_eligible_and_not_electable_c06_c08() {
     let mut cluster = Cluster::with_dirs();
     assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("3")).0, 0);
     cluster.report_failed(1, &[directories::dir(1, 1)]);
-    assert_eq!(cluster.standing(), (2, vec![2, 3], vec![1], NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2, 3], vec![1], EMPTY));
     cluster.fence(2);
     cluster.fence(3);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2, 3], vec![3]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2, 3], vec![3]));
 }
 
-/// Directory 1 was taken out of its broker's configuration; what the broker has of partition 0 now is empty.
+/// Directory 1 is removed from the broker's configuration, so its replica of partition 0 is empty.
 #[test]
-fn a_replica_made_anew_elsewhere_is_eligible_no_more_c06_c08() {
+fn replica_recreated_in_another_directory_leaves_elr_c06_c08() {
     let mut cluster = Cluster::with_dirs();
     assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("3")).0, 0);
     for id in 1..=3 {
         cluster.fence(id);
     }
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2, 3], vec![3]));
-    cluster.pass(10_000);
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2, 3], vec![3]));
+    cluster.advance_ms(10_000);
     assert_eq!(cluster.register_with_dirs(1, 99, &[directories::dir(1, 2)], true), 0);
     cluster.unfence(1);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2, 3], vec![3]), "its directory is gone");
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2, 3], vec![3]), "its directory is gone");
     assert_eq!(cluster.assign(1, directories::dir(1, 2), &[0]), (0, vec![0]));
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![2, 3], vec![3]));
-    assert_eq!(cluster.partition(1).leader.get(), 1, "the other directory came with it");
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![2, 3], vec![3]));
+    assert_eq!(cluster.partition(1).leader.get(), 1, "the other directory is intact");
 }
 
 #[test]
-fn a_reassignment_leaves_no_replica_eligible_that_it_drops_c06_c07() {
+fn reassignment_removes_dropped_replicas_from_elr_c06_c07() {
     let mut cluster = partition_of(&[1, 2], "2");
     cluster.set_isr(&[1]);
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], EMPTY));
     reassignment::reassign(&mut cluster, Some(&[1, 3]));
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], EMPTY));
     cluster.set_isr(&[1, 3]);
-    assert_eq!(cluster.standing(), (1, vec![1, 3], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1, 3], EMPTY, EMPTY));
     cluster.set_isr(&[1]);
     reassignment::reassign(&mut cluster, Some(&[1]));
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
-/// Who left under the former value may lack what committed under the new one.
+/// A replica that left under the old value may lack records committed under the new one.
 #[test]
-fn a_change_of_min_insync_replicas_forgets_who_is_eligible_c06() {
+fn min_isr_change_clears_elr_c06() {
     let mut cluster = Cluster::of(&[1, 2, 3]);
     cluster.create(&[&[1, 2, 3]], &[(MIN_ISR, "2")]);
     cluster.set_isr(&[1]);
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2, 3], NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2, 3], EMPTY));
     let epoch = cluster.state_of(0).1;
     assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("1")).0, 0);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
     assert_eq!(cluster.state_of(0).1, epoch);
     assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("3")).0, 0);
     cluster.set_isr(&[1, 2]);
     cluster.set_isr(&[1]);
-    assert_eq!(cluster.standing(), (1, vec![1], vec![2], NOBODY));
-    // The default of all brokers, whether the topic goes by it or not.
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], EMPTY));
+    // Changing the cluster-wide default clears the ELR even if the topic overrides it.
     assert_eq!(configs::alter(&mut cluster, 4, "", MIN_ISR, 0, Some("2")).0, 0);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
-/// Kafka 4.4.0: "b", both stopped, min.insync.replicas changed, both started: only an unclean election
-/// helps then.
+/// Observed on Kafka 4.4.0 by changing `min.insync.replicas` while both replicas were stopped.
 #[test]
-fn a_change_of_min_insync_replicas_leaves_a_leaderless_partition_to_its_operator_c06() {
+fn min_isr_change_on_leaderless_partition_requires_unclean_election_c06() {
     let mut cluster = partition_of(&[1, 2], "2");
     cluster.fence(1);
     cluster.fence(2);
     assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("1")).0, 0);
-    assert_eq!(cluster.standing(), (-1, NOBODY, NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, EMPTY, EMPTY));
     cluster.start(1, true);
     cluster.start(2, true);
-    assert_eq!(cluster.standing(), (-1, NOBODY, NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, EMPTY, EMPTY));
     assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
-    assert_eq!(cluster.standing(), (1, vec![1], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
-/// Codes and texts as Kafka 4.4.0 answers.
+/// Codes and messages match Kafka 4.4.0.
 #[test]
 fn min_insync_replicas_has_one_value_for_all_brokers_while_the_feature_is_on_c06() {
     let mut cluster = Cluster::of(&[1]);
@@ -319,7 +318,7 @@ fn min_insync_replicas_has_one_value_for_all_brokers_while_the_feature_is_on_c06
 }
 
 #[test]
-fn the_value_that_all_brokers_begin_with_is_the_controller_s_own_c06() {
+fn initial_min_isr_comes_from_controller_config_c06() {
     let properties = BTreeMap::from([(MIN_ISR.to_owned(), "2".to_owned())]);
     let config = ControllerConfig::from_properties(CLUSTER, NodeId(100), 7, &properties).unwrap();
     let cluster = Cluster::with_config(config);
@@ -328,41 +327,42 @@ fn the_value_that_all_brokers_begin_with_is_the_controller_s_own_c06() {
     assert_eq!(cluster.follower.features().get("eligible.leader.replicas.version"), Some(&1));
 }
 
-/// Without the feature the last member is in the ISR, and is so from the downgrade on.
+/// Without ELR the last member stays in the ISR, starting at the downgrade.
 #[test]
-fn ending_the_feature_empties_the_lists_and_gives_back_the_last_isr_c06() {
+fn disabling_elr_clears_it_and_restores_last_isr_c06() {
     let mut cluster = partition_of(&[1, 2], "2");
     cluster.fence(1);
     assert_eq!(cluster.set_elr(0), 0);
-    assert_eq!(cluster.standing(), (2, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], EMPTY, EMPTY));
     assert_eq!(cluster.set_elr(1), 0);
     cluster.fence(2);
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![2], vec![2]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![2], vec![2]));
     assert_eq!(cluster.set_elr(0), 0);
-    assert_eq!(cluster.standing(), (-1, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (-1, vec![2], EMPTY, EMPTY));
     cluster.start(2, false);
-    assert_eq!(cluster.standing(), (2, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], EMPTY, EMPTY));
     cluster.fence(2);
-    assert_eq!(cluster.standing(), (-1, vec![2], NOBODY, NOBODY));
-    // And with it again, the one in the ISR is as good as ever; after an unclean end, as the last known.
+    assert_eq!(cluster.elr_state(), (-1, vec![2], EMPTY, EMPTY));
+    // Re-enabling keeps the ISR member. After an unclean shutdown it leads as the last known
+    // leader.
     assert_eq!(cluster.set_elr(1), 0);
-    assert_eq!(cluster.standing(), (-1, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (-1, vec![2], EMPTY, EMPTY));
     cluster.start(2, false);
-    assert_eq!(cluster.standing(), (2, vec![2], NOBODY, NOBODY));
+    assert_eq!(cluster.elr_state(), (2, vec![2], EMPTY, EMPTY));
     assert_eq!(cluster.partition(0).leader_recovery_state, LeaderRecoveryState::Recovering);
 }
 
 #[test]
-fn a_snapshot_carries_who_is_eligible_and_one_from_before_has_nobody_c06() {
+fn snapshot_preserves_elr_and_older_records_have_none_c06() {
     let mut cluster = partition_of(&[1, 2, 3], "3");
     for id in [3, 2, 1] {
         cluster.fence(id);
     }
-    assert_eq!(cluster.standing(), (-1, NOBODY, vec![1, 2, 3], vec![1]));
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![1, 2, 3], vec![1]));
     let snapshot = cluster.follower.to_snapshot().to_bytes();
     let read = crate::records::MetadataSnapshot::from_bytes(&snapshot).unwrap();
     assert_eq!(ClusterImage::from_snapshot(&read).unwrap(), cluster.follower);
-    // What an older version wrote: the topic's id, partition 4, leader 1 and its ISR, and no more.
+    // A record from an older version, with only the topic id, partition 4, leader 1 and the ISR.
     let older: &[u8] = &[10, 0, 16, 4, 42, 1, 1, 64, 1];
     let record = <crate::records::Partition as prost::Message>::decode(older).unwrap();
     let partition = PartitionImage::from_record(&record);

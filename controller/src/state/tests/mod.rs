@@ -1,6 +1,6 @@
-//! The deciding state under test. [`Cluster`] plays brokers and clock; after every input it checks
-//! that applying the decided records to a second image gives the working image, and the invariants
-//! on what the controller may decide (I10, I11, leaders within ISRs within replicas).
+//! Test harness for [`ControllerState`]. [`Cluster`] simulates brokers and the clock. After each
+//! input it checks that replaying the records reproduces the working image, that epochs are
+//! monotonic (INV-I10), and that leaders and ISR members are valid replicas (INV-I11).
 
 mod alter_partition;
 mod brokers;
@@ -10,7 +10,7 @@ mod directories;
 mod elections;
 mod eligible;
 mod events;
-mod mutations;
+mod mutation_quota;
 mod random;
 mod reassignment;
 mod topics;
@@ -36,12 +36,12 @@ use crate::image::PartitionImage;
 const CLUSTER: &str = "cluster";
 const TOPIC: &str = "t";
 
-/// A heartbeat's wishes.
+/// The variable fields of a heartbeat.
 #[derive(Clone, Copy, Debug, Default)]
-struct Wish {
+struct HeartbeatOptions {
     fence: bool,
     shut_down: bool,
-    /// What the broker has read; everything when absent.
+    /// The broker's metadata offset. `None` means fully caught up.
     offset: Option<i64>,
 }
 
@@ -94,16 +94,16 @@ impl Cluster {
             let epoch = LeaderEpoch(self.epoch);
             self.follower.apply_batch(offset, epoch, records, &mut delta).unwrap();
         }
-        assert_eq!(self.follower, *self.state.image(), "the records give the working image");
+        assert_eq!(self.follower, *self.state.image(), "replay must reproduce the working image");
         check_step(&before, &self.follower);
         check_image(&self.follower);
     }
 
-    fn ask<R: Request>(&mut self, version: i16, request: R) -> R::Response {
-        self.ask_as(&RequestContext::default(), version, request)
+    fn send<R: Request>(&mut self, version: i16, request: R) -> R::Response {
+        self.send_as(&RequestContext::default(), version, request)
     }
 
-    fn ask_as<R: Request>(
+    fn send_as<R: Request>(
         &mut self,
         context: &RequestContext,
         version: i16,
@@ -115,7 +115,7 @@ impl Cluster {
         R::Response::try_from(decision.response).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    fn pass(&mut self, millis: u64) {
+    fn advance_ms(&mut self, millis: u64) {
         self.now.monotonic = self.now.monotonic + Duration::from_millis(millis);
     }
 
@@ -125,7 +125,7 @@ impl Cluster {
         records.len()
     }
 
-    /// Another controller takes over with everything that was decided.
+    /// Fails over to a new controller with all records committed.
     fn fail_over(&mut self) {
         self.epoch += 1;
         let (state, records) = ControllerState::become_active(
@@ -155,51 +155,53 @@ impl Cluster {
     }
 
     fn register(&mut self, id: i32, incarnation: u8) -> BrokerRegistrationResponse {
-        self.ask(4, Self::registration(id, incarnation))
+        self.send(4, Self::registration(id, incarnation))
     }
 
     fn broker_epoch(&self, id: i32) -> i64 {
         self.state.image().broker(NodeId(id)).map_or(-1, |broker| broker.epoch.get())
     }
 
-    fn heartbeat(&mut self, id: i32, wish: Wish) -> BrokerHeartbeatResponse {
+    fn heartbeat(&mut self, id: i32, options: HeartbeatOptions) -> BrokerHeartbeatResponse {
         let request = BrokerHeartbeatRequest {
             broker_id: id,
             broker_epoch: self.broker_epoch(id),
-            current_metadata_offset: wish.offset.unwrap_or(self.follower.offset().get()),
-            want_fence: wish.fence,
-            want_shut_down: wish.shut_down,
+            current_metadata_offset: options.offset.unwrap_or(self.follower.offset().get()),
+            want_fence: options.fence,
+            want_shut_down: options.shut_down,
             ..Default::default()
         };
-        self.ask(1, request)
+        self.send(1, request)
     }
 
-    /// As [`Self::register`], by a process that knows that the last one ended cleanly.
+    /// Like [`Self::register`], reporting a clean shutdown.
     fn register_after_clean_stop(&mut self, id: i32, incarnation: u8) -> i16 {
         let mut request = Self::registration(id, incarnation);
         request.previous_broker_epoch = self.broker_epoch(id);
-        self.ask(4, request).error_code
+        self.send(4, request).error_code
     }
 
-    /// Registers a new process of a broker and unfences it.
+    /// Registers and unfences a new broker incarnation.
     fn join(&mut self, id: i32) {
         let incarnation = 1 + self.follower.offset().get().max(0) as u8;
         assert_eq!(self.register(id, incarnation).error_code, 0);
-        assert!(!self.heartbeat(id, Wish::default()).is_fenced);
+        assert!(!self.heartbeat(id, HeartbeatOptions::default()).is_fenced);
     }
 
     fn fence(&mut self, id: i32) {
-        assert!(self.heartbeat(id, Wish { fence: true, ..Default::default() }).is_fenced);
+        assert!(
+            self.heartbeat(id, HeartbeatOptions { fence: true, ..Default::default() }).is_fenced
+        );
     }
 
     fn unfence(&mut self, id: i32) {
-        assert!(!self.heartbeat(id, Wish::default()).is_fenced);
+        assert!(!self.heartbeat(id, HeartbeatOptions::default()).is_fenced);
     }
 
     fn create(&mut self, assignments: &[&[i32]], configs: &[(&str, &str)]) {
         let topic = manual_topic(TOPIC, assignments, configs);
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let response = self.ask(7, request);
+        let response = self.send(7, request);
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
     }
 
@@ -212,21 +214,21 @@ impl Cluster {
     }
 
     /// Leader, ISR, eligible leader replicas and last known leader of partition 0.
-    fn standing(&self) -> (i32, Vec<i32>, Vec<i32>, Vec<i32>) {
+    fn elr_state(&self) -> (i32, Vec<i32>, Vec<i32>, Vec<i32>) {
         let p = self.partition(0);
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect::<Vec<i32>>();
         let (eligible, last) = (&p.eligible_leader_replicas, &p.last_known_elr);
         (p.leader.get(), ids(&p.isr), ids(eligible), ids(last))
     }
 
-    /// Leader, leader epoch, partition epoch and ISR of partition 0.
+    /// Leader, leader epoch, partition epoch and ISR of a partition.
     fn state_of(&self, index: i32) -> (i32, i32, i32, Vec<i32>) {
         let p = self.partition(index);
         let isr = p.isr.iter().map(|node| node.get()).collect();
         (p.leader.get(), p.leader_epoch.get(), p.partition_epoch.get(), isr)
     }
 
-    /// The leader's proposal of `isr` for partition 0, with every epoch right.
+    /// A proposal of `isr` for partition 0, with current epochs.
     fn proposal(&self, isr: &[i32]) -> AlterPartitionRequest {
         let p = self.partition(0);
         let members = isr.iter().map(|id| alter_partition_request::BrokerState {
@@ -254,12 +256,12 @@ impl Cluster {
         }
     }
 
-    /// Sends a proposal; the whole answer and its one partition's, if there is one.
+    /// Sends a proposal and returns the response and its first partition result.
     fn alter(
         &mut self,
         request: AlterPartitionRequest,
     ) -> (AlterPartitionResponse, alter_partition_response::PartitionData) {
-        let response = self.ask(3, request);
+        let response = self.send(3, request);
         let partition = response.topics.first().and_then(|topic| topic.partitions.first()).cloned();
         (response, partition.unwrap_or_default())
     }
@@ -297,7 +299,7 @@ fn creatable_configs(configs: &[(&str, &str)]) -> Vec<CreatableTopicConfig> {
     configs.collect()
 }
 
-/// I10: epochs never go back, and the leader epoch does not move without the partition epoch.
+/// Epochs never decrease, and a leader epoch bump implies a partition epoch bump (INV-I10).
 fn check_step(before: &ClusterImage, after: &ClusterImage) {
     let earlier: BTreeMap<_, _> =
         before.partitions().map(|(topic, index, p)| ((topic.id, index), p)).collect();
@@ -316,9 +318,9 @@ fn check_step(before: &ClusterImage, after: &ClusterImage) {
     }
 }
 
-/// I11 and what makes a partition's state sound. With eligible leader replicas off, and where they have
-/// just been put on, a replica that may not lead (its broker is not active, or its directory failed: C08)
-/// may stay in an ISR only as its last member, and then nobody leads.
+/// Checks that partition state is consistent (INV-I11). With ELR disabled or just enabled, an
+/// inactive or offline (C08) replica may remain in the ISR only as the last member of a leaderless
+/// partition.
 fn check_image(image: &ClusterImage) {
     let is_elr_on = image.features().contains_key(super::eligible::ELR_FEATURE);
     for (topic, index, p) in image.partitions() {
@@ -328,7 +330,7 @@ fn check_image(image: &ClusterImage) {
         distinct.dedup();
         assert_eq!(distinct.len(), p.replicas.len(), "{at}");
         assert_eq!(p.directories.len(), p.replicas.len(), "{at}");
-        // The leaderless may have lost their ISR while the feature was on.
+        // A leaderless partition may have an empty ISR from when ELR was enabled.
         assert!(!p.has_leader() || !p.isr.is_empty(), "{at}");
         check_eligible(image, topic, p, is_elr_on, &at);
         assert!(p.isr.iter().all(|member| p.replicas.contains(member)), "{at}");
@@ -343,7 +345,7 @@ fn check_image(image: &ClusterImage) {
     }
 }
 
-/// What holds of eligible leader replicas (C06, I11).
+/// Checks the ELR invariants (C06, INV-I11).
 fn check_eligible(
     image: &ClusterImage,
     topic: &crate::image::TopicImage,
@@ -372,7 +374,7 @@ fn check_eligible(
 }
 
 #[test]
-fn the_first_leader_of_a_cluster_writes_its_id_and_features_and_later_ones_nothing() {
+fn only_first_leader_writes_bootstrap_records() {
     let mut cluster = Cluster::empty();
     assert_eq!(cluster.follower.cluster_id(), CLUSTER);
     assert_eq!(cluster.follower.features().get("metadata.version"), Some(&METADATA_VERSION));
@@ -386,24 +388,24 @@ fn the_first_leader_of_a_cluster_writes_its_id_and_features_and_later_ones_nothi
 #[test]
 fn producer_id_blocks_are_a_thousand_ids_each_and_never_overlap() {
     let mut cluster = Cluster::of(&[1]);
-    let ask = |cluster: &mut Cluster, epoch| {
+    let send = |cluster: &mut Cluster, epoch| {
         let request = protocol::messages::AllocateProducerIdsRequest {
             broker_id: 1,
             broker_epoch: epoch,
             ..Default::default()
         };
-        cluster.ask(0, request)
+        cluster.send(0, request)
     };
     let epoch = cluster.broker_epoch(1);
-    let first = ask(&mut cluster, epoch);
+    let first = send(&mut cluster, epoch);
     assert_eq!((first.producer_id_start, first.producer_id_len), (0, 1000));
     cluster.fail_over();
-    assert_eq!(ask(&mut cluster, epoch).producer_id_start, 1000);
-    assert_eq!(ask(&mut cluster, epoch - 1).error_code, 77);
+    assert_eq!(send(&mut cluster, epoch).producer_id_start, 1000);
+    assert_eq!(send(&mut cluster, epoch - 1).error_code, 77);
 }
 
 #[test]
-fn the_same_inputs_decide_the_same_records() {
+fn same_inputs_produce_same_records() {
     let run = || {
         let mut cluster = Cluster::of(&[1, 2, 3]);
         let topic = CreatableTopic {
@@ -412,7 +414,7 @@ fn the_same_inputs_decide_the_same_records() {
             replication_factor: 2,
             ..Default::default()
         };
-        cluster.ask(7, CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        cluster.send(7, CreateTopicsRequest { topics: vec![topic], ..Default::default() });
         cluster.follower.to_records()
     };
     assert_eq!(run(), run());

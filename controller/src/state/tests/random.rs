@@ -1,6 +1,5 @@
-//! Random requests, ticks, restarts and controller failovers that lose what was not committed. After
-//! every step [`Cluster`] checks the invariants; here, beside it, that committed leader epochs name
-//! one leader each (I10).
+//! Random requests, ticks, restarts and failovers that lose uncommitted records. In addition to the
+//! checks in [`Cluster`], each committed leader epoch must have one leader (INV-I10).
 
 use std::collections::VecDeque;
 
@@ -23,24 +22,24 @@ const BROKERS: [i32; 5] = [1, 2, 3, 4, 5];
 /// Every broker has these directories, unless it starts with one of them missing.
 const DIRS: [u8; 2] = [1, 2];
 
-struct Walk {
+struct RandomWalk {
     cluster: Cluster,
     rng: StdRng,
-    /// What is committed; the cluster's own image may be ahead by the batches behind it.
+    /// The committed image. The cluster's image is ahead by the `uncommitted` batches.
     committed: ClusterImage,
     uncommitted: VecDeque<ClusterImage>,
     leaders: BTreeMap<(TopicId, i32, i32), i32>,
     incarnation: u8,
 }
 
-impl Walk {
+impl RandomWalk {
     fn new(seed: u64) -> Self {
         let mut cluster = Cluster::empty();
         for id in BROKERS {
             cluster.join_with_dirs(id, &DIRS.map(|at| dir(id, at)));
         }
         let committed = cluster.follower.clone();
-        Walk {
+        RandomWalk {
             cluster,
             rng: StdRng::seed_from_u64(seed),
             committed,
@@ -83,7 +82,7 @@ impl Walk {
             12 => self.topics(),
             13 if self.rng.random_bool(0.2) => {
                 let broker_id = self.broker();
-                self.cluster.ask(0, UnregisterBrokerRequest { broker_id, ..Default::default() });
+                self.cluster.send(0, UnregisterBrokerRequest { broker_id, ..Default::default() });
             }
             14 if self.rng.random_bool(0.3) => return self.fail_over(),
             15 if self.rng.random_bool(0.5) => {
@@ -121,17 +120,17 @@ impl Walk {
     fn heartbeat(&mut self) {
         let id = self.broker();
         let newest = self.cluster.follower.offset().get();
-        let wish = Wish {
+        let options = HeartbeatOptions {
             fence: self.rng.random_bool(0.1),
             shut_down: self.rng.random_bool(0.1),
             offset: Some(self.rng.random_range((newest - 5).max(0)..=newest)),
         };
-        self.cluster.heartbeat(id, wish);
+        self.cluster.heartbeat(id, options);
     }
 
     fn time(&mut self) {
         let millis = self.rng.random_range(0..6000);
-        self.cluster.pass(millis);
+        self.cluster.advance_ms(millis);
         self.cluster.tick();
     }
 
@@ -145,7 +144,7 @@ impl Walk {
         let is_clean = self.rng.random_bool(0.5);
         let error = self.cluster.register_with_dirs(id, self.incarnation, &dirs, is_clean);
         if error == 0 {
-            self.cluster.heartbeat(id, Wish::default());
+            self.cluster.heartbeat(id, HeartbeatOptions::default());
         }
     }
 
@@ -171,7 +170,7 @@ impl Walk {
         let partitions = vec![partition];
         let topic = ReassignableTopic { name: TOPIC.into(), partitions, ..Default::default() };
         let topics = vec![topic];
-        self.cluster.ask(1, AlterPartitionReassignmentsRequest { topics, ..Default::default() });
+        self.cluster.send(1, AlterPartitionReassignmentsRequest { topics, ..Default::default() });
     }
 
     fn elect(&mut self) {
@@ -182,7 +181,7 @@ impl Walk {
             topic_partitions: Some(vec![topic]),
             ..Default::default()
         };
-        self.cluster.ask(2, request);
+        self.cluster.send(2, request);
     }
 
     fn flip_unclean(&mut self) {
@@ -191,7 +190,7 @@ impl Walk {
         configs::alter(&mut self.cluster, 2, TOPIC, key, 0, Some(value));
     }
 
-    /// For the topic or for all brokers, while the feature is on or not (C06).
+    /// Sets the topic or cluster-wide value, with ELR enabled or disabled (C06).
     fn set_min_isr(&mut self) {
         let value = self.rng.random_range(1..4).to_string();
         let (kind, name) = if self.rng.random_bool(0.7) { (2, TOPIC) } else { (4, "") };
@@ -203,10 +202,10 @@ impl Walk {
             let replicas = self.some_brokers();
             let topic = manual_topic(TOPIC, &[&replicas], &[]);
             let topics = vec![topic];
-            self.cluster.ask(7, CreateTopicsRequest { topics, ..Default::default() });
+            self.cluster.send(7, CreateTopicsRequest { topics, ..Default::default() });
         } else if self.rng.random_bool(0.2) {
             let topic_names = vec![TOPIC.to_owned()];
-            self.cluster.ask(5, DeleteTopicsRequest { topic_names, ..Default::default() });
+            self.cluster.send(5, DeleteTopicsRequest { topic_names, ..Default::default() });
         } else {
             let topic = create_partitions_request::CreatePartitionsTopic {
                 name: TOPIC.into(),
@@ -214,11 +213,11 @@ impl Walk {
                 ..Default::default()
             };
             let topics = vec![topic];
-            self.cluster.ask(3, CreatePartitionsRequest { topics, ..Default::default() });
+            self.cluster.send(3, CreatePartitionsRequest { topics, ..Default::default() });
         }
     }
 
-    /// Another controller starts from what is committed; the rest is lost (Q07).
+    /// Fails over from the committed image, losing uncommitted records (Q07).
     fn fail_over(&mut self) {
         self.uncommitted.clear();
         self.cluster.follower = self.committed.clone();
@@ -231,7 +230,7 @@ proptest! {
 
     #[test]
     fn no_sequence_of_requests_time_and_failovers_breaks_the_invariants(seed: u64) {
-        let mut walk = Walk::new(seed);
+        let mut walk = RandomWalk::new(seed);
         for _ in 0..300 {
             walk.step();
         }

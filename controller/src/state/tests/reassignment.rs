@@ -1,4 +1,4 @@
-//! C07: moving a partition to other brokers.
+//! Partition reassignment (C07).
 
 use protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -16,7 +16,7 @@ pub(super) fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> i16 {
     let topic =
         ReassignableTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
     let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-    cluster.ask(1, request).responses[0].partitions[0].error_code
+    cluster.send(1, request).responses[0].partitions[0].error_code
 }
 
 fn replicas(cluster: &Cluster) -> (Vec<i32>, Vec<i32>, Vec<i32>) {
@@ -32,7 +32,7 @@ fn six() -> Cluster {
 }
 
 #[test]
-fn a_reassignment_goes_through_adding_to_new_leader_elected_c07() {
+fn completing_reassignment_returns_new_leader_elected_c07() {
     let mut cluster = six();
     assert_eq!(reassign(&mut cluster, Some(&[4, 5, 6])), 0);
     let expected = (vec![4, 5, 6, 1, 2, 3], vec![4, 5, 6], vec![1, 2, 3]);
@@ -41,19 +41,19 @@ fn a_reassignment_goes_through_adding_to_new_leader_elected_c07() {
     assert_eq!(cluster.state_of(0), (1, 0, 1, vec![1, 2, 3]));
     cluster.set_isr(&[1, 2, 3, 4, 5]);
     assert_eq!(cluster.state_of(0), (1, 0, 2, vec![1, 2, 3, 4, 5]));
-    let (_, answer) = cluster.alter(cluster.proposal(&[1, 2, 3, 4, 5, 6]));
-    assert_eq!(answer.error_code, 108);
+    let (_, result) = cluster.alter(cluster.proposal(&[1, 2, 3, 4, 5, 6]));
+    assert_eq!(result.error_code, 108);
     assert_eq!(replicas(&cluster), (vec![4, 5, 6], vec![], vec![]));
     assert_eq!(cluster.state_of(0), (4, 1, 3, vec![4, 5, 6]));
 }
 
 #[test]
-fn a_leader_that_stays_is_told_success_and_its_new_epoch_c07() {
+fn retained_leader_gets_success_and_new_epoch_c07() {
     let mut cluster = six();
     reassign(&mut cluster, Some(&[1, 2, 4]));
-    let (_, answer) = cluster.alter(cluster.proposal(&[1, 2, 3, 4]));
-    assert_eq!((answer.error_code, answer.leader_epoch, answer.partition_epoch), (0, 1, 2));
-    assert_eq!(answer.isr, [1, 2, 4]);
+    let (_, result) = cluster.alter(cluster.proposal(&[1, 2, 3, 4]));
+    assert_eq!((result.error_code, result.leader_epoch, result.partition_epoch), (0, 1, 2));
+    assert_eq!(result.isr, [1, 2, 4]);
     assert_eq!(replicas(&cluster), (vec![1, 2, 4], vec![], vec![]));
 }
 
@@ -61,7 +61,7 @@ fn a_leader_that_stays_is_told_success_and_its_new_epoch_c07() {
 fn a_shrunken_isr_does_not_complete_a_reassignment_c07() {
     let mut cluster = six();
     reassign(&mut cluster, Some(&[1, 2, 4]));
-    // 4 is in, 2 is not: dropping 3 would leave less than the wanted replicas.
+    // Replica 2 is out of sync, so removing 3 would leave too few in-sync replicas.
     cluster.set_isr(&[1, 3, 4]);
     assert_eq!(replicas(&cluster), (vec![1, 2, 4, 3], vec![4], vec![3]));
     cluster.set_isr(&[1, 2, 3, 4]);
@@ -82,7 +82,7 @@ fn cancelling_restores_the_replicas_and_drops_the_added_from_the_isr_c07() {
 }
 
 #[test]
-fn cancelling_is_refused_when_only_added_replicas_hold_the_data_c07() {
+fn cancellation_is_rejected_when_only_added_replicas_are_in_sync_c07() {
     let mut cluster = six();
     reassign(&mut cluster, Some(&[4, 5, 6]));
     cluster.set_isr(&[1, 4]);
@@ -118,7 +118,7 @@ fn a_second_target_replaces_the_first_and_can_still_be_cancelled_c07() {
 }
 
 #[test]
-fn impossible_targets_are_refused_c07() {
+fn invalid_targets_are_rejected_c07() {
     let mut cluster = six();
     assert_eq!(reassign(&mut cluster, Some(&[])), 39);
     assert_eq!(reassign(&mut cluster, Some(&[1, 1])), 39);
@@ -137,15 +137,16 @@ fn impossible_targets_are_refused_c07() {
         }],
         ..Default::default()
     }];
-    assert_eq!(cluster.ask(1, request).responses[0].partitions[0].error_code, 38);
+    assert_eq!(cluster.send(1, request).responses[0].partitions[0].error_code, 38);
     assert_eq!(cluster.follower.offset(), before);
 }
 
 #[test]
-fn only_reassignments_that_go_on_are_listed_c07() {
+fn only_ongoing_reassignments_are_listed_c07() {
     let mut cluster = six();
-    let list =
-        |cluster: &mut Cluster| cluster.ask(0, ListPartitionReassignmentsRequest::default()).topics;
+    let list = |cluster: &mut Cluster| {
+        cluster.send(0, ListPartitionReassignmentsRequest::default()).topics
+    };
     assert!(list(&mut cluster).is_empty());
     reassign(&mut cluster, Some(&[4, 2, 3]));
     let ongoing = list(&mut cluster);

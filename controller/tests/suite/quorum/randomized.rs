@@ -1,6 +1,6 @@
-//! Random schedules: crashes in the middle of disk writes, losses, delays, cuts, handovers and
-//! snapshots, from hundreds of seeds. The network checks I13 at every step; here it must also get
-//! level once everything is healed.
+//! Random schedules of mid-write crashes, message loss, delays, partitions, leadership transfers
+//! and snapshots. Log safety (INV-I13) is checked at every step, and the quorum must converge once
+//! healed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,15 +9,15 @@ use bytes::Bytes;
 use protocol::NodeId;
 use rand::Rng;
 
-use crate::network::{CrashStorage, Network};
+use super::network::{CrashStorage, Network};
 
-struct Storm {
+struct ChaosRun {
     network: Network<CrashStorage>,
     down: BTreeMap<NodeId, CrashStorage>,
     proposed: u32,
 }
 
-impl Storm {
+impl ChaosRun {
     fn new(voters: i32, seed: u64) -> Self {
         let mut network = Network::new(voters, seed);
         network.delay = Duration::from_millis(1 + seed % 40);
@@ -33,7 +33,7 @@ impl Storm {
         self.network.voters[at]
     }
 
-    fn blow(&mut self) {
+    fn random_step(&mut self) {
         let id = self.any();
         match self.network.rng.random_range(0..100) {
             0..40 => self.propose(id),
@@ -43,7 +43,7 @@ impl Storm {
             56..58 => self.network.isolate(id, true),
             58..60 => {
                 let other = self.any();
-                self.network.cut_pair(id, other);
+                self.network.partition_pair(id, other);
             }
             60..66 => {
                 let loss = self.network.loss_percent;
@@ -70,7 +70,7 @@ impl Storm {
         }
     }
 
-    /// A crash between the writes of one drain: after the vote, before the entries, before the sync.
+    /// Schedules a crash between the writes of one drain: vote, entries and sync.
     fn crash_in_a_write(&mut self, id: NodeId) {
         if self.network.members.contains_key(&id) {
             let mut storage = self.network.stop(id).after_crash();
@@ -86,49 +86,52 @@ impl Storm {
         }
     }
 
-    fn calm(mut self, seed: u64) -> (u32, usize) {
+    fn heal_and_converge(mut self, seed: u64) -> (u32, usize) {
         self.network.heal();
         for id in self.network.voters.clone() {
-            // Also those whose storage is still told to crash.
+            // Restart every node, which also clears scheduled storage crashes.
             self.network.crash(id, &mut self.down);
             self.network.restart(id, &mut self.down);
         }
-        let level = |network: &Network<CrashStorage>| {
-            network.is_level()
+        let converged = |network: &Network<CrashStorage>| {
+            network.is_converged()
                 && network
                     .leader()
                     .is_some_and(|id| network.members[&id].node.status().is_settled_leader)
         };
-        assert!(self.network.run_until(Duration::from_secs(20), level), "seed {seed} gets level");
+        assert!(
+            self.network.run_until(Duration::from_secs(20), converged),
+            "seed {seed} converges"
+        );
         (self.proposed, self.network.committed.len())
     }
 }
 
-fn storm(voters: i32, seed: u64) -> (u32, usize) {
-    let mut storm = Storm::new(voters, seed);
+fn chaos(voters: i32, seed: u64) -> (u32, usize) {
+    let mut chaos = ChaosRun::new(voters, seed);
     for _ in 0..600 {
-        storm.blow();
+        chaos.random_step();
     }
-    storm.calm(seed)
+    chaos.heal_and_converge(seed)
 }
 
 #[test]
-fn no_schedule_makes_two_leaders_of_an_epoch_or_two_committed_logs() {
+fn random_faults_preserve_election_and_log_safety() {
     let mut committed = 0;
     for seed in 0..150 {
-        committed += storm(3, seed).1;
+        committed += chaos(3, seed).1;
     }
-    assert!(committed > 150 * 15, "the storms leave room for decisions: {committed} committed");
+    assert!(committed > 150 * 15, "too few committed entries: {committed}");
 }
 
 #[test]
-fn five_voters_keep_one_log_as_well() {
+fn five_voters_preserve_log_safety() {
     for seed in 1000..1040 {
-        storm(5, seed);
+        chaos(5, seed);
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    assert_eq!(storm(3, 77), storm(3, 77));
+    assert_eq!(chaos(3, 77), chaos(3, 77));
 }

@@ -1,5 +1,5 @@
-//! Quorum members, the messages between them, and what must always hold: at most one leader per
-//! epoch, and one committed log that every member's commits are a part of (I13).
+//! A simulated network of quorum members. Checks that each epoch has at most one leader and that
+//! all members commit prefixes of one log (INV-I13).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,10 +16,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use replication::time::{Instant, Now};
 
-/// One virtual step.
+/// Virtual time per step.
 pub const STEP: Duration = Duration::from_millis(5);
 
-/// A storage whose unsynced appends die in a crash, and which can be told to crash in the middle.
+/// Storage that loses unsynced appends in a crash and can fail at a chosen write.
 #[derive(Clone, Debug, Default)]
 pub struct CrashStorage {
     seen: MemoryQuorumStorage,
@@ -29,12 +29,12 @@ pub struct CrashStorage {
 }
 
 impl CrashStorage {
-    /// An empty one that fails after `writes` writes.
+    /// Empty storage that fails after `writes` writes.
     pub fn crashing_in(writes: u32) -> Self {
         Self { crash_in: Some(writes), ..Default::default() }
     }
 
-    /// What a restart finds.
+    /// The state that survives a crash.
     pub fn after_crash(&self) -> Self {
         Self { seen: self.durable.clone(), durable: self.durable.clone(), crash_in: None }
     }
@@ -108,7 +108,7 @@ impl QuorumStorage for CrashStorage {
 
 pub struct Member<S: QuorumStorage> {
     pub node: QuorumNode<S>,
-    /// Data of what it committed in this life, by offset; a snapshot fills in what is before it.
+    /// Applied entries by offset, including those restored from a snapshot.
     pub applied: BTreeMap<u64, Bytes>,
 }
 
@@ -122,19 +122,19 @@ struct InFlight {
 
 pub struct Network<S: QuorumStorage> {
     pub members: BTreeMap<NodeId, Member<S>>,
-    /// Everybody who may ever run.
+    /// All nodes that may run.
     pub voters: Vec<NodeId>,
-    /// How many of them vote at first where voters come and go.
+    /// The number of initial voters in a dynamic quorum. `None` for a static quorum.
     pub first_voters: Option<usize>,
-    /// The directories of those whose disk is not the first one any more.
+    /// Directory ids of nodes whose disk was replaced.
     pub directories: BTreeMap<NodeId, u8>,
     pub rng: StdRng,
     pub now: Instant,
-    /// Chance that a message is lost, of 100.
+    /// Message loss probability.
     pub loss_percent: u32,
-    /// Longest way of a message.
+    /// Maximum message latency.
     pub delay: Duration,
-    cut: BTreeSet<(NodeId, NodeId)>,
+    partitioned: BTreeSet<(NodeId, NodeId)>,
     in_flight: Vec<InFlight>,
     sent: u64,
     seed: u64,
@@ -145,7 +145,7 @@ pub struct Network<S: QuorumStorage> {
 }
 
 impl Network<CrashStorage> {
-    /// Kills a member if it runs; `down` has what its disk kept.
+    /// Crashes a running member and saves its durable state in `down`.
     pub fn crash(&mut self, id: NodeId, down: &mut BTreeMap<NodeId, CrashStorage>) {
         if self.members.contains_key(&id) {
             let storage = self.stop(id).after_crash();
@@ -153,7 +153,7 @@ impl Network<CrashStorage> {
         }
     }
 
-    /// Starts a member again that is in `down`.
+    /// Restarts a member from its state in `down`.
     pub fn restart(&mut self, id: NodeId, down: &mut BTreeMap<NodeId, CrashStorage>) {
         if let Some(storage) = down.remove(&id) {
             self.start(id, storage);
@@ -172,7 +172,7 @@ impl<S: QuorumStorage> Network<S> {
             now: Instant::ZERO,
             loss_percent: 0,
             delay: Duration::from_millis(1),
-            cut: BTreeSet::new(),
+            partitioned: BTreeSet::new(),
             in_flight: Vec::new(),
             sent: 0,
             seed,
@@ -210,36 +210,36 @@ impl<S: QuorumStorage> Network<S> {
         self.members.insert(id, member);
     }
 
-    /// The directory of a member's disk, that of a first one being its id.
+    /// A member's directory id, which defaults to its node id.
     pub fn directory(&self, id: NodeId) -> u8 {
         self.directories.get(&id).copied().unwrap_or(id.get() as u8)
     }
 
-    /// Takes a member away and gives what it had stored.
+    /// Stops a member and returns its storage.
     pub fn stop(&mut self, id: NodeId) -> S {
         self.members.remove(&id).expect("a running member").node.into_storage()
     }
 
-    /// Cuts or heals both directions between `id` and all others.
-    pub fn isolate(&mut self, id: NodeId, cut: bool) {
+    /// Partitions `id` from all other nodes in both directions, or heals that partition.
+    pub fn isolate(&mut self, id: NodeId, partitioned: bool) {
         for other in self.voters.clone() {
             for pair in [(id, other), (other, id)] {
-                if cut {
-                    self.cut.insert(pair)
+                if partitioned {
+                    self.partitioned.insert(pair)
                 } else {
-                    self.cut.remove(&pair)
+                    self.partitioned.remove(&pair)
                 };
             }
         }
     }
 
     pub fn heal(&mut self) {
-        self.cut.clear();
+        self.partitioned.clear();
         self.loss_percent = 0;
     }
 
-    pub fn cut_pair(&mut self, a: NodeId, b: NodeId) {
-        self.cut.extend([(a, b), (b, a)]);
+    pub fn partition_pair(&mut self, a: NodeId, b: NodeId) {
+        self.partitioned.extend([(a, b), (b, a)]);
     }
 
     /// The member that leads in the highest epoch.
@@ -256,7 +256,7 @@ impl<S: QuorumStorage> Network<S> {
         self.members.get_mut(&id)?.node.propose(data.into(), now).ok()
     }
 
-    /// Lets one member work; false when its storage crashed and it is gone.
+    /// Drains one member. If its storage fails, stops the member and returns the storage.
     pub fn drain(&mut self, id: NodeId) -> Result<(), S> {
         let now = self.clocks();
         let Some(member) = self.members.get_mut(&id) else { return Ok(()) };
@@ -278,12 +278,14 @@ impl<S: QuorumStorage> Network<S> {
     }
 
     fn post(&mut self, from: NodeId, to: NodeId, message: Bytes) {
-        if self.cut.contains(&(from, to)) || self.rng.random_range(0..100) < self.loss_percent {
+        if self.partitioned.contains(&(from, to))
+            || self.rng.random_range(0..100) < self.loss_percent
+        {
             return;
         }
-        let way = self.rng.random_range(0..=self.delay.as_micros() as u64);
+        let latency = self.rng.random_range(0..=self.delay.as_micros() as u64);
         self.sent += 1;
-        let due = self.now + Duration::from_micros(way);
+        let due = self.now + Duration::from_micros(latency);
         self.in_flight.push(InFlight { due, order: self.sent, from, to, message });
     }
 
@@ -296,12 +298,19 @@ impl<S: QuorumStorage> Network<S> {
                 member.applied.insert(entry.index, entry.data.clone());
                 let value = (entry.term, entry.data);
                 let known = self.committed.entry(entry.index).or_insert_with(|| value.clone());
-                assert_eq!(*known, value, "I13: node {id} commits another entry {}", entry.index);
+                assert_eq!(
+                    *known, value,
+                    "INV-I13: node {id} commits a conflicting entry {}",
+                    entry.index
+                );
             }
             Committed::Snapshot(snapshot) => {
                 member.applied = decode(&snapshot.data);
                 for (index, data) in &member.applied {
-                    assert_eq!(self.committed[index].1, *data, "I13: snapshot at {id}");
+                    assert_eq!(
+                        self.committed[index].1, *data,
+                        "INV-I13: conflicting snapshot on {id}"
+                    );
                 }
             }
         }
@@ -311,28 +320,31 @@ impl<S: QuorumStorage> Network<S> {
         let status = self.members[&id].node.status();
         if status.role == QuorumRole::Leader {
             let first = *self.leaders.entry(status.epoch).or_insert(id);
-            assert_eq!(first, id, "I13: two leaders in epoch {}", status.epoch);
+            assert_eq!(first, id, "INV-I13: two leaders in epoch {}", status.epoch);
         }
     }
 
-    /// Moves time by one step: messages that are due, ticks, work. Gives the storages that crashed.
+    /// Advances one step, delivering due messages and ticking. Returns the storage of members that
+    /// crashed.
     pub fn step(&mut self) -> Vec<(NodeId, S)> {
         let mut crashed = Vec::new();
         let end = self.now + STEP;
         while let Some(at) = self.earliest(end) {
-            let mail = self.in_flight.swap_remove(at);
-            self.now = self.now.max(mail.due);
+            let in_transit = self.in_flight.swap_remove(at);
+            self.now = self.now.max(in_transit.due);
             let now = self.clocks();
-            if self.cut.contains(&(mail.from, mail.to)) {
+            if self.partitioned.contains(&(in_transit.from, in_transit.to)) {
                 continue;
             }
-            if let Some(member) = self.members.get_mut(&mail.to) {
-                let stepped = member.node.step(mail.message, now);
-                // Where voters change, what is on its way may be for a disk that is gone.
+            if let Some(member) = self.members.get_mut(&in_transit.to) {
+                let stepped = member.node.step(in_transit.message, now);
+                // In a dynamic quorum, a message may be addressed to a replaced disk.
                 let is_expected =
-                    |error: &QuorumError| error.is_harmless() && self.first_voters.is_some();
+                    |error: &QuorumError| error.is_recoverable() && self.first_voters.is_some();
                 assert!(stepped.as_ref().err().is_none_or(is_expected), "{stepped:?}");
-                crashed.extend(self.drain(mail.to).err().map(|storage| (mail.to, storage)));
+                crashed.extend(
+                    self.drain(in_transit.to).err().map(|storage| (in_transit.to, storage)),
+                );
             }
         }
         self.now = end;
@@ -347,18 +359,18 @@ impl<S: QuorumStorage> Network<S> {
     }
 
     fn earliest(&self, end: Instant) -> Option<usize> {
-        let due = self.in_flight.iter().enumerate().filter(|(_, mail)| mail.due < end);
-        due.min_by_key(|(_, mail)| (mail.due, mail.order)).map(|(at, _)| at)
+        let due = self.in_flight.iter().enumerate().filter(|(_, in_transit)| in_transit.due < end);
+        due.min_by_key(|(_, in_transit)| (in_transit.due, in_transit.order)).map(|(at, _)| at)
     }
 
-    /// Steps until `done`, at most for `patience`; true when it happened.
-    pub fn run_until(&mut self, patience: Duration, done: impl Fn(&Self) -> bool) -> bool {
-        let end = self.now + patience;
+    /// Steps until `done` holds or `timeout` passes, and returns whether it holds.
+    pub fn run_until(&mut self, timeout: Duration, done: impl Fn(&Self) -> bool) -> bool {
+        let end = self.now + timeout;
         while self.now < end {
             if done(self) {
                 return true;
             }
-            assert!(self.step().is_empty(), "no crash was ordered");
+            assert!(self.step().is_empty(), "unexpected storage crash");
         }
         done(self)
     }
@@ -368,7 +380,7 @@ impl<S: QuorumStorage> Network<S> {
     }
 
     /// Whether every running member applied everything that was ever committed.
-    pub fn is_level(&self) -> bool {
+    pub fn is_converged(&self) -> bool {
         let last = self.committed.last_key_value().map_or(0, |(index, _)| *index);
         self.members.values().all(|member| {
             member.node.status().committed == last
@@ -376,7 +388,7 @@ impl<S: QuorumStorage> Network<S> {
         })
     }
 
-    /// Makes `id` snapshot all it applied and forget its log but for `keep` entries.
+    /// Snapshots `id` and compacts its log to `keep` entries.
     pub fn snapshot(&mut self, id: NodeId, keep: u64) -> Result<(), QuorumError> {
         let member = self.members.get_mut(&id).expect("running");
         match member.applied.last_key_value() {
@@ -389,7 +401,7 @@ impl<S: QuorumStorage> Network<S> {
     }
 }
 
-/// The applied log as a field that a snapshot's reader passes over, and the voters where it finds them.
+/// Encodes a `MetadataSnapshot` with the voters, and the applied log in an unknown field.
 fn encode(applied: &BTreeMap<u64, Bytes>) -> Bytes {
     let mut log = Vec::new();
     for data in applied.values() {
@@ -420,7 +432,7 @@ fn decode(bytes: &Bytes) -> BTreeMap<u64, Bytes> {
     applied
 }
 
-/// The voters that an entry puts in force.
+/// Decodes the voter set in an entry, if any.
 pub fn voters_in(entry: &[u8]) -> Option<VoterSet> {
     match decode_batch(entry).ok()?.first()?.kind.as_ref()? {
         Kind::Voters(voters) => Some(VoterSet::from_record(voters)),
@@ -428,7 +440,7 @@ pub fn voters_in(entry: &[u8]) -> Option<VoterSet> {
     }
 }
 
-/// The entry that puts `voters` in force.
+/// Encodes `voters` as an entry.
 pub fn entry_of(voters: &VoterSet) -> Bytes {
     encode_batch(&[voters.to_record().into()])
 }

@@ -22,11 +22,11 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 const CLUSTER: &str = "control-plane-test";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Cluster {
     hosts: BTreeMap<NodeId, ControllerHost>,
-    folders: BTreeMap<NodeId, TempDir>,
+    dirs: BTreeMap<NodeId, TempDir>,
     addresses: BTreeMap<NodeId, String>,
 }
 
@@ -41,22 +41,22 @@ fn config(id: NodeId, cluster: &Cluster) -> HostConfig {
     HostConfig {
         cluster_id: CLUSTER.to_owned(),
         node,
-        folder: cluster.folders[&id].path().join("__cluster_metadata-0"),
+        folder: cluster.dirs[&id].path().join("__cluster_metadata-0"),
         peers: cluster.addresses.clone(),
         address: String::new(),
         clock: MonotonicClock::start(),
         security: ControlSecurity::default(),
-        handover_patience: PATIENCE * 10,
+        handover_patience: TIMEOUT * 10,
     }
 }
 
-/// What all controllers told, in order.
+/// Trace events from all controllers, in order.
 #[derive(Default)]
-struct Told(Mutex<Vec<(NodeId, Event)>>);
+struct CapturedEvents(Mutex<Vec<(NodeId, Event)>>);
 
-impl TraceSink for Told {
+impl TraceSink for CapturedEvents {
     fn emit(&self, _at: Now, node: NodeId, event: Event) {
-        self.0.lock().expect("no test panics in here").push((node, event));
+        self.0.lock().expect("lock is not poisoned").push((node, event));
     }
 }
 
@@ -66,13 +66,13 @@ async fn start(count: i32) -> Cluster {
 
 async fn start_traced(count: i32, trace: Arc<dyn TraceSink>) -> Cluster {
     let mut cluster =
-        Cluster { hosts: BTreeMap::new(), folders: BTreeMap::new(), addresses: BTreeMap::new() };
+        Cluster { hosts: BTreeMap::new(), dirs: BTreeMap::new(), addresses: BTreeMap::new() };
     let mut listeners = Vec::new();
     for id in (1..=count).map(NodeId) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         cluster.addresses.insert(id, address);
-        cluster.folders.insert(id, tempfile::tempdir().expect("a folder"));
+        cluster.dirs.insert(id, tempfile::tempdir().expect("temporary directory"));
         listeners.push((id, listener));
     }
     for (id, listener) in listeners {
@@ -113,18 +113,18 @@ fn registration(broker: i32) -> BrokerRegistrationRequest {
 }
 
 async fn register(client: &ControllerClient, broker: i32) -> i64 {
-    let answer = client.call(4, registration(broker), PATIENCE).await.expect("an answer");
-    assert_eq!(answer.error_code, 0);
-    answer.broker_epoch
+    let response = client.call(4, registration(broker), TIMEOUT).await.expect("a response");
+    assert_eq!(response.error_code, 0);
+    response.broker_epoch
 }
 
-/// Follows a stream until the image knows `broker`.
+/// Applies updates until the image contains `broker`.
 async fn follow(stream: &mut MetadataStream, image: &mut ClusterImage, broker: i32) {
     let reading = async {
         while image.broker(NodeId(broker)).is_none() {
-            match stream.next().await.expect("never ends") {
+            match stream.next().await.expect("the stream stays open") {
                 MetadataUpdate::Snapshot(snapshot) => {
-                    assert!(snapshot.offset() > image.offset(), "never back");
+                    assert!(snapshot.offset() > image.offset(), "the offset must advance");
                     *image = *snapshot;
                 }
                 MetadataUpdate::Batch { offset, epoch, records } => {
@@ -136,11 +136,11 @@ async fn follow(stream: &mut MetadataStream, image: &mut ClusterImage, broker: i
             }
         }
     };
-    tokio::time::timeout(PATIENCE, reading).await.expect("the broker's registration arrives");
+    tokio::time::timeout(TIMEOUT, reading).await.expect("the broker's registration arrives");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_and_metadata_go_on_over_the_loss_of_the_leader() {
+async fn calls_and_metadata_stream_survive_leader_failover() {
     let mut cluster = start(3).await;
     let client = cluster.client();
     let mut stream = client.metadata_stream(Offset(0));
@@ -150,7 +150,7 @@ async fn calls_and_metadata_go_on_over_the_loss_of_the_leader() {
     assert_eq!(image.cluster_id(), CLUSTER);
     assert_eq!(image.broker(NodeId(10)).expect("known").epoch.get(), first);
 
-    // A clean stop of the leader hands over; what was answered stays.
+    // A clean shutdown transfers leadership and preserves acknowledged writes.
     let leader = client.leader().expect("known after a call");
     cluster.hosts.remove(&leader).expect("runs").stop().await.expect("stops cleanly");
     let second = register(&client, 11).await;
@@ -158,7 +158,7 @@ async fn calls_and_metadata_go_on_over_the_loss_of_the_leader() {
     follow(&mut stream, &mut image, 11).await;
     assert_ne!(client.leader(), Some(leader));
 
-    // Enough decisions that the stopped one needs a snapshot.
+    // Write enough that the stopped controller needs a snapshot.
     for broker in 20..60 {
         register(&client, broker).await;
     }
@@ -170,9 +170,9 @@ async fn calls_and_metadata_go_on_over_the_loss_of_the_leader() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, reached).await.expect("the restarted controller catches up");
+    tokio::time::timeout(TIMEOUT, reached).await.expect("the restarted controller catches up");
 
-    // All at once, and again from the files.
+    // Stop all controllers and recover from disk.
     cluster.stop_all().await;
     for id in cluster.addresses.keys().copied().collect::<Vec<_>>() {
         cluster.restart(id).await;
@@ -185,8 +185,8 @@ async fn calls_and_metadata_go_on_over_the_loss_of_the_leader() {
     cluster.stop_all().await;
 }
 
-/// Starts `id` at a new port, in a quorum whose voters may change. Those that run keep their configuration.
-async fn start_elsewhere(cluster: &mut Cluster, id: NodeId) {
+/// Restarts `id` on a new port in a dynamic quorum. Running nodes keep their configuration.
+async fn restart_on_new_port(cluster: &mut Cluster, id: NodeId) {
     if let Some(host) = cluster.hosts.remove(&id) {
         host.stop().await.expect("stops cleanly");
     }
@@ -207,13 +207,13 @@ async fn start_elsewhere(cluster: &mut Cluster, id: NodeId) {
     cluster.hosts.insert(id, ControllerHost::start(config, listener).await.expect("starts"));
 }
 
-/// The log that names the voters has their first addresses for ever.
+/// The voters record keeps the original addresses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn voters_that_move_one_after_the_other_find_each_other_and_are_found_q06() {
+async fn voters_stay_reachable_after_rolling_address_change_q06() {
     let mut cluster = start(3).await;
     for round in 0..2 {
         for id in (1..=3).map(NodeId) {
-            start_elsewhere(&mut cluster, id).await;
+            restart_on_new_port(&mut cluster, id).await;
             register(&cluster.client(), 10 * round + id.get()).await;
         }
         let handle = cluster.hosts[&NodeId(1)].handle();
@@ -222,7 +222,7 @@ async fn voters_that_move_one_after_the_other_find_each_other_and_are_found_q06(
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, named).await.expect("the log names the voters");
+        tokio::time::timeout(TIMEOUT, named).await.expect("the log contains a voter set");
     }
     let client = cluster.client();
     let mut image = ClusterImage::default();
@@ -234,28 +234,28 @@ async fn voters_that_move_one_after_the_other_find_each_other_and_are_found_q06(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_of_another_cluster_and_requests_that_no_controller_serves_are_refused() {
+async fn wrong_cluster_id_and_unsupported_apis_are_rejected() {
     let mut cluster = start(1).await;
     let controllers: Vec<_> =
         cluster.addresses.iter().map(|(id, address)| (*id, address.clone())).collect();
-    let stranger =
+    let foreign_client =
         ControllerClient::new(ControllerClientConfig::new("other", NodeId(9), controllers))
             .expect("addresses");
-    let refused = stranger.call(4, registration(9), PATIENCE).await;
-    assert!(matches!(refused, Err(CallError::WrongCluster(_))), "{refused:?}");
-    let ended = stranger.metadata_stream(Offset(0)).next().await;
+    let rejected = foreign_client.call(4, registration(9), TIMEOUT).await;
+    assert!(matches!(rejected, Err(CallError::WrongCluster(_))), "{rejected:?}");
+    let ended = foreign_client.metadata_stream(Offset(0)).next().await;
     assert!(ended.is_none());
 
     let client = cluster.client();
     register(&client, 9).await;
-    let unserved = client.call(12, FetchRequest::default(), PATIENCE).await;
+    let unserved = client.call(12, FetchRequest::default(), TIMEOUT).await;
     let Err(CallError::Refused { code, .. }) = unserved else { panic!("{unserved:?}") };
     assert_eq!(code, ErrorCode::UnsupportedVersion);
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_without_a_majority_ends_at_its_deadline() {
+async fn call_times_out_without_majority() {
     let mut cluster = start(3).await;
     let client = cluster.client();
     register(&client, 9).await;
@@ -265,51 +265,51 @@ async fn a_call_without_a_majority_ends_at_its_deadline() {
             host.stop().await.expect("stops cleanly");
         }
     }
-    let answer = client.call(4, registration(10), Duration::from_millis(1500)).await;
-    assert!(matches!(answer, Err(CallError::TimedOut { .. })), "{answer:?}");
+    let response = client.call(4, registration(10), Duration::from_millis(1500)).await;
+    assert!(matches!(response, Err(CallError::TimedOut { .. })), "{response:?}");
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leading_controller_tells_the_trace_what_was_decided_and_the_others_do_not() {
-    let told = Arc::new(Told::default());
-    let mut cluster = start_traced(3, told.clone()).await;
+async fn only_leader_emits_trace_events() {
+    let reported = Arc::new(CapturedEvents::default());
+    let mut cluster = start_traced(3, reported.clone()).await;
     let client = cluster.client();
     register(&client, 7).await;
     cluster.stop_all().await;
-    let told = told.0.lock().expect("no test panics in here");
+    let reported = reported.0.lock().expect("lock is not poisoned");
     let elected = |entry: &&(NodeId, Event)| matches!(entry.1, Event::ControllerElected { .. });
-    let leaders: Vec<NodeId> = told.iter().filter(elected).map(|(node, _)| *node).collect();
+    let leaders: Vec<NodeId> = reported.iter().filter(elected).map(|(node, _)| *node).collect();
     assert!(!leaders.is_empty());
-    let registered: Vec<NodeId> = told
+    let registered: Vec<NodeId> = reported
         .iter()
         .filter(|(_, event)| {
             matches!(event, Event::BrokerRegistered { broker, .. } if *broker == NodeId(7))
         })
         .map(|(node, _)| *node)
         .collect();
-    assert_eq!(registered.len(), 1, "{told:?}");
-    assert!(leaders.contains(&registered[0]), "told by who led");
+    assert_eq!(registered.len(), 1, "{reported:?}");
+    assert!(leaders.contains(&registered[0]), "emitted by a leader");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_say_nothing_or_nonsense_are_closed_and_the_others_served() {
+async fn idle_and_invalid_connections_are_closed_without_blocking_others() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut cluster = start(1).await;
     let address = &cluster.addresses[&NodeId(1)];
-    let beginnings: [&[u8]; 4] =
+    let prefixes: [&[u8]; 4] =
         [b"", b"GET / HTTP/1.1\r\n\r\n", b"PRI * HTTP/2.0\r\n", &[0xff; 300]];
-    let mut strangers = Vec::new();
-    for beginning in beginnings {
+    let mut invalid_clients = Vec::new();
+    for prefix in prefixes {
         let mut stream = tokio::net::TcpStream::connect(address).await.expect("a connection");
-        stream.write_all(beginning).await.expect("sent");
-        strangers.push(stream);
+        stream.write_all(prefix).await.expect("sent");
+        invalid_clients.push(stream);
     }
     register(&cluster.client(), 7).await;
-    for stream in &mut strangers {
-        let mut answer = Vec::new();
-        // The end may come as a reset, since not all was read.
-        let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
+    for stream in &mut invalid_clients {
+        let mut response = Vec::new();
+        // Unread data may turn the close into a reset.
+        let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response)).await;
         assert!(end.is_ok(), "still open");
     }
     cluster.stop_all().await;
@@ -323,7 +323,7 @@ async fn controllers_that_stop_together_do_not_wait_for_each_other_to_take_over(
     let stopping: Vec<_> =
         hosts.into_values().map(|host| tokio::spawn(async move { host.stop().await })).collect();
     for stopped in stopping {
-        let stopped = tokio::time::timeout(PATIENCE, stopped).await.expect("nobody waits");
+        let stopped = tokio::time::timeout(TIMEOUT, stopped).await.expect("shutdown completes");
         stopped.expect("no panic").expect("stops cleanly");
     }
 }

@@ -1,5 +1,5 @@
-//! Three controllers in one thread: a reply leaves only when what it rests on is committed (Q07),
-//! and a new leader decides from the committed image only (Q01).
+//! Three controllers on one thread. Replies wait for commit (Q07), and a new leader starts from the
+//! committed image (Q01).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,9 +27,9 @@ const CLUSTER: &str = "node-test";
 
 struct Controllers {
     nodes: BTreeMap<NodeId, ControllerNode<MemoryQuorumStorage>>,
-    mail: VecDeque<(NodeId, NodeId, Bytes)>,
+    in_transit: VecDeque<(NodeId, NodeId, Bytes)>,
     replies: BTreeMap<u64, Reply>,
-    cut: Vec<NodeId>,
+    partitioned: Vec<NodeId>,
     now: Instant,
     tokens: u64,
 }
@@ -39,13 +39,13 @@ impl Controllers {
         Self::start_as(count, false)
     }
 
-    /// With voters that may come and go, or not.
+    /// Starts a dynamic or static quorum.
     fn start_as(count: i32, is_dynamic: bool) -> Self {
         let mut controllers = Self {
             nodes: BTreeMap::new(),
-            mail: VecDeque::new(),
+            in_transit: VecDeque::new(),
             replies: BTreeMap::new(),
-            cut: Vec::new(),
+            partitioned: Vec::new(),
             now: Instant::ZERO,
             tokens: 0,
         };
@@ -70,7 +70,7 @@ impl Controllers {
         let now = self.clocks();
         let mut effects = CollectedEffects::default();
         self.nodes.get_mut(&id).expect("runs").drain(now, &mut effects).expect("no failure");
-        self.mail.extend(effects.messages.into_iter().map(|(to, message)| (id, to, message)));
+        self.in_transit.extend(effects.messages.into_iter().map(|(to, message)| (id, to, message)));
         for (token, reply) in effects.replies {
             assert!(self.replies.insert(token.0, reply).is_none(), "one reply per request");
         }
@@ -79,11 +79,11 @@ impl Controllers {
     fn step(&mut self) {
         self.now = self.now + Duration::from_millis(10);
         let now = self.clocks();
-        for (from, to, message) in std::mem::take(&mut self.mail) {
-            if self.cut.contains(&from) || self.cut.contains(&to) {
+        for (from, to, message) in std::mem::take(&mut self.in_transit) {
+            if self.partitioned.contains(&from) || self.partitioned.contains(&to) {
                 continue;
             }
-            // A new voter may be nobody who runs.
+            // A newly added voter may not be running.
             let Some(node) = self.nodes.get_mut(&to) else { continue };
             node.on_raft_message(message, now).expect("correct");
             self.drain(to);
@@ -115,7 +115,7 @@ impl Controllers {
         self.active().expect("one is active")
     }
 
-    fn ask(&mut self, id: NodeId, version: i16, body: impl Into<RequestBody>) -> u64 {
+    fn send(&mut self, id: NodeId, version: i16, body: impl Into<RequestBody>) -> u64 {
         self.tokens += 1;
         let now = self.clocks();
         let token = ReplyToken(self.tokens);
@@ -126,11 +126,11 @@ impl Controllers {
         self.tokens
     }
 
-    fn answer(&mut self, token: u64) -> ResponseBody {
+    fn response(&mut self, token: u64) -> ResponseBody {
         assert!(self.run_until(|all| all.replies.contains_key(&token)), "a reply");
         match self.replies.remove(&token) {
             Some(Reply::Answer(body)) => body,
-            other => panic!("no answer: {other:?}"),
+            other => panic!("expected a response: {other:?}"),
         }
     }
 }
@@ -164,67 +164,69 @@ fn registration(broker: i32) -> BrokerRegistrationRequest {
 }
 
 #[test]
-fn a_reply_leaves_only_when_a_majority_has_its_records() {
+fn reply_waits_for_majority() {
     let mut all = Controllers::start(3);
     let leader = all.become_active();
-    let token = all.ask(leader, 4, registration(7));
-    assert!(!all.replies.contains_key(&token), "decided, but only the leader has it");
+    let token = all.send(leader, 4, registration(7));
+    assert!(!all.replies.contains_key(&token), "only the leader has the record");
     assert!(all.nodes[&leader].image().broker(NodeId(7)).is_none());
-    let ResponseBody::BrokerRegistration(answer) = all.answer(token) else { panic!("wrong api") };
-    assert_eq!(answer.error_code, 0);
+    let ResponseBody::BrokerRegistration(response) = all.response(token) else {
+        panic!("wrong api")
+    };
+    assert_eq!(response.error_code, 0);
     let registered = all.nodes[&leader].image().broker(NodeId(7)).expect("committed");
-    assert_eq!(registered.epoch.get(), answer.broker_epoch);
-    assert_eq!(all.nodes[&leader].image().offset(), Offset(answer.broker_epoch), "C02");
+    assert_eq!(registered.epoch.get(), response.broker_epoch);
+    assert_eq!(all.nodes[&leader].image().offset(), Offset(response.broker_epoch), "C02");
 }
 
 #[test]
-fn an_answer_without_records_waits_for_the_decisions_it_has_seen() {
+fn read_waits_for_observed_records_to_commit() {
     let mut all = Controllers::start(3);
     let leader = all.become_active();
-    let first = all.ask(leader, 4, registration(7));
-    // The same process again changes nothing, but tells the epoch of the first.
-    let second = all.ask(leader, 4, registration(7));
+    let first = all.send(leader, 4, registration(7));
+    // A retry writes nothing but returns the epoch from the first request.
+    let second = all.send(leader, 4, registration(7));
     assert!(all.replies.is_empty());
-    let (first, second) = (all.answer(first), all.answer(second));
+    let (first, second) = (all.response(first), all.response(second));
     assert_eq!(first, second);
-    let third = all.ask(leader, 4, registration(7));
+    let third = all.send(leader, 4, registration(7));
     assert!(all.replies.contains_key(&third), "nothing to wait for");
 }
 
 #[test]
-fn a_leader_that_is_cut_off_answers_nothing_and_finally_says_not_controller() {
+fn partitioned_leader_returns_not_controller() {
     let mut all = Controllers::start(3);
     let old = all.become_active();
-    all.cut.push(old);
-    let decided = all.ask(old, 4, registration(7));
+    all.partitioned.push(old);
+    let decided = all.send(old, 4, registration(7));
     for _ in 0..41 {
         all.step();
     }
-    // Its lease is over though it may not have resigned yet (Q03).
-    let read = all.ask(old, 4, registration(7));
+    // The lease has expired, even if the leader has not resigned yet (Q03).
+    let read = all.send(old, 4, registration(7));
     assert!(matches!(all.replies.get(&read), Some(Reply::NotController { .. })));
     assert!(all.run_until(|all| all.replies.contains_key(&decided)));
     assert!(matches!(all.replies.get(&decided), Some(Reply::NotController { .. })));
-    // The others decide without it, from what is committed: the lost registration is not in it.
+    // The new leader starts from committed state, which lacks the lost registration.
     let follows =
         |all: &Controllers| all.nodes.iter().any(|(id, node)| *id != old && node.is_active());
     assert!(all.run_until(follows));
     let new = *all.nodes.iter().find(|(id, node)| **id != old && node.is_active()).expect("one").0;
     assert!(all.nodes[&new].image().broker(NodeId(7)).is_none());
-    // The broker asks again there (Q07), and the old leader takes over what was decided.
-    let again = all.ask(new, 4, registration(7));
-    all.answer(again);
-    all.cut.clear();
+    // The broker retries on the new leader (Q07), and the old leader catches up.
+    let again = all.send(new, 4, registration(7));
+    all.response(again);
+    all.partitioned.clear();
     assert!(all.run_until(|all| all.nodes[&old].image() == all.nodes[&new].image()));
     assert!(all.nodes[&old].image().broker(NodeId(7)).is_some());
 }
 
 #[test]
-fn a_follower_names_the_leader() {
+fn follower_redirects_to_leader() {
     let mut all = Controllers::start(3);
     let leader = all.become_active();
     let follower = *all.nodes.keys().find(|id| **id != leader).expect("another");
-    let token = all.ask(follower, 4, registration(7));
+    let token = all.send(follower, 4, registration(7));
     let Some(Reply::NotController { leader: named, .. }) = all.replies.get(&token) else {
         panic!("{:?}", all.replies)
     };
@@ -236,8 +238,8 @@ fn every_controller_reaches_the_same_image_and_readers_can_follow_any_of_them() 
     let mut all = Controllers::start(3);
     let leader = all.become_active();
     for broker in 10..30 {
-        let token = all.ask(leader, 4, registration(broker));
-        all.answer(token);
+        let token = all.send(leader, 4, registration(broker));
+        all.response(token);
     }
     let reached = |all: &Controllers| {
         all.nodes.values().all(|node| node.image() == all.nodes[&leader].image())
@@ -252,12 +254,12 @@ fn every_controller_reaches_the_same_image_and_readers_can_follow_any_of_them() 
             other => panic!("{other:?}"),
         };
         assert_eq!(&image, node.image());
-        // And by batches alone, from the first.
+        // Also rebuild the image from batches alone.
         image = ClusterImage::default();
         while image.offset() < node.image().offset() {
             let from = image.offset().next().max(Offset(1));
             let read = node.read_metadata(from, 100).expect("readable");
-            let MetadataRead::Batches(batches) = read else { panic!("the log reaches back") };
+            let MetadataRead::Batches(batches) = read else { panic!("the log is not compacted") };
             assert!(!batches.is_empty());
             for batch in batches {
                 let records = controller::records::decode_batch(&batch.data).expect("records");
@@ -298,19 +300,19 @@ fn a_controller_restarts_from_its_snapshot_and_log() {
     assert!(node.image().brokers().eq(image.brokers()), "nothing is lost");
     assert!(node.is_active());
     let old = node.read_metadata(Offset(3), 100).expect("readable");
-    assert!(matches!(old, MetadataRead::Snapshot { .. }), "the log no longer reaches back");
+    assert!(matches!(old, MetadataRead::Snapshot { .. }), "the log is compacted");
 }
 
-/// A member with a directory of its own in a quorum whose voters may change.
+/// Configures a dynamic quorum member with the given directory id.
 fn dynamic(mut config: NodeConfig, directory: u8) -> NodeConfig {
     config.quorum.is_dynamic = true;
     config.quorum.directory_id = Uuid([directory; 16]);
     config
 }
 
-/// KIP-853: its snapshots are from before and name no voters, and its log does not reach back.
+/// KIP-853 upgrade: existing snapshots have no voters and the log is compacted.
 #[test]
-fn a_quorum_that_was_fixed_takes_a_new_controller() {
+fn formerly_static_quorum_accepts_new_controller() {
     let mut all = Controllers::start(1);
     let mut config = config(1, 1);
     (config.snapshot_batches, config.kept_batches) = (10, 2);
@@ -322,25 +324,25 @@ fn a_quorum_that_was_fixed_takes_a_new_controller() {
     };
     let leader = restart(&mut all, config.clone());
     for broker in 0..35 {
-        let token = all.ask(leader, 4, registration(broker));
-        all.answer(token);
+        let token = all.send(leader, 4, registration(broker));
+        all.response(token);
     }
     config.snapshot_batches = 1000;
     restart(&mut all, dynamic(config.clone(), 1));
     assert!(all.run_until(|all| !all.nodes[&leader].image().voters().is_empty()));
     config.quorum = QuorumConfig { voters: Vec::new(), node_id: NodeId(2), ..config.quorum };
     let storage = MemoryQuorumStorage::default();
-    let newcomer = ControllerNode::new(dynamic(config, 2), storage, all.clocks());
-    all.nodes.insert(NodeId(2), newcomer.expect("starts"));
-    let token = all.ask(leader, 0, add(CLUSTER, 2, 2, Some("CONTROLLER")));
-    let ResponseBody::AddRaftVoter(answer) = all.answer(token) else { panic!("another answer") };
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+    let learner = ControllerNode::new(dynamic(config, 2), storage, all.clocks());
+    all.nodes.insert(NodeId(2), learner.expect("starts"));
+    let token = all.send(leader, 0, add(CLUSTER, 2, 2, Some("CONTROLLER")));
+    let ResponseBody::AddRaftVoter(response) = all.response(token) else { panic!("wrong api") };
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     assert!(all.run_until(|all| all.nodes[&NodeId(2)].status().is_voter));
 }
 
-/// Brokers that read from it go to another one then.
+/// Losing voter status makes brokers read from another controller.
 #[test]
-fn a_controller_whose_disk_was_replaced_is_no_voter_by_its_id_alone() {
+fn controller_with_replaced_disk_is_not_a_voter() {
     let mut all = Controllers::start_as(3, true);
     let leader = all.become_active();
     let know_all = |all: &Controllers| all.nodes.values().all(|n| !n.image().voters().is_empty());
@@ -354,7 +356,7 @@ fn a_controller_whose_disk_was_replaced_is_no_voter_by_its_id_alone() {
 }
 
 #[test]
-fn describe_quorum_tells_the_voters_and_observers() {
+fn describe_quorum_lists_voters_and_observers() {
     let mut all = Controllers::start(3);
     let leader = all.become_active();
     all.run_until(|_| false);
@@ -368,14 +370,16 @@ fn describe_quorum_tells_the_voters_and_observers() {
         partitions: vec![PartitionData::default()],
         ..Default::default()
     };
-    let mut ask = |topics: Vec<TopicData>| {
-        let token = all.ask(leader, 2, DescribeQuorumRequest { topics, ..Default::default() });
-        let ResponseBody::DescribeQuorum(answer) = all.answer(token) else { panic!("wrong api") };
-        answer
+    let mut send = |topics: Vec<TopicData>| {
+        let token = all.send(leader, 2, DescribeQuorumRequest { topics, ..Default::default() });
+        let ResponseBody::DescribeQuorum(response) = all.response(token) else {
+            panic!("wrong api")
+        };
+        response
     };
-    let answer = ask(vec![topic("__cluster_metadata")]);
-    assert_eq!(answer.nodes.len(), 3);
-    let quorum = &answer.topics[0].partitions[0];
+    let response = send(vec![topic("__cluster_metadata")]);
+    assert_eq!(response.nodes.len(), 3);
+    let quorum = &response.topics[0].partitions[0];
     assert_eq!((quorum.error_code, quorum.leader_id), (0, leader.get()));
     assert_eq!(quorum.high_watermark, end.get());
     assert_eq!(quorum.current_voters.len(), 3);
@@ -385,15 +389,18 @@ fn describe_quorum_tells_the_voters_and_observers() {
     }
     let observers: Vec<_> =
         quorum.observers.iter().map(|o| (o.replica_id, o.log_end_offset)).collect();
-    assert_eq!(observers, [(55, end.get())], "voters are no observers");
-    // As Kafka answers: for anything beside the one partition, all that was asked for is unknown.
+    assert_eq!(observers, [(55, end.get())], "voters are not listed as observers");
+    // As in Kafka, requesting anything besides the metadata partition fails every partition.
     let mut two = topic("__cluster_metadata");
     two.partitions.push(PartitionData { partition_index: 1, ..Default::default() });
     for topics in [vec![topic("__cluster_metadata"), topic("other")], vec![two], vec![]] {
-        let answer = ask(topics);
-        let mut told = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        assert!(told.all(|told| told.error_code == ErrorCode::UnknownTopicOrPartition.code()));
-        assert!(answer.nodes.is_empty());
+        let response = send(topics);
+        let mut reported = response.topics.iter().flat_map(|topic| &topic.partitions);
+        assert!(
+            reported
+                .all(|reported| reported.error_code == ErrorCode::UnknownTopicOrPartition.code())
+        );
+        assert!(response.nodes.is_empty());
     }
 }
 
@@ -425,10 +432,9 @@ fn remove(cluster: &str, voter_id: i32, directory: u8) -> RequestBody {
     request.into()
 }
 
-/// KIP-853. Apache Kafka 4.4.0 gave these codes to the same requests: a quorum of one voter that may change, and a
-/// fixed one.
+/// KIP-853 error codes, recorded from Kafka 4.4.0 with single-voter dynamic and static quorums.
 #[test]
-fn changes_of_voters_are_refused_with_kafkas_errors() {
+fn invalid_voter_changes_return_kafka_errors() {
     let listener = Some("CONTROLLER");
     let cases = [
         ("another cluster", add("other", 4, 9, listener), 104, 104),
@@ -436,13 +442,13 @@ fn changes_of_voters_are_refused_with_kafkas_errors() {
         ("no id", add(CLUSTER, -1, 9, listener), 42, 42),
         ("no listener", add(CLUSTER, 4, 9, None), 42, 42),
         ("a listener that the others do not have", add(CLUSTER, 4, 9, Some("X")), 42, 42),
-        ("who votes already", add(CLUSTER, 1, 1, listener), 126, 35),
+        ("existing voter", add(CLUSTER, 1, 1, listener), 126, 35),
         ("a voter with another directory", add(CLUSTER, 1, 9, listener), 126, 35),
-        ("who is not there", add(CLUSTER, 4, 9, listener), 7, 35),
+        ("unreachable node", add(CLUSTER, 4, 9, listener), 7, 35),
         ("removal in another cluster", remove("other", 1, 1), 104, 104),
         ("removal without a directory", remove(CLUSTER, 1, 0), 42, 42),
         ("removal without an id", remove(CLUSTER, -1, 9), 42, 42),
-        ("removal of a stranger", remove(CLUSTER, 5, 9), 127, 35),
+        ("removal of an unknown node", remove(CLUSTER, 5, 9), 127, 35),
         ("removal of another directory", remove(CLUSTER, 1, 9), 127, 35),
         ("removal of the last voter", remove(CLUSTER, 1, 1), 127, 35),
     ];
@@ -450,17 +456,17 @@ fn changes_of_voters_are_refused_with_kafkas_errors() {
         let mut all = Controllers::start_as(1, is_dynamic);
         let leader = all.become_active();
         all.run_until(|_| false);
-        for (what, request, of_dynamic, of_fixed) in &cases {
-            let token = all.ask(leader, 0, request.clone());
-            let code = match all.answer(token) {
-                ResponseBody::AddRaftVoter(answer) => answer.error_code,
-                ResponseBody::RemoveRaftVoter(answer) => answer.error_code,
+        for (what, request, dynamic_code, static_code) in &cases {
+            let token = all.send(leader, 0, request.clone());
+            let code = match all.response(token) {
+                ResponseBody::AddRaftVoter(response) => response.error_code,
+                ResponseBody::RemoveRaftVoter(response) => response.error_code,
                 other => panic!("{other:?}"),
             };
-            let expected = if is_dynamic { *of_dynamic } else { *of_fixed };
-            assert_eq!(code, expected, "{what}, voters may change: {is_dynamic}");
+            let expected = if is_dynamic { *dynamic_code } else { *static_code };
+            assert_eq!(code, expected, "{what}, dynamic: {is_dynamic}");
         }
         let members = all.nodes[&leader].image().voters().members().count();
-        assert_eq!(members, usize::from(is_dynamic), "who did not come is not listed any more");
+        assert_eq!(members, usize::from(is_dynamic), "the timed-out learner is removed");
     }
 }

@@ -1,12 +1,12 @@
-//! The quota `controller_mutation_rate` (KIP-599): partitions that a client has made and deleted in a second.
+//! The `controller_mutation_rate` quota (KIP-599): partitions created or deleted per second.
 //!
-//! Each client has a bucket of tokens ([`TokenBucket`]), and each partition costs one. While a client owes none, what
-//! it asks for is done, however much; who owes is told for how long in the answer, and the broker does not hear it
-//! for so long. What it asks for meanwhile is done all the same in the versions before those of the KIP, whose
-//! clients know no other answer, and refused topic by topic with THROTTLING_QUOTA_EXCEEDED since:
-//! CreateTopics 6, CreatePartitions 3, DeleteTopics 5. What brokers ask for on their own account is not counted.
+//! Each client has a [`TokenBucket`] and each partition costs one token. A mutation of any size is
+//! allowed while the balance is not negative. A client in debt gets a throttle time, for which the
+//! broker mutes its connection. From CreateTopics v6, CreatePartitions v3 and DeleteTopics v5, its
+//! mutations are rejected per topic with `THROTTLING_QUOTA_EXCEEDED`. Older versions lack that
+//! error, so their mutations still apply. Requests that originate on a broker are exempt.
 //!
-//! The buckets are the active controller's: a new one begins with full ones, as in Kafka.
+//! As in Kafka, a new active controller starts with full buckets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,30 +18,30 @@ use replication::quota::TokenBucket;
 use replication::time::Instant;
 
 use super::{ApiError, ControllerState, RequestContext};
-use crate::image::quota::{Counted, QuotaLimits};
+use crate::image::quota::{QuotaKey, QuotaLimits};
 
 const KEY: &str = "controller_mutation_rate";
-/// The most buckets kept: a client may make up as many client ids as it likes.
-const MOST_BUCKETS: usize = 10_000;
+/// Bounds memory, since a client can use any number of client ids.
+const MAX_BUCKETS: usize = 10_000;
 
-/// What clients owe, and who asks now.
+/// Token buckets and the request being charged.
 #[derive(Debug, Default)]
-pub(super) struct Mutations {
-    buckets: BTreeMap<Counted, TokenBucket>,
-    asking: Option<Asking>,
+pub(super) struct MutationQuotas {
+    buckets: BTreeMap<QuotaKey, TokenBucket>,
+    current: Option<QuotaRequest>,
 }
 
-/// The request being decided, of a client with a quota.
+/// The current request, if its client has a quota.
 #[derive(Debug)]
-struct Asking {
-    client: Counted,
+struct QuotaRequest {
+    client: QuotaKey,
     quota: f64,
     is_strict: bool,
     now: Instant,
-    hold: Option<Duration>,
+    throttle: Option<Duration>,
 }
 
-/// Whether the version knows THROTTLING_QUOTA_EXCEEDED; `None` where nothing is counted.
+/// Whether this version supports `THROTTLING_QUOTA_EXCEEDED`. `None` if the API is exempt.
 fn strictness(version: i16, request: &RequestBody) -> Option<bool> {
     match request {
         RequestBody::CreateTopics(_) => Some(version >= 6),
@@ -59,7 +59,7 @@ impl ControllerState {
         request: &RequestBody,
         now: Instant,
     ) {
-        self.mutations.asking = None;
+        self.mutations.current = None;
         let Some(user) = context.principal.strip_prefix("User:") else {
             return;
         };
@@ -68,24 +68,29 @@ impl ControllerState {
         };
         let limits = QuotaLimits::of(self.image.quotas(), KEY);
         let found = limits.find(&Arc::from(user), &Arc::from(context.client_id.as_str()));
-        self.mutations.asking =
-            found.map(|(quota, client)| Asking { client, quota, is_strict, now, hold: None });
+        self.mutations.current = found.map(|(quota, client)| QuotaRequest {
+            client,
+            quota,
+            is_strict,
+            now,
+            throttle: None,
+        });
     }
 
-    /// Counts partitions that are about to be made or deleted.
+    /// Charges for partitions about to be created or deleted.
     ///
     /// # Errors
-    /// THROTTLING_QUOTA_EXCEEDED when the client has to wait; nothing was counted then.
+    /// `THROTTLING_QUOTA_EXCEEDED` if the client must wait. Nothing is charged.
     pub(super) fn count_mutations(&mut self, partitions: usize) -> Result<(), ApiError> {
         let window = &self.config.quota_window;
-        let Mutations { buckets, asking } = &mut self.mutations;
-        let Some(Asking { client, quota, is_strict, now, hold }) = asking else {
+        let MutationQuotas { buckets, current } = &mut self.mutations;
+        let Some(QuotaRequest { client, quota, is_strict, now, throttle }) = current else {
             return Ok(());
         };
         let (quota, now) = (*quota, *now);
-        if buckets.len() >= MOST_BUCKETS && !buckets.contains_key(client) {
+        if buckets.len() >= MAX_BUCKETS && !buckets.contains_key(client) {
             buckets.retain(|_, bucket| !bucket.is_full(window, quota, now));
-            if buckets.len() >= MOST_BUCKETS {
+            if buckets.len() >= MAX_BUCKETS {
                 buckets.pop_first();
             }
         }
@@ -94,20 +99,20 @@ impl ControllerState {
         if *is_strict {
             let owed = bucket.owed(window, quota, now);
             if !owed.is_zero() {
-                *hold = Some(owed);
+                *throttle = Some(owed);
                 return Err(ErrorCode::ThrottlingQuotaExceeded.into());
             }
         }
         bucket.take(window, quota, partitions as f64, now);
         if !*is_strict {
             let owed = bucket.owed(window, quota, now);
-            *hold = (!owed.is_zero()).then_some(owed);
+            *throttle = (!owed.is_zero()).then_some(owed);
         }
         Ok(())
     }
 
-    /// For how long the client is to be held back, if it is.
+    /// Finishes the request and returns its throttle time, if any.
     pub(super) fn end_mutations(&mut self) -> Option<Duration> {
-        self.mutations.asking.take().and_then(|asking| asking.hold)
+        self.mutations.current.take().and_then(|current| current.throttle)
     }
 }

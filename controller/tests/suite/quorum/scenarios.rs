@@ -1,4 +1,4 @@
-//! Single situations of the quorum, each from a fixed seed.
+//! Individual quorum scenarios with fixed seeds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use controller::quorum::{FileQuorumStorage, QuorumRole, QuorumStorage};
 use protocol::NodeId;
 
-use crate::network::{CrashStorage, Network, STEP};
+use super::network::{CrashStorage, Network, STEP};
 
 const LONG: Duration = Duration::from_secs(5);
 
@@ -19,13 +19,13 @@ fn fresh(voters: i32, seed: u64) -> Network<CrashStorage> {
     network
 }
 
-/// A fresh quorum with a settled leader that everybody follows.
+/// A new quorum in which all members follow an established leader.
 fn settled(voters: i32, seed: u64) -> (Network<CrashStorage>, NodeId) {
     let mut network = fresh(voters, seed);
     let follows = |network: &Network<CrashStorage>| {
         let leader = network.leader();
         leader.is_some()
-            && network.is_level()
+            && network.is_converged()
             && network.members.values().all(|member| member.node.status().leader == leader)
             && network.members[&leader.unwrap()].node.status().is_settled_leader
     };
@@ -61,11 +61,11 @@ fn a_fresh_quorum_elects_its_lowest_voter_within_tens_of_milliseconds() {
 }
 
 #[test]
-fn the_lowest_voter_keeps_asking_until_a_peer_is_there() {
+fn lowest_voter_campaigns_until_a_peer_starts() {
     let mut network = Network::<CrashStorage>::new(3, 7);
     network.start(NodeId(1), CrashStorage::default());
     network.run(Duration::from_millis(90));
-    assert_eq!(network.leader(), None, "one of three is no majority");
+    assert_eq!(network.leader(), None, "one of three is not a majority");
     network.start(NodeId(3), CrashStorage::default());
     let elected = |network: &Network<CrashStorage>| network.leader().is_some();
     assert!(network.run_until(Duration::from_millis(40), elected));
@@ -86,31 +86,34 @@ fn a_restarted_member_does_not_disturb_a_running_leader() {
 }
 
 #[test]
-fn a_member_cut_off_for_long_comes_back_without_an_election() {
-    // Q04: many timeouts alone must not raise the epoch.
+fn partitioned_member_rejoins_without_election() {
+    // With pre-vote, repeated timeouts must not raise the epoch (Q04).
     let (mut network, leader) = settled(3, 5);
     let epoch = network.members[&leader].node.status().epoch;
-    let lonely = *network.voters.iter().find(|id| **id != leader).expect("another");
-    network.isolate(lonely, true);
+    let isolated = *network.voters.iter().find(|id| **id != leader).expect("another");
+    network.isolate(isolated, true);
     network.run(Duration::from_secs(3));
-    assert_eq!(network.members[&lonely].node.status().epoch, epoch, "pre-vote raises nothing");
+    assert_eq!(network.members[&isolated].node.status().epoch, epoch, "pre-vote keeps the epoch");
     network.heal();
     commit(&mut network, leader, "after the heal");
-    assert!(network.run_until(LONG, |network| network.is_level()));
+    assert!(network.run_until(LONG, |network| network.is_converged()));
     assert_eq!(network.members[&leader].node.status().epoch, epoch);
 }
 
 #[test]
 fn a_leader_without_a_majority_loses_its_lease_and_resigns() {
-    // Q03.
+    // Check-quorum (Q03).
     let (mut network, leader) = settled(5, 11);
     let others: Vec<_> = network.voters.iter().copied().filter(|id| *id != leader).collect();
     for other in &others[..3] {
-        network.cut_pair(leader, *other);
+        network.partition_pair(leader, *other);
     }
-    network.cut_pair(others[3], others[0]);
+    network.partition_pair(others[3], others[0]);
     network.run(Duration::from_millis(250));
-    assert!(!network.members[&leader].node.has_lease(network.clocks()), "heard one of four only");
+    assert!(
+        !network.members[&leader].node.has_lease(network.clocks()),
+        "only one of four peers is reachable"
+    );
     let resigned = move |network: &Network<CrashStorage>| {
         network.members[&leader].node.status().role != QuorumRole::Leader
     };
@@ -121,10 +124,10 @@ fn a_leader_without_a_majority_loses_its_lease_and_resigns() {
 }
 
 #[test]
-fn what_a_lost_minority_leader_proposed_is_never_committed() {
+fn isolated_leader_proposal_is_never_committed() {
     let (mut network, leader) = settled(3, 13);
     network.isolate(leader, true);
-    let lost = network.propose(leader, "lost").expect("still believes to lead");
+    let lost = network.propose(leader, "lost").expect("has not stepped down yet");
     let _ = network.drain(leader);
     let replaced =
         move |network: &Network<CrashStorage>| network.leader().is_some_and(|id| id != leader);
@@ -132,39 +135,40 @@ fn what_a_lost_minority_leader_proposed_is_never_committed() {
     let successor = network.leader().expect("a leader");
     commit(&mut network, successor, "kept");
     network.heal();
-    assert!(network.run_until(LONG, |network| network.is_level()));
+    assert!(network.run_until(LONG, |network| network.is_converged()));
     assert_ne!(network.committed[&lost].1, "lost");
     assert!(network.committed.values().all(|(_, data)| data != "lost"));
 }
 
 #[test]
-fn the_loss_of_a_minority_stops_nothing_and_the_loss_of_a_majority_everything() {
+fn commits_survive_minority_failure_and_stop_without_majority() {
     let (mut network, leader) = settled(3, 17);
     let others: Vec<_> = network.voters.iter().copied().filter(|id| *id != leader).collect();
     let first = network.stop(others[0]).after_crash();
     commit(&mut network, leader, "with two of three");
     let second = network.stop(others[1]).after_crash();
-    let index = network.propose(leader, "with one of three").expect("leads still");
+    let index = network.propose(leader, "with one of three").expect("still the leader");
     network.run(Duration::from_secs(2));
     assert!(!network.committed.contains_key(&index));
     network.start(others[0], first);
     network.start(others[1], second);
-    let level = |network: &Network<CrashStorage>| network.leader().is_some() && network.is_level();
-    assert!(network.run_until(LONG, level));
+    let converged =
+        |network: &Network<CrashStorage>| network.leader().is_some() && network.is_converged();
+    assert!(network.run_until(LONG, converged));
 }
 
 #[test]
-fn an_entry_of_a_leader_that_crashed_before_committing_is_taken_over_or_replaced_as_one() {
+fn uncommitted_entry_of_crashed_leader_is_consistently_kept_or_replaced() {
     for (seed, reaches_one) in (0..20).map(|seed| (seed, seed % 2 == 0)) {
         let (mut network, leader) = settled(3, seed);
         let others: Vec<_> = network.voters.iter().copied().filter(|id| *id != leader).collect();
-        network.cut_pair(leader, others[0]);
+        network.partition_pair(leader, others[0]);
         if !reaches_one {
-            network.cut_pair(leader, others[1]);
+            network.partition_pair(leader, others[1]);
         }
         let index = network.propose(leader, "in doubt").expect("leads");
         let _ = network.drain(leader);
-        // Long enough for the entry to arrive, too short for the commit to be told further.
+        // Long enough to replicate the entry, too short to propagate its commit.
         network.run(STEP);
         let storage = network.stop(leader).after_crash();
         network.heal();
@@ -173,9 +177,9 @@ fn an_entry_of_a_leader_that_crashed_before_committing_is_taken_over_or_replaced
         let successor = network.leader().expect("a leader");
         commit(&mut network, successor, "next");
         network.start(leader, storage);
-        assert!(network.run_until(LONG, |network| network.is_level()));
+        assert!(network.run_until(LONG, |network| network.is_converged()));
         if reaches_one {
-            // Two of three have it: only one of them can win (Q01).
+            // A majority has the entry, so the next leader must have it too (Q01).
             assert_eq!(network.committed[&index].1, "in doubt", "seed {seed}");
         } else {
             assert_ne!(network.committed[&index].1, "in doubt", "seed {seed}");
@@ -184,8 +188,8 @@ fn an_entry_of_a_leader_that_crashed_before_committing_is_taken_over_or_replaced
 }
 
 #[test]
-fn a_vote_is_on_disk_before_it_is_told() {
-    // Q01: a member whose disk fails while it stores its vote tells nobody.
+fn vote_is_durable_before_it_is_sent() {
+    // A vote that fails to persist must not be sent (Q01).
     let mut network = Network::<CrashStorage>::new(3, 19);
     network.start(NodeId(1), CrashStorage::default());
     network.start(NodeId(2), CrashStorage::crashing_in(0));
@@ -196,19 +200,22 @@ fn a_vote_is_on_disk_before_it_is_told() {
     assert_eq!(crashed.len(), 1);
     let (id, storage) = crashed.remove(0);
     assert_eq!((id, storage.after_crash().hard_state().vote), (NodeId(2), 0));
-    assert!(network.leaders.is_empty(), "a vote that is not on disk elects nobody");
+    assert!(network.leaders.is_empty(), "an unpersisted vote must not count");
 }
 
 #[test]
-fn a_leader_hands_over_on_request() {
+fn leader_transfers_leadership_on_request() {
     let (mut network, leader) = settled(3, 23);
     let now = network.clocks();
     let member = network.members.get_mut(&leader).expect("running");
-    let successor = member.node.resign(&BTreeSet::new(), now).expect("there are others");
-    assert!(!member.node.can_propose(), "nothing is taken while handing over");
+    let successor = member.node.resign(&BTreeSet::new(), now).expect("a successor");
+    assert!(!member.node.can_propose(), "proposals are rejected during a transfer");
     let _ = network.drain(leader);
     let done = move |network: &Network<CrashStorage>| network.leader() == Some(successor);
-    assert!(network.run_until(Duration::from_millis(50), done), "no timeout is waited for (Q02)");
+    assert!(
+        network.run_until(Duration::from_millis(50), done),
+        "a transfer needs no timeout (Q02)"
+    );
 }
 
 #[test]
@@ -222,9 +229,9 @@ fn a_voter_that_lags_behind_the_log_gets_a_snapshot() {
     network.snapshot(leader, 3).expect("storage works");
     assert!(network.members[&leader].node.storage().first_index() > 40);
     network.start(lagging, storage);
-    assert!(network.run_until(LONG, |network| network.is_level()));
+    assert!(network.run_until(LONG, |network| network.is_converged()));
     commit(&mut network, leader, "after the snapshot");
-    assert!(network.run_until(LONG, |network| network.is_level()));
+    assert!(network.run_until(LONG, |network| network.is_converged()));
     assert!(network.members[&lagging].node.storage().snapshot_position().0 > 40);
 }
 
@@ -243,40 +250,40 @@ fn a_lost_snapshot_is_sent_again() {
     network.isolate(lagging, true);
     network.run(Duration::from_millis(300));
     network.heal();
-    assert!(network.run_until(LONG, |network| network.is_level()));
+    assert!(network.run_until(LONG, |network| network.is_converged()));
 }
 
 #[test]
-fn a_voter_that_lost_its_disk_is_filled_again() {
+fn voter_that_lost_its_disk_catches_up() {
     let (mut network, leader) = settled(3, 37);
     for _ in 0..10 {
         commit(&mut network, leader, "a decision");
     }
-    assert!(network.run_until(LONG, |network| network.is_level()));
+    assert!(network.run_until(LONG, |network| network.is_converged()));
     let other = *network.voters.iter().find(|id| **id != leader).expect("another");
     network.stop(other);
     network.start(other, CrashStorage::default());
     let epoch = network.members[&leader].node.status().epoch;
-    assert!(network.run_until(LONG, |network| network.is_level()));
-    assert_eq!(network.members[&leader].node.status().epoch, epoch, "nor is the leader disturbed");
+    assert!(network.run_until(LONG, |network| network.is_converged()));
+    assert_eq!(network.members[&leader].node.status().epoch, epoch, "the epoch is unchanged");
 }
 
 #[test]
-fn messages_that_no_voter_sends_are_refused() {
+fn invalid_messages_are_rejected() {
     let (mut network, leader) = settled(3, 41);
     let now = network.clocks();
     let node = &mut network.members.get_mut(&leader).expect("running").node;
     for garbage in [&b""[..], b"\x08\x02", b"\xff\xff\xff\xff", b"\x08\x03\x10\x02\x18\x63\x20\x01"]
     {
-        let refused = node.step(Bytes::copy_from_slice(garbage), now);
-        assert!(refused.is_err_and(|error| error.is_harmless()), "{garbage:?}");
+        let rejected = node.step(Bytes::copy_from_slice(garbage), now);
+        assert!(rejected.is_err_and(|error| error.is_recoverable()), "{garbage:?}");
     }
 }
 
 #[test]
-fn three_members_on_files_go_on_where_they_were_after_a_restart() {
-    let folders: Vec<_> = (0..3).map(|_| tempfile::tempdir().expect("a folder")).collect();
-    let open = |at: usize| FileQuorumStorage::open(folders[at].path()).expect("readable");
+fn file_backed_quorum_recovers_after_restart() {
+    let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().expect("temporary directory")).collect();
+    let open = |at: usize| FileQuorumStorage::open(dirs[at].path()).expect("readable");
     let mut network = Network::<FileQuorumStorage>::new(3, 43);
     for round in 0..4 {
         for id in 1..=3 {
@@ -290,7 +297,7 @@ fn three_members_on_files_go_on_where_they_were_after_a_restart() {
             let _ = network.drain(leader);
             network.run(STEP);
         }
-        assert!(network.run_until(LONG, |network| network.is_level()));
+        assert!(network.run_until(LONG, |network| network.is_converged()));
         if round == 1 {
             network.snapshot(NodeId(1), 2).expect("storage works");
             network.snapshot(NodeId(3), 0).expect("storage works");

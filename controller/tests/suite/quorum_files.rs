@@ -1,4 +1,4 @@
-//! The quorum's files after crashes at every byte, and after damage that no crash leaves.
+//! Recovery of the quorum's files from a torn write at every byte, and detection of corruption.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ fn entry(index: u64, term: u64, data: &str) -> LogEntry {
     LogEntry { index, term, data: Bytes::copy_from_slice(data.as_bytes()) }
 }
 
-fn open(folder: &Path) -> FileQuorumStorage {
-    FileQuorumStorage::open(folder).expect("opens")
+fn open(dir: &Path) -> FileQuorumStorage {
+    FileQuorumStorage::open(dir).expect("opens")
 }
 
 fn all(storage: &impl QuorumStorage) -> Vec<LogEntry> {
@@ -23,9 +23,9 @@ fn all(storage: &impl QuorumStorage) -> Vec<LogEntry> {
     storage.entries(low, high, u64::MAX).expect("readable")
 }
 
-/// A log of three frames, 1-2, 3 and 4-5, with a vote beside it.
-fn three_frames(folder: &Path) -> FileQuorumStorage {
-    let mut storage = open(folder);
+/// A hard state and a log of three frames: entries 1-2, 3 and 4-5.
+fn three_frames(dir: &Path) -> FileQuorumStorage {
+    let mut storage = open(dir);
     storage.set_hard_state(HardState { term: 2, vote: 1, commit: 0 }).expect("written");
     for frame in [
         vec![entry(1, 1, ""), entry(2, 1, "two")],
@@ -38,15 +38,15 @@ fn three_frames(folder: &Path) -> FileQuorumStorage {
     storage
 }
 
-fn log_file(folder: &Path) -> PathBuf {
-    folder.join(format!("{:020}.log", 1))
+fn log_file(dir: &Path) -> PathBuf {
+    dir.join(format!("{:020}.log", 1))
 }
 
 #[test]
 fn a_reopened_storage_holds_what_was_synced() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let written = all(&three_frames(folder.path()));
-    let storage = open(folder.path());
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let written = all(&three_frames(dir.path()));
+    let storage = open(dir.path());
     assert_eq!(all(&storage), written);
     assert_eq!(storage.hard_state(), HardState { term: 2, vote: 1, commit: 0 });
     assert_eq!((storage.term(0), storage.term(2), storage.term(3)), (Some(0), Some(1), Some(2)));
@@ -54,121 +54,121 @@ fn a_reopened_storage_holds_what_was_synced() {
 }
 
 #[test]
-fn a_crash_in_the_last_append_loses_that_append_whole_and_nothing_else() {
-    let folder = tempfile::tempdir().expect("a folder");
-    drop(three_frames(folder.path()));
-    let whole = fs::read(log_file(folder.path())).expect("readable");
+fn torn_write_loses_exactly_the_last_append() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    drop(three_frames(dir.path()));
+    let whole = fs::read(log_file(dir.path())).expect("readable");
     let last_frame = 8 + 12 + 2 * 12 + "fourfive".len();
     for torn in 1..=last_frame {
-        // The file was made longer before its bytes arrived: zeros, or nothing at all.
+        // The missing bytes are absent, or zero if the file was extended first.
         for zeros in [0, torn] {
             let mut bytes = whole[..whole.len() - torn].to_vec();
             bytes.resize(bytes.len() + zeros, 0);
             if bytes == whole {
                 continue;
             }
-            fs::write(log_file(folder.path()), &bytes).expect("written");
-            let mut storage = open(folder.path());
+            fs::write(log_file(dir.path()), &bytes).expect("written");
+            let mut storage = open(dir.path());
             assert_eq!(storage.last_index(), 3, "torn by {torn}, {zeros} zeros");
             storage.append(&[entry(4, 3, "again")]).expect("written");
             storage.sync().expect("synced");
             drop(storage);
-            assert_eq!(all(&open(folder.path()))[3], entry(4, 3, "again"));
+            assert_eq!(all(&open(dir.path()))[3], entry(4, 3, "again"));
         }
     }
 }
 
 #[test]
-fn damage_before_the_last_frame_is_an_error_that_names_the_file() {
-    let folder = tempfile::tempdir().expect("a folder");
-    drop(three_frames(folder.path()));
-    let whole = fs::read(log_file(folder.path())).expect("readable");
+fn corruption_before_last_frame_is_reported_with_file_name() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    drop(three_frames(dir.path()));
+    let whole = fs::read(log_file(dir.path())).expect("readable");
     let last_frame = 8 + 12 + 2 * 12 + "fourfive".len();
     for at in 0..whole.len() - last_frame {
         let mut bytes = whole.clone();
         bytes[at] ^= 1;
-        fs::write(log_file(folder.path()), &bytes).expect("written");
-        let error = FileQuorumStorage::open(folder.path()).expect_err("damaged");
+        fs::write(log_file(dir.path()), &bytes).expect("written");
+        let error = FileQuorumStorage::open(dir.path()).expect_err("damaged");
         assert!(matches!(error, QuorumError::Corrupt { .. }), "byte {at}: {error}");
         assert!(error.to_string().contains(".log"), "{error}");
-        let after = fs::read(log_file(folder.path())).expect("readable");
-        assert_eq!(after, bytes, "nothing is cut from a damaged log");
+        let after = fs::read(log_file(dir.path())).expect("readable");
+        assert_eq!(after, bytes, "a corrupt log is not truncated");
     }
 }
 
 #[test]
 fn a_lost_or_damaged_vote_is_an_error() {
-    // Q01: a member that forgot its vote could vote twice.
-    let folder = tempfile::tempdir().expect("a folder");
-    drop(three_frames(folder.path()));
-    let path = folder.path().join("hard-state");
+    // A member that loses its vote could vote twice (Q01).
+    let dir = tempfile::tempdir().expect("temporary directory");
+    drop(three_frames(dir.path()));
+    let path = dir.path().join("hard-state");
     let whole = fs::read(&path).expect("readable");
     for at in 0..whole.len() {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x10;
         fs::write(&path, &bytes).expect("written");
-        assert!(FileQuorumStorage::open(folder.path()).is_err(), "byte {at}");
+        assert!(FileQuorumStorage::open(dir.path()).is_err(), "byte {at}");
     }
     fs::remove_file(&path).expect("removed");
-    assert!(FileQuorumStorage::open(folder.path()).is_err(), "no vote beside a log");
+    assert!(FileQuorumStorage::open(dir.path()).is_err(), "missing hard state");
 }
 
 #[test]
 fn a_log_that_ends_before_what_was_committed_is_an_error() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut storage = three_frames(folder.path());
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut storage = three_frames(dir.path());
     storage.set_hard_state(HardState { term: 2, vote: 1, commit: 5 }).expect("written");
     drop(storage);
-    let whole = fs::read(log_file(folder.path())).expect("readable");
-    fs::write(log_file(folder.path()), &whole[..whole.len() - 1]).expect("written");
-    assert!(FileQuorumStorage::open(folder.path()).is_err());
+    let whole = fs::read(log_file(dir.path())).expect("readable");
+    fs::write(log_file(dir.path()), &whole[..whole.len() - 1]).expect("written");
+    assert!(FileQuorumStorage::open(dir.path()).is_err());
 }
 
 #[test]
 fn a_missing_log_file_between_others_is_an_error() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut storage = FileQuorumStorage::open_with_segment_bytes(folder.path(), 32).expect("opens");
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut storage = FileQuorumStorage::open_with_segment_bytes(dir.path(), 32).expect("opens");
     storage.set_hard_state(HardState { term: 1, vote: 1, commit: 0 }).expect("written");
     for index in 1..=6 {
         storage.append(&[entry(index, 1, "some decision")]).expect("written");
         storage.sync().expect("synced");
     }
     drop(storage);
-    fs::remove_file(folder.path().join(format!("{:020}.log", 3))).expect("removed");
-    let error = FileQuorumStorage::open(folder.path()).expect_err("a hole");
+    fs::remove_file(dir.path().join(format!("{:020}.log", 3))).expect("removed");
+    let error = FileQuorumStorage::open(dir.path()).expect_err("missing segment");
     assert!(error.to_string().contains("missing"), "{error}");
 }
 
 #[test]
 fn a_damaged_snapshot_is_an_error() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut storage = three_frames(folder.path());
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut storage = three_frames(dir.path());
     let snapshot = QuorumSnapshot { index: 4, term: 2, data: Bytes::from_static(b"state") };
     storage.create_snapshot(&snapshot).expect("written");
     drop(storage);
-    assert_eq!(open(folder.path()).snapshot().expect("readable"), Some(snapshot));
-    let path = folder.path().join(format!("{:020}-{:010}.checkpoint", 4, 2));
+    assert_eq!(open(dir.path()).snapshot().expect("readable"), Some(snapshot));
+    let path = dir.path().join(format!("{:020}-{:010}.checkpoint", 4, 2));
     let whole = fs::read(&path).expect("readable");
     for at in 0..whole.len() {
         let mut bytes = whole.clone();
         bytes[at] ^= 1;
         fs::write(&path, &bytes).expect("written");
-        assert!(FileQuorumStorage::open(folder.path()).is_err(), "byte {at}");
+        assert!(FileQuorumStorage::open(dir.path()).is_err(), "byte {at}");
     }
 }
 
 #[test]
 fn a_crash_while_a_leaders_snapshot_is_installed_leaves_the_old_or_the_new_state() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut storage = three_frames(folder.path());
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut storage = three_frames(dir.path());
     let snapshot = QuorumSnapshot { index: 9, term: 3, data: Bytes::from_static(b"state") };
     storage.install_snapshot(&snapshot).expect("written");
-    let after = folder.path().join(format!("{:020}-{:010}.checkpoint", 9, 3));
+    let after = dir.path().join(format!("{:020}-{:010}.checkpoint", 9, 3));
     let checkpoint = fs::read(&after).expect("readable");
     drop(storage);
 
     // Crash after the rename, before the old log was removed.
-    let other = tempfile::tempdir().expect("a folder");
+    let other = tempfile::tempdir().expect("temporary directory");
     drop(three_frames(other.path()));
     fs::write(other.path().join(after.file_name().expect("a name")), &checkpoint).expect("written");
     let mut storage = open(other.path());
@@ -180,7 +180,7 @@ fn a_crash_while_a_leaders_snapshot_is_installed_leaves_the_old_or_the_new_state
     assert_eq!(all(&open(other.path())), [entry(10, 3, "next")]);
 
     // Crash before the rename.
-    let other = tempfile::tempdir().expect("a folder");
+    let other = tempfile::tempdir().expect("temporary directory");
     drop(three_frames(other.path()));
     let half = other.path().join(format!("{:020}-{:010}.checkpoint.tmp", 9, 3));
     fs::write(half, &checkpoint[..10]).expect("written");
@@ -189,14 +189,14 @@ fn a_crash_while_a_leaders_snapshot_is_installed_leaves_the_old_or_the_new_state
 
 #[test]
 fn compaction_removes_old_files_and_keeps_the_entries_it_must() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut storage = FileQuorumStorage::open_with_segment_bytes(folder.path(), 64).expect("opens");
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut storage = FileQuorumStorage::open_with_segment_bytes(dir.path(), 64).expect("opens");
     storage.set_hard_state(HardState { term: 1, vote: 1, commit: 0 }).expect("written");
     for index in 1..=40 {
         storage.append(&[entry(index, 1, "some decision")]).expect("written");
         storage.sync().expect("synced");
     }
-    let files = || fs::read_dir(folder.path()).expect("readable").count();
+    let files = || fs::read_dir(dir.path()).expect("readable").count();
     let before = files();
     let snapshot = QuorumSnapshot { index: 38, term: 1, data: Bytes::from_static(b"state") };
     storage.create_snapshot(&snapshot).expect("written");
@@ -204,16 +204,16 @@ fn compaction_removes_old_files_and_keeps_the_entries_it_must() {
     assert!(files() < before / 3, "{} files of {before}", files());
     assert_eq!((storage.first_index(), storage.last_index()), (35, 40));
     drop(storage);
-    let storage = open(folder.path());
+    let storage = open(dir.path());
     assert!(storage.first_index() <= 39 && storage.last_index() == 40);
     assert_eq!(storage.term(storage.first_index() - 1), Some(1));
     assert_eq!(all(&storage).last(), Some(&entry(40, 1, "some decision")));
 }
 
-/// What a member may ask of its storage.
+/// A storage operation.
 #[derive(Clone, Debug)]
-enum Act {
-    /// Entries from so many before the end on, in a higher epoch.
+enum Operation {
+    /// Appends `count` entries in a higher epoch, overwriting the last `back`.
     Append {
         back: u64,
         count: u64,
@@ -229,30 +229,35 @@ enum Act {
     Reopen,
 }
 
-fn acts() -> impl Strategy<Value = Vec<Act>> {
-    let act = prop_oneof![
-        6 => (0u64..4, 1u64..5).prop_map(|(back, count)| Act::Append { back, count }),
-        2 => (0u64..4, 0u64..4).prop_map(|(behind, keep)| Act::Snapshot { behind, keep }),
-        1 => (1u64..4).prop_map(|ahead| Act::Install { ahead }),
-        1 => Just(Act::Vote),
-        2 => Just(Act::Reopen),
+fn operations() -> impl Strategy<Value = Vec<Operation>> {
+    let operation = prop_oneof![
+        6 => (0u64..4, 1u64..5).prop_map(|(back, count)| Operation::Append { back, count }),
+        2 => (0u64..4, 0u64..4).prop_map(|(behind, keep)| Operation::Snapshot { behind, keep }),
+        1 => (1u64..4).prop_map(|ahead| Operation::Install { ahead }),
+        1 => Just(Operation::Vote),
+        2 => Just(Operation::Reopen),
     ];
-    prop::collection::vec(act, 1..40)
+    prop::collection::vec(operation, 1..40)
 }
 
-/// Does to `storage` what `act` says about a storage like `model`.
-fn perform(act: &Act, term: u64, storage: &mut impl QuorumStorage, model: &MemoryQuorumStorage) {
+/// Applies `operation` to `storage`, with positions relative to `model`.
+fn perform(
+    operation: &Operation,
+    term: u64,
+    storage: &mut impl QuorumStorage,
+    model: &MemoryQuorumStorage,
+) {
     let last = model.last_index();
     let base = model.snapshot_position().0;
-    match act {
-        Act::Append { back, count } => {
+    match operation {
+        Operation::Append { back, count } => {
             let first = (last + 1).saturating_sub(*back).max(base + 1);
             let entries: Vec<_> =
                 (first..first + count).map(|index| entry(index, term, "data")).collect();
             storage.append(&entries).expect("written");
             storage.sync().expect("synced");
         }
-        Act::Snapshot { behind, keep } => {
+        Operation::Snapshot { behind, keep } => {
             let index = last.saturating_sub(*behind);
             if index > base {
                 let at = model.term(index).expect("kept");
@@ -261,15 +266,15 @@ fn perform(act: &Act, term: u64, storage: &mut impl QuorumStorage, model: &Memor
                 storage.compact((index + 1).saturating_sub(*keep).max(1)).expect("compacted");
             }
         }
-        Act::Install { ahead } => {
+        Operation::Install { ahead } => {
             let data = Bytes::from_static(b"theirs");
             let snapshot = QuorumSnapshot { index: last + ahead, term, data };
             storage.install_snapshot(&snapshot).expect("installed");
         }
-        Act::Vote => {
+        Operation::Vote => {
             storage.set_hard_state(HardState { term, vote: 1, commit: 0 }).expect("written");
         }
-        Act::Reopen => {}
+        Operation::Reopen => {}
     }
 }
 
@@ -277,22 +282,22 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
     #[test]
-    fn the_files_hold_what_a_storage_in_memory_holds(acts in acts(), segment in 20u64..200) {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn file_storage_matches_memory_model(operations in operations(), segment in 20u64..200) {
+        let dir = tempfile::tempdir().expect("temporary directory");
         let reopen = || {
-            FileQuorumStorage::open_with_segment_bytes(folder.path(), segment).expect("opens")
+            FileQuorumStorage::open_with_segment_bytes(dir.path(), segment).expect("opens")
         };
         let mut files = Some(reopen());
         let mut memory = MemoryQuorumStorage::default();
         let first = HardState { term: 1, vote: 1, commit: 0 };
         files.as_mut().expect("open").set_hard_state(first).expect("written");
         memory.set_hard_state(first).expect("written");
-        for (step, act) in acts.iter().enumerate() {
+        for (step, operation) in operations.iter().enumerate() {
             let model = memory.clone();
             let term = step as u64 + 2;
-            perform(act, term, files.as_mut().expect("open"), &model);
-            perform(act, term, &mut memory, &model);
-            if matches!(act, Act::Reopen) {
+            perform(operation, term, files.as_mut().expect("open"), &model);
+            perform(operation, term, &mut memory, &model);
+            if matches!(operation, Operation::Reopen) {
                 drop(files.take());
                 files = Some(reopen());
             }

@@ -1,4 +1,4 @@
-//! The control plane's connections, under TLS where the controller's listener has it.
+//! Plaintext and TLS connections for the control plane.
 
 use std::io;
 use std::pin::Pin;
@@ -12,17 +12,18 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
+use tower::util::BoxService;
 
-/// The TLS of a controller's listener: how it accepts, and how others are reached by it.
+/// TLS settings of the controller listener, for inbound and outbound connections.
 #[derive(Clone, Debug, Default)]
 pub struct ControlSecurity {
-    /// `None` accepts plain connections.
+    /// Inbound TLS, or `None` for plaintext.
     pub server: Option<Acceptor>,
-    /// `None` makes plain connections.
+    /// Outbound TLS, or `None` for plaintext.
     pub client: Option<Connector>,
 }
 
-/// A connection of the control plane.
+/// An accepted control plane connection.
 #[derive(Debug)]
 pub(super) enum ControlStream {
     Plain(TcpStream),
@@ -75,32 +76,28 @@ impl AsyncWrite for ControlStream {
     }
 }
 
-/// A channel that connects when it is first used.
+/// Creates a channel that connects on first use.
 pub(crate) fn connect_lazy(endpoint: Endpoint, tls: Option<&Connector>) -> Channel {
     match tls {
         None => endpoint.connect_lazy(),
-        Some(connector) => {
-            let connector = connector.clone();
-            endpoint.connect_with_connector_lazy(service_fn(move |uri| {
-                connect_socket(uri, connector.clone())
-            }))
-        }
+        Some(connector) => endpoint.connect_with_connector_lazy(tls_service(connector.clone())),
     }
 }
 
-/// A channel that is connected.
+/// Connects a channel immediately.
 pub(super) async fn connect(
     endpoint: Endpoint,
     tls: Option<&Connector>,
 ) -> Result<Channel, tonic::transport::Error> {
     match tls {
         None => endpoint.connect().await,
-        Some(connector) => {
-            let connector = connector.clone();
-            let service = service_fn(move |uri| connect_socket(uri, connector.clone()));
-            endpoint.connect_with_connector(service).await
-        }
+        Some(connector) => endpoint.connect_with_connector(tls_service(connector.clone())).await,
     }
+}
+
+/// One service type for lazy and eager channels, so that tonic's client stack is instantiated once.
+fn tls_service(connector: Connector) -> BoxService<Uri, TokioIo<Encrypted>, io::Error> {
+    BoxService::new(service_fn(move |uri| connect_socket(uri, connector.clone())))
 }
 
 async fn connect_socket(uri: Uri, connector: Connector) -> io::Result<TokioIo<Encrypted>> {

@@ -1,4 +1,4 @@
-//! What is told of handshakes between nodes that fail: each cause once a peer, with what to do.
+//! Failed inter-node TLS handshakes are logged once per peer and cause, with a remedy.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -13,21 +13,21 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::subscriber::DefaultGuard;
 
-/// Lines that were told.
+/// Captured log output.
 #[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<u8>>>);
+struct CapturedLogs(Arc<Mutex<Vec<u8>>>);
 
-impl Lines {
-    /// Hears what this thread tells until the guard goes.
-    fn hear() -> (Lines, DefaultGuard) {
-        let lines = Lines::default();
+impl CapturedLogs {
+    /// Captures this thread's logs until the guard is dropped.
+    fn capture() -> (CapturedLogs, DefaultGuard) {
+        let lines = CapturedLogs::default();
         let writer = lines.clone();
         let subscriber =
             tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
         (lines, tracing::subscriber::set_default(subscriber))
     }
 
-    /// All warnings so far, which are forgotten.
+    /// Takes the warnings logged so far.
     fn warnings(&self) -> Vec<String> {
         let text = std::mem::take(&mut *self.0.lock().expect("no panic"));
         let text = String::from_utf8(text).expect("text");
@@ -35,7 +35,7 @@ impl Lines {
     }
 }
 
-impl Write for Lines {
+impl Write for CapturedLogs {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().expect("no panic").extend_from_slice(bytes);
         Ok(bytes.len())
@@ -46,7 +46,7 @@ impl Write for Lines {
     }
 }
 
-/// Somebody who signs certificates.
+/// A test certificate authority.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     roots: Arc<RootCertStore>,
@@ -63,30 +63,30 @@ impl Authority {
         Authority { issuer: Issuer::new(params, key), roots: Arc::new(roots) }
     }
 
-    /// A node that shows a certificate of this authority, and wants one of it if `asks`.
-    fn server(&self, asks: bool) -> Arc<ServerConfig> {
+    /// A server config signed by this CA. With `client_auth` it requires a client certificate.
+    fn server(&self, client_auth: bool) -> Arc<ServerConfig> {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         let chain = vec![params.signed_by(&key, &self.issuer).expect("signed").der().clone()];
         let builder = ServerConfig::builder();
-        let builder = if asks {
+        let builder = if client_auth {
             let verifier = WebPkiClientVerifier::builder(self.roots.clone()).build();
             builder.with_client_cert_verifier(verifier.expect("roots"))
         } else {
             builder.with_no_client_auth()
         };
         let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-        Arc::new(builder.with_single_cert(chain, key).expect("a key for it"))
+        Arc::new(builder.with_single_cert(chain, key).expect("matching key"))
     }
 
-    /// A node that trusts this authority and shows no certificate.
+    /// A client config that trusts this CA and has no certificate.
     fn client(&self) -> Arc<ClientConfig> {
         let builder = ClientConfig::builder().with_root_certificates(self.roots.clone());
         Arc::new(builder.with_no_client_auth())
     }
 }
 
-/// Answers every connection with one byte; its port.
+/// Starts a server that writes one byte per connection, and returns its port.
 async fn serve(config: watch::Receiver<Arc<ServerConfig>>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
@@ -102,62 +102,68 @@ async fn serve(config: watch::Receiver<Arc<ServerConfig>>) -> u16 {
     port
 }
 
-/// One try: whether an answer came.
-async fn ask(connector: &Connector, port: u16) -> io::Result<()> {
+/// Connects and reads one byte.
+async fn send(connector: &Connector, port: u16) -> io::Result<()> {
     let mut stream = connector.connect("localhost", port).await?;
     stream.read_u8().await.map(|_| ())
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_trusted_is_told_once_and_again_only_after_it_was_trusted() {
-    let (lines, _guard) = Lines::hear();
+async fn untrusted_peer_is_logged_once_until_it_recovers() {
+    let (lines, _guard) = CapturedLogs::capture();
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let port = serve(watch::channel(ours.server(false)).1).await;
     let (trust, trusted) = watch::channel(theirs.client());
     let connector = Connector::new(trusted);
     for _ in 0..5 {
-        let error = ask(&connector.clone(), port).await.expect_err("not trusted");
+        let error = send(&connector.clone(), port).await.expect_err("not trusted");
         assert!(error.to_string().contains("ssl.truststore"), "{error}");
     }
-    let told = lines.warnings();
-    let here: Vec<_> = told.iter().filter(|line| line.contains("another node")).collect();
-    assert!(here.len() == 1, "{told:?}");
+    let reported = lines.warnings();
+    let here: Vec<_> = reported.iter().filter(|line| line.contains("another node")).collect();
+    assert!(here.len() == 1, "{reported:?}");
     assert!(here[0].contains(&format!("localhost:{port}")), "{here:?}");
     assert!(here[0].contains("ssl.truststore"), "{here:?}");
-    // The other side, too, tells once that it is refused.
-    assert!(told.len() == 2 && told.iter().any(|line| line.contains("connects")), "{told:?}");
+    // The server also logs the rejection once.
+    assert!(
+        reported.len() == 2 && reported.iter().any(|line| line.contains("inbound")),
+        "{reported:?}"
+    );
 
     trust.send_replace(ours.client());
-    ask(&connector, port).await.expect("trusted now");
+    send(&connector, port).await.expect("trusted now");
     assert!(lines.warnings().is_empty());
     trust.send_replace(theirs.client());
     for _ in 0..3 {
-        ask(&connector, port).await.expect_err("not trusted");
+        send(&connector, port).await.expect_err("not trusted");
     }
-    assert_eq!(lines.warnings().len(), 1, "news again");
+    assert_eq!(lines.warnings().len(), 1, "logged again after recovery");
 }
 
 #[tokio::test]
-async fn a_node_whose_certificate_is_refused_after_the_handshake_tells_so_once() {
-    let (lines, _guard) = Lines::hear();
+async fn certificate_rejection_after_handshake_is_logged_once() {
+    let (lines, _guard) = CapturedLogs::capture();
     let ours = Authority::new("ours");
-    let (config, in_force) = watch::channel(ours.server(true));
-    let port = serve(in_force).await;
+    let (config, current_config) = watch::channel(ours.server(true));
+    let port = serve(current_config).await;
     let connector = Connector::new(watch::channel(ours.client()).1);
     for _ in 0..5 {
-        ask(&connector, port).await.expect_err("refused");
+        send(&connector, port).await.expect_err("refused");
     }
-    let told = lines.warnings();
-    assert_eq!(told.len(), 2, "one at each end: {told:?}");
-    assert!(told.iter().any(|line| line.contains("give this one a key store")), "{told:?}");
-    assert!(told.iter().any(|line| line.contains("ssl.client.auth")), "{told:?}");
+    let reported = lines.warnings();
+    assert_eq!(reported.len(), 2, "one at each end: {reported:?}");
+    assert!(
+        reported.iter().any(|line| line.contains("configure ssl.keystore.* on this side")),
+        "{reported:?}"
+    );
+    assert!(reported.iter().any(|line| line.contains("ssl.client.auth")), "{reported:?}");
     config.send_replace(ours.server(false));
-    ask(&connector, port).await.expect("served");
+    send(&connector, port).await.expect("served");
 }
 
 #[tokio::test]
-async fn a_port_that_speaks_no_tls_is_told_as_such() {
-    let (lines, _guard) = Lines::hear();
+async fn plaintext_peer_is_logged_with_hint() {
+    let (lines, _guard) = CapturedLogs::capture();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
     tokio::spawn(async move {
@@ -167,8 +173,11 @@ async fn a_port_that_speaks_no_tls_is_told_as_such() {
     });
     let connector = Connector::new(watch::channel(Authority::new("ours").client()).1);
     for _ in 0..3 {
-        ask(&connector, port).await.expect_err("no TLS");
+        send(&connector, port).await.expect_err("no TLS");
     }
-    let told = lines.warnings();
-    assert!(told.len() == 1 && told[0].contains("speak TLS at all"), "{told:?}");
+    let reported = lines.warnings();
+    assert!(
+        reported.len() == 1 && reported[0].contains("check that the peer uses TLS"),
+        "{reported:?}"
+    );
 }

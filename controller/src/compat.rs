@@ -1,0 +1,70 @@
+//! Released names of renamed items. They keep working but are hidden from the documentation.
+
+use protocol::ErrorCode;
+
+use crate::quorum::QuorumError;
+use crate::voters::{Voter, VoterSet};
+
+#[cfg(feature = "host")]
+pub(crate) mod handshake {
+    pub use crate::handshake::{ReportedFailures as Told, explain_error as explained};
+}
+
+pub(crate) mod node {
+    pub use crate::node::is_handled_by_node as is_answered_by_node;
+}
+
+pub(crate) mod quorum {
+    pub use crate::quorum::is_granted_vote as gives_vote;
+}
+
+pub(crate) mod quota {
+    pub use crate::image::quota::QuotaKey as Counted;
+}
+
+#[cfg(feature = "host")]
+pub(crate) mod rpc {
+    pub use crate::rpc::host::HANDOVER_TIMEOUT as HANDOVER_PATIENCE;
+}
+
+#[cfg(feature = "host")]
+#[doc(hidden)]
+impl crate::handshake::ReportedFailures {
+    pub fn is_news(&self, peer: &str, cause: &str) -> bool {
+        self.record_failure(peer, cause)
+    }
+
+    pub fn is_mended(&self, peer: &str) -> bool {
+        self.record_success(peer)
+    }
+}
+
+#[cfg(feature = "host")]
+#[doc(hidden)]
+impl crate::quorum::FileQuorumStorage {
+    pub fn folder(&self) -> &std::path::Path {
+        self.dir()
+    }
+}
+
+#[doc(hidden)]
+impl QuorumError {
+    pub fn is_harmless(&self) -> bool {
+        self.is_recoverable()
+    }
+}
+
+#[doc(hidden)]
+impl VoterSet {
+    pub fn newcomer(&self) -> Option<&Voter> {
+        self.learner()
+    }
+
+    pub fn with_newcomer(&self, newcomer: Voter) -> Result<Self, ErrorCode> {
+        self.with_learner(newcomer)
+    }
+
+    pub fn with_newcomer_voting(&self) -> Self {
+        self.with_learner_promoted()
+    }
+}

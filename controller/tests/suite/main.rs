@@ -1,0 +1,7 @@
+//! Integration tests for the Raft quorum, its file storage, the controller node, gRPC and TLS.
+
+mod control_plane;
+mod controller_node;
+mod handshakes;
+mod quorum;
+mod quorum_files;
