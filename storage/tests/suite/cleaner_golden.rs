@@ -1,6 +1,6 @@
 //! Kafka's cleaner and ours, given the same segments, leave the same.
 //!
-//! `tests/data/compaction` was written by Apache Kafka 4.4.0: one partition with keys, tombstones, five
+//! `testdata/compaction` was written by Apache Kafka 4.4.0: one partition with keys, tombstones, five
 //! codecs, idempotent and transactional producers, copied before and after three rounds of its cleaner
 //! (`delete.retention.ms=4000`; more than that lies between the second and the third). The zeros at the
 //! ends of preallocated indexes are cut off.
@@ -19,7 +19,7 @@ use crate::common::{copy_folder, now, read_all};
 const DELETE_RETENTION_MS: i64 = 4_000;
 
 fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/compaction").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/compaction").join(name)
 }
 
 fn checkpoint(name: &str) -> Option<Offset> {

@@ -177,13 +177,11 @@ pub fn epochs<D: Disk>(log: &Log<D>) -> Vec<(i32, i64)> {
     log.epochs().entries().iter().map(|entry| (entry.epoch.0, entry.start_offset.0)).collect()
 }
 
-pub fn golden() -> Option<PathBuf> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden/logdir");
-    if dir.exists() {
-        return Some(dir);
-    }
-    println!("SKIPPED: no golden folder at {}", dir.display());
-    None
+/// A log directory written by Apache Kafka.
+pub fn golden() -> PathBuf {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/golden/logdir");
+    assert!(dir.is_dir(), "golden log directory {} is missing", dir.display());
+    dir
 }
 
 pub fn copy_folder(from: &Path, to: &Path) {

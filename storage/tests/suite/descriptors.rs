@@ -3,18 +3,16 @@
 
 use std::path::Path;
 
-use protocol::{LeaderEpoch, Offset, Records};
-use storage::{LeaderAppendOptions, Log, LogConfig, RealDisk};
+use protocol::{Offset, Records};
+use storage::{Log, LogConfig, RealDisk};
 
-use crate::common::{
-    DIR, Given, append, append_records, batch, marker, now, producer_batch, read_all, small,
-    temporary,
-};
+use crate::common::{DIR, Given, append, append_records, batch, now, read_all, small, temporary};
 use crate::mem_disk::MemDisk;
 
-/// How many descriptors of this process lead into `dir`.
+/// Counts this process's open file descriptors for paths under `dir`.
+#[cfg(target_os = "linux")]
 fn descriptors_in(dir: &Path) -> usize {
-    let entries = std::fs::read_dir("/proc/self/fd").expect("a process knows its descriptors");
+    let entries = std::fs::read_dir("/proc/self/fd").expect("list /proc/self/fd");
     entries
         .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
         .filter(|target| target.starts_with(dir))
@@ -27,7 +25,13 @@ fn dense() -> LogConfig {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn an_idle_partition_holds_one_descriptor() {
+    use protocol::LeaderEpoch;
+    use storage::LeaderAppendOptions;
+
+    use crate::common::{marker, producer_batch};
+
     let root = tempfile::tempdir().expect("a temporary folder");
     let mut logs: Vec<Log<RealDisk>> = Vec::new();
     for number in 0..40 {

@@ -110,7 +110,7 @@ fn lines_of<'a>(
 
 #[test]
 fn kafkas_folder_reads_as_its_dump_says_and_goes_on() {
-    let Some(golden) = golden() else { return };
+    let golden = golden();
     let root = tempfile::tempdir().expect("a folder");
     copy_folder(&golden, root.path());
     let dump = dump(root.path());
@@ -158,7 +158,7 @@ fn kafkas_folder_reads_as_its_dump_says_and_goes_on() {
 
 #[test]
 fn indexes_made_anew_equal_those_that_kafka_wrote() {
-    let Some(golden) = golden() else { return };
+    let golden = golden();
     let root = tempfile::tempdir().expect("a folder");
     copy_folder(&golden, root.path());
     // The last segment of orders saw a restart, after which Kafka counts its interval from zero.
@@ -198,7 +198,7 @@ fn indexes_made_anew_equal_those_that_kafka_wrote() {
 
 #[test]
 fn the_folder_of_another_cluster_or_node_is_refused() {
-    let Some(golden) = golden() else { return };
+    let golden = golden();
     let root = tempfile::tempdir().expect("a folder");
     copy_folder(&golden, root.path());
     let other = Identity { cluster_id: "another".into(), ..identity() };

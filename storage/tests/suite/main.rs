@@ -9,7 +9,7 @@ mod cleaner_world;
 mod common;
 mod descriptors;
 mod golden;
-mod kafka_tools;
+mod live_kafka;
 mod log_dir;
 mod mem_disk;
 mod model;
