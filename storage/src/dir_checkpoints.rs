@@ -12,6 +12,7 @@ use protocol::{Offset, TopicPartition};
 
 use crate::checkpoint::{self, PartitionOffsets};
 use crate::disk::Disk;
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 
 const NAMES: [&str; 4] = [
@@ -23,15 +24,15 @@ const NAMES: [&str; 4] = [
 
 /// The checkpoints of the log directory at `path`.
 #[derive(Debug)]
-pub(crate) struct DirCheckpoints<D: Disk> {
-    disk: D,
+pub(crate) struct DirCheckpoints {
+    disk: DynDisk,
     path: PathBuf,
     /// What the files say, of those that were read or written.
     known: Mutex<BTreeMap<&'static str, PartitionOffsets>>,
 }
 
-impl<D: Disk> DirCheckpoints<D> {
-    pub(crate) fn new(disk: D, path: PathBuf) -> Self {
+impl DirCheckpoints {
+    pub(crate) fn new(disk: DynDisk, path: PathBuf) -> Self {
         Self { disk, path, known: Mutex::default() }
     }
 

@@ -110,10 +110,20 @@ impl LogError {
     }
 }
 
+// The same on Linux and macOS. Spelled out because the simulator also injects these errors on
+// targets that have no libc.
+pub(crate) const EMFILE: i32 = 24;
+const ENFILE: i32 = 23;
+
+#[cfg(feature = "host")]
+const _: () = assert!(
+    EMFILE == rustix::io::Errno::MFILE.raw_os_error()
+        && ENFILE == rustix::io::Errno::NFILE.raw_os_error()
+);
+
 /// Whether `error` is EMFILE or ENFILE.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
-    let limits = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE];
-    error.raw_os_error().is_some_and(|code| limits.iter().any(|one| one.raw_os_error() == code))
+    matches!(error.raw_os_error(), Some(EMFILE | ENFILE))
 }
 
 /// Adds the path and the action to an `io::Error`.

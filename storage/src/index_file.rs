@@ -12,7 +12,8 @@
 
 use std::io;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::DiskFile;
+use crate::dyn_disk::DynFile;
 use crate::place::Place;
 
 /// Entries gathered before they are written.
@@ -21,16 +22,16 @@ const PERSIST_EVERY: usize = 512;
 const READ_AT_ONCE: usize = 512;
 
 #[derive(Debug)]
-pub(crate) struct IndexFile<D, const N: usize> {
-    place: Place<D>,
+pub(crate) struct IndexFile<const N: usize> {
+    place: Place,
     count: usize,
     persisted: usize,
     resident: Option<Vec<[u8; N]>>,
 }
 
-impl<D: Disk, const N: usize> IndexFile<D, N> {
+impl<const N: usize> IndexFile<N> {
     /// Takes over a file as it is. `None` when it is absent, and when its length is no multiple of `N`.
-    pub(crate) fn open(place: Place<D>) -> io::Result<Option<Self>> {
+    pub(crate) fn open(place: Place) -> io::Result<Option<Self>> {
         let Some(file) = place.open_if_there()? else {
             return Ok(None);
         };
@@ -43,18 +44,18 @@ impl<D: Disk, const N: usize> IndexFile<D, N> {
     }
 
     /// Starts over with an empty file.
-    pub(crate) fn create(place: Place<D>) -> io::Result<Self> {
+    pub(crate) fn create(place: Place) -> io::Result<Self> {
         place.make()?;
         Ok(Self { place, count: 0, persisted: 0, resident: Some(Vec::new()) })
     }
 
     /// To be told where the file has gone.
-    pub(crate) fn place_mut(&mut self) -> &mut Place<D> {
+    pub(crate) fn place_mut(&mut self) -> &mut Place {
         &mut self.place
     }
 
     /// A handle of the file, for a sync.
-    pub(crate) fn handle(&self) -> io::Result<D::File> {
+    pub(crate) fn handle(&self) -> io::Result<DynFile> {
         self.place.open()
     }
 
@@ -120,7 +121,7 @@ impl<D: Disk, const N: usize> IndexFile<D, N> {
     }
 
     /// Opens the entries for look-ups, unless they are in memory.
-    pub(crate) fn read(&self) -> io::Result<IndexReader<'_, D, N>> {
+    pub(crate) fn read(&self) -> io::Result<IndexReader<'_, N>> {
         let entries = match &self.resident {
             Some(entries) => Entries::Memory(entries),
             None if self.count == 0 => Entries::Memory(&[]),
@@ -131,21 +132,21 @@ impl<D: Disk, const N: usize> IndexFile<D, N> {
 }
 
 /// An index while something is looked up in it.
-pub(crate) struct IndexReader<'a, D: Disk, const N: usize> {
+pub(crate) struct IndexReader<'a, const N: usize> {
     count: usize,
-    entries: Entries<'a, D, N>,
+    entries: Entries<'a, N>,
 }
 
-enum Entries<'a, D: Disk, const N: usize> {
+enum Entries<'a, const N: usize> {
     Memory(&'a [[u8; N]]),
     File {
-        file: D::File,
+        file: DynFile,
         /// What was read last, and which entry it begins with.
         block: (usize, Vec<[u8; N]>),
     },
 }
 
-impl<D: Disk, const N: usize> IndexReader<'_, D, N> {
+impl<const N: usize> IndexReader<'_, N> {
     pub(crate) fn get(&mut self, at: usize) -> io::Result<Option<[u8; N]>> {
         if at >= self.count {
             return Ok(None);

@@ -6,6 +6,7 @@ pub mod cleaner;
 mod config;
 mod dir_checkpoints;
 pub mod disk;
+mod dyn_disk;
 mod error;
 mod files;
 mod index_file;
@@ -23,7 +24,10 @@ mod time_index;
 mod txn_index;
 
 pub use config::LogConfig;
-pub use disk::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode, RealDisk, RealFile, watch_syncs};
+pub use disk::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode};
+#[cfg(feature = "host")]
+pub use disk::{RealDisk, RealFile, watch_syncs};
+pub use dyn_disk::{DynDisk, DynFile};
 pub use error::{LogError, Result, is_out_of_descriptors};
 pub use files::METADATA_FOLDER;
 pub use log::{

@@ -4,6 +4,7 @@
 //! is refused, since mixing two would destroy both. It is locked while in use. The marker of a clean
 //! stop is removed, durably, before any log may change.
 
+use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use protocol::{BrokerEpoch, NodeId, Offset, TopicId, TopicPartition, Uuid};
@@ -13,6 +14,7 @@ use crate::checkpoint::{self, CleanShutdown, MetaProperties, PartitionOffsets};
 use crate::config::LogConfig;
 use crate::dir_checkpoints::DirCheckpoints;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError};
 use crate::files::{
     FolderKind, METADATA_FOLDER, STRAY_SUFFIX, folder_kind, retired_folder_name, unique_of,
@@ -74,19 +76,20 @@ pub enum LogDirError {
 
 /// A log directory, formatted, locked and ours.
 #[derive(Debug)]
-pub struct LogDir<D: Disk> {
-    disk: D,
+pub struct LogDir<D: Disk = DynDisk> {
+    disk: DynDisk,
     path: PathBuf,
     meta: MetaProperties,
     clean_shutdown: Option<CleanShutdown>,
-    checkpoints: DirCheckpoints<D>,
+    checkpoints: DirCheckpoints,
     /// Holds the lock for as long as it lives.
-    _lock: D::File,
+    _lock: DynFile,
+    disk_type: PhantomData<fn() -> D>,
 }
 
 /// What a directory held.
 #[derive(Debug)]
-pub struct LoadedLogs<D: Disk> {
+pub struct LoadedLogs<D: Disk = DynDisk> {
     /// The partitions, by name.
     pub logs: Vec<Log<D>>,
     /// Their high watermarks as last written (H12); those that are missing start at the log start.
@@ -106,6 +109,20 @@ pub struct LoadOptions<'a> {
 }
 
 impl<D: Disk> LogDir<D> {
+    /// Changes the type parameter, which is only a marker: the files stay on the same disk.
+    #[doc(hidden)]
+    pub fn cast<E: Disk>(self) -> LogDir<E> {
+        LogDir {
+            disk: self.disk,
+            path: self.path,
+            meta: self.meta,
+            clean_shutdown: self.clean_shutdown,
+            checkpoints: self.checkpoints,
+            _lock: self._lock,
+            disk_type: PhantomData,
+        }
+    }
+
     /// Opens the directory at `path` for `identity`, formatting it with `new_directory_id` if it is
     /// empty or absent.
     ///
@@ -117,6 +134,7 @@ impl<D: Disk> LogDir<D> {
         identity: &Identity,
         new_directory_id: Uuid,
     ) -> Result<Self, LogDirError> {
+        let disk = &DynDisk::new(disk.clone());
         disk.create_dir_all(path).at("create", path)?;
         let lock_path = path.join(LOCK);
         let lock = disk.open(&lock_path, OpenMode::Create).at("create", &lock_path)?;
@@ -136,7 +154,15 @@ impl<D: Disk> LogDir<D> {
         let clean_shutdown = checkpoint::read_clean_shutdown(disk, path)?;
         let checkpoints = DirCheckpoints::new(disk.clone(), path.to_path_buf());
         let (disk, path) = (disk.clone(), path.to_path_buf());
-        Ok(Self { disk, path, meta, clean_shutdown, checkpoints, _lock: lock })
+        Ok(Self {
+            disk,
+            path,
+            meta,
+            clean_shutdown,
+            checkpoints,
+            _lock: lock,
+            disk_type: PhantomData,
+        })
     }
 
     /// Where it is.
@@ -212,7 +238,7 @@ impl<D: Disk> LogDir<D> {
                 }
             }
         }
-        loaded.logs = open_all(work, options.threads, now)?;
+        loaded.logs = open_all(work, options.threads, now)?.into_iter().map(Log::cast).collect();
         Ok(loaded)
     }
 
@@ -274,7 +300,7 @@ impl<D: Disk> LogDir<D> {
         if !topic_id.is_zero() {
             log.assign_topic_id(topic_id)?;
         }
-        Ok(log)
+        Ok(log.cast())
     }
 
     /// Makes the names of the partitions' folders durable.
@@ -360,8 +386,8 @@ pub fn choose_dir(partition_counts: &[usize]) -> Option<usize> {
     (0..partition_counts.len()).min_by_key(|at| partition_counts[*at])
 }
 
-fn format<D: Disk>(
-    disk: &D,
+fn format(
+    disk: &DynDisk,
     path: &Path,
     identity: &Identity,
     directory_id: Uuid,
@@ -396,17 +422,18 @@ fn check_owner(path: &Path, meta: &MetaProperties, identity: &Identity) -> Resul
     Ok(())
 }
 
-fn open_all<D: Disk>(
-    work: Vec<OpenLog<'_, D>>,
+fn open_all(
+    work: Vec<OpenLog<'_, DynDisk>>,
     threads: usize,
     now: Now,
-) -> Result<Vec<Log<D>>, LogError> {
-    if threads <= 1 || work.len() <= 1 {
+) -> Result<Vec<Log>, LogError> {
+    // Without `host` the target may have no threads.
+    if cfg!(not(feature = "host")) || threads <= 1 || work.len() <= 1 {
         return work.into_iter().map(|open| Log::open(open, now)).collect();
     }
     let share = work.len().div_ceil(threads);
     let mut work = work.into_iter();
-    let shares: Vec<Vec<OpenLog<'_, D>>> = std::iter::from_fn(|| {
+    let shares: Vec<Vec<OpenLog<'_, DynDisk>>> = std::iter::from_fn(|| {
         let next: Vec<_> = work.by_ref().take(share).collect();
         (!next.is_empty()).then_some(next)
     })

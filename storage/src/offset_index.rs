@@ -8,7 +8,6 @@ use std::io;
 
 use protocol::Offset;
 
-use crate::disk::Disk;
 use crate::index_file::{IndexFile, IndexReader};
 use crate::place::Place;
 
@@ -16,9 +15,9 @@ use crate::place::Place;
 pub(crate) const ENTRY_BYTES: usize = 8;
 
 #[derive(Debug)]
-pub(crate) struct OffsetIndex<D> {
+pub(crate) struct OffsetIndex {
     base_offset: Offset,
-    entries: IndexFile<D, ENTRY_BYTES>,
+    entries: IndexFile<ENTRY_BYTES>,
 }
 
 /// An offset and where its batch starts.
@@ -28,10 +27,10 @@ pub(crate) struct OffsetPosition {
     pub(crate) position: u32,
 }
 
-impl<D: Disk> OffsetIndex<D> {
+impl OffsetIndex {
     /// Opens an index and checks that its last entries make sense for a log of `log_bytes`;
     /// `None` asks the caller to rebuild it, also when it is absent.
-    pub(crate) fn open(place: Place<D>, log_bytes: u64) -> io::Result<Option<Self>> {
+    pub(crate) fn open(place: Place, log_bytes: u64) -> io::Result<Option<Self>> {
         let base_offset = place.base_offset;
         let Some(entries) = IndexFile::open(place)? else {
             return Ok(None);
@@ -60,7 +59,7 @@ impl<D: Disk> OffsetIndex<D> {
         Ok(Some(index))
     }
 
-    pub(crate) fn create(place: Place<D>) -> io::Result<Self> {
+    pub(crate) fn create(place: Place) -> io::Result<Self> {
         Ok(Self { base_offset: place.base_offset, entries: IndexFile::create(place)? })
     }
 
@@ -74,7 +73,7 @@ impl<D: Disk> OffsetIndex<D> {
     }
 
     /// For the look-ups of one read.
-    pub(crate) fn reader(&self) -> OffsetReader<'_, D> {
+    pub(crate) fn reader(&self) -> OffsetReader<'_> {
         OffsetReader { index: self, opened: None }
     }
 
@@ -100,23 +99,23 @@ impl<D: Disk> OffsetIndex<D> {
         self.entries.count() * ENTRY_BYTES
     }
 
-    pub(crate) fn file(&self) -> &IndexFile<D, ENTRY_BYTES> {
+    pub(crate) fn file(&self) -> &IndexFile<ENTRY_BYTES> {
         &self.entries
     }
 
-    pub(crate) fn file_mut(&mut self) -> &mut IndexFile<D, ENTRY_BYTES> {
+    pub(crate) fn file_mut(&mut self) -> &mut IndexFile<ENTRY_BYTES> {
         &mut self.entries
     }
 }
 
 /// Looks offsets and positions up. The file of a sealed segment's index is opened by the first question
 /// and closed with this.
-pub(crate) struct OffsetReader<'a, D: Disk> {
-    index: &'a OffsetIndex<D>,
-    opened: Option<IndexReader<'a, D, ENTRY_BYTES>>,
+pub(crate) struct OffsetReader<'a> {
+    index: &'a OffsetIndex,
+    opened: Option<IndexReader<'a, ENTRY_BYTES>>,
 }
 
-impl<'a, D: Disk> OffsetReader<'a, D> {
+impl<'a> OffsetReader<'a> {
     /// The last entry at or below `offset`, or the start of the segment.
     pub(crate) fn lookup(&mut self, offset: Offset) -> io::Result<OffsetPosition> {
         let base_offset = self.index.base_offset;
@@ -139,7 +138,7 @@ impl<'a, D: Disk> OffsetReader<'a, D> {
         Ok(entries.get(at)?.map(|entry| decode(base_offset, entry).offset))
     }
 
-    fn entries(&mut self) -> io::Result<&mut IndexReader<'a, D, ENTRY_BYTES>> {
+    fn entries(&mut self) -> io::Result<&mut IndexReader<'a, ENTRY_BYTES>> {
         let opened = match self.opened.take() {
             Some(opened) => opened,
             None => self.index.entries.read()?,

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use protocol::Offset;
 
 use crate::disk::{Disk, OpenMode};
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::files;
 
 /// The disk, the folder and the name.
 #[derive(Clone, Debug)]
-pub(crate) struct Place<D> {
-    pub(crate) disk: D,
+pub(crate) struct Place {
+    pub(crate) disk: DynDisk,
     pub(crate) dir: Arc<Path>,
     pub(crate) base_offset: Offset,
     pub(crate) extension: &'static str,
@@ -23,7 +24,7 @@ pub(crate) struct Place<D> {
     pub(crate) suffix: &'static str,
 }
 
-impl<D: Disk> Place<D> {
+impl Place {
     pub(crate) fn path(&self) -> PathBuf {
         self.dir.join(files::file_name(self.base_offset, self.extension) + self.suffix)
     }
@@ -32,12 +33,12 @@ impl<D: Disk> Place<D> {
     ///
     /// # Errors
     /// Also when it is absent: whoever took it away has damaged the log.
-    pub(crate) fn open(&self) -> io::Result<D::File> {
+    pub(crate) fn open(&self) -> io::Result<DynFile> {
         self.disk.open(&self.path(), OpenMode::ReadWrite)
     }
 
     /// The same; `None` when it is absent.
-    pub(crate) fn open_if_there(&self) -> io::Result<Option<D::File>> {
+    pub(crate) fn open_if_there(&self) -> io::Result<Option<DynFile>> {
         match self.open() {
             Ok(file) => Ok(Some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -46,7 +47,7 @@ impl<D: Disk> Place<D> {
     }
 
     /// An empty file, made or emptied.
-    pub(crate) fn make(&self) -> io::Result<D::File> {
+    pub(crate) fn make(&self) -> io::Result<DynFile> {
         self.disk.open(&self.path(), OpenMode::Truncate)
     }
 }

@@ -14,6 +14,7 @@ use protocol::Offset;
 use protocol::records::BatchHeader;
 
 use crate::disk::{Disk, DiskFile};
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result, is_out_of_descriptors};
 use crate::files;
 use crate::offset_index::{OffsetIndex, OffsetReader};
@@ -52,19 +53,19 @@ impl From<&BatchHeader> for BatchSummary {
 }
 
 #[derive(Debug)]
-pub(crate) struct Segment<D: Disk> {
-    pub(crate) disk: D,
+pub(crate) struct Segment {
+    pub(crate) disk: DynDisk,
     pub(crate) dir: Arc<Path>,
     pub(crate) base_offset: Offset,
     /// Behind the names of the files; empty for a segment of the log.
     pub(crate) suffix: &'static str,
     /// Shared with the slices that readers hold; their number is what `Arc` counts.
-    pub(crate) log: Arc<D::File>,
+    pub(crate) log: Arc<DynFile>,
     pub(crate) size_bytes: u64,
     pub(crate) next_offset: Offset,
-    pub(crate) offset_index: OffsetIndex<D>,
-    pub(crate) time_index: TimeIndex<D>,
-    pub(crate) txn_index: TxnIndex<D>,
+    pub(crate) offset_index: OffsetIndex,
+    pub(crate) time_index: TimeIndex,
+    pub(crate) txn_index: TxnIndex,
     pub(crate) bytes_since_index: u64,
     pub(crate) largest: TimestampOffset,
     /// Largest timestamp of the first batch, from which `segment.ms` counts.
@@ -76,15 +77,20 @@ pub(crate) struct Segment<D: Disk> {
     pub(crate) synced: bool,
 }
 
-impl<D: Disk> Segment<D> {
+impl Segment {
     /// Makes an empty segment, emptying files of the same names.
-    pub(crate) fn create(disk: &D, dir: &Path, base_offset: Offset, now_ms: i64) -> Result<Self> {
+    pub(crate) fn create(
+        disk: &DynDisk,
+        dir: &Path,
+        base_offset: Offset,
+        now_ms: i64,
+    ) -> Result<Self> {
         Self::create_as(disk, dir, base_offset, now_ms, "")
     }
 
     /// The same with `suffix` behind every name: such files count for nothing yet.
     pub(crate) fn create_as(
-        disk: &D,
+        disk: &DynDisk,
         dir: &Path,
         base_offset: Offset,
         now_ms: i64,
@@ -259,20 +265,20 @@ impl<D: Disk> Segment<D> {
     }
 
     /// The file for [`Segment::append_aborted`], made if it is absent.
-    pub(crate) fn open_txn_index(&mut self) -> Result<D::File> {
+    pub(crate) fn open_txn_index(&mut self) -> Result<DynFile> {
         let path = self.path(files::TXN_INDEX);
         self.txn_index.open_or_start().at("open", &path)
     }
 
     pub(crate) fn append_aborted(
         &mut self,
-        file: &D::File,
+        file: &DynFile,
         txn: &AbortedTransaction,
     ) -> Result<()> {
         self.txn_index.append(file, txn).map_err(self.failed("append to", files::TXN_INDEX))
     }
 
-    pub(crate) fn txn_index(&self) -> &TxnIndex<D> {
+    pub(crate) fn txn_index(&self) -> &TxnIndex {
         &self.txn_index
     }
 
@@ -299,7 +305,7 @@ impl<D: Disk> Segment<D> {
     /// The same, with a reader of this segment's offset index that the caller goes on asking.
     pub(crate) fn locate_by(
         &self,
-        index: &mut OffsetReader<'_, D>,
+        index: &mut OffsetReader<'_>,
         offset: Offset,
     ) -> Result<Option<BatchLocation>> {
         if let Some(found) = self.recent.find(offset) {
@@ -323,14 +329,14 @@ impl<D: Disk> Segment<D> {
         Ok(None)
     }
 
-    pub(crate) fn headers_from(&self, position: u64) -> HeaderScan<'_, D::File> {
+    pub(crate) fn headers_from(&self, position: u64) -> HeaderScan<'_, DynFile> {
         HeaderScan::new(&*self.log, position, self.size_bytes)
     }
 
     /// The next header of a scan over bytes that were checked when they came.
     pub(crate) fn next_header(
         &self,
-        scan: &mut HeaderScan<'_, D::File>,
+        scan: &mut HeaderScan<'_, DynFile>,
     ) -> Result<Option<(u64, BatchHeader)>> {
         match scan.next().map_err(self.failed("read", files::LOG))? {
             Step::Batch(position, header) => Ok(Some((position, header))),
@@ -342,7 +348,7 @@ impl<D: Disk> Segment<D> {
     }
 
     /// The bytes `[position, position + len)`, not read yet.
-    pub(crate) fn slice(&self, position: u64, len: usize) -> Arc<LogSlice<D::File>> {
+    pub(crate) fn slice(&self, position: u64, len: usize) -> Arc<LogSlice<DynFile>> {
         let folder = Arc::clone(&self.dir);
         Arc::new(LogSlice::new(Arc::clone(&self.log), position, len, folder))
     }
@@ -361,7 +367,7 @@ impl<D: Disk> Segment<D> {
     /// An offset that no batch before `position` reaches.
     pub(crate) fn offset_bound_at(
         &self,
-        index: &mut OffsetReader<'_, D>,
+        index: &mut OffsetReader<'_>,
         position: u64,
     ) -> Result<Option<Offset>> {
         if position >= self.size_bytes {
@@ -417,7 +423,7 @@ impl<D: Disk> Segment<D> {
     }
 
     /// Handles of the segment's files.
-    pub(crate) fn files(&self) -> Result<Vec<D::File>> {
+    pub(crate) fn files(&self) -> Result<Vec<DynFile>> {
         let offset_index = self.offset_index.file().handle();
         let time_index = self.time_index.file().handle();
         let mut all = vec![
@@ -430,7 +436,7 @@ impl<D: Disk> Segment<D> {
     }
 
     /// The handle of the batch file.
-    pub(crate) fn log_file(&self) -> D::File {
+    pub(crate) fn log_file(&self) -> DynFile {
         (*self.log).clone()
     }
 
@@ -498,7 +504,7 @@ pub(crate) struct RollRules {
 }
 
 /// Removes a file, content with its absence.
-pub(crate) fn remove_if_there<D: Disk>(disk: &D, path: &Path) -> Result<bool> {
+pub(crate) fn remove_if_there(disk: &impl Disk, path: &Path) -> Result<bool> {
     match disk.remove_file(path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

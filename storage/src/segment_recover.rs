@@ -11,6 +11,7 @@ use protocol::Offset;
 use protocol::records::BatchView;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
 use crate::offset_index::OffsetIndex;
@@ -23,8 +24,8 @@ use crate::txn_index::{AbortedTransaction, TxnIndex};
 
 /// A segment as found on disk.
 #[derive(Debug)]
-pub(crate) struct Opened<D: Disk> {
-    pub(crate) segment: Segment<D>,
+pub(crate) struct Opened {
+    pub(crate) segment: Segment,
     /// An index was missing or damaged and is empty now: [`Segment::recover`] must run.
     pub(crate) needs_recovery: bool,
 }
@@ -33,9 +34,9 @@ pub(crate) struct Opened<D: Disk> {
 pub(crate) type OnBatch<'a> =
     &'a mut dyn FnMut(&BatchView<'_>) -> Result<Option<AbortedTransaction>>;
 
-impl<D: Disk> Segment<D> {
+impl Segment {
     /// Opens the files of a segment. `next_offset` stays at the base until it is scanned or set.
-    pub(crate) fn open(disk: &D, dir: &Path, base: Offset, now_ms: i64) -> Result<Opened<D>> {
+    pub(crate) fn open(disk: &DynDisk, dir: &Path, base: Offset, now_ms: i64) -> Result<Opened> {
         let folder: Arc<Path> = dir.into();
         let place = |extension| {
             let (disk, dir) = (disk.clone(), Arc::clone(&folder));
@@ -258,7 +259,7 @@ impl<D: Disk> Segment<D> {
         Ok(())
     }
 
-    fn copy_prefix(&self, path: &Path, len: u64) -> Result<D::File> {
+    fn copy_prefix(&self, path: &Path, len: u64) -> Result<DynFile> {
         const COPY_BYTES: u64 = 1 << 20;
         // A crash leaves a `.tmp` file behind, which counts for nothing. The log cleaner may be
         // writing a `.cleaned` one of this segment.

@@ -9,7 +9,6 @@ use std::io;
 
 use protocol::Offset;
 
-use crate::disk::Disk;
 use crate::index_file::IndexFile;
 use crate::place::Place;
 
@@ -17,9 +16,9 @@ use crate::place::Place;
 pub(crate) const ENTRY_BYTES: usize = 12;
 
 #[derive(Debug)]
-pub(crate) struct TimeIndex<D> {
+pub(crate) struct TimeIndex {
     base_offset: Offset,
-    entries: IndexFile<D, ENTRY_BYTES>,
+    entries: IndexFile<ENTRY_BYTES>,
 }
 
 /// A timestamp in milliseconds and the offset it was reached at.
@@ -29,10 +28,10 @@ pub(crate) struct TimestampOffset {
     pub(crate) offset: Offset,
 }
 
-impl<D: Disk> TimeIndex<D> {
+impl TimeIndex {
     /// Opens an index; `None` asks the caller to rebuild it because it is absent or its end makes no
     /// sense.
-    pub(crate) fn open(place: Place<D>) -> io::Result<Option<Self>> {
+    pub(crate) fn open(place: Place) -> io::Result<Option<Self>> {
         let base_offset = place.base_offset;
         let Some(entries) = IndexFile::open(place)? else {
             return Ok(None);
@@ -52,7 +51,7 @@ impl<D: Disk> TimeIndex<D> {
         Ok(Some(index))
     }
 
-    pub(crate) fn create(place: Place<D>) -> io::Result<Self> {
+    pub(crate) fn create(place: Place) -> io::Result<Self> {
         Ok(Self { base_offset: place.base_offset, entries: IndexFile::create(place)? })
     }
 
@@ -105,11 +104,11 @@ impl<D: Disk> TimeIndex<D> {
         self.entries.count() * ENTRY_BYTES
     }
 
-    pub(crate) fn file(&self) -> &IndexFile<D, ENTRY_BYTES> {
+    pub(crate) fn file(&self) -> &IndexFile<ENTRY_BYTES> {
         &self.entries
     }
 
-    pub(crate) fn file_mut(&mut self) -> &mut IndexFile<D, ENTRY_BYTES> {
+    pub(crate) fn file_mut(&mut self) -> &mut IndexFile<ENTRY_BYTES> {
         &mut self.entries
     }
 }

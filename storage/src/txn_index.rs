@@ -8,7 +8,8 @@ use std::io;
 
 use protocol::{Offset, ProducerId};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::DiskFile;
+use crate::dyn_disk::DynFile;
 use crate::place::Place;
 
 const ENTRY_BYTES: usize = 34;
@@ -63,21 +64,21 @@ pub(crate) struct Search {
 }
 
 #[derive(Debug)]
-pub(crate) struct TxnIndex<D> {
-    place: Place<D>,
+pub(crate) struct TxnIndex {
+    place: Place,
     is_there: bool,
     count: usize,
 }
 
-impl<D: Disk> TxnIndex<D> {
+impl TxnIndex {
     /// No aborted transaction, and no file.
-    pub(crate) fn absent(place: Place<D>) -> Self {
+    pub(crate) fn absent(place: Place) -> Self {
         Self { place, is_there: false, count: 0 }
     }
 
     /// Opens an index, which may be absent; `None` asks the caller to rebuild it because entries make no
     /// sense.
-    pub(crate) fn open(place: Place<D>) -> io::Result<Option<Self>> {
+    pub(crate) fn open(place: Place) -> io::Result<Option<Self>> {
         let Some(file) = place.open_if_there()? else {
             return Ok(Some(Self::absent(place)));
         };
@@ -102,7 +103,7 @@ impl<D: Disk> TxnIndex<D> {
     }
 
     /// Opens the file to be appended to; an absent one is made, empty.
-    pub(crate) fn open_or_start(&mut self) -> io::Result<D::File> {
+    pub(crate) fn open_or_start(&mut self) -> io::Result<DynFile> {
         if self.is_there {
             return self.place.open();
         }
@@ -112,7 +113,7 @@ impl<D: Disk> TxnIndex<D> {
         Ok(file)
     }
 
-    pub(crate) fn append(&mut self, file: &D::File, txn: &AbortedTransaction) -> io::Result<()> {
+    pub(crate) fn append(&mut self, file: &DynFile, txn: &AbortedTransaction) -> io::Result<()> {
         let position = (self.count * ENTRY_BYTES) as u64;
         file.write_at(&[&txn.encode()], position)?;
         self.count += 1;
@@ -164,12 +165,12 @@ impl<D: Disk> TxnIndex<D> {
     }
 
     /// To be told where the file has gone.
-    pub(crate) fn place_mut(&mut self) -> &mut Place<D> {
+    pub(crate) fn place_mut(&mut self) -> &mut Place {
         &mut self.place
     }
 
     /// A handle of the file, for a sync; `None` when there is no file.
-    pub(crate) fn handle(&self) -> io::Result<Option<D::File>> {
+    pub(crate) fn handle(&self) -> io::Result<Option<DynFile>> {
         self.is_there.then(|| self.place.open()).transpose()
     }
 }

@@ -14,6 +14,7 @@ use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
 use crate::batches::MAX_RECORDS_BYTES;
 use crate::disk::Disk;
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{LogError, Result};
 use crate::files;
 use crate::log::FlushTicket;
@@ -28,11 +29,11 @@ const KEPT_BUFFER_BYTES: usize = 1 << 20;
 
 /// A closed segment to clean.
 #[derive(Clone, Debug)]
-pub(crate) struct Source<F> {
+pub(crate) struct Source {
     pub(crate) base_offset: Offset,
     /// Where the next one begins.
     pub(crate) end_offset: Offset,
-    pub(crate) file: Arc<F>,
+    pub(crate) file: Arc<DynFile>,
     pub(crate) size_bytes: u64,
     /// Sizes of its offset index and its time index.
     pub(crate) index_bytes: [usize; 2],
@@ -42,14 +43,14 @@ pub(crate) struct Source<F> {
 /// All that a cleaning knows of its log.
 #[derive(Debug)]
 pub(crate) struct Plan<D: Disk> {
-    pub(crate) disk: D,
+    pub(crate) disk: DynDisk,
     pub(crate) dir: PathBuf,
     pub(crate) segment_bytes: u64,
     pub(crate) limits: IndexLimits,
     pub(crate) delete_retention_ms: i64,
     pub(crate) now_ms: i64,
     pub(crate) truncations: u64,
-    pub(crate) sources: Vec<Source<D::File>>,
+    pub(crate) sources: Vec<Source>,
     pub(crate) first_dirty: Offset,
     pub(crate) last_records: BTreeMap<ProducerId, LastRecord>,
     /// The aborted transactions of all sources, first offsets ascending.
@@ -87,18 +88,18 @@ pub enum CleaningStep {
 
 /// A segment ready to take the place of those it was made from.
 #[derive(Debug)]
-pub(crate) struct Made<D: Disk> {
-    pub(crate) sources: Vec<Source<D::File>>,
-    pub(crate) segment: Segment<D>,
+pub(crate) struct Made {
+    pub(crate) sources: Vec<Source>,
+    pub(crate) segment: Segment,
 }
 
 /// A segment in the making.
 #[derive(Debug)]
-struct Group<D: Disk> {
+struct Group {
     sources: Range<usize>,
     at: usize,
     position: u64,
-    segment: Segment<D>,
+    segment: Segment,
     pending: Vec<u8>,
     batches: Vec<BatchSummary>,
     /// Bytes of the batches that were taken so far.
@@ -106,24 +107,24 @@ struct Group<D: Disk> {
 }
 
 #[derive(Debug)]
-enum Phase<D: Disk> {
+enum Phase {
     Flush,
     Map { at: usize, position: u64 },
     Begin(usize),
-    Copy(Box<Group<D>>),
+    Copy(Box<Group>),
     Install(Range<usize>),
     Done,
 }
 
 /// One cleaning of one log.
 #[derive(Debug)]
-pub struct Cleaning<D: Disk> {
+pub struct Cleaning<D: Disk = DynDisk> {
     plan: Plan<D>,
-    phase: Phase<D>,
+    phase: Phase,
     end_offset: Offset,
     transactions: Transactions,
     next_offset: Offset,
-    made: Option<Made<D>>,
+    made: Option<Made>,
     flushed: bool,
     buffer: ReadBuffer,
     stats: CleaningStats,
@@ -204,7 +205,7 @@ impl<D: Disk> Cleaning<D> {
         if self.flushed { self.plan.flush.take() } else { None }
     }
 
-    pub(crate) fn take_made(&mut self) -> Option<Made<D>> {
+    pub(crate) fn take_made(&mut self) -> Option<Made> {
         self.made.take()
     }
 
@@ -331,7 +332,7 @@ impl<D: Disk> Cleaning<D> {
 
     /// How many of the sources go into one segment: together they take no more room, on disk, in the
     /// indexes and in offsets, than one may.
-    fn group_len(&self, sources: &[Source<D::File>]) -> usize {
+    fn group_len(&self, sources: &[Source]) -> usize {
         let mut size = 0;
         let mut indexes = [0, 0];
         let fits = sources.iter().take_while(|source| {
@@ -349,7 +350,7 @@ impl<D: Disk> Cleaning<D> {
     fn copy(
         &mut self,
         map: &OffsetMap,
-        mut group: Box<Group<D>>,
+        mut group: Box<Group>,
         max_bytes: u64,
     ) -> Result<CleaningStep> {
         let mut read = 0;
@@ -375,7 +376,7 @@ impl<D: Disk> Cleaning<D> {
     }
 
     /// Goes on in the source at hand, to its end at most.
-    fn copy_some(&mut self, map: &OffsetMap, group: &mut Group<D>, max_bytes: u64) -> Result<u64> {
+    fn copy_some(&mut self, map: &OffsetMap, group: &mut Group, max_bytes: u64) -> Result<u64> {
         let at = group.at;
         let source = self.plan.sources[at].clone();
         let mut scan = BatchScan::new(&*source.file, group.position, source.size_bytes);
@@ -411,8 +412,8 @@ impl<D: Disk> Cleaning<D> {
     fn copy_batch(
         &mut self,
         map: &OffsetMap,
-        group: &mut Group<D>,
-        source: &Source<D::File>,
+        group: &mut Group,
+        source: &Source,
         batch: &BatchView<'_>,
     ) -> Result<std::result::Result<(), String>> {
         if batch.base_offset() < self.next_offset || batch.next_offset() > source.end_offset {
@@ -464,7 +465,7 @@ impl<D: Disk> Cleaning<D> {
     }
 
     /// Makes the new segment whole and durable.
-    fn finish(&mut self, mut group: Group<D>) -> Result<()> {
+    fn finish(&mut self, mut group: Group) -> Result<()> {
         let written = group.write(self.plan.limits).and_then(|()| {
             group.segment.seal()?;
             group.segment.sync()
@@ -482,7 +483,7 @@ impl<D: Disk> Cleaning<D> {
     }
 }
 
-impl<D: Disk> Group<D> {
+impl Group {
     fn take(&mut self, bytes: &[u8], batch: &BatchView<'_>) {
         self.taken_bytes += bytes.len() as u64;
         self.pending.extend_from_slice(bytes);

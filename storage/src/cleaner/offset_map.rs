@@ -238,7 +238,7 @@ mod tests {
     fn the_hash_is_siphash_with_128_bits() {
         let seed = [0x0706_0504_0302_0100, 0x0f0e_0d0c_0b0a_0908];
         let bytes = |hash: Hash| -> Vec<u8> { hash.iter().flat_map(|h| h.to_le_bytes()).collect() };
-        let hex = |hash| bytes(hash).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let hex = |hash| hex::encode(bytes(hash));
         assert_eq!(hex(siphash_128(seed, b"")), "a3817f04ba25a8e66df67214c7550293");
         assert_eq!(hex(siphash_128(seed, &[0])), "da87c1d86b99af44347659119b22fc45");
     }

@@ -90,7 +90,7 @@ impl<D: Disk> Log<D> {
         }))
     }
 
-    fn overdue_ms(&self, dirty: &[Segment<D>], now: Now) -> Result<i64> {
+    fn overdue_ms(&self, dirty: &[Segment], now: Now) -> Result<i64> {
         let allowed = self.config.max_compaction_lag_ms.max(0);
         if allowed == i64::MAX {
             return Ok(0);
@@ -117,7 +117,7 @@ impl<D: Disk> Log<D> {
         let flush = self.begin_flush()?;
         let active = self.segments.len() - 1;
         let end = cleanable.first_uncleanable;
-        let sources: Vec<Source<D::File>> = self.segments[..active]
+        let sources: Vec<Source> = self.segments[..active]
             .iter()
             .zip(&self.segments[1..])
             .take_while(|(segment, _)| segment.base_offset() < end)
@@ -181,12 +181,7 @@ impl<D: Disk> Log<D> {
         self.all_or_mend(|log| log.put_in_place(made, cleaning, now))
     }
 
-    fn put_in_place(
-        &mut self,
-        made: Made<D>,
-        cleaning: &mut Cleaning<D>,
-        now: Now,
-    ) -> Result<bool> {
+    fn put_in_place(&mut self, made: Made, cleaning: &mut Cleaning<D>, now: Now) -> Result<bool> {
         let range = match self.place_of(&made.sources) {
             Some(range) if cleaning.truncations() == self.truncations => range,
             _ => {
@@ -214,7 +209,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Where the segments that `sources` were taken from stand, if they are all there unchanged.
-    fn place_of(&self, sources: &[Source<D::File>]) -> Option<Range<usize>> {
+    fn place_of(&self, sources: &[Source]) -> Option<Range<usize>> {
         let first = sources.first()?;
         let start = self.segment_at(first.base_offset);
         let range = start..start + sources.len();

@@ -4,6 +4,7 @@
 //! [`FlushTicket::sync`] outside of it, [`Log::complete_flush`] under it again. The recovery point
 //! moves only in the last step, to what the first one saw, and only if no truncation came between.
 
+use std::marker::PhantomData;
 use std::path::PathBuf;
 
 use protocol::Offset;
@@ -11,20 +12,22 @@ use replication::time::{Instant, Now};
 
 use super::Log;
 use crate::disk::{Disk, DiskFile};
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, Result};
 use crate::segment::Segment;
 
 /// A flush on its way.
 #[derive(Debug)]
-pub struct FlushTicket<D: Disk> {
-    disk: D,
+pub struct FlushTicket<D: Disk = DynDisk> {
+    disk: DynDisk,
     dir: PathBuf,
-    files: Vec<D::File>,
+    files: Vec<DynFile>,
     /// The changes of names that the sync covers, if it syncs the folder.
     names: Option<u64>,
     up_to: Offset,
     sealed: Vec<Offset>,
     truncations: u64,
+    disk_type: PhantomData<fn() -> D>,
 }
 
 impl<D: Disk> FlushTicket<D> {
@@ -79,6 +82,7 @@ impl<D: Disk> Log<D> {
             up_to,
             sealed,
             truncations: self.truncations,
+            disk_type: PhantomData,
         }))
     }
 

@@ -49,15 +49,15 @@ impl<D: Disk> Log<D> {
         mended.truncations = self.truncations + 1;
         mended.swaps = self.swaps;
         mended.unflushed_since = Some(now.monotonic);
-        *self = mended;
+        *self = mended.cast();
         Ok(())
     }
 
     /// Refuses what is asked of an interrupted log, as if there still were no descriptor.
     pub(super) fn check_whole(&self) -> Result<()> {
         if self.interrupted {
-            let error = rustix::io::Errno::MFILE.raw_os_error();
-            return Err(io::Error::from_raw_os_error(error)).at("use the files in", &self.dir);
+            let error = io::Error::from_raw_os_error(crate::error::EMFILE);
+            return Err(error).at("use the files in", &self.dir);
         }
         Ok(())
     }

@@ -37,6 +37,7 @@ mod timestamps;
 mod truncate;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use protocol::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -47,6 +48,7 @@ use replication::{EpochEntry, LeaderEpochCache, LogOffsetMetadata};
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::Disk;
+use crate::dyn_disk::DynDisk;
 use crate::error::{LogError, Result};
 use crate::files;
 use crate::segment::{IndexLimits, Segment};
@@ -61,14 +63,14 @@ pub use timestamps::TimestampAndOffset;
 
 /// One partition's log. See the module's text for what it keeps true.
 #[derive(Debug)]
-pub struct Log<D: Disk> {
-    disk: D,
+pub struct Log<D: Disk = DynDisk> {
+    disk: DynDisk,
     dir: PathBuf,
     topic_partition: TopicPartition,
     topic_id: Option<TopicId>,
     config: LogConfig,
     /// Oldest first, never empty; the last one takes the appends.
-    segments: Vec<Segment<D>>,
+    segments: Vec<Segment>,
     log_start_offset: Offset,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
@@ -97,9 +99,40 @@ pub struct Log<D: Disk> {
     epochs_owed: bool,
     /// A change of several files stopped half way: see `mend.rs`.
     interrupted: bool,
+    disk_type: PhantomData<fn() -> D>,
 }
 
 impl<D: Disk> Log<D> {
+    /// Changes the type parameter, which is only a marker: the files stay on the same disk.
+    #[doc(hidden)]
+    pub fn cast<E: Disk>(self) -> Log<E> {
+        Log {
+            disk: self.disk,
+            dir: self.dir,
+            topic_partition: self.topic_partition,
+            topic_id: self.topic_id,
+            config: self.config,
+            segments: self.segments,
+            log_start_offset: self.log_start_offset,
+            recovery_point: self.recovery_point,
+            epochs: self.epochs,
+            producers: self.producers,
+            high_watermark: self.high_watermark,
+            snapshots: self.snapshots,
+            deleted: self.deleted,
+            unflushed_since: self.unflushed_since,
+            names_changed: self.names_changed,
+            names_synced: self.names_synced,
+            was_empty: self.was_empty,
+            truncations: self.truncations,
+            cleaner_offset: self.cleaner_offset,
+            swaps: self.swaps,
+            epochs_owed: self.epochs_owed,
+            interrupted: self.interrupted,
+            disk_type: PhantomData,
+        }
+    }
+
     /// The partition.
     pub fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
@@ -250,11 +283,11 @@ impl<D: Disk> Log<D> {
         self.cleaner_offset
     }
 
-    fn active(&self) -> &Segment<D> {
+    fn active(&self) -> &Segment {
         &self.segments[self.segments.len() - 1]
     }
 
-    fn active_mut(&mut self) -> &mut Segment<D> {
+    fn active_mut(&mut self) -> &mut Segment {
         let last = self.segments.len() - 1;
         &mut self.segments[last]
     }

@@ -3,6 +3,7 @@
 //! batch that does not hold, later segments go, indexes and the index of aborted transactions are
 //! made anew, and the epoch cache and the producers' state follow the batches that are left (T12).
 
+use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use protocol::records::BatchView;
@@ -17,6 +18,7 @@ use crate::batches;
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::Disk;
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
 use crate::segment::{IndexLimits, Segment};
@@ -52,6 +54,7 @@ impl<D: Disk> Log<D> {
     /// A storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
         let OpenLog { disk, dir, topic_partition, config, .. } = open;
+        let disk = &DynDisk::new(disk.clone());
         let is_new = make_folder(disk, &dir)?;
         let found = sweep(disk, &dir)?;
         let was_empty = found.snapshots.is_empty();
@@ -82,6 +85,7 @@ impl<D: Disk> Log<D> {
             swaps: 0,
             epochs_owed: false,
             interrupted: false,
+            disk_type: PhantomData,
         };
         let on_disk = log.epochs.clone();
         log.load_segments(found.segments, open.clean_shutdown, now)?;
@@ -233,7 +237,7 @@ fn follow_epoch(epochs: &mut LeaderEpochCache, view: &BatchView<'_>) {
 }
 
 /// Makes the folder if it is absent; gives whether it was.
-fn make_folder<D: Disk>(disk: &D, dir: &Path) -> Result<bool> {
+fn make_folder(disk: &DynDisk, dir: &Path) -> Result<bool> {
     let is_new = !disk.exists(dir).at("look for", dir)?;
     if is_new {
         disk.create_dir_all(dir).at("create", dir)?;

@@ -13,6 +13,7 @@ use replication::time::Now;
 use super::{Log, snapshot_path};
 use crate::batches;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
 use crate::segment::{Segment, remove_if_there};
@@ -91,7 +92,7 @@ impl<D: Disk> Log<D> {
         &self,
         from: Offset,
         to: Offset,
-        mut look: impl FnMut(&Segment<D>, u64, &BatchHeader) -> Result<bool>,
+        mut look: impl FnMut(&Segment, u64, &BatchHeader) -> Result<bool>,
     ) -> Result<()> {
         let first = self.segment_at(from);
         for segment in self.segments[first..].iter().take_while(|next| next.base_offset() < to) {
@@ -129,8 +130,8 @@ impl<D: Disk> Log<D> {
     }
 }
 
-fn learn<D: Disk>(
-    segment: &Segment<D>,
+fn learn(
+    segment: &Segment,
     position: u64,
     header: &BatchHeader,
     producers: &mut ProducerStateManager,
@@ -150,8 +151,8 @@ fn learn<D: Disk>(
 }
 
 /// The entries of a snapshot, or why there are none to be had.
-fn read_snapshot<D: Disk>(
-    disk: &D,
+fn read_snapshot(
+    disk: &DynDisk,
     path: &Path,
 ) -> Result<std::result::Result<Vec<ProducerStateEntry>, String>> {
     let file = match disk.open(path, OpenMode::Read) {

@@ -37,10 +37,10 @@ impl FetchDataInfo {
 }
 
 /// Where a read begins, and the index that told it.
-struct Located<'a, D: Disk> {
+struct Located<'a> {
     at: usize,
     batch: BatchLocation,
-    index: OffsetReader<'a, D>,
+    index: OffsetReader<'a>,
 }
 
 impl<D: Disk> Log<D> {
@@ -83,7 +83,7 @@ impl<D: Disk> Log<D> {
 
     fn slice_from(
         &self,
-        located: Located<'_, D>,
+        located: Located<'_>,
         offset: Offset,
         bound: LogOffsetMetadata,
         max_bytes: usize,
@@ -177,7 +177,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The segment and the batch that holds `offset`, or the first one after it (F05).
-    fn locate(&self, offset: Offset) -> Result<Option<Located<'_, D>>> {
+    fn locate(&self, offset: Offset) -> Result<Option<Located<'_>>> {
         for at in self.segment_at(offset)..self.segments.len() {
             let segment = &self.segments[at];
             let mut index = segment.offset_index.reader();

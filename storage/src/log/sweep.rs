@@ -20,6 +20,7 @@ use std::path::Path;
 use protocol::Offset;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
 use crate::scan::{HeaderScan, Step};
@@ -37,7 +38,7 @@ pub(super) struct Found {
 const SEGMENT_FILES: [&str; 4] = [files::LOG, files::INDEX, files::TIME_INDEX, files::TXN_INDEX];
 
 /// Puts the folder right and tells what is in it.
-pub(super) fn sweep<D: Disk>(disk: &D, dir: &Path) -> Result<Found> {
+pub(super) fn sweep(disk: &DynDisk, dir: &Path) -> Result<Found> {
     complete_swaps(disk, dir)?;
     let mut found = Found { segments: Vec::new(), snapshots: Vec::new() };
     let mut indexes = Vec::new();
@@ -64,7 +65,7 @@ pub(super) fn sweep<D: Disk>(disk: &D, dir: &Path) -> Result<Found> {
 }
 
 /// Removes what counts for nothing and completes what a cleaning had begun to put in place.
-fn complete_swaps<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
+fn complete_swaps(disk: &DynDisk, dir: &Path) -> Result<()> {
     let mut swaps: BTreeMap<Offset, Vec<&'static str>> = BTreeMap::new();
     let mut lowest_cleaned: Option<Offset> = None;
     for entry in disk.list(dir).at("list", dir)? {
@@ -119,7 +120,7 @@ fn complete_swaps<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
 }
 
 /// Removes the segments whose batches the cleaned segment at `base` stands for.
-fn remove_replaced<D: Disk>(disk: &D, dir: &Path, base: Offset) -> Result<()> {
+fn remove_replaced(disk: &DynDisk, dir: &Path, base: Offset) -> Result<()> {
     let path = dir.join(swap_name(base, files::LOG));
     let end = end_offset(disk, &path)?.max(base.next());
     for entry in disk.list(dir).at("list", dir)? {
@@ -132,7 +133,7 @@ fn remove_replaced<D: Disk>(disk: &D, dir: &Path, base: Offset) -> Result<()> {
 }
 
 /// The offset after the last batch of a file; 0 when it has none.
-fn end_offset<D: Disk>(disk: &D, path: &Path) -> Result<Offset> {
+fn end_offset(disk: &DynDisk, path: &Path) -> Result<Offset> {
     let file = disk.open(path, OpenMode::Read).at("open", path)?;
     let length = file.len().at("read", path)?;
     let mut scan = HeaderScan::new(&file, 0, length);

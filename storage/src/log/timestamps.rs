@@ -59,7 +59,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-impl<D: Disk> Segment<D> {
+impl Segment {
     /// The first record at or above both `timestamp_ms` and `from`.
     fn find_by_timestamp(
         &self,
