@@ -1,8 +1,7 @@
-//! What the replica manager counts of its work, for metrics: plain numbers that only grow, by the rules
-//! of Kafka's `BrokerTopicMetrics`. Nothing here decides anything.
+//! Counters behind the replica manager's metrics, following Kafka's `BrokerTopicMetrics`.
 //!
-//! The numbers of a topic belong to its partitions here. When the last of them goes, they are added to
-//! those of topics that are gone, so that the sum over all topics never falls.
+//! A topic's counters are owned by its local partitions. When the last one is dropped, they are
+//! folded into the unattributed counters, so the total over all topics never decreases.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -12,22 +11,25 @@ use protocol::ErrorCode;
 
 use crate::counting::Counter;
 
-macro_rules! topic_numbers {
+#[doc(hidden)]
+pub use crate::core::compat::count_names::*;
+
+macro_rules! topic_counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// What is counted of one topic.
+        /// The counters of one topic.
         #[derive(Debug, Default)]
-        pub struct TopicNumbers {
+        pub struct TopicCounters {
             $($(#[$doc])* pub $name: Counter,)*
         }
 
-        /// The numbers of a topic, or of many, at one moment.
+        /// A snapshot of the counters of one or more topics.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         pub struct TopicTotals {
             $($(#[$doc])* pub $name: u64,)*
         }
 
-        impl TopicNumbers {
-            /// The numbers now.
+        impl TopicCounters {
+            /// Takes a snapshot.
             pub fn totals(&self) -> TopicTotals {
                 TopicTotals { $($name: self.$name.get(),)* }
             }
@@ -38,7 +40,7 @@ macro_rules! topic_numbers {
         }
 
         impl TopicTotals {
-            /// Adds the numbers of another topic.
+            /// Adds another topic's values to these.
             pub fn add(&mut self, other: TopicTotals) {
                 $(self.$name += other.$name;)*
             }
@@ -46,33 +48,33 @@ macro_rules! topic_numbers {
     };
 }
 
-topic_numbers! {
+topic_counters! {
     /// Records appended as the leader.
     messages_in,
-    /// Bytes of their batches.
+    /// Bytes appended as the leader.
     bytes_in,
-    /// Bytes of batches given to consumers.
+    /// Record bytes sent to consumers.
     bytes_out,
-    /// Bytes of batches refused for their size.
+    /// Bytes of batches rejected as too large.
     bytes_rejected,
-    /// Partitions named in produce requests.
+    /// Produce requests, counted once per partition.
     produce_requests,
-    /// Of these, the ones that failed in a way that is not the everyday one.
+    /// Requests that failed with an unexpected error, counted once per partition.
     failed_produce_requests,
-    /// Partitions read for fetch requests, of consumers and followers.
+    /// Consumer and follower fetches, counted once per partition.
     fetch_requests,
-    /// Of these, the ones that failed in a way that is not the everyday one.
+    /// Requests that failed with an unexpected error, counted once per partition.
     failed_fetch_requests,
 }
 
-impl TopicNumbers {
-    /// A batch was appended.
+impl TopicCounters {
+    /// Records an appended batch.
     pub fn on_appended(&self, records: i64, bytes: usize) {
         self.messages_in.add(u64::try_from(records).unwrap_or(0));
         self.bytes_in.add(bytes as u64);
     }
 
-    /// A batch of so many bytes was refused, or `NONE`.
+    /// Records the result of producing a batch of `bytes` bytes.
     pub fn on_produced(&self, error: ErrorCode, bytes: usize) {
         self.produce_requests.add(1);
         match error {
@@ -89,7 +91,7 @@ impl TopicNumbers {
         }
     }
 
-    /// A partition was looked at for a fetch.
+    /// Records the result of fetching one partition.
     pub fn on_fetched(&self, error: ErrorCode) {
         self.fetch_requests.add(1);
         match error {
@@ -108,92 +110,94 @@ impl TopicNumbers {
     }
 }
 
-/// The numbers of one topic, as long as a partition of it is here.
+/// A topic's counters, shared by its local partitions.
 #[derive(Debug)]
 pub struct TopicCounts {
-    numbers: TopicNumbers,
-    gone: Arc<TopicNumbers>,
+    counters: TopicCounters,
+    removed: Arc<TopicCounters>,
 }
 
 impl std::ops::Deref for TopicCounts {
-    type Target = TopicNumbers;
-    fn deref(&self) -> &TopicNumbers {
-        &self.numbers
+    type Target = TopicCounters;
+    fn deref(&self) -> &TopicCounters {
+        &self.counters
     }
 }
 
 impl Drop for TopicCounts {
     fn drop(&mut self) {
-        self.gone.add(self.numbers.totals());
+        self.removed.add(self.counters.totals());
     }
 }
 
-/// What the log cleaner tells of itself.
+/// Log cleaner metrics.
 #[derive(Debug, Default)]
 pub struct CleanerCounts {
-    /// Logs cleaned.
+    /// Completed cleanings.
     pub cleaned: Counter,
-    /// Of the last cleaning: how much of what was read was written again, in percent.
+    /// Percentage of the bytes read that the last cleaning wrote back.
     pub recopy_percent: Counter,
-    /// How long the last cleaning took, in milliseconds.
+    /// Duration of the last cleaning.
     pub last_clean_ms: Counter,
-    /// The dirty part of the dirtiest log when work was last looked for, in percent.
+    /// Highest dirty ratio in the last scan, as a percentage.
     pub max_dirty_percent: Counter,
-    /// By how much the most overdue log had passed `max.compaction.lag.ms` then.
+    /// Longest delay beyond `max.compaction.lag.ms` in the last scan.
     pub max_compaction_delay_ms: Counter,
-    /// Whether the cleaner failed: 1 if it did.
+    /// 1 if the cleaner has failed, otherwise 0.
     pub dead: Counter,
-    /// When work was last looked for, on the monotonic clock in milliseconds.
+    /// Monotonic time of the last scan.
     pub last_run_ms: Counter,
 }
 
-/// What one broker's replica manager counts.
+/// The replica and log counters of one broker.
 #[derive(Debug, Default)]
 pub struct ReplicaCounts {
     topics: Mutex<BTreeMap<Arc<str>, Weak<TopicCounts>>>,
-    gone: Arc<TopicNumbers>,
+    removed: Arc<TopicCounters>,
     /// Bytes appended as a follower.
     pub replication_bytes_in: Counter,
-    /// Bytes of batches given to followers.
+    /// Record bytes sent to followers.
     pub replication_bytes_out: Counter,
     /// The log cleaner.
     pub cleaner: CleanerCounts,
 }
 
 impl ReplicaCounts {
-    /// The numbers of `topic`, to be kept by its partitions.
+    /// The counters of `topic`. They exist for as long as a partition holds them.
     pub fn topic(&self, topic: &Arc<str>) -> Arc<TopicCounts> {
         let mut topics = self.topics.lock();
         if let Some(known) = topics.get(topic).and_then(Weak::upgrade) {
             return known;
         }
         topics.retain(|_, counts| counts.strong_count() > 0);
-        let counts =
-            Arc::new(TopicCounts { numbers: TopicNumbers::default(), gone: self.gone.clone() });
+        let counts = Arc::new(TopicCounts {
+            counters: TopicCounters::default(),
+            removed: self.removed.clone(),
+        });
         topics.insert(topic.clone(), Arc::downgrade(&counts));
         counts
     }
 
-    /// The numbers of requests for what is not here, and of topics that are gone.
-    pub fn elsewhere(&self) -> &TopicNumbers {
-        &self.gone
+    /// Counters for requests to non-local partitions, and for topics that have been removed.
+    pub fn unattributed(&self) -> &TopicCounters {
+        &self.removed
     }
 
-    /// The numbers of every topic here, and the sum over them and those that are gone.
+    /// A snapshot of each local topic, and the total including the unattributed counters.
     pub fn totals(&self) -> (BTreeMap<Arc<str>, TopicTotals>, TopicTotals) {
-        // Held until the sum is made: a topic that goes meanwhile would be counted twice.
+        // Keep the counters alive while summing; a topic dropped meanwhile would be counted twice.
         let here: Vec<_> = {
             let topics = self.topics.lock();
             let alive =
                 topics.iter().filter_map(|(name, counts)| Some((name.clone(), counts.upgrade()?)));
             alive.collect()
         };
-        let mut all = self.gone.totals();
+        let mut all = self.removed.totals();
         let mut totals = BTreeMap::new();
         for (name, counts) in here {
-            let numbers = counts.totals();
-            all.add(numbers);
-            totals.insert(name, numbers);
+            let counters = counts.totals();
+            all.add(counters);
+            totals.insert(name, counters);
         }
         (totals, all)
     }
@@ -204,32 +208,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sum_over_all_topics_keeps_what_was_counted_of_a_topic_that_is_gone() {
+    fn total_includes_removed_topics() {
         let counts = ReplicaCounts::default();
-        let (kept, gone) = (counts.topic(&"kept".into()), counts.topic(&"gone".into()));
-        assert!(Arc::ptr_eq(&gone, &counts.topic(&"gone".into())), "one for all partitions");
+        let (kept, removed) = (counts.topic(&"kept".into()), counts.topic(&"gone".into()));
+        assert!(
+            Arc::ptr_eq(&removed, &counts.topic(&"gone".into())),
+            "partitions share their topic's counters"
+        );
         kept.on_appended(2, 200);
-        gone.on_appended(1, 100);
-        drop(gone);
+        removed.on_appended(1, 100);
+        drop(removed);
         let (topics, all) = counts.totals();
         assert_eq!(topics.keys().map(|name| &**name).collect::<Vec<_>>(), ["kept"]);
         assert_eq!((all.messages_in, all.bytes_in), (3, 300));
         assert_eq!(counts.topic(&"gone".into()).totals(), TopicTotals::default());
     }
 
-    /// As Kafka counts: what a client does wrong every day is no failure of the broker.
+    /// As in Kafka, routine client errors do not count as failed requests.
     #[test]
-    fn only_failures_that_are_not_everyday_count_as_failed() {
-        let numbers = TopicNumbers::default();
+    fn only_unexpected_errors_count_as_failed() {
+        let counters = TopicCounters::default();
         for error in [ErrorCode::None, ErrorCode::NotLeaderOrFollower, ErrorCode::MessageTooLarge] {
-            numbers.on_produced(error, 10);
+            counters.on_produced(error, 10);
         }
-        numbers.on_produced(ErrorCode::NotEnoughReplicas, 10);
-        numbers.on_fetched(ErrorCode::OffsetOutOfRange);
-        numbers.on_fetched(ErrorCode::UnknownServerError);
-        let told = numbers.totals();
-        assert_eq!((told.produce_requests, told.failed_produce_requests), (4, 1));
-        assert_eq!((told.fetch_requests, told.failed_fetch_requests), (2, 1));
-        assert_eq!(told.bytes_rejected, 10);
+        counters.on_produced(ErrorCode::NotEnoughReplicas, 10);
+        counters.on_fetched(ErrorCode::OffsetOutOfRange);
+        counters.on_fetched(ErrorCode::UnknownServerError);
+        let totals = counters.totals();
+        assert_eq!((totals.produce_requests, totals.failed_produce_requests), (4, 1));
+        assert_eq!((totals.fetch_requests, totals.failed_fetch_requests), (2, 1));
+        assert_eq!(totals.bytes_rejected, 10);
     }
 }

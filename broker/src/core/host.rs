@@ -1,5 +1,5 @@
-//! What a broker's core needs of its host. The real host answers with clocks, gRPC and sockets, the
-//! simulator with virtual time and a queue of messages; the core cannot tell them apart.
+//! The traits through which the core reaches its host. The real host implements them with system
+//! clocks, gRPC and sockets; the simulator uses virtual time and a message queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,42 +9,45 @@ use protocol::{LeaderEpoch, NodeId, RequestBody, ResponseBody, TopicIdPartition}
 use replication::time::{Instant, Now};
 use replication::trace::TraceSink;
 
+#[doc(hidden)]
+pub use crate::core::compat::host_names::*;
+
 /// The host's clocks.
 pub trait Clock: Send + Sync {
-    /// Both clocks, now.
+    /// The current monotonic and wall-clock time.
     fn now(&self) -> Now;
 }
 
-/// Why the controller, or another broker, gave no answer. The request may or may not have had its effect.
+/// A failed call to the controller or another broker. The request may still have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nobody answered within the time given.
-    #[error("no answer in time")]
+    /// No response arrived before the timeout.
+    #[error("request timed out")]
     TimedOut,
-    /// The request could not be sent or its answer not be read.
-    #[error("the call failed: {0}")]
+    /// The request could not be sent, or the response could not be read.
+    #[error("request failed: {0}")]
     Failed(String),
 }
 
-/// Takes the answer of the controller or of another broker. Called once, from any thread.
+/// Receives a response from the controller or another broker. Called once, from any thread.
 pub type ControllerReply = Box<dyn FnOnce(Result<ResponseBody, CallError>) + Send>;
 
-/// A client that a broker asks the controller for.
+/// The client on whose behalf a request is forwarded to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AskingClient {
-    /// Its user.
+pub struct ClientIdentity {
+    /// The user principal.
     pub user: Arc<str>,
-    /// Its name for itself; empty for none.
+    /// The client id; empty if absent.
     pub client_id: String,
 }
 
-/// The way to the active controller.
+/// A connection to the active controller.
 pub trait ControllerLink: Send + Sync {
-    /// Sends a request in `version`; `reply` gets its answer, or an error after `timeout`. With a `client` it is
-    /// that client's, whose quotas count, and else the broker's own.
+    /// Sends a request. `reply` receives the response, or an error after `timeout`. The request
+    /// counts against the quotas of `client`; `None` marks the broker's own request.
     fn call(
         &self,
-        client: Option<AskingClient>,
+        client: Option<ClientIdentity>,
         version: i16,
         request: RequestBody,
         timeout: Duration,
@@ -52,9 +55,9 @@ pub trait ControllerLink: Send + Sync {
     );
 }
 
-/// The way to the other brokers.
+/// Connections to the other brokers.
 pub trait PeerLink: Send + Sync {
-    /// Sends a request to a broker; `reply` gets its answer, or an error after `timeout`.
+    /// Sends a request to `peer`. `reply` receives the response, or an error after `timeout`.
     fn call(
         &self,
         peer: NodeId,
@@ -65,7 +68,7 @@ pub trait PeerLink: Send + Sync {
     );
 }
 
-/// Those of a broker that is alone.
+/// A [`PeerLink`] for a standalone broker. Every call fails.
 #[derive(Clone, Copy, Debug)]
 pub struct NoPeers;
 
@@ -78,7 +81,7 @@ impl PeerLink for NoPeers {
         _timeout: Duration,
         reply: ControllerReply,
     ) {
-        reply(Err(CallError::Failed(format!("there is no broker {peer}"))));
+        reply(Err(CallError::Failed(format!("unknown broker {peer}"))));
     }
 }
 
@@ -87,27 +90,26 @@ impl PeerLink for NoPeers {
 pub struct FollowedPartition {
     /// The partition.
     pub partition: TopicIdPartition,
-    /// Whom to pull from.
+    /// The leader to fetch from.
     pub leader: NodeId,
-    /// Under which epoch.
+    /// That leader's epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The way to the fetchers.
+/// Controls the replica fetchers.
 pub trait FetcherLink: Send + Sync {
-    /// Stops fetching the partitions of `stop`, and when that is complete starts those of `start`
-    /// (T10).
+    /// Stops fetching `stop`, then starts fetching `start`. Stopping must complete first (T10).
     fn change(&self, stop: Vec<TopicIdPartition>, start: Vec<FollowedPartition>);
 }
 
 /// The keys and certificates of this broker's listeners.
 pub trait Certificates: Send + Sync {
-    /// Whether the broker could go on with `configs` as its own dynamic ones, where `changed` keys are set
-    /// or removed, perhaps to what they were; else why not.
+    /// Validates `configs` as this broker's dynamic configuration. `changed` lists the keys being
+    /// set or removed, even if their values stay the same.
     fn check(&self, configs: &ConfigMap, changed: &[&str]) -> Result<(), String>;
 }
 
-/// Those of a broker whose listeners are plain.
+/// [`Certificates`] for a broker without TLS. Accepts any configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct NoCertificates;
 
@@ -117,7 +119,7 @@ impl Certificates for NoCertificates {
     }
 }
 
-/// Everything outside the core, handed in once.
+/// The services that a host provides to the core.
 #[derive(Clone)]
 pub struct Host {
     /// The clocks.
@@ -130,9 +132,10 @@ pub struct Host {
     pub fetchers: Arc<dyn FetcherLink>,
     /// Keys and certificates.
     pub certificates: Arc<dyn Certificates>,
-    /// Where events go.
+    /// The sink for trace events.
     pub trace: Arc<dyn TraceSink>,
-    /// Told when the core wants to be called by an instant that may be earlier than it said before.
+    /// Requests a tick by the given instant, which may precede the deadline that the last tick
+    /// returned.
     pub wake_by: Arc<dyn Fn(Instant) + Send + Sync>,
 }
 

@@ -1,13 +1,12 @@
-//! The broker's life as the controller sees it (C01, C02, C03): registered, fenced until its metadata
-//! has reached its own registration, alive by heartbeats, and stopped only when its leaders have
-//! moved.
+//! Broker registration and heartbeats (C01), fencing until metadata has caught up with the
+//! registration (C02), and controlled shutdown (C03).
 //!
-//! | state | leaves it when |
+//! | state | exits when |
 //! |---|---|
-//! | registering | the controller answers with a broker epoch |
-//! | fenced | a heartbeat is answered with "not fenced" |
-//! | running | a heartbeat says fenced again, or the epoch is stale, or the stop begins |
-//! | stopping | the controller says that the broker may go |
+//! | registering | the controller assigns a broker epoch |
+//! | fenced | a heartbeat response unfences the broker |
+//! | running | the broker is fenced, its epoch is stale, or shutdown begins |
+//! | stopping | the controller approves the shutdown, or is unreachable |
 //! | stopped | never |
 
 use std::sync::Arc;
@@ -30,30 +29,30 @@ mod tests;
 
 const REGISTRATION_VERSION: i16 = 4;
 const HEARTBEAT_VERSION: i16 = 1;
-/// How long a call may take while the broker stops.
+/// Controller request timeout during controlled shutdown.
 const STOPPING_CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// A broker that stops and hears nothing from any controller for so long goes without leave: its
-/// cluster is stopping as well, and nobody is there to move its leaders to.
-const UNANSWERED_STOP: Duration = Duration::from_secs(2);
-/// The pause after a call that failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Controlled shutdown is abandoned after this long without a controller response. The whole
+/// cluster is probably stopping, so leadership has nowhere to move.
+const SHUTDOWN_SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Backoff after a failed request.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Where the broker is in its life.
+/// The broker's lifecycle state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LifecycleState {
-    /// Not known to the controller yet.
+    /// Not yet registered with the controller.
     Registering,
-    /// Registered, and not to lead or be in any ISR.
+    /// Registered, but ineligible for leadership and ISR membership.
     Fenced,
-    /// Alive.
+    /// Registered and unfenced.
     Running,
-    /// Asked to stop; its leaders are moving.
+    /// In controlled shutdown, while leadership moves to other brokers.
     Stopping,
-    /// May go.
+    /// Controlled shutdown has ended, and the broker may exit.
     Stopped,
 }
 
-/// An address to be told to the cluster.
+/// An endpoint that the broker advertises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedListener {
     /// The listener's name.
@@ -62,53 +61,53 @@ pub struct AdvertisedListener {
     pub host: String,
     /// The port.
     pub port: u16,
-    /// Kafka's number of the protocol spoken there; 0 is plain text.
+    /// Kafka's security protocol id; 0 is `PLAINTEXT`.
     pub security_protocol: i16,
 }
 
-/// What stays the same for one run of the broker.
+/// Registration and heartbeat settings, fixed for one incarnation.
 #[derive(Clone, Debug)]
 pub struct LifecycleConfig {
-    /// The broker.
+    /// The broker id.
     pub node: NodeId,
-    /// The cluster it wants to join.
+    /// The id of the cluster to join.
     pub cluster_id: String,
-    /// This run; a restart has another one.
+    /// The incarnation id, which changes on every restart.
     pub incarnation: Uuid,
-    /// Where it can be reached.
+    /// The advertised endpoints.
     pub listeners: Vec<AdvertisedListener>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The ids of its log directories that worked at the start.
+    /// The ids of the log directories that were online at startup.
     pub log_dirs: Vec<Uuid>,
-    /// `log.dir.failure.timeout.ms`: a failed directory that no controller hears of for so long ends the
-    /// broker, since its leaders there would answer nobody.
+    /// `log.dir.failure.timeout.ms`: the broker exits if it cannot report a directory failure
+    /// within this time, because the partitions it leads there would stay unavailable.
     pub dir_failure_timeout: Duration,
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`: a call that takes longer is given up.
+    /// `broker.session.timeout.ms`. Controller requests time out after half of it.
     pub session_timeout: Duration,
-    /// The epoch of the registration that ended with a clean stop; -1 after a crash.
+    /// The broker epoch at the last clean shutdown; -1 after a crash.
     pub previous_broker_epoch: BrokerEpoch,
 }
 
 #[derive(Debug)]
-struct Life {
+struct Inner {
     state: LifecycleState,
     epoch: BrokerEpoch,
     in_flight: bool,
     next_call: Instant,
-    /// Since when a stopping broker has not been answered.
-    unanswered_since: Option<Instant>,
-    /// Everything up to here is applied.
+    /// The start of controlled shutdown, or the last controller response since then.
+    last_contact: Option<Instant>,
+    /// The offset of the last applied metadata record.
     metadata_offset: Offset,
     offline_dirs: Vec<Uuid>,
-    /// The directories told in the request under way.
-    telling_dirs: Vec<Uuid>,
-    /// Since when the controller lacks a failed directory.
-    untold_since: Option<Instant>,
-    /// What the registration was last refused with, to be told once and not at every try.
-    refused: Option<ErrorCode>,
+    /// The offline directories reported by the in-flight request.
+    in_flight_dirs: Vec<Uuid>,
+    /// When the oldest unreported directory failure occurred.
+    unreported_since: Option<Instant>,
+    /// The last registration error, kept so that retries do not log it again.
+    last_rejection: Option<ErrorCode>,
 }
 
 /// The lifecycle of one broker.
@@ -116,152 +115,152 @@ struct Life {
 pub struct BrokerLifecycle {
     config: LifecycleConfig,
     host: Host,
-    life: Mutex<Life>,
+    inner: Mutex<Inner>,
 }
 
 impl BrokerLifecycle {
-    /// A broker that is about to register.
+    /// Creates a lifecycle that registers on its first tick.
     pub fn new(config: LifecycleConfig, host: Host) -> Arc<Self> {
-        let life = Life {
+        let inner = Inner {
             state: LifecycleState::Registering,
             epoch: BrokerEpoch::NONE,
             in_flight: false,
             next_call: Instant::ZERO,
-            unanswered_since: None,
+            last_contact: None,
             metadata_offset: Offset::NONE,
             offline_dirs: Vec::new(),
-            telling_dirs: Vec::new(),
-            untold_since: None,
-            refused: None,
+            in_flight_dirs: Vec::new(),
+            unreported_since: None,
+            last_rejection: None,
         };
-        Arc::new(Self { config, host, life: Mutex::new(life) })
+        Arc::new(Self { config, host, inner: Mutex::new(inner) })
     }
 
-    /// Where the broker is in its life.
+    /// The broker's lifecycle state.
     pub fn state(&self) -> LifecycleState {
-        self.life.lock().state
+        self.inner.lock().state
     }
 
-    /// The epoch of the registration in force.
+    /// The current broker epoch.
     pub fn epoch(&self) -> BrokerEpoch {
-        self.life.lock().epoch
+        self.inner.lock().epoch
     }
 
-    /// The last registration of which the logs have everything: this run's, or before there is one, that which
-    /// the run before ended cleanly (C06).
+    /// The latest broker epoch for which the logs have lost nothing: the current one or, before
+    /// registration, that of the last clean shutdown (C06).
     pub fn last_epoch(&self) -> BrokerEpoch {
         self.epoch().max(self.config.previous_broker_epoch)
     }
 
-    /// Whether `image` knows this very run of the broker.
+    /// Whether `image` contains this incarnation's registration.
     pub fn is_registered_in(&self, image: &controller::ClusterImage) -> bool {
         image
             .broker(self.config.node)
             .is_some_and(|broker| broker.incarnation_id == self.config.incarnation)
     }
 
-    /// Whether the metadata applied here has ever reached this registration.
+    /// Whether the applied metadata includes the current registration.
     pub fn has_caught_up(&self) -> bool {
-        self.life.lock().is_caught_up()
+        self.inner.lock().is_caught_up()
     }
 
-    /// Metadata was applied up to `offset`: a broker that waits for its own registration's record may
-    /// ask to be unfenced at once (C02).
+    /// Records the applied metadata offset. A fenced broker that has caught up with its
+    /// registration requests unfencing immediately (C02).
     pub fn on_metadata(&self, offset: Offset) {
         let now = self.host.clock.now().monotonic;
-        let mut life = self.life.lock();
-        life.metadata_offset = offset;
-        if life.state == LifecycleState::Fenced && life.is_caught_up() {
-            life.next_call = now;
-            drop(life);
+        let mut inner = self.inner.lock();
+        inner.metadata_offset = offset;
+        if inner.state == LifecycleState::Fenced && inner.is_caught_up() {
+            inner.next_call = now;
+            drop(inner);
             (self.host.wake_by)(now);
         }
     }
 
-    /// A log directory failed; the next heartbeat, at once, says so (C08). Those that were out of use from
-    /// the start are not in the registration, which says enough.
+    /// Reports newly failed log directories in an immediate heartbeat (C08). Directories that were
+    /// offline at startup are ignored, because the registration already omits them.
     pub fn on_dirs_offline(&self, mut dirs: Vec<Uuid>) {
         let now = self.host.clock.now().monotonic;
         dirs.retain(|dir| self.config.log_dirs.contains(dir));
-        let mut life = self.life.lock();
-        if life.offline_dirs != dirs {
-            life.offline_dirs = dirs;
-            life.untold_since.get_or_insert(now);
-            life.next_call = now;
-            drop(life);
+        let mut inner = self.inner.lock();
+        if inner.offline_dirs != dirs {
+            inner.offline_dirs = dirs;
+            inner.unreported_since.get_or_insert(now);
+            inner.next_call = now;
+            drop(inner);
             (self.host.wake_by)(now);
         }
     }
 
-    /// Whether a failed log directory could not be told to any controller in time (C08).
-    pub fn is_dir_failure_untold(&self, now: Instant) -> bool {
-        let since = self.life.lock().untold_since;
+    /// Whether a log directory failure (C08) has gone unreported for `log.dir.failure.timeout.ms`.
+    pub fn is_dir_failure_unreported(&self, now: Instant) -> bool {
+        let since = self.inner.lock().unreported_since;
         since.is_some_and(|since| now.since(since) >= self.config.dir_failure_timeout)
     }
 
-    /// Begins the controlled shutdown (C03). A broker that never registered may go at once.
+    /// Begins controlled shutdown (C03). An unregistered broker stops immediately.
     pub fn begin_stop(&self) {
         let now = self.host.clock.now().monotonic;
         {
-            let mut life = self.life.lock();
-            life.state = match life.state {
+            let mut inner = self.inner.lock();
+            inner.state = match inner.state {
                 LifecycleState::Registering | LifecycleState::Stopped => LifecycleState::Stopped,
                 _ => LifecycleState::Stopping,
             };
-            life.next_call = now;
-            life.unanswered_since = Some(now);
-            // What is asked already may wait for a controller that is gone; the stop asks anew.
-            life.in_flight = false;
+            inner.next_call = now;
+            inner.last_contact = Some(now);
+            // Do not wait for an in-flight request, whose controller may be down.
+            inner.in_flight = false;
         }
         (self.host.wake_by)(now);
     }
 
-    /// Registers or sends a heartbeat when it is due; gives when to be called again.
+    /// Sends a registration or heartbeat if one is due. Returns the deadline for the next call.
     pub fn on_tick(self: &Arc<Self>, now: Now) -> Option<Instant> {
         let (request, timeout) = {
-            let mut life = self.life.lock();
-            if life.state == LifecycleState::Stopped || life.in_flight {
+            let mut inner = self.inner.lock();
+            if inner.state == LifecycleState::Stopped || inner.in_flight {
                 return None;
             }
-            if now.monotonic < life.next_call {
-                return Some(life.next_call);
+            if now.monotonic < inner.next_call {
+                return Some(inner.next_call);
             }
-            life.in_flight = true;
-            life.telling_dirs = life.offline_dirs.clone();
-            let timeout = match life.state {
+            inner.in_flight = true;
+            inner.in_flight_dirs = inner.offline_dirs.clone();
+            let timeout = match inner.state {
                 LifecycleState::Stopping => STOPPING_CALL_TIMEOUT,
                 _ => self.config.session_timeout / 2,
             };
-            (self.request(&life), timeout)
+            (self.request(&inner), timeout)
         };
         let version = match &request {
             RequestBody::BrokerRegistration(_) => REGISTRATION_VERSION,
             _ => HEARTBEAT_VERSION,
         };
         let lifecycle = self.clone();
-        let reply = Box::new(move |answer: Result<ResponseBody, CallError>| {
-            lifecycle.on_answer(answer);
+        let reply = Box::new(move |result: Result<ResponseBody, CallError>| {
+            lifecycle.on_response(result);
         });
         self.host.controller.call(None, version, request, timeout, reply);
         None
     }
 
-    fn request(&self, life: &Life) -> RequestBody {
-        if life.state == LifecycleState::Registering {
-            return RequestBody::BrokerRegistration(self.registration(life));
+    fn request(&self, inner: &Inner) -> RequestBody {
+        if inner.state == LifecycleState::Registering {
+            return RequestBody::BrokerRegistration(self.registration(inner));
         }
         RequestBody::BrokerHeartbeat(BrokerHeartbeatRequest {
             broker_id: self.config.node.get(),
-            broker_epoch: life.epoch.get(),
-            current_metadata_offset: life.metadata_offset.get(),
-            want_fence: !life.is_caught_up(),
-            want_shut_down: life.state == LifecycleState::Stopping,
-            offline_log_dirs: life.offline_dirs.clone(),
+            broker_epoch: inner.epoch.get(),
+            current_metadata_offset: inner.metadata_offset.get(),
+            want_fence: !inner.is_caught_up(),
+            want_shut_down: inner.state == LifecycleState::Stopping,
+            offline_log_dirs: inner.offline_dirs.clone(),
             ..BrokerHeartbeatRequest::default()
         })
     }
 
-    fn registration(&self, life: &Life) -> BrokerRegistrationRequest {
+    fn registration(&self, inner: &Inner) -> BrokerRegistrationRequest {
         let listeners = self.config.listeners.iter().map(|listener| Listener {
             name: listener.name.clone(),
             host: listener.host.clone(),
@@ -275,7 +274,7 @@ impl BrokerLifecycle {
             max_supported_version: feature.max_level,
             ..Feature::default()
         });
-        let log_dirs = self.config.log_dirs.iter().filter(|dir| !life.offline_dirs.contains(dir));
+        let log_dirs = self.config.log_dirs.iter().filter(|dir| !inner.offline_dirs.contains(dir));
         BrokerRegistrationRequest {
             broker_id: self.config.node.get(),
             cluster_id: self.config.cluster_id.clone(),
@@ -284,85 +283,88 @@ impl BrokerLifecycle {
             features: features.collect(),
             rack: self.config.rack.clone(),
             log_dirs: log_dirs.copied().collect(),
-            // One that registers again proves nothing by it, but what it followed until now.
-            previous_broker_epoch: life.epoch.max(self.config.previous_broker_epoch).get(),
+            // When re-registering, the logs are intact as of the epoch that this process last held.
+            previous_broker_epoch: inner.epoch.max(self.config.previous_broker_epoch).get(),
             ..BrokerRegistrationRequest::default()
         }
     }
 
-    fn on_answer(&self, answer: Result<ResponseBody, CallError>) {
+    fn on_response(&self, result: Result<ResponseBody, CallError>) {
         let now = self.host.clock.now().monotonic;
         let next = {
-            let mut life = self.life.lock();
-            life.in_flight = false;
-            life.note_answered(answer.is_ok(), now);
-            life.next_call = match answer {
+            let mut inner = self.inner.lock();
+            inner.in_flight = false;
+            inner.track_contact(result.is_ok(), now);
+            inner.next_call = match result {
                 Ok(ResponseBody::BrokerRegistration(response)) => {
-                    self.on_registered(&mut life, &response, now)
+                    self.on_registered(&mut inner, &response, now)
                 }
                 Ok(ResponseBody::BrokerHeartbeat(response)) => {
-                    self.on_heartbeat_answered(&mut life, &response, now)
+                    self.on_heartbeat_response(&mut inner, &response, now)
                 }
-                Ok(_) => now + RETRY_PAUSE,
+                Ok(_) => now + RETRY_BACKOFF,
                 Err(error) => {
-                    tracing::debug!(%error, "the controller did not answer");
-                    now + RETRY_PAUSE
+                    tracing::debug!(%error, "controller request failed");
+                    now + RETRY_BACKOFF
                 }
             };
-            life.next_call
+            inner.next_call
         };
         (self.host.wake_by)(next);
     }
 
     fn on_registered(
         &self,
-        life: &mut Life,
+        inner: &mut Inner,
         response: &BrokerRegistrationResponse,
         now: Instant,
     ) -> Instant {
         let error = ErrorCode::from_code(response.error_code);
         if error != ErrorCode::None {
-            if life.refused.replace(error) != Some(error) {
-                tell_refused(error);
+            if inner.last_rejection.replace(error) != Some(error) {
+                log_rejection(error);
             }
-            return now + RETRY_PAUSE;
+            return now + RETRY_BACKOFF;
         }
-        if life.refused.take().is_some() {
-            tracing::info!(epoch = response.broker_epoch, "registered after all");
+        if inner.last_rejection.take().is_some() {
+            tracing::info!(
+                epoch = response.broker_epoch,
+                "registered with the controller after retrying"
+            );
         }
-        if life.state == LifecycleState::Registering {
-            life.epoch = BrokerEpoch(response.broker_epoch);
-            life.state = LifecycleState::Fenced;
+        if inner.state == LifecycleState::Registering {
+            inner.epoch = BrokerEpoch(response.broker_epoch);
+            inner.state = LifecycleState::Fenced;
         }
-        if life.is_caught_up() { now } else { now + self.config.heartbeat_interval }
+        if inner.is_caught_up() { now } else { now + self.config.heartbeat_interval }
     }
 
-    fn on_heartbeat_answered(
+    fn on_heartbeat_response(
         &self,
-        life: &mut Life,
+        inner: &mut Inner,
         response: &BrokerHeartbeatResponse,
         now: Instant,
     ) -> Instant {
         let error = ErrorCode::from_code(response.error_code);
         match error {
-            ErrorCode::None => life.note_dirs_told(),
+            ErrorCode::None => inner.mark_dirs_reported(),
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered
-                if life.state != LifecycleState::Stopping =>
+                if inner.state != LifecycleState::Stopping =>
             {
-                // Another registration took its place, or it was unregistered: begin again.
-                tracing::warn!(error = error.kafka_name(), "heartbeat refused; registering again");
-                life.state = LifecycleState::Registering;
-                return now + RETRY_PAUSE;
+                // The registration was replaced or removed.
+                tracing::warn!(error = error.kafka_name(), "heartbeat rejected; registering again");
+                inner.state = LifecycleState::Registering;
+                return now + RETRY_BACKOFF;
             }
-            _ => return now + RETRY_PAUSE,
+            _ => return now + RETRY_BACKOFF,
         }
-        match life.state {
+        match inner.state {
             LifecycleState::Stopping if response.should_shut_down => {
-                life.state = LifecycleState::Stopped;
+                inner.state = LifecycleState::Stopped;
             }
-            LifecycleState::Stopping => return now + RETRY_PAUSE,
+            LifecycleState::Stopping => return now + RETRY_BACKOFF,
             LifecycleState::Fenced | LifecycleState::Running => {
-                life.state = if response.is_fenced {
+                inner.state = if response.is_fenced {
                     LifecycleState::Fenced
                 } else {
                     LifecycleState::Running
@@ -370,52 +372,51 @@ impl BrokerLifecycle {
             }
             LifecycleState::Registering | LifecycleState::Stopped => {}
         }
-        if life.state == LifecycleState::Fenced && life.is_caught_up() {
-            // The record that unfences may be on its way; ask soon.
-            return now + RETRY_PAUSE;
+        if inner.state == LifecycleState::Fenced && inner.is_caught_up() {
+            // The unfencing record may be about to commit, so retry soon.
+            return now + RETRY_BACKOFF;
         }
         now + self.config.heartbeat_interval
     }
 }
 
-/// Says why the broker is not let in, once.
-fn tell_refused(error: ErrorCode) {
+/// Logs why the registration was rejected.
+fn log_rejection(error: ErrorCode) {
     match error {
         ErrorCode::DuplicateBrokerRegistration => tracing::info!(
-            "the session of this broker's last process has not ended yet; registering until it has"
+            "this broker's previous session is still active; retrying registration until it expires"
         ),
         ErrorCode::InconsistentClusterId => tracing::error!(
-            "these controllers are not those of this broker's data, whatever cluster id they have: see that \
-             controller.quorum.voters or controller.quorum.bootstrap.servers names the right ones"
+            "this broker's data belongs to a different controller quorum, even if the cluster ids match; \
+             check controller.quorum.voters or controller.quorum.bootstrap.servers"
         ),
-        _ => tracing::warn!(error = error.kafka_name(), "registration refused; trying again"),
+        _ => tracing::warn!(error = error.kafka_name(), "registration rejected; retrying"),
     }
 }
 
-impl Life {
-    /// The controller has heard of the directories that the heartbeat named.
-    fn note_dirs_told(&mut self) {
-        if self.telling_dirs == self.offline_dirs {
-            self.untold_since = None;
+impl Inner {
+    /// Records that the controller acknowledged the offline directories in the last heartbeat.
+    fn mark_dirs_reported(&mut self) {
+        if self.in_flight_dirs == self.offline_dirs {
+            self.unreported_since = None;
         }
     }
 
-    /// Counts how long a stopping broker has been left alone.
-    fn note_answered(&mut self, answered: bool, now: Instant) {
+    /// Ends controlled shutdown if the controller has been unreachable for too long.
+    fn track_contact(&mut self, responded: bool, now: Instant) {
         if self.state != LifecycleState::Stopping {
             return;
         }
-        match self.unanswered_since {
-            Some(since) if !answered && now.since(since) >= UNANSWERED_STOP => {
+        match self.last_contact {
+            Some(since) if !responded && now.since(since) >= SHUTDOWN_SILENCE_TIMEOUT => {
                 self.state = LifecycleState::Stopped;
             }
-            Some(_) if !answered => {}
-            _ => self.unanswered_since = Some(now),
+            Some(_) if !responded => {}
+            _ => self.last_contact = Some(now),
         }
     }
 
-    /// Whether the metadata has reached this registration's own record: its epoch is that record's
-    /// offset.
+    /// Whether the registration record has been applied. The broker epoch is that record's offset.
     fn is_caught_up(&self) -> bool {
         self.epoch != BrokerEpoch::NONE && self.metadata_offset.get() >= self.epoch.get()
     }

@@ -1,21 +1,35 @@
-//! The broker without its host: everything that decides, shared by the real host and the simulator.
-//! No async, no sockets, no clocks, no threads of its own.
+//! The broker's state and decisions, shared by the real host and the simulator. This code is
+//! synchronous and owns no sockets, clocks or threads.
 //!
-//! The host feeds it three things: requests ([`BrokerCore::handle`]), committed metadata
-//! ([`BrokerCore::on_metadata`]) and time ([`BrokerCore::on_tick`]). What it wants of the host is in
-//! [`host`].
+//! The host drives a [`Broker`] with committed metadata ([`Broker::on_metadata`]) and time
+//! ([`Broker::on_tick`]), and provides the services in [`host`]. Requests arrive from the layer
+//! above.
+//!
+//! Each layer calls only those below it:
+//!
+//! | layer | responsibility |
+//! |---|---|
+//! | [`coordinators`] | groups and transactions, on a shared runtime |
+//! | [`replica_manager`] | produce, fetch, roles, ISR changes, delayed requests |
+//! | [`log_manager`] | log directories, recovery, checkpoints, retention, compaction |
+//! | [`partition`] | one replica's state and log, under one lock |
+//!
+//! Files are accessed through [`storage::DynDisk`], so all hosts share one compiled copy.
 
+#[path = "../compat/core/mod.rs"]
+mod compat;
+pub mod coordinators;
 pub mod counts;
-pub mod directory;
-pub mod groups;
 pub mod host;
 pub mod internal_topics;
 pub mod lifecycle;
+pub mod log_manager;
+pub mod metadata_cache;
+pub mod partition;
 pub mod producer_ids;
 pub mod quotas;
-pub mod replicas;
+pub mod replica_manager;
 pub mod settings;
-pub mod transactions;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,29 +38,30 @@ use std::time::Duration;
 
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
-use protocol::{NodeId, Offset, RequestBody, ResponseBody};
+use protocol::{NodeId, Offset, ResponseBody};
 use replication::quota::QuotaWindow;
 use replication::time::Instant;
-use storage::Disk;
 
-use crate::handlers;
-use directory::Directory;
-use groups::{GroupConfig, GroupCoordinator};
+use coordinators::groups::{GroupConfig, GroupCoordinator};
+use coordinators::transactions::{Dependencies, TransactionCoordinator, TransactionSettings};
 use host::Host;
 use lifecycle::{BrokerLifecycle, LifecycleState};
+use metadata_cache::MetadataCache;
 use producer_ids::ProducerIds;
 use quotas::{Meter, QuotaManager};
-use replicas::{Parked, ReplicaManager};
-use transactions::{Neighbours, TransactionCoordinator, TransactionSettings};
+use replica_manager::{DelayedRequest, ReplicaManager};
 
-/// What the handlers obey of the broker's configuration.
+#[doc(hidden)]
+pub use crate::core::compat::root_names::*;
+
+/// Broker settings used in request handling.
 #[derive(Clone, Debug)]
 pub struct HandlerConfig {
     /// `auto.create.topics.enable`.
     pub auto_create_topics: bool,
-    /// `num.partitions`, for topics made by themselves.
+    /// `num.partitions`, for auto-created topics.
     pub num_partitions: i32,
-    /// `default.replication.factor`, likewise.
+    /// `default.replication.factor`, for auto-created topics.
     pub default_replication_factor: i16,
     /// `offsets.topic.num.partitions`.
     pub offsets_topic_partitions: i32,
@@ -58,59 +73,59 @@ pub struct HandlerConfig {
     pub transaction_topic_replication_factor: i16,
     /// `max.request.partition.size.limit`.
     pub max_request_partitions: i32,
-    /// The group coordinator's.
+    /// Group coordinator settings.
     pub groups: GroupConfig,
-    /// The transaction coordinator's.
+    /// Transaction coordinator settings.
     pub transactions: TransactionSettings,
     /// `quota.window.num` and `quota.window.size.seconds`.
     pub quota_window: QuotaWindow,
-    /// `request.timeout.ms`: how long the controller may take over a forwarded request.
+    /// `request.timeout.ms`: the timeout for requests forwarded to the controller.
     pub request_timeout: Duration,
 }
 
-/// How a request ends.
+/// The action to take on the connection when a request completes.
 #[derive(Debug)]
 pub enum Outcome {
-    /// With an answer.
+    /// Send the response.
     Answer(ResponseBody),
-    /// With an answer, or with none after acks=0, and with nothing read from the client for so long.
+    /// Throttle: send the response (`None` for acks=0), then mute the connection for this long.
     HeldBack(Option<ResponseBody>, Duration),
-    /// Without any byte: acks=0.
+    /// Send nothing (acks=0).
     NoResponse,
-    /// With the end of the connection: an error with acks=0.
+    /// Close the connection, which is how an acks=0 error is signalled.
     Close,
 }
 
-/// Takes the outcome of a request. Called once, from any thread.
+/// Receives the outcome of a request. Called once, from any thread.
 pub type Responder = Box<dyn FnOnce(Outcome) + Send>;
 
-/// Tells whether the client that waits for an answer is gone.
+/// Notifies a delayed request that its client has disconnected.
 pub trait ClientGone: Send + Sync {
-    /// Calls `callback` when the client goes, or at once if it is gone.
+    /// Calls `callback` on disconnect, or immediately if the client has already disconnected.
     fn on_gone(&self, callback: Box<dyn FnOnce() + Send>);
 }
 
-/// Where a request came from and what its header says.
+/// The header and connection details of a request.
 pub struct CallContext {
-    /// The version of the request and its answer.
+    /// The version of the request and its response.
     pub api_version: i16,
-    /// The client's name for itself.
+    /// The client id from the request header.
     pub client_id: Option<String>,
-    /// The listener it came in on.
+    /// The listener that received the request.
     pub listener: Arc<str>,
     /// The client's address without its port.
     pub peer: String,
-    /// The size of its frame.
+    /// The size of the request frame.
     pub request_bytes: usize,
-    /// What its use of quotas is counted by, while there are any.
+    /// Measures quota usage. `None` when no quotas are configured.
     pub meter: Option<Arc<Meter>>,
-    /// Frees what waits on behalf of a client that is gone (P05).
+    /// Disconnect notification, used to release delayed requests (P05).
     pub gone: Box<dyn ClientGone>,
 }
 
 impl CallContext {
-    /// Has `parked` cancelled when the client goes.
-    pub fn cancel_with_client(&self, parked: Option<Parked>) {
+    /// Cancels the delayed request if the client disconnects.
+    pub fn cancel_with_client(&self, parked: Option<DelayedRequest>) {
         if let Some(parked) = parked {
             self.gone.on_gone(Box::new(move || parked.cancel()));
         }
@@ -127,57 +142,57 @@ impl fmt::Debug for CallContext {
     }
 }
 
-/// One broker.
+/// The components of one broker.
 #[derive(Debug)]
-pub struct BrokerCore<D: Disk> {
+pub struct Broker {
     /// The broker's id.
     pub node: NodeId,
     /// The cluster's id.
     pub cluster_id: String,
-    /// What the handlers obey.
+    /// Request handling settings.
     pub config: HandlerConfig,
-    /// The world outside.
+    /// Services provided by the host.
     pub host: Host,
-    /// The partitions.
-    pub replicas: Arc<ReplicaManager<D>>,
+    /// The replica manager.
+    pub replicas: Arc<ReplicaManager>,
     /// Registration and heartbeats.
     pub lifecycle: Arc<BrokerLifecycle>,
-    /// The groups of the partitions of `__consumer_offsets` that this broker leads.
-    pub groups: Arc<GroupCoordinator<D>>,
-    /// The transactions of the partitions of `__transaction_state` that this broker leads.
-    pub transactions: Arc<TransactionCoordinator<D>>,
+    /// The group coordinator.
+    pub groups: Arc<GroupCoordinator>,
+    /// The transaction coordinator.
+    pub transactions: Arc<TransactionCoordinator>,
     /// Client quotas.
     pub quotas: QuotaManager,
-    /// Producer ids handed out.
+    /// The producer id allocator.
     pub producer_ids: Arc<ProducerIds>,
-    /// Topics that the controller is being asked to create on demand.
+    /// Topics with an auto-creation request in flight.
     pub(crate) creating_topics: Arc<Mutex<BTreeSet<String>>>,
-    strays_given_up: Mutex<bool>,
-    /// Whether the metadata has ever reached this run's own registration.
+    strays_removed: Mutex<bool>,
+    /// Whether the metadata has reached this incarnation's registration.
     joined: Mutex<bool>,
 }
 
-impl<D: Disk> BrokerCore<D> {
-    /// A broker over its parts.
+impl Broker {
+    /// Creates a broker and its coordinators.
     pub fn new(
         cluster_id: String,
         config: HandlerConfig,
         host: Host,
-        replicas: Arc<ReplicaManager<D>>,
+        replicas: Arc<ReplicaManager>,
         lifecycle: Arc<BrokerLifecycle>,
     ) -> Arc<Self> {
         let seed = replicas.seed();
         let groups =
             GroupCoordinator::new(replicas.clone(), host.clone(), config.groups.clone(), seed);
         let producer_ids = Arc::new(ProducerIds::new(host.clone()));
-        let neighbours = Neighbours {
+        let dependencies = Dependencies {
             replicas: replicas.clone(),
             groups: groups.clone(),
             producer_ids: producer_ids.clone(),
             lifecycle: lifecycle.clone(),
         };
         let transactions =
-            TransactionCoordinator::new(neighbours, host.clone(), config.transactions.clone());
+            TransactionCoordinator::new(dependencies, host.clone(), config.transactions.clone());
         Arc::new(Self {
             groups,
             transactions,
@@ -190,31 +205,21 @@ impl<D: Disk> BrokerCore<D> {
             replicas,
             lifecycle,
             creating_topics: Arc::default(),
-            strays_given_up: Mutex::new(false),
+            strays_removed: Mutex::new(false),
             joined: Mutex::new(false),
         })
     }
 
-    /// The metadata in force.
-    pub fn directory(&self) -> Arc<Directory> {
-        self.replicas.directory()
+    /// The current metadata snapshot.
+    pub fn metadata(&self) -> Arc<MetadataCache> {
+        self.replicas.metadata()
     }
 
-    /// Takes one request from a client or another broker.
-    pub fn handle(self: &Arc<Self>, context: CallContext, request: RequestBody, reply: Responder) {
-        if self.quotas.is_on() {
-            quotas::dispatch_metered(self, context, request, reply);
-        } else {
-            handlers::dispatch(self, context, request, reply);
-        }
-    }
-
-    /// Takes over committed metadata, in order. `caught_up` says that nothing committed is known to be
-    /// missing; the first time, logs that the cluster does not know of are set aside (I01).
+    /// Applies committed metadata, in order. `caught_up` means that no later commit is known. The
+    /// first time it is set, logs unknown to the cluster are set aside as strays (I01).
     ///
-    /// No replica takes a role before the metadata has this run's own registration: what an earlier
-    /// run was, leader of an epoch that is still in force perhaps, this one with its log as the crash
-    /// left it must not take up (C02, H11).
+    /// Replicas get no role until the metadata includes this incarnation's registration. Otherwise
+    /// a broker that lost records in a crash could resume leading in its old epoch (C02, H11).
     pub fn on_metadata(&self, image: ClusterImage, delta: &ImageDelta, caught_up: bool) {
         let offset: Offset = image.offset();
         self.quotas.on_metadata(image.quotas(), delta);
@@ -233,47 +238,48 @@ impl<D: Disk> BrokerCore<D> {
             return;
         }
         if caught_up && offset.get() >= self.lifecycle.epoch().get() {
-            let mut given_up = self.strays_given_up.lock();
-            if !*given_up && self.lifecycle.epoch() != protocol::BrokerEpoch::NONE {
-                self.replicas.give_up_strays();
-                *given_up = true;
+            let mut removed = self.strays_removed.lock();
+            if !*removed && self.lifecycle.epoch() != protocol::BrokerEpoch::NONE {
+                self.replicas.remove_strays();
+                *removed = true;
             }
         }
         self.lifecycle.on_metadata(offset);
     }
 
-    /// Does everything that is due; gives the instant by which to be called again.
+    /// Runs all due work. Returns the deadline for the next call.
     pub fn on_tick(&self) -> Instant {
         let next = self.replicas.on_tick();
-        self.lifecycle.on_dirs_offline(self.replicas.offline_dirs());
+        self.lifecycle.on_dirs_offline(self.replicas.logs().offline_dirs());
         let lifecycle = self.lifecycle.on_tick(self.host.clock.now());
         let wanted =
             lifecycle.into_iter().chain(self.groups.on_tick()).chain(self.transactions.on_tick());
         wanted.fold(next, Instant::min)
     }
 
-    /// Begins to stop: leaders move first (C03). The host goes on ticking until
-    /// [`BrokerCore::may_stop`], then calls [`BrokerCore::shut_down`].
+    /// Begins controlled shutdown, which moves leadership away (C03). The host keeps ticking until
+    /// [`Broker::may_stop`], then calls [`Broker::shut_down`].
     pub fn begin_stop(&self) {
         self.lifecycle.begin_stop();
     }
 
-    /// Whether the controller lets the broker go.
+    /// Whether controlled shutdown has ended.
     pub fn may_stop(&self) -> bool {
         self.lifecycle.state() == LifecycleState::Stopped
     }
 
-    /// Drops every request that waits, without an answer. Each of them holds the broker, and the broker holds
-    /// it: who ends a broker in the middle of its work, as when a process is killed, gets its memory and
-    /// its files' locks back by this. Nothing is written.
-    pub fn forget_waiting(&self) {
-        self.replicas.forget_waiting();
-        self.groups.forget_waiting();
-        self.transactions.forget_waiting();
-        self.producer_ids.forget_waiting();
+    /// Drops all pending requests without responding or writing to disk.
+    ///
+    /// Pending requests form reference cycles with the broker. A host that kills a broker
+    /// in-process calls this to release its memory and file locks.
+    pub fn drop_pending_requests(&self) {
+        self.replicas.drop_pending_requests();
+        self.groups.drop_pending_requests();
+        self.transactions.drop_pending_requests();
+        self.producer_ids.drop_pending_requests();
     }
 
-    /// The end: closes all logs and leaves the marker of a clean stop.
+    /// Closes all logs and writes the clean shutdown marker.
     pub fn shut_down(&self) {
         self.replicas.shut_down(self.lifecycle.last_epoch());
     }

@@ -1,5 +1,5 @@
-//! Producer ids: handed out one by one from blocks of 1000 that the controller allocates, so that no
-//! two brokers, and no two lives of a broker, ever give the same one.
+//! Producer id allocation. The controller grants blocks of 1000, so ids are unique across brokers
+//! and restarts.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::core::host::{CallError, Host};
 const VERSION: i16 = 0;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Takes an id, or why there is none.
+/// Receives an allocated id or an error.
 pub type IdReply = Box<dyn FnOnce(Result<ProducerId, ErrorCode>) + Send>;
 
 #[derive(Default)]
@@ -22,10 +22,10 @@ struct Block {
     next: i64,
     end: i64,
     waiting: VecDeque<IdReply>,
-    asking: bool,
+    in_flight: bool,
 }
 
-/// The ids this broker may hand out.
+/// Allocates producer ids from this broker's current block.
 pub struct ProducerIds {
     host: Host,
     block: Mutex<Block>,
@@ -38,28 +38,28 @@ impl std::fmt::Debug for ProducerIds {
 }
 
 impl ProducerIds {
-    /// No block yet.
+    /// Creates an allocator that requests its first block on demand.
     pub fn new(host: Host) -> Self {
         Self { host, block: Mutex::new(Block::default()) }
     }
 
-    /// Drops everybody who waits, without an answer.
-    pub(super) fn forget_waiting(&self) {
+    /// Drops pending allocations without responding.
+    pub(super) fn drop_pending_requests(&self) {
         let waiting = std::mem::take(&mut self.block.lock().waiting);
         drop(waiting);
     }
 
-    /// Gives an id that nobody has, now or when the controller has answered.
+    /// Allocates an id, first requesting a new block if the current one is exhausted.
     pub fn next(self: &Arc<Self>, node: NodeId, epoch: BrokerEpoch, reply: IdReply) {
         {
             let mut block = self.block.lock();
             if block.next >= block.end {
                 block.waiting.push_back(reply);
-                if std::mem::replace(&mut block.asking, true) {
+                if std::mem::replace(&mut block.in_flight, true) {
                     return;
                 }
                 drop(block);
-                self.ask(node, epoch);
+                self.request_block(node, epoch);
                 return;
             }
             block.next += 1;
@@ -69,23 +69,23 @@ impl ProducerIds {
         }
     }
 
-    fn ask(self: &Arc<Self>, node: NodeId, epoch: BrokerEpoch) {
+    fn request_block(self: &Arc<Self>, node: NodeId, epoch: BrokerEpoch) {
         let request = AllocateProducerIdsRequest {
             broker_id: node.get(),
             broker_epoch: epoch.get(),
             ..AllocateProducerIdsRequest::default()
         };
         let ids = self.clone();
-        let reply = Box::new(move |answer: Result<ResponseBody, CallError>| {
-            ids.on_block(answer);
+        let reply = Box::new(move |result: Result<ResponseBody, CallError>| {
+            ids.on_block(result);
         });
         let request = RequestBody::AllocateProducerIds(request);
         self.host.controller.call(None, VERSION, request, TIMEOUT, reply);
     }
 
-    /// A block, or an error: then those who wait are told to try again.
-    fn on_block(&self, answer: Result<ResponseBody, CallError>) {
-        let granted = match answer {
+    /// Serves pending allocations from the new block. Any left over get a retriable error.
+    fn on_block(&self, result: Result<ResponseBody, CallError>) {
+        let granted = match result {
             Ok(ResponseBody::AllocateProducerIds(response)) if response.error_code == 0 => {
                 Some((response.producer_id_start, i64::from(response.producer_id_len)))
             }
@@ -94,7 +94,7 @@ impl ProducerIds {
         let mut served: Vec<(IdReply, Result<ProducerId, ErrorCode>)> = Vec::new();
         {
             let mut block = self.block.lock();
-            block.asking = false;
+            block.in_flight = false;
             if let Some((start, len)) = granted {
                 block.next = start;
                 block.end = start.saturating_add(len);

@@ -1,5 +1,5 @@
-//! What a topic's configs mean for one of its partitions, resolved from the layers topic, dynamic
-//! broker, static broker, default.
+//! Resolves topic configs to typed settings. In order of precedence, values come from the topic,
+//! dynamic broker configs, static broker configs and defaults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use replication::partition::PartitionSettings;
 use replication::quota::ThrottledReplicas;
 use storage::LogConfig;
 
-/// The static configs of a broker by key, as the properties file and environment gave them.
+/// A broker's static configs, from its properties file and environment.
 pub type StaticConfigs = BTreeMap<String, String>;
 
-/// A topic's configs as values.
+/// A topic's resolved configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicSettings {
-    /// For the log.
+    /// Log settings.
     pub log: LogConfig,
-    /// For the rules of replication.
+    /// Replication settings.
     pub partition: PartitionSettings,
-    /// The partitions that this broker sends to followers no faster than its throttle allows (KIP-73).
+    /// The partitions subject to this broker's leader throttle (KIP-73).
     pub throttled_leaders: ThrottledReplicas,
-    /// Those that it fetches so.
+    /// The partitions subject to its follower throttle.
     pub throttled_followers: ThrottledReplicas,
-    /// For what producers send; `now` and `produce_version` are filled in per request.
+    /// Batch validation rules. `now` and `produce_version` are set per request.
     pub produce: ProduceRules,
 }
 
@@ -40,7 +40,7 @@ pub struct SettingsReader<'a> {
 }
 
 impl<'a> SettingsReader<'a> {
-    /// A reader over what the image and the node's own file say.
+    /// Creates a reader over the metadata image and the static configs.
     pub fn new(
         image: &'a ClusterImage,
         node: NodeId,
@@ -129,7 +129,7 @@ impl<'a> SettingsReader<'a> {
     }
 }
 
-/// What the image and the node's own file say about the configs of `node`.
+/// The dynamic and static config layers of `node`.
 pub fn broker_layers<'a>(
     image: &'a ClusterImage,
     node: NodeId,
@@ -142,7 +142,7 @@ pub fn broker_layers<'a>(
     }
 }
 
-/// The codec that `compression.type` demands; `None` for `producer`.
+/// The codec selected by `compression.type`; `None` for `producer`.
 fn codec(name: &str, number: &dyn Fn(&str, i64) -> i64) -> Option<Codec> {
     let (compression, level_key) = match name {
         "uncompressed" => (Compression::None, None),

@@ -23,11 +23,10 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse,
 };
 use protocol::{ErrorCode, ResponseBody};
-use storage::Disk;
 
 use super::describe_configs::broker_value;
 use super::forward::to_controller;
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 const LOGGERS_REFUSED: &str = "log levels can be changed one by one only";
 /// Kafka's numbers of the steps: set, delete, append, subtract.
@@ -54,8 +53,8 @@ pub(super) struct Step<'a> {
 /// What is decided here about a resource: done, or refused with a code and a message.
 type Verdict = Result<(), (ErrorCode, String)>;
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     mut request: AlterConfigsRequest,
     reply: Responder,
@@ -100,8 +99,8 @@ pub(super) fn handle<D: Disk>(
     to_controller(core, context, request.into(), merged);
 }
 
-pub(super) fn handle_incremental<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle_incremental(
+    core: &Arc<Broker>,
     context: &CallContext,
     mut request: IncrementalAlterConfigsRequest,
     reply: Responder,
@@ -168,8 +167,8 @@ fn take_judged<T, R>(
 }
 
 /// What is decided here about each resource; `None` for those that are the controller's to judge.
-fn judge<D: Disk>(
-    core: &BrokerCore<D>,
+fn judge(
+    core: &Broker,
     wanted: &[Wanted<'_>],
     loggers: impl Fn(&Wanted<'_>) -> Verdict,
 ) -> Vec<Option<Verdict>> {
@@ -192,7 +191,7 @@ fn judge<D: Disk>(
     judged.collect()
 }
 
-fn judge_broker<D: Disk>(core: &BrokerCore<D>, resource: &Wanted<'_>) -> Result<(), String> {
+fn judge_broker(core: &Broker, resource: &Wanted<'_>) -> Result<(), String> {
     let keys: BTreeSet<&str> = resource.steps.iter().map(|step| step.key).collect();
     let lacks_value = |step: &Step<'_>| step.operation != DELETE && step.value.is_none();
     if keys.len() < resource.steps.len() || resource.steps.iter().any(lacks_value) {
@@ -224,9 +223,9 @@ fn judge_broker<D: Disk>(core: &BrokerCore<D>, resource: &Wanted<'_>) -> Result<
 }
 
 /// Keys and certificates that this broker's listeners cannot use are refused; files are read for it.
-fn judge_certificates<D: Disk>(core: &BrokerCore<D>, resource: &Wanted<'_>) -> Result<(), String> {
-    let directory = core.directory();
-    let current = directory.image.configs(&ConfigResource::broker(core.node));
+fn judge_certificates(core: &Broker, resource: &Wanted<'_>) -> Result<(), String> {
+    let metadata = core.metadata();
+    let current = metadata.image.configs(&ConfigResource::broker(core.node));
     let mut after = current.filter(|_| !resource.replaces).cloned().unwrap_or_default();
     let mut changed: Vec<&str> = resource.steps.iter().map(|step| step.key).collect();
     for step in &resource.steps {
@@ -244,7 +243,7 @@ fn judge_certificates<D: Disk>(core: &BrokerCore<D>, resource: &Wanted<'_>) -> R
 }
 
 /// Values that are no numbers are left to the controller, which knows what the key takes.
-fn judge_thread_count<D: Disk>(core: &BrokerCore<D>, key: &str, value: &str) -> Result<(), String> {
+fn judge_thread_count(core: &Broker, key: &str, value: &str) -> Result<(), String> {
     if !THREAD_COUNTS.contains(&key) {
         return Ok(());
     }

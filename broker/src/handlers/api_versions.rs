@@ -12,18 +12,17 @@ use protocol::messages::api_versions_response::{
 };
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
-use storage::Disk;
 
 use super::SERVED;
-use crate::core::{BrokerCore, CallContext};
+use crate::core::{Broker, CallContext};
 
 /// The first version that may tell of features whose lowest level is 0.
 const FIRST_WITH_LEVEL_0: i16 = 4;
 /// Whether the quorum's voters come and go (KIP-853): the controllers' configuration decides.
 const QUORUM_FEATURE: &str = "kraft.version";
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &ApiVersionsRequest,
 ) -> ApiVersionsResponse {
@@ -31,7 +30,7 @@ pub(super) fn handle<D: Disk>(
     if error != ErrorCode::None {
         return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() };
     }
-    let image = &core.directory().image;
+    let image = &core.metadata().image;
     ApiVersionsResponse {
         api_keys: SERVED.iter().filter_map(|api_key| advertised(*api_key)).collect(),
         supported_features: supported_features(context.api_version),
@@ -78,7 +77,7 @@ fn finalized_features(image: &ClusterImage) -> Vec<FinalizedFeatureKey> {
     told.collect()
 }
 
-fn check<D: Disk>(core: &BrokerCore<D>, version: i16, request: &ApiVersionsRequest) -> ErrorCode {
+fn check(core: &Broker, version: i16, request: &ApiVersionsRequest) -> ErrorCode {
     if version >= 3
         && !(is_software_name(&request.client_software_name)
             && is_software_name(&request.client_software_version))
@@ -169,7 +168,7 @@ mod tests {
         let finalized =
             finalized.map(|f| (f.name.as_str(), f.min_version_level, f.max_version_level));
         assert_eq!(finalized.collect::<Vec<_>>(), [("metadata.version", 33, 33)]);
-        assert_eq!(told.finalized_features_epoch, broker.core.directory().image.offset().get());
+        assert_eq!(told.finalized_features_epoch, broker.core.metadata().image.offset().get());
         broker.ask(2, request(None, -1));
     }
 

@@ -16,20 +16,19 @@ use std::time::Duration;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::{ErrorCode, RequestBody, ResponseBody};
-use storage::Disk;
 
 use super::forward;
 use crate::core::host::CallError;
 use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC};
-use crate::core::{BrokerCore, CallContext, Responder};
+use crate::core::{Broker, CallContext, Responder};
 
 /// The version in which a broker asks for topics itself.
 const OWN_VERSION: i16 = 7;
 /// The longest name, so that the names of a partition's folders fit.
 const MAX_NAME_LENGTH: usize = 249;
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: CreateTopicsRequest,
     reply: Responder,
@@ -49,11 +48,7 @@ pub(super) fn is_valid_name(name: &str) -> bool {
 
 /// Asks the controller for topics that are missing, but for those that it is being asked for already.
 /// Does not wait; whoever wants to know asks Metadata again.
-pub(super) fn create_missing<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    context: &CallContext,
-    names: &[String],
-) {
+pub(super) fn create_missing(core: &Arc<Broker>, context: &CallContext, names: &[String]) {
     let mut wanted: Vec<String> = Vec::new();
     {
         let mut creating = core.creating_topics.lock();
@@ -83,7 +78,7 @@ pub(super) fn create_missing<D: Disk>(
         note(&wanted, answer);
     });
     let body = RequestBody::CreateTopics(request);
-    let client = Some(core.quotas.asking_client(context));
+    let client = Some(core.quotas.client_identity(context));
     let timeout = timeout.max(Duration::from_millis(1));
     core.host.controller.call(client, OWN_VERSION, body, timeout, on_answer);
 }
@@ -108,7 +103,7 @@ fn note(wanted: &[String], answer: Result<ResponseBody, CallError>) {
     }
 }
 
-fn creatable<D: Disk>(core: &BrokerCore<D>, name: &str) -> CreatableTopic {
+fn creatable(core: &Broker, name: &str) -> CreatableTopic {
     let config = &core.config;
     let broker_value = |key: &str| super::describe_configs::broker_value(core, key);
     let (num_partitions, replication_factor, configs) = match name {

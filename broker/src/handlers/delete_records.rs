@@ -11,13 +11,12 @@ use protocol::messages::delete_records_response::{
 };
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use protocol::{Offset, TopicPartition};
-use storage::Disk;
 
-use crate::core::replicas::DeleteRecordsOutcome;
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::replica_manager::DeleteRecordsOutcome;
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &DeleteRecordsRequest,
     reply: Responder,

@@ -11,9 +11,8 @@ use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-use storage::Disk;
 
-use crate::core::BrokerCore;
+use crate::core::Broker;
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
@@ -22,8 +21,8 @@ const ANY: i8 = 2;
 /// What is asked of a part: this name, or any (`None`).
 type Wanted = Option<QuotaName>;
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     request: &DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     let wanted = match wanted(&request.components) {
@@ -37,8 +36,8 @@ pub(super) fn handle<D: Disk>(
             };
         }
     };
-    let directory = core.directory();
-    let matching = directory.image.quotas().iter().filter(|(entity, _)| {
+    let metadata = core.metadata();
+    let matching = metadata.image.quotas().iter().filter(|(entity, _)| {
         let has = |(kind, name): (&&str, &Wanted)| match (entity.part(kind), name) {
             (Some(own), Some(name)) => own == name,
             (own, None) => own.is_some(),

@@ -8,16 +8,15 @@
 use protocol::ErrorCode;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use storage::Disk;
 
 use super::operations;
-use crate::core::{BrokerCore, CallContext};
+use crate::core::{Broker, CallContext};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
@@ -37,8 +36,8 @@ pub(super) fn handle<D: Disk>(
         }
     }
     let with_fenced = context.api_version >= 2 && request.include_fenced_brokers;
-    let directory = core.directory();
-    let brokers: Vec<DescribeClusterBroker> = directory
+    let metadata = core.metadata();
+    let brokers: Vec<DescribeClusterBroker> = metadata
         .image
         .brokers()
         .filter(|broker| with_fenced || !broker.fenced)

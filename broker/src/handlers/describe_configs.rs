@@ -25,12 +25,11 @@ use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use storage::Disk;
 
 use super::create_topics::is_valid_name;
-use crate::core::directory::Directory;
+use crate::core::metadata_cache::MetadataCache;
 use crate::core::settings::StaticConfigs;
-use crate::core::{BrokerCore, CallContext};
+use crate::core::{Broker, CallContext};
 
 /// The type of a key that nobody knows.
 const UNKNOWN_TYPE: i8 = 0;
@@ -38,15 +37,15 @@ const UNKNOWN_TYPE: i8 = 0;
 /// Why a resource is refused.
 type Refusal = (ErrorCode, Option<String>);
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let directory = core.directory();
+    let metadata = core.metadata();
     let describer = Describer {
         node: core.node.get(),
-        directory: &directory,
+        metadata: &metadata,
         static_configs: core.replicas.static_configs(),
         with_synonyms: request.include_synonyms,
         knows_documentation: context.api_version >= 3,
@@ -83,28 +82,28 @@ pub(super) fn handle<D: Disk>(
 }
 
 /// A broker key's value in force on this broker.
-pub(super) fn broker_value<D: Disk>(core: &BrokerCore<D>, key: &str) -> Option<String> {
+pub(super) fn broker_value(core: &Broker, key: &str) -> Option<String> {
     let def = ConfigCatalogue::broker().get(key)?;
-    let directory = core.directory();
-    let layers = layers(&directory, core.node.get(), core.replicas.static_configs());
+    let metadata = core.metadata();
+    let layers = layers(&metadata, core.node.get(), core.replicas.static_configs());
     layers.broker_config(def).value
 }
 
 fn layers<'a>(
-    directory: &'a Directory,
+    metadata: &'a MetadataCache,
     node: i32,
     static_configs: &'a StaticConfigs,
 ) -> ConfigLayers<'a> {
     ConfigLayers {
-        dynamic_broker: directory.image.configs(&ConfigResource::broker(node.into())),
-        dynamic_default: directory.image.configs(&ConfigResource::default_broker()),
+        dynamic_broker: metadata.image.configs(&ConfigResource::broker(node.into())),
+        dynamic_default: metadata.image.configs(&ConfigResource::default_broker()),
         static_broker: Some(static_configs),
     }
 }
 
 struct Describer<'a> {
     node: i32,
-    directory: &'a Directory,
+    metadata: &'a MetadataCache,
     static_configs: &'a StaticConfigs,
     with_synonyms: bool,
     /// Whether answers of this version have documentation at all; loggers have an empty one.
@@ -146,11 +145,11 @@ impl Describer<'_> {
             let message = format!("'{name}' cannot be a topic's name");
             return Err((ErrorCode::InvalidTopicException, Some(message)));
         }
-        if self.directory.image.topic_by_name(name).is_none() {
+        if self.metadata.image.topic_by_name(name).is_none() {
             return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
         }
-        let own = self.directory.image.configs(&ConfigResource::topic(name));
-        let layers = layers(self.directory, self.node, self.static_configs);
+        let own = self.metadata.image.configs(&ConfigResource::topic(name));
+        let layers = layers(self.metadata, self.node, self.static_configs);
         let is_set = |def: &ConfigDef| own.is_some_and(|own| own.contains_key(def.name));
         let shown = ConfigCatalogue::topic().iter().filter(|def| !def.internal || is_set(def));
         let described = shown.map(|def| {
@@ -173,7 +172,7 @@ impl Describer<'_> {
                 self.node
             )));
         }
-        let layers = layers(self.directory, self.node, self.static_configs);
+        let layers = layers(self.metadata, self.node, self.static_configs);
         let is_set = |def: &ConfigDef| self.static_configs.contains_key(def.name);
         let catalogue = ConfigCatalogue::broker();
         let known = catalogue.iter().filter(|def| !def.internal || is_set(def));
@@ -189,7 +188,7 @@ impl Describer<'_> {
     /// The dynamic defaults: what is set, and nothing else.
     fn every_broker(&self) -> Vec<DescribeConfigsResourceResult> {
         let layers = ConfigLayers {
-            dynamic_default: self.directory.image.configs(&ConfigResource::default_broker()),
+            dynamic_default: self.metadata.image.configs(&ConfigResource::default_broker()),
             ..ConfigLayers::default()
         };
         let set = layers.dynamic_default.into_iter().flatten();
@@ -212,8 +211,8 @@ impl Describer<'_> {
         name: &str,
     ) -> Vec<DescribeConfigsResourceResult> {
         let resource = ConfigResource { kind, name: name.into() };
-        let own = self.directory.image.configs(&resource);
-        let layers = layers(self.directory, self.node, self.static_configs);
+        let own = self.metadata.image.configs(&resource);
+        let layers = layers(self.metadata, self.node, self.static_configs);
         let (catalogue, is_group) = match kind {
             ConfigResourceType::Group => (ConfigCatalogue::group(), true),
             _ => (ConfigCatalogue::client_metrics(), false),

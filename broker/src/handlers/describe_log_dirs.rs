@@ -13,17 +13,13 @@ use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use storage::Disk;
 
-use crate::core::BrokerCore;
-use crate::core::replicas::Partition;
+use crate::core::Broker;
+use crate::core::partition::Partition;
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
-    request: &DescribeLogDirsRequest,
-) -> DescribeLogDirsResponse {
+pub(super) fn handle(core: &Broker, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let partitions = core.replicas.online_partitions();
-    let dirs = core.replicas.describe_dirs();
+    let dirs = core.replicas.logs().describe_dirs();
     let asked_for = asked_partitions(request);
     let results = dirs.into_iter().enumerate().map(|(at, dir)| {
         if dir.is_offline {
@@ -61,9 +57,7 @@ fn asked_partitions(request: &DescribeLogDirsRequest) -> Option<BTreeSet<(&str, 
     Some(partitions.collect())
 }
 
-fn by_topic<'a, D: Disk>(
-    partitions: impl Iterator<Item = &'a Partition<D>>,
-) -> Vec<DescribeLogDirsTopic> {
+fn by_topic<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for partition in partitions {
         let name = &partition.id().topic_partition;

@@ -12,12 +12,11 @@ use protocol::messages::describe_producers_response::{
 };
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use protocol::{ErrorCode, TopicPartition, Uuid};
-use storage::Disk;
 
-use crate::core::BrokerCore;
+use crate::core::Broker;
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     request: &DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     // A partition is told once, however often it is named: its answer may be a million times larger
@@ -40,7 +39,7 @@ pub(super) fn handle<D: Disk>(
     DescribeProducersResponse { topics: topics.collect(), ..DescribeProducersResponse::default() }
 }
 
-fn describe<D: Disk>(core: &BrokerCore<D>, name: &TopicPartition) -> PartitionResponse {
+fn describe(core: &Broker, name: &TopicPartition) -> PartitionResponse {
     if !super::create_topics::is_valid_name(&name.topic) {
         let message = "this cannot be a topic's name".to_owned();
         return refused(name, ErrorCode::InvalidTopicException, Some(message));
@@ -49,7 +48,7 @@ fn describe<D: Disk>(core: &BrokerCore<D>, name: &TopicPartition) -> PartitionRe
         Ok(partition) => partition,
         Err(missing) => {
             // Kafka has words for a missing topic, and none for a missing partition.
-            let is_topic = core.directory().image.topic_by_name(&name.topic).is_none();
+            let is_topic = core.metadata().image.topic_by_name(&name.topic).is_none();
             let message = is_topic.then(|| format!("there is no topic {}", name.topic));
             return refused(name, missing.code(), message);
         }

@@ -16,31 +16,30 @@ use protocol::messages::describe_topic_partitions_response::{
 };
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use protocol::{ErrorCode, NodeId};
-use storage::Disk;
 
 use super::operations;
-use crate::core::directory::Directory;
 use crate::core::internal_topics::INTERNAL_TOPICS;
-use crate::core::{BrokerCore, CallContext};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::{Broker, CallContext};
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     if request.topics.iter().any(|topic| topic.name.is_empty()) {
         return all_refused(request, ErrorCode::UnknownServerError);
     }
-    let directory = core.directory();
+    let metadata = core.metadata();
     let from = request.cursor.as_ref();
     if from.is_some_and(|cursor| !is_cursor_of(request, cursor)) {
         return all_refused(request, ErrorCode::InvalidRequest);
     }
     let limit = request.response_partition_limit.min(core.config.max_request_partitions).max(1);
     let is_all = request.topics.is_empty();
-    let names = wanted_names(&directory, request, from);
+    let names = wanted_names(&metadata, request, from);
     let mut page = Page {
-        directory: &directory,
+        metadata: &metadata,
         listener: &context.listener,
         left: usize::try_from(limit).unwrap_or(1),
         response: DescribeTopicPartitionsResponse::default(),
@@ -50,7 +49,7 @@ pub(super) fn handle<D: Disk>(
             Some(cursor) if cursor.topic_name == name => cursor.partition_index,
             _ => 0,
         };
-        let is_full = match directory.image.topic_by_name(&name) {
+        let is_full = match metadata.image.topic_by_name(&name) {
             _ if page.left == 0 => page.end_at(&name, 0),
             Some(topic) => page.add(topic, first),
             None if is_all => false,
@@ -71,14 +70,14 @@ fn is_cursor_of(request: &DescribeTopicPartitionsRequest, cursor: &AskedCursor) 
 
 /// The names to describe, in order, those before the cursor left out.
 fn wanted_names(
-    directory: &Directory,
+    metadata: &MetadataCache,
     request: &DescribeTopicPartitionsRequest,
     from: Option<&AskedCursor>,
 ) -> BTreeSet<String> {
     let first = from.map_or("", |cursor| cursor.topic_name.as_str());
     let is_due = |name: &String| name.as_str() >= first;
     if request.topics.is_empty() {
-        let all = directory.image.topics_by_name().map(|topic| topic.name.to_string());
+        let all = metadata.image.topics_by_name().map(|topic| topic.name.to_string());
         all.filter(is_due).collect()
     } else {
         request.topics.iter().map(|topic| topic.name.clone()).filter(is_due).collect()
@@ -103,7 +102,7 @@ fn all_refused(
 
 /// A page being filled.
 struct Page<'a> {
-    directory: &'a Directory,
+    metadata: &'a MetadataCache,
     listener: &'a str,
     left: usize,
     response: DescribeTopicPartitionsResponse,
@@ -116,7 +115,7 @@ impl Page<'_> {
         let partitions: Vec<_> = rest
             .by_ref()
             .take(self.left)
-            .map(|(index, image)| describe(self.directory, self.listener, *index, image))
+            .map(|(index, image)| describe(self.metadata, self.listener, *index, image))
             .collect();
         self.left -= partitions.len();
         self.response.topics.push(DescribeTopicPartitionsResponseTopic {
@@ -161,14 +160,14 @@ impl Page<'_> {
 }
 
 fn describe(
-    directory: &Directory,
+    metadata: &MetadataCache,
     listener: &str,
     index: i32,
     image: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect::<Vec<i32>>();
-    let is_reachable = |node: NodeId| directory.endpoint(node, listener).is_some();
-    let is_offline = |replica: &NodeId| directory.is_offline(*replica, image, listener);
+    let is_reachable = |node: NodeId| metadata.endpoint(node, listener).is_some();
+    let is_offline = |replica: &NodeId| metadata.is_offline(*replica, image, listener);
     let offline = image.replicas.iter().copied().filter(is_offline);
     DescribeTopicPartitionsResponsePartition {
         partition_index: index,

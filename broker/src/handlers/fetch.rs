@@ -20,12 +20,11 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{BrokerEpoch, ErrorCode, Message, NodeId, Records};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey};
 use replication::partition::{FetchIsolation, FetchReader};
-use storage::Disk;
 
-use crate::core::directory::Directory;
-use crate::core::quotas::{Meter, held_back};
-use crate::core::replicas::{FetchParams, FetchResult};
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::quotas::{Meter, throttled};
+use crate::core::replica_manager::{FetchParams, FetchResult};
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// What a frame's size takes, which Kafka counts too.
 const SIZE_PREFIX_BYTES: usize = 4;
@@ -38,8 +37,8 @@ const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The last version that knows no storage error.
 const LAST_WITHOUT_STORAGE_ERROR: i16 = 5;
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: FetchRequest,
     reply: Responder,
@@ -64,7 +63,7 @@ pub(super) fn handle<D: Disk>(
     // Followers are held back by no client's quota.
     let meter = context.meter.clone().filter(|_| !is_follower);
     if let Some(meter) = &meter {
-        params.max_bytes = params.max_bytes.min(core.quotas.most_fetched(meter));
+        params.max_bytes = params.max_bytes.min(core.quotas.max_fetch_bytes(meter));
     }
     // A follower knows the endpoints from the metadata; who leads is told to it as to a consumer.
     let hints_for =
@@ -149,8 +148,8 @@ fn all_refused(request: FetchRequest, version: i16, error: ErrorCode) -> FetchRe
 
 /// Closes the session's part and builds the answer; `hints_for` names the listener whose endpoints the
 /// answer may give.
-fn close<D: Disk>(
-    core: &BrokerCore<D>,
+fn close(
+    core: &Broker,
     mut context: FetchContext,
     mut results: Vec<FetchResult>,
     version: i16,
@@ -165,13 +164,13 @@ fn close<D: Disk>(
         }
     }
     let responses = by_topic(results, version);
-    let directory = core.directory();
+    let metadata = core.metadata();
     FetchResponse {
         error_code: session.error_code,
         session_id: session.session_id.get(),
         responses,
         node_endpoints: hints_for
-            .map(|listener| endpoints(&directory, listener, &leaders))
+            .map(|listener| endpoints(&metadata, listener, &leaders))
             .unwrap_or_default(),
         ..FetchResponse::default()
     }
@@ -190,8 +189,8 @@ fn by_topic(
 
 /// Counts the answer against the client's quotas, before its session knows of it. A client that is above them
 /// gets none of it, and its session goes on all the same (S08).
-fn hold_back<D: Disk>(
-    core: &BrokerCore<D>,
+fn hold_back(
+    core: &Broker,
     meter: &Meter,
     context: &FetchContext,
     results: &[FetchResult],
@@ -210,7 +209,7 @@ fn hold_back<D: Disk>(
         session_id: session.session_id.get(),
         ..FetchResponse::default()
     };
-    Some(held_back(response.into(), hold))
+    Some(throttled(response.into(), hold))
 }
 
 /// Whether anything follows a partition of the zero topic id.
@@ -286,12 +285,12 @@ fn partition_data(result: FetchResult, version: i16) -> PartitionData {
     data
 }
 
-fn endpoints(directory: &Directory, listener: &str, leaders: &[NodeId]) -> Vec<NodeEndpoint> {
+fn endpoints(metadata: &MetadataCache, listener: &str, leaders: &[NodeId]) -> Vec<NodeEndpoint> {
     leaders
         .iter()
         .filter_map(|leader| {
-            let (host, port) = directory.endpoint(*leader, listener)?;
-            let rack = directory.alive(*leader)?.rack.as_deref().map(str::to_owned);
+            let (host, port) = metadata.endpoint(*leader, listener)?;
+            let rack = metadata.alive(*leader)?.rack.as_deref().map(str::to_owned);
             Some(NodeEndpoint {
                 node_id: leader.get(),
                 host: host.to_string(),

@@ -15,12 +15,11 @@ use std::sync::Arc;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::{ErrorCode, NodeId};
-use storage::Disk;
 
 use super::create_topics::create_missing;
-use crate::core::directory::Directory;
 use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC, partition_of};
-use crate::core::{BrokerCore, CallContext, Responder};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::{Broker, CallContext, Responder};
 
 /// The first version that answers by key.
 const FIRST_BATCHED: i16 = 4;
@@ -28,14 +27,14 @@ const FIRST_BATCHED: i16 = 4;
 /// A broker, or why there is none.
 type Found = Result<(NodeId, Arc<str>, u16), ErrorCode>;
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: FindCoordinatorRequest,
     reply: Responder,
 ) {
-    let directory = core.directory();
-    let find = |key: &str| find(&directory, &context.listener, request.key_type, key);
+    let metadata = core.metadata();
+    let find = |key: &str| find(&metadata, &context.listener, request.key_type, key);
     let response = if context.api_version >= FIRST_BATCHED {
         let coordinators =
             request.coordinator_keys.iter().map(|key| by_key(key, find(key), request.key_type));
@@ -47,7 +46,7 @@ pub(super) fn handle<D: Disk>(
     let is_asked = context.api_version < FIRST_BATCHED || !request.coordinator_keys.is_empty();
     if is_asked
         && let Some(topic) = topic_of(request.key_type)
-        && directory.image.topic_by_name(topic).is_none()
+        && metadata.image.topic_by_name(topic).is_none()
     {
         create_missing(core, context, &[topic.to_owned()]);
     }
@@ -63,14 +62,14 @@ fn topic_of(key_type: i8) -> Option<&'static str> {
     }
 }
 
-fn find(directory: &Directory, listener: &str, key_type: i8, key: &str) -> Found {
+fn find(metadata: &MetadataCache, listener: &str, key_type: i8, key: &str) -> Found {
     let topic = topic_of(key_type).ok_or(ErrorCode::InvalidRequest)?;
     let unavailable = ErrorCode::CoordinatorNotAvailable;
-    let topic = directory.image.topic_by_name(topic).ok_or(unavailable)?;
+    let topic = metadata.image.topic_by_name(topic).ok_or(unavailable)?;
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = partition_of(key, count).ok_or(unavailable)?;
     let partition = topic.partitions.get(&index).ok_or(unavailable)?;
-    let (host, port) = directory.endpoint(partition.leader, listener).ok_or(unavailable)?;
+    let (host, port) = metadata.endpoint(partition.leader, listener).ok_or(unavailable)?;
     Ok((partition.leader, host, port))
 }
 

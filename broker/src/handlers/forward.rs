@@ -13,17 +13,16 @@
 use std::time::Duration;
 
 use protocol::{ErrorCode, RequestBody, ResponseBody};
-use storage::Disk;
 
 use super::no_answer;
 use crate::core::host::CallError;
-use crate::core::quotas::held_back;
-use crate::core::{BrokerCore, CallContext, Responder};
+use crate::core::quotas::throttled;
+use crate::core::{Broker, CallContext, Responder};
 
 /// Sends a request to the active controller; its answer, or one that says why there is none, goes to
 /// `reply`.
-pub(super) fn to_controller<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn to_controller(
+    core: &Broker,
     context: &CallContext,
     request: RequestBody,
     reply: Responder,
@@ -54,9 +53,9 @@ pub(super) fn to_controller<D: Disk>(
         };
         // The controller has counted what the client asks of it, and tells for how long it is held back.
         let hold = u64::try_from(response.throttle_time_ms()).unwrap_or(0);
-        reply(held_back(response, Duration::from_millis(hold)));
+        reply(throttled(response, Duration::from_millis(hold)));
     });
-    let client = Some(core.quotas.asking_client(context));
+    let client = Some(core.quotas.client_identity(context));
     core.host.controller.call(client, version, request, timeout, on_answer);
 }
 

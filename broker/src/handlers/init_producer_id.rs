@@ -13,16 +13,15 @@ use std::sync::Arc;
 use coordinator::transactions::{ProducerIdAndEpoch, TxnAnswer, TxnRequest};
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId};
-use storage::Disk;
 
-use crate::core::{BrokerCore, Responder};
+use crate::core::{Broker, Responder};
 
 const NONE: i16 = -1;
 /// The first version that knows PRODUCER_FENCED.
 const FIRST_WITH_FENCED: i16 = 4;
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     version: i16,
     request: &InitProducerIdRequest,
     reply: Responder,
@@ -47,8 +46,8 @@ pub(super) fn handle<D: Disk>(
     core.producer_ids.next(core.node, core.lifecycle.epoch(), on_id);
 }
 
-fn transactional<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn transactional(
+    core: &Arc<Broker>,
     version: i16,
     id: &str,
     request: &InitProducerIdRequest,

@@ -8,9 +8,8 @@ use controller::ConfigResourceType;
 use protocol::ErrorCode;
 use protocol::messages::list_config_resources_response::ConfigResource;
 use protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-use storage::Disk;
 
-use crate::core::{BrokerCore, CallContext};
+use crate::core::{Broker, CallContext};
 
 /// In the order of the answer.
 const ALL: [ConfigResourceType; 5] = [
@@ -21,8 +20,8 @@ const ALL: [ConfigResourceType; 5] = [
     ConfigResourceType::Topic,
 ];
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
@@ -60,8 +59,8 @@ fn wanted_types(version: i16, asked: &[i8]) -> Result<Vec<ConfigResourceType>, E
     Ok(ALL.into_iter().filter(is_wanted).collect())
 }
 
-fn names<D: Disk>(core: &BrokerCore<D>, listener: &str, kind: ConfigResourceType) -> Vec<String> {
-    let image = &core.directory().image;
+fn names(core: &Broker, listener: &str, kind: ConfigResourceType) -> Vec<String> {
+    let image = &core.metadata().image;
     match kind {
         ConfigResourceType::Topic => {
             image.topics_by_name().map(|topic| topic.name.to_string()).collect()

@@ -15,16 +15,15 @@ use protocol::messages::list_offsets_response::{
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{ErrorCode, LeaderEpoch, TopicPartition};
 use replication::partition::FetchIsolation;
-use storage::Disk;
 
-use crate::core::replicas::{OffsetAnswer, OffsetQuery, special};
-use crate::core::{BrokerCore, CallContext};
+use crate::core::replica_manager::{OffsetQuery, OffsetResult, special};
+use crate::core::{Broker, CallContext};
 
 /// The replica id of a debugging consumer, which any replica answers (F07).
 const DEBUGGING_REPLICA: i32 = -2;
 
-pub(super) fn handle<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn handle(
+    core: &Broker,
     context: &CallContext,
     request: &ListOffsetsRequest,
 ) -> ListOffsetsResponse {
@@ -39,7 +38,7 @@ pub(super) fn handle<D: Disk>(
             let answer = if !repeated.contains(&key) {
                 look_up(core, version, request, &topic.name, wanted)
             } else if refused.insert(key) {
-                OffsetAnswer::refused(ErrorCode::InvalidRequest)
+                OffsetResult::refused(ErrorCode::InvalidRequest)
             } else {
                 return None;
             };
@@ -70,20 +69,20 @@ fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
     repeated
 }
 
-fn look_up<D: Disk>(
-    core: &BrokerCore<D>,
+fn look_up(
+    core: &Broker,
     version: i16,
     request: &ListOffsetsRequest,
     topic: &str,
     wanted: &ListOffsetsPartition,
-) -> OffsetAnswer {
+) -> OffsetResult {
     if !is_known_time(version, wanted.timestamp) {
-        return OffsetAnswer::refused(ErrorCode::UnsupportedVersion);
+        return OffsetResult::refused(ErrorCode::UnsupportedVersion);
     }
     let isolation = match (request.replica_id, request.isolation_level) {
         (-1, 0) => FetchIsolation::HighWatermark,
         (-1, 1) => FetchIsolation::TransactionCommitted,
-        (-1, _) => return OffsetAnswer::refused(ErrorCode::UnknownServerError),
+        (-1, _) => return OffsetResult::refused(ErrorCode::UnknownServerError),
         _ => FetchIsolation::LogEnd,
     };
     core.replicas.list_offset(&OffsetQuery {
@@ -110,7 +109,7 @@ fn is_known_time(version: i16, time: i64) -> bool {
 fn partition_response(
     version: i16,
     index: i32,
-    answer: OffsetAnswer,
+    answer: OffsetResult,
 ) -> ListOffsetsPartitionResponse {
     let error = match answer.error {
         ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,

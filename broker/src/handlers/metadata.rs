@@ -17,20 +17,19 @@ use protocol::messages::metadata_response::{
 };
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, NodeId};
-use storage::Disk;
 
 use super::operations;
-use crate::core::directory::Directory;
 use crate::core::internal_topics::INTERNAL_TOPICS;
-use crate::core::{BrokerCore, CallContext, Responder};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::{Broker, CallContext, Responder};
 
 /// The first version that takes topic ids.
 const FIRST_BY_ID: i16 = 12;
 /// The first version with an error at its top.
 const FIRST_WITH_ERROR: i16 = 13;
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: MetadataRequest,
     reply: Responder,
@@ -50,18 +49,14 @@ pub(super) fn handle<D: Disk>(
     {
         return super::answer(reply, all_refused(topics, version, ErrorCode::UnknownServerError));
     }
-    let directory = core.directory();
+    let metadata = core.metadata();
     let listener = context.listener.clone();
     let all = match &request.topics {
         None => true,
         Some(topics) => version == 0 && topics.is_empty(),
     };
     let mut topics: Vec<MetadataResponseTopic> = if all {
-        directory
-            .image
-            .topics_by_name()
-            .map(|topic| describe(&directory, topic, &listener))
-            .collect()
+        metadata.image.topics_by_name().map(|topic| describe(&metadata, topic, &listener)).collect()
     } else {
         let mut missing = Vec::new();
         let mut seen = BTreeSet::new();
@@ -69,7 +64,7 @@ pub(super) fn handle<D: Disk>(
         let wanted = wanted.filter(|topic| !by_id || !topic.topic_id.is_zero());
         let wanted = wanted.filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
         let topics =
-            wanted.map(|topic| look_up(&directory, topic, &listener, &mut missing)).collect();
+            wanted.map(|topic| look_up(&metadata, topic, &listener, &mut missing)).collect();
         if core.config.auto_create_topics && request.allow_auto_topic_creation {
             super::create_topics::create_missing(core, context, &missing);
         }
@@ -80,7 +75,7 @@ pub(super) fn handle<D: Disk>(
             topic.topic_authorized_operations = operations::TOPIC;
         }
     }
-    let mut response = respond(core, &directory, &listener, topics);
+    let mut response = respond(core, &metadata, &listener, topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
@@ -105,7 +100,7 @@ fn all_refused(
 }
 
 fn look_up(
-    directory: &Directory,
+    metadata: &MetadataCache,
     wanted: &MetadataRequestTopic,
     listener: &str,
     missing: &mut Vec<String>,
@@ -119,16 +114,16 @@ fn look_up(
     };
     if !wanted.topic_id.is_zero() {
         // The id decides, whatever name comes with it.
-        return match directory.image.topic(wanted.topic_id) {
-            Some(topic) => describe(directory, topic, listener),
+        return match metadata.image.topic(wanted.topic_id) {
+            Some(topic) => describe(metadata, topic, listener),
             None => refused(ErrorCode::UnknownTopicId, None),
         };
     }
     let Some(name) = &wanted.name else {
         return refused(ErrorCode::UnknownServerError, None);
     };
-    match directory.image.topic_by_name(name) {
-        Some(topic) => describe(directory, topic, listener),
+    match metadata.image.topic_by_name(name) {
+        Some(topic) => describe(metadata, topic, listener),
         None if !super::create_topics::is_valid_name(name) => {
             refused(ErrorCode::InvalidTopicException, Some(name.clone()))
         }
@@ -139,9 +134,9 @@ fn look_up(
     }
 }
 
-fn describe(directory: &Directory, topic: &TopicImage, listener: &str) -> MetadataResponseTopic {
+fn describe(metadata: &MetadataCache, topic: &TopicImage, listener: &str) -> MetadataResponseTopic {
     let partitions =
-        topic.partitions.iter().map(|(index, image)| partition(directory, *index, image, listener));
+        topic.partitions.iter().map(|(index, image)| partition(metadata, *index, image, listener));
     MetadataResponseTopic {
         error_code: 0,
         name: Some(topic.name.to_string()),
@@ -153,7 +148,7 @@ fn describe(directory: &Directory, topic: &TopicImage, listener: &str) -> Metada
 }
 
 fn partition(
-    directory: &Directory,
+    metadata: &MetadataCache,
     index: i32,
     image: &PartitionImage,
     listener: &str,
@@ -163,12 +158,12 @@ fn partition(
         .replicas
         .iter()
         .copied()
-        .filter(|replica| directory.is_offline(*replica, image, listener))
+        .filter(|replica| metadata.is_offline(*replica, image, listener))
         .collect();
-    let leader_alive = image.has_leader() && directory.alive(image.leader).is_some();
+    let leader_alive = image.has_leader() && metadata.alive(image.leader).is_some();
     let error = if !leader_alive {
         ErrorCode::LeaderNotAvailable
-    } else if directory.endpoint(image.leader, listener).is_none() {
+    } else if metadata.endpoint(image.leader, listener).is_none() {
         ErrorCode::ListenerNotFound
     } else {
         ErrorCode::None
@@ -185,13 +180,13 @@ fn partition(
     }
 }
 
-fn respond<D: Disk>(
-    core: &BrokerCore<D>,
-    directory: &Directory,
+fn respond(
+    core: &Broker,
+    metadata: &MetadataCache,
     listener: &str,
     topics: Vec<MetadataResponseTopic>,
 ) -> MetadataResponse {
-    let brokers: Vec<MetadataResponseBroker> = directory
+    let brokers: Vec<MetadataResponseBroker> = metadata
         .image
         .brokers()
         .filter(|broker| !broker.fenced)
@@ -216,7 +211,7 @@ fn respond<D: Disk>(
     }
 }
 
-fn controller_id<D: Disk>(core: &BrokerCore<D>, brokers: &[MetadataResponseBroker]) -> i32 {
+fn controller_id(core: &Broker, brokers: &[MetadataResponseBroker]) -> i32 {
     let own = core.node.get();
     let found = brokers.iter().find(|broker| broker.node_id == own).or(brokers.first());
     found.map_or(-1, |broker| broker.node_id)

@@ -20,6 +20,7 @@ mod list_config_resources;
 mod list_offsets;
 mod loggers;
 mod metadata;
+mod metering;
 mod no_answer;
 mod offset_for_leader_epoch;
 mod operations;
@@ -33,9 +34,8 @@ mod transactions;
 use std::sync::Arc;
 
 use protocol::{ApiKey, RequestBody, ResponseBody};
-use storage::Disk;
 
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The APIs that a broker's listeners serve; ApiVersions lists exactly these.
 pub const SERVED: &[ApiKey] = &[
@@ -98,13 +98,18 @@ fn answer(reply: Responder, response: impl Into<ResponseBody>) {
     reply(Outcome::Answer(response.into()));
 }
 
-/// Hands a request to its handler.
-pub(crate) fn dispatch<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    context: CallContext,
-    request: RequestBody,
-    reply: Responder,
-) {
+/// Handles one request from a client or another broker. `reply` may be called before this returns,
+/// or later from any thread.
+pub fn handle(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
+    if core.quotas.is_on() {
+        metering::dispatch_metered(core, context, request, reply);
+    } else {
+        dispatch(core, context, request, reply);
+    }
+}
+
+/// Routes a request to the handler for its API.
+fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
     match request {
         RequestBody::Produce(request) => produce::handle(core, &context, request, reply),
         RequestBody::Fetch(request) => fetch::handle(core, &context, request, reply),

@@ -16,13 +16,12 @@ use protocol::messages::produce_response::{
 };
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, NodeId, Records, TopicPartition, Uuid};
-use storage::Disk;
 
-use crate::core::directory::Directory;
 use crate::core::internal_topics::INTERNAL_TOPICS;
-use crate::core::quotas::{Meter, held_back};
-use crate::core::replicas::{ProduceEntry, ProduceOutcome};
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::quotas::{Meter, throttled};
+use crate::core::replica_manager::{ProduceEntry, ProduceOutcome};
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The first version that names topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
@@ -39,17 +38,17 @@ struct Place {
     refused: Option<ProduceOutcome>,
 }
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: ProduceRequest,
     reply: Responder,
 ) {
-    let directory = core.directory();
+    let metadata = core.metadata();
     let (version, acks) = (context.api_version, request.acks);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transactional_id = request.transactional_id.clone();
-    let (places, mut entries) = read(&directory, version, transactional_id.is_some(), request);
+    let (places, mut entries) = read(&metadata, version, transactional_id.is_some(), request);
     let listener = context.listener.clone();
     // From version 12 on the leader's question is what adds the partition.
     let raises_epoch = version >= verified::FIRST_ADDING_VERSION;
@@ -80,8 +79,8 @@ struct Write {
     meter: Option<Arc<Meter>>,
 }
 
-fn append<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn append(
+    core: &Arc<Broker>,
     write: Write,
     places: Vec<Place>,
     entries: Vec<ProduceEntry>,
@@ -103,9 +102,9 @@ fn append<D: Disk>(
                 (false, false) => Outcome::HeldBack(None, hold),
             });
         }
-        let directory = core_for_reply.directory();
-        let response = respond(&directory, &listener, version, places, outcomes);
-        reply(held_back(response.into(), hold));
+        let metadata = core_for_reply.metadata();
+        let response = respond(&metadata, &listener, version, places, outcomes);
+        reply(throttled(response.into(), hold));
     });
     let parked = core.replicas.append(acks, timeout, version, entries, on_done);
     // A write under way ends as usual when its client goes: only the answer has no taker. So it is
@@ -115,7 +114,7 @@ fn append<D: Disk>(
 
 /// Takes the request apart. A partition that comes twice is answered once, by its later batch (P04).
 fn read(
-    directory: &Directory,
+    metadata: &MetadataCache,
     version: i16,
     transactional: bool,
     request: ProduceRequest,
@@ -125,7 +124,7 @@ fn read(
     let mut batches: Vec<Option<Records>> = Vec::new();
     for topic in request.topic_data {
         let (name, id) = if version >= FIRST_TOPIC_ID_VERSION {
-            let name = directory.image.topic_name(topic.topic_id).map(|name| name.to_string());
+            let name = metadata.image.topic_name(topic.topic_id).map(|name| name.to_string());
             (name.unwrap_or_default(), topic.topic_id)
         } else {
             (topic.name, Uuid::ZERO)
@@ -149,7 +148,7 @@ fn read(
     }
     let mut entries = Vec::new();
     for (place, records) in places.iter_mut().zip(batches) {
-        match admit(directory, place, version >= FIRST_TOPIC_ID_VERSION, transactional, records) {
+        match admit(metadata, place, version >= FIRST_TOPIC_ID_VERSION, transactional, records) {
             Ok(entry) => entries.push(entry),
             Err(refused) => place.refused = Some(refused),
         }
@@ -158,7 +157,7 @@ fn read(
 }
 
 fn admit(
-    directory: &Directory,
+    metadata: &MetadataCache,
     place: &Place,
     by_id: bool,
     transactional: bool,
@@ -168,7 +167,7 @@ fn admit(
         return Err(ProduceOutcome::refused(ErrorCode::UnknownTopicId, None));
     }
     let exists = || {
-        let topic = directory.image.topic_by_name(&place.topic);
+        let topic = metadata.image.topic_by_name(&place.topic);
         topic.is_some_and(|topic| topic.partitions.contains_key(&place.partition))
     };
     // One that does not exist is answered as any other: it is UNKNOWN_TOPIC_OR_PARTITION.
@@ -214,7 +213,7 @@ fn merge(places: &[Place], appended: Vec<ProduceOutcome>) -> Vec<ProduceOutcome>
 }
 
 fn respond(
-    directory: &Directory,
+    metadata: &MetadataCache,
     listener: &str,
     version: i16,
     places: Vec<Place>,
@@ -247,7 +246,7 @@ fn respond(
     }
     ProduceResponse {
         responses,
-        node_endpoints: endpoints(directory, listener, &leaders),
+        node_endpoints: endpoints(metadata, listener, &leaders),
         ..ProduceResponse::default()
     }
 }
@@ -280,12 +279,12 @@ fn partition_response(index: i32, outcome: ProduceOutcome) -> PartitionProduceRe
     }
 }
 
-fn endpoints(directory: &Directory, listener: &str, leaders: &[NodeId]) -> Vec<NodeEndpoint> {
+fn endpoints(metadata: &MetadataCache, listener: &str, leaders: &[NodeId]) -> Vec<NodeEndpoint> {
     leaders
         .iter()
         .filter_map(|leader| {
-            let (host, port) = directory.endpoint(*leader, listener)?;
-            let rack = directory.alive(*leader)?.rack.as_deref().map(str::to_owned);
+            let (host, port) = metadata.endpoint(*leader, listener)?;
+            let rack = metadata.alive(*leader)?.rack.as_deref().map(str::to_owned);
             Some(NodeEndpoint {
                 node_id: leader.get(),
                 host: host.to_string(),

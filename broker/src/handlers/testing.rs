@@ -22,20 +22,21 @@ use protocol::{
 };
 use replication::time::{Instant, Now};
 use replication::trace::NoTrace;
-use storage::{Identity, RealDisk};
+use storage::{DynDisk, Identity, RealDisk};
 
 use controller::image::ConfigMap;
 
-use crate::core::groups::GroupConfig;
+use crate::core::coordinators::groups::GroupConfig;
+use crate::core::coordinators::transactions::TransactionSettings;
 use crate::core::host::{
-    AskingClient, CallError, Certificates, Clock, ControllerLink, ControllerReply, FetcherLink,
+    CallError, Certificates, ClientIdentity, Clock, ControllerLink, ControllerReply, FetcherLink,
     FollowedPartition, Host, PeerLink,
 };
 use crate::core::lifecycle::{BrokerLifecycle, LifecycleConfig};
-use crate::core::replicas::{OpenReplicas, ReplicaManager, ReplicaManagerConfig, open_dirs};
+use crate::core::log_manager::{OpenReplicas, open_dirs};
+use crate::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
 use crate::core::settings::StaticConfigs;
-use crate::core::transactions::TransactionSettings;
-use crate::core::{BrokerCore, CallContext, ClientGone, HandlerConfig, Outcome};
+use crate::core::{Broker, CallContext, ClientGone, HandlerConfig, Outcome};
 
 /// The listener that requests come in on.
 pub(crate) const LISTENER: &str = "PLAINTEXT";
@@ -49,7 +50,7 @@ pub(crate) struct Call {
     /// What is asked.
     pub request: RequestBody,
     /// For whom it is asked.
-    pub client: Option<AskingClient>,
+    pub client: Option<ClientIdentity>,
     /// How long the broker would wait.
     pub timeout: Duration,
     reply: ControllerReply,
@@ -74,7 +75,7 @@ struct FakeController(Mutex<Vec<Call>>);
 impl ControllerLink for FakeController {
     fn call(
         &self,
-        client: Option<AskingClient>,
+        client: Option<ClientIdentity>,
         version: i16,
         request: RequestBody,
         timeout: Duration,
@@ -183,7 +184,7 @@ pub(crate) type Placement<'a> = &'a [(i32, &'a [i32])];
 /// A broker whose world the test plays.
 pub(crate) struct TestBroker {
     /// The broker.
-    pub core: Arc<BrokerCore<RealDisk>>,
+    pub core: Arc<Broker>,
     controller: Arc<FakeController>,
     peers: Arc<FakePeers>,
     image: Mutex<ClusterImage>,
@@ -226,7 +227,7 @@ impl TestBroker {
             .collect();
         let replicas = open_replicas(dir.path().to_path_buf(), static_configs, host.clone());
         let lifecycle = BrokerLifecycle::new(lifecycle_config(), host.clone());
-        let core = BrokerCore::new("test-cluster".into(), config, host, replicas, lifecycle);
+        let core = Broker::new("test-cluster".into(), config, host, replicas, lifecycle);
         let broker = TestBroker { core, controller, peers, image: Mutex::default(), clock, dir };
         broker.apply(&[
             register(1, None, false),
@@ -315,7 +316,7 @@ impl TestBroker {
             let before = outcome.0.lock().replace(given);
             assert!(before.is_none(), "answered twice");
         });
-        self.core.handle(context, request.into(), reply);
+        crate::handlers::handle(&self.core, context, request.into(), reply);
         inbox
     }
 
@@ -423,11 +424,7 @@ fn register(id: i32, rack: Option<&str>, fenced: bool) -> MetadataRecord {
     .into()
 }
 
-fn open_replicas(
-    dir: PathBuf,
-    static_configs: StaticConfigs,
-    host: Host,
-) -> Arc<ReplicaManager<RealDisk>> {
+fn open_replicas(dir: PathBuf, static_configs: StaticConfigs, host: Host) -> Arc<ReplicaManager> {
     let hour = Duration::from_secs(3600);
     let config = ReplicaManagerConfig {
         replication_quota_window: Default::default(),
@@ -444,8 +441,9 @@ fn open_replicas(
         seed: 1,
     };
     let identity = Identity { cluster_id: "test-cluster".into(), node_id: NodeId(1) };
-    let dirs = open_dirs(&RealDisk, &[dir], &identity, || Uuid([9; 16])).unwrap();
-    let open = OpenReplicas { disk: &RealDisk, dirs, recovery_threads: 1 };
+    let disk = DynDisk::new(RealDisk);
+    let dirs = open_dirs(&disk, &[dir], &identity, || Uuid([9; 16])).unwrap();
+    let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };
     ReplicaManager::open(open, config, host).unwrap()
 }
 

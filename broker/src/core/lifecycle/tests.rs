@@ -1,4 +1,4 @@
-//! The lifecycle against a controller that the test plays (C02, C03).
+//! Tests of controlled shutdown (C03) against a mock controller.
 
 use std::time::Duration;
 
@@ -25,14 +25,14 @@ impl FetcherLink for NoFetchers {
     fn change(&self, _stop: Vec<TopicIdPartition>, _start: Vec<FollowedPartition>) {}
 }
 
-/// Keeps the questions and how to answer them.
+/// Records requests and their callbacks.
 #[derive(Default)]
-struct Asked(Mutex<Vec<(RequestBody, ControllerReply)>>);
+struct MockController(Mutex<Vec<(RequestBody, ControllerReply)>>);
 
-impl ControllerLink for Asked {
+impl ControllerLink for MockController {
     fn call(
         &self,
-        _client: Option<crate::core::host::AskingClient>,
+        _client: Option<crate::core::host::ClientIdentity>,
         _version: i16,
         request: RequestBody,
         _: Duration,
@@ -42,17 +42,17 @@ impl ControllerLink for Asked {
     }
 }
 
-impl Asked {
+impl MockController {
     fn take(&self) -> (RequestBody, ControllerReply) {
-        self.0.lock().pop().expect("a question")
+        self.0.lock().pop().expect("a pending request")
     }
 }
 
-fn lifecycle() -> (Arc<BrokerLifecycle>, Arc<Asked>) {
-    let asked = Arc::new(Asked::default());
+fn lifecycle() -> (Arc<BrokerLifecycle>, Arc<MockController>) {
+    let controller = Arc::new(MockController::default());
     let host = Host {
         clock: Arc::new(FixedClock),
-        controller: asked.clone(),
+        controller: controller.clone(),
         peers: Arc::new(NoPeers),
         fetchers: Arc::new(NoFetchers),
         certificates: Arc::new(NoCertificates),
@@ -71,36 +71,36 @@ fn lifecycle() -> (Arc<BrokerLifecycle>, Arc<Asked>) {
         session_timeout: Duration::from_secs(9),
         previous_broker_epoch: BrokerEpoch::NONE,
     };
-    (BrokerLifecycle::new(config, host), asked)
+    (BrokerLifecycle::new(config, host), controller)
 }
 
 fn heartbeat(request: RequestBody) -> BrokerHeartbeatRequest {
     match request {
         RequestBody::BrokerHeartbeat(request) => request,
-        other => panic!("no heartbeat: {other:?}"),
+        other => panic!("expected a heartbeat, got {other:?}"),
     }
 }
 
 #[test]
-fn c03_a_stop_does_not_wait_for_the_answer_to_an_earlier_heartbeat() {
-    let (lifecycle, asked) = lifecycle();
+fn c03_shutdown_does_not_wait_for_an_in_flight_heartbeat() {
+    let (lifecycle, controller) = lifecycle();
     let tick = || lifecycle.on_tick(FixedClock.now());
     tick();
     let registered = BrokerRegistrationResponse { broker_epoch: 5, ..Default::default() };
-    asked.take().1(Ok(registered.into()));
+    controller.take().1(Ok(registered.into()));
     lifecycle.on_metadata(Offset(5));
     tick();
-    let (earlier, answer_earlier) = asked.take();
+    let (earlier, reply_to_earlier) = controller.take();
     assert!(!heartbeat(earlier).want_shut_down);
 
-    // Its controller is silent, perhaps gone for good.
+    // The controller has not responded and may be down.
     lifecycle.begin_stop();
     tick();
-    let (stopping, answer) = asked.take();
+    let (stopping, reply) = controller.take();
     assert!(heartbeat(stopping).want_shut_down);
-    answer_earlier(Ok(BrokerHeartbeatResponse::default().into()));
+    reply_to_earlier(Ok(BrokerHeartbeatResponse::default().into()));
     assert_eq!(lifecycle.state(), LifecycleState::Stopping);
-    let leave = BrokerHeartbeatResponse { should_shut_down: true, ..Default::default() };
-    answer(Ok(leave.into()));
+    let approval = BrokerHeartbeatResponse { should_shut_down: true, ..Default::default() };
+    reply(Ok(approval.into()));
     assert_eq!(lifecycle.state(), LifecycleState::Stopped);
 }

@@ -1,23 +1,23 @@
-//! Client quotas in force at this broker (KIP-13, KIP-55, KIP-124, KIP-219): what each client used lately, and for how
-//! long one that is above its quota is held back.
+//! Client quota enforcement (KIP-13, KIP-55, KIP-124, KIP-219).
 //!
-//! | key | counted | when above |
+//! | quota | measures | when exceeded |
 //! |---|---|---|
-//! | `producer_byte_rate` | bytes of Produce requests | written all the same, then held back |
-//! | `consumer_byte_rate` | bytes of consumers' Fetch answers | answered empty, not counted, held back |
-//! | `request_percentage` | time of handlers, in percent of a thread | answered (a Fetch empty), held back for at most a window |
-//! | `connection_creation_rate` | connections from an address (KIP-612) | not counted, and closed after at most a window |
+//! | `producer_byte_rate` | Produce request bytes | the write proceeds and the client is throttled |
+//! | `consumer_byte_rate` | consumer Fetch response bytes | empty response, not charged; throttled |
+//! | `request_percentage` | handler time, as a percentage of one thread | throttled for at most one window; a Fetch returns nothing |
+//! | `connection_creation_rate` | connections per address (KIP-612) | not charged; closed after at most one window |
 //!
-//! To be held back is to be answered at once, with the time in the answer, and not to be heard for so long: the
-//! network reads nothing of the connection. Followers and WriteTxnMarkers are held back by none of these, and acks=0
-//! not by the time of handlers. Without authentication every client is the user `ANONYMOUS`. The controller keeps one
-//! more, `controller_mutation_rate` (`controller/src/state/mutations.rs`): what it says of it is done here.
+//! A throttled client gets its response immediately, with the throttle time set, and its connection
+//! is then muted for that time. Follower fetches and WriteTxnMarkers are exempt, and acks=0 is
+//! exempt from `request_percentage`. Unauthenticated clients are the user `ANONYMOUS`. The
+//! controller measures `controller_mutation_rate`, and the broker applies the throttle time that it
+//! returns.
 //!
-//! Different from Kafka: a client without a quota is not measured, so one that gets a quota starts at nothing; the time
-//! of sending an answer does not count, as no thread is kept by it. What a client asks of the controller is counted
-//! here alone.
+//! Differences from Kafka: clients without a quota are not measured, so a new quota starts from
+//! zero usage. Time spent sending a response is not charged, because it occupies no thread.
+//! Forwarded requests are charged only on the broker.
 //!
-//! Without quotas a request costs one look at a flag.
+//! With no quotas configured, the cost per request is one atomic load.
 
 mod sensors;
 
@@ -30,19 +30,21 @@ use controller::ImageDelta;
 use controller::image::ClientQuotas;
 use controller::image::quota::{Counted, QuotaLimits};
 use parking_lot::{Mutex, RwLock};
-use protocol::{RequestBody, ResponseBody};
+use protocol::ResponseBody;
 use replication::quota::QuotaWindow;
 use replication::time::Instant;
-use storage::Disk;
 
-use super::host::AskingClient;
-use super::{BrokerCore, CallContext, Outcome, Responder};
+use super::host::ClientIdentity;
+use super::{CallContext, Outcome};
 use sensors::Sensors;
 
-/// Who everybody is that did not say.
+#[doc(hidden)]
+pub use crate::core::compat::quota_names::*;
+
+/// The principal of unauthenticated clients.
 const ANONYMOUS: &str = "ANONYMOUS";
 
-/// What a quota limits.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Produced,
@@ -65,21 +67,21 @@ impl Kind {
 }
 
 #[derive(Debug, Default)]
-struct OfKind {
+struct KindQuotas {
     limits: RwLock<Arc<QuotaLimits>>,
     sensors: Mutex<Sensors>,
 }
 
-/// The quotas of a broker.
-#[derive(Debug)]
+/// A broker's client quotas and usage. Clones share state.
+#[derive(Clone, Debug)]
 pub struct QuotaManager {
     window: QuotaWindow,
-    is_on: AtomicBool,
-    kinds: [OfKind; 4],
+    is_on: Arc<AtomicBool>,
+    kinds: Arc<[KindQuotas; 4]>,
     user: Arc<str>,
 }
 
-/// One request while there are quotas: whose it is, and how long its handler takes.
+/// The client, size and handler time of one metered request.
 #[derive(Debug)]
 pub struct Meter {
     user: Arc<str>,
@@ -93,7 +95,7 @@ pub struct Meter {
 const STILL_RUNNING: u64 = u64::MAX;
 
 impl Meter {
-    fn stop(&self, now: Instant) {
+    pub(crate) fn stop(&self, now: Instant) {
         let nanos = now.since(self.started).as_nanos() as u64;
         self.handled.store(nanos, Ordering::Relaxed);
     }
@@ -107,14 +109,9 @@ impl Meter {
 }
 
 impl QuotaManager {
-    /// One without quotas.
+    /// Creates a manager with no quotas.
     pub fn new(window: QuotaWindow) -> Self {
-        Self {
-            window,
-            is_on: AtomicBool::new(false),
-            kinds: Default::default(),
-            user: ANONYMOUS.into(),
-        }
+        Self { window, is_on: Arc::default(), kinds: Default::default(), user: ANONYMOUS.into() }
     }
 
     /// Whether any client has a quota.
@@ -122,7 +119,7 @@ impl QuotaManager {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Takes over what changed in the metadata.
+    /// Applies quota changes from the metadata.
     pub fn on_metadata(&self, quotas: &ClientQuotas, delta: &ImageDelta) {
         if !delta.quotas_changed {
             return;
@@ -130,24 +127,24 @@ impl QuotaManager {
         let mut is_on = false;
         for kind in Kind::ALL {
             let limits = QuotaLimits::of(quotas, kind.key());
-            // Connections are counted where they are made, not by their requests.
+            // The connection quota is enforced on accept and needs no request metering.
             is_on |= kind != Kind::Connections && !limits.is_empty();
             *self.of(kind).limits.write() = Arc::new(limits);
         }
         self.is_on.store(is_on, Ordering::Relaxed);
     }
 
-    /// Who asks, for the controller, which keeps a quota of its own (KIP-599).
-    pub fn asking_client(&self, context: &CallContext) -> AskingClient {
+    /// Identifies the client to the controller, which enforces the mutation quota (KIP-599).
+    pub fn client_identity(&self, context: &CallContext) -> ClientIdentity {
         let client_id = context.client_id.clone().unwrap_or_default();
-        AskingClient { user: Arc::clone(&self.user), client_id }
+        ClientIdentity { user: Arc::clone(&self.user), client_id }
     }
 
-    fn of(&self, kind: Kind) -> &OfKind {
+    fn of(&self, kind: Kind) -> &KindQuotas {
         &self.kinds[kind as usize]
     }
 
-    fn meter(&self, context: &CallContext, now: Instant) -> Meter {
+    pub(crate) fn meter(&self, context: &CallContext, now: Instant) -> Meter {
         Meter {
             user: Arc::clone(&self.user),
             client_id: context.client_id.as_deref().unwrap_or_default().into(),
@@ -157,113 +154,72 @@ impl QuotaManager {
         }
     }
 
-    /// Counts what was used, and tells for how long its client is held back.
+    /// Records usage and returns the throttle time.
     fn charge(&self, kind: Kind, meter: &Meter, amount: f64, now: Instant) -> Duration {
-        let of_kind = self.of(kind);
-        let limits = Arc::clone(&of_kind.limits.read());
+        let quotas = self.of(kind);
+        let limits = Arc::clone(&quotas.limits.read());
         let Some((quota, counted)) = limits.find(&meter.user, &meter.client_id) else {
             return Duration::ZERO;
         };
-        of_kind.sensors.lock().record(&self.window, counted, amount, now).excess(quota)
+        quotas.sensors.lock().record(&self.window, counted, amount, now).excess(quota)
     }
 
-    fn charge_handler(&self, meter: &Meter, now: Instant) -> Duration {
+    pub(crate) fn charge_handler(&self, meter: &Meter, now: Instant) -> Duration {
         let percent_seconds = meter.handler_time(now).as_secs_f64() * 100.0;
-        let hold = self.charge(Kind::HandlerTime, meter, percent_seconds, now);
-        hold.min(self.window.length)
+        let throttle = self.charge(Kind::HandlerTime, meter, percent_seconds, now);
+        throttle.min(self.window.length)
     }
 
-    /// A Produce request is done with.
+    /// Charges a completed Produce request and returns the throttle time.
     pub fn on_produced(&self, meter: &Meter, acks: i16, now: Instant) -> Duration {
-        let hold = self.charge(Kind::Produced, meter, meter.request_bytes as f64, now);
-        if acks == 0 { hold } else { hold.max(self.charge_handler(meter, now)) }
+        let throttle = self.charge(Kind::Produced, meter, meter.request_bytes as f64, now);
+        if acks == 0 { throttle } else { throttle.max(self.charge_handler(meter, now)) }
     }
 
-    /// A consumer's Fetch would be answered with so many bytes. If it is held back it is to be answered
-    /// empty, and the bytes do not count.
+    /// Charges a consumer's Fetch response and returns the throttle time. If that is not zero, the
+    /// bytes are refunded and the caller must send an empty response.
     pub fn on_fetched(&self, meter: &Meter, bytes: usize, now: Instant) -> Duration {
         let by_handler = self.charge_handler(meter, now);
         let by_bytes = self.charge(Kind::Fetched, meter, bytes as f64, now);
-        let hold = by_handler.max(by_bytes);
-        if !hold.is_zero() {
+        let throttle = by_handler.max(by_bytes);
+        if !throttle.is_zero() {
             self.charge(Kind::Fetched, meter, -(bytes as f64), now);
         }
-        hold
+        throttle
     }
 
-    /// A connection from this address; for how long it is left alone before it is closed, if it is one too many.
+    /// Charges a new connection. Returns zero to accept it, or the delay before closing it.
     pub fn on_connection(&self, address: IpAddr, now: impl FnOnce() -> Instant) -> Duration {
-        let of_kind = self.of(Kind::Connections);
-        let Some(quota) = of_kind.limits.read().find_address(address) else {
+        let quotas = self.of(Kind::Connections);
+        let Some(quota) = quotas.limits.read().find_address(address) else {
             return Duration::ZERO;
         };
         let (now, counted) =
             (now(), Counted { user: None, client_id: Some(address.to_string().into()) });
-        let mut sensors = of_kind.sensors.lock();
+        let mut sensors = quotas.sensors.lock();
         let measured = sensors.record(&self.window, counted.clone(), 1.0, now);
-        let hold = measured.excess(quota).min(self.window.length);
-        if !hold.is_zero() {
+        let throttle = measured.excess(quota).min(self.window.length);
+        if !throttle.is_zero() {
             sensors.record(&self.window, counted, -1.0, now);
         }
-        hold
+        throttle
     }
 
-    /// The most bytes that a Fetch may ask for: more would never come through.
-    pub fn most_fetched(&self, meter: &Meter) -> i32 {
+    /// The largest Fetch response that the client's quota could ever admit.
+    pub fn max_fetch_bytes(&self, meter: &Meter) -> i32 {
         let limits = Arc::clone(&self.of(Kind::Fetched).limits.read());
         let limit = limits.find(&meter.user, &meter.client_id);
         limit.map_or(i32::MAX, |(quota, _)| self.window.most_at_once(quota) as i32)
     }
 }
 
-/// How a request ends that is answered, and held back for `hold` if that is any time.
-pub fn held_back(mut response: ResponseBody, hold: Duration) -> Outcome {
-    if hold.is_zero() {
+/// The outcome that sends `response` and, unless the duration is zero, throttles the client.
+pub fn throttled(mut response: ResponseBody, throttle: Duration) -> Outcome {
+    if throttle.is_zero() {
         return Outcome::Answer(response);
     }
-    response.set_throttle_time_ms(i32::try_from(hold.as_millis()).unwrap_or(i32::MAX));
-    Outcome::HeldBack(Some(response), hold)
-}
-
-/// Markers of transactions are not held back: they end what other clients wait for. The other requests of brokers
-/// are counted as a client's, but for a follower's Fetch.
-fn is_exempt(request: &RequestBody) -> bool {
-    matches!(request, RequestBody::WriteTxnMarkers(_))
-}
-
-/// Hands a request to its handler and counts it. Produce and Fetch, which are counted by more than their
-/// handlers' time, do that themselves with the context's meter.
-pub(super) fn dispatch_metered<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    mut context: CallContext,
-    request: RequestBody,
-    reply: Responder,
-) {
-    if is_exempt(&request) {
-        return crate::handlers::dispatch(core, context, request, reply);
-    }
-    let meter = Arc::new(core.quotas.meter(&context, core.host.clock.now().monotonic));
-    let reply = match &request {
-        RequestBody::Produce(_) | RequestBody::Fetch(_) => reply,
-        _ => {
-            let (core, meter) = (Arc::clone(core), Arc::clone(&meter));
-            let charge = move |outcome| match outcome {
-                Outcome::Answer(response) => {
-                    let now = core.host.clock.now().monotonic;
-                    reply(held_back(response, core.quotas.charge_handler(&meter, now)));
-                }
-                Outcome::HeldBack(Some(response), hold) => {
-                    let now = core.host.clock.now().monotonic;
-                    reply(held_back(response, hold.max(core.quotas.charge_handler(&meter, now))));
-                }
-                other => reply(other),
-            };
-            Box::new(charge)
-        }
-    };
-    context.meter = Some(Arc::clone(&meter));
-    crate::handlers::dispatch(core, context, request, reply);
-    meter.stop(core.host.clock.now().monotonic);
+    response.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
+    Outcome::HeldBack(Some(response), throttle)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! The rates of clients that have a quota. A rate of which nothing counts any more is as good as none and is
-//! dropped; and however many client ids a hostile client makes up, those kept are bounded: beyond the bound the
-//! one that was used longest ago makes way, whose client then starts at nothing.
+//! Per-client rate sensors. Expired sensors are dropped, and memory stays bounded however many
+//! client ids are used: at the limit, the least recently used sensor is evicted and its usage
+//! resets.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use controller::image::quota::Counted;
 use replication::quota::{Measured, QuotaWindow, Rate};
 use replication::time::Instant;
 
-/// What a client costs beside its name, in bytes, about.
-const COST: usize = 512;
-/// The most that all clients may cost, in bytes.
-const MOST: usize = 32 << 20;
+/// Approximate size of a sensor, excluding its names.
+const SENSOR_OVERHEAD_BYTES: usize = 512;
+/// Memory limit for all sensors.
+const MAX_TOTAL_BYTES: usize = 32 << 20;
 
 #[derive(Debug)]
 struct Sensor {
@@ -23,14 +23,14 @@ struct Sensor {
 #[derive(Debug, Default)]
 pub(super) struct Sensors {
     by_client: BTreeMap<Counted, Sensor>,
-    /// Who was used when: the first is the longest idle.
+    /// Clients from least to most recently used.
     by_use: BTreeMap<u64, Counted>,
     uses: u64,
     cost: usize,
 }
 
 impl Sensors {
-    /// Counts `amount` and tells the rate then.
+    /// Records `amount` and returns the resulting rate.
     pub(super) fn record(
         &mut self,
         window: &QuotaWindow,
@@ -50,18 +50,19 @@ impl Sensors {
         sensor.rate.record(window, amount, now);
         let measured = sensor.rate.measure(window, now);
         self.by_use.insert(used, client);
-        self.make_room(window, now);
+        self.evict(window, now);
         measured
     }
 
-    /// Drops the longest idle while they are over or too many; the last one used stays.
-    fn make_room(&mut self, window: &QuotaWindow, now: Instant) {
+    /// Evicts the oldest sensors while they are expired or memory is over the limit. Always keeps
+    /// the newest.
+    fn evict(&mut self, window: &QuotaWindow, now: Instant) {
         while self.by_use.len() > 1
             && let Some((used, client)) = self.by_use.first_key_value()
         {
             let is_over =
                 self.by_client.get(client).is_none_or(|sensor| sensor.rate.is_over(window, now));
-            if !is_over && self.cost <= MOST {
+            if !is_over && self.cost <= MAX_TOTAL_BYTES {
                 return;
             }
             let used = *used;
@@ -75,7 +76,7 @@ impl Sensors {
 
 fn cost(client: &Counted) -> usize {
     let length = |name: &Option<std::sync::Arc<str>>| name.as_ref().map_or(0, |name| name.len());
-    COST + length(&client.user) + length(&client.client_id)
+    SENSOR_OVERHEAD_BYTES + length(&client.user) + length(&client.client_id)
 }
 
 #[cfg(test)]
@@ -93,27 +94,27 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_are_quiet_for_a_whole_window_are_forgotten() {
+    fn sensors_expire_after_an_idle_window() {
         let (mut sensors, window) = (Sensors::default(), QuotaWindow::default());
         for id in 0..100 {
             sensors.record(&window, client(&id.to_string()), 1.0, at(id));
         }
         assert_eq!(sensors.by_client.len(), 100);
         sensors.record(&window, client("0"), 1.0, at(11_049));
-        assert_eq!(sensors.by_client.len(), 51, "1 to 49 are over, 0 was used again");
+        assert_eq!(sensors.by_client.len(), 51, "1 to 49 expired; 0 was used again");
         sensors.record(&window, client("0"), 1.0, at(30_000));
         assert_eq!((sensors.by_client.len(), sensors.by_use.len()), (1, 1));
         assert_eq!(sensors.cost, cost(&client("0")));
     }
 
     #[test]
-    fn made_up_client_ids_take_bounded_room_and_the_last_used_are_kept() {
+    fn memory_is_bounded_by_lru_eviction() {
         let (mut sensors, window) = (Sensors::default(), QuotaWindow::default());
         let long = "x".repeat(32_000);
         for id in 0..3000 {
             sensors.record(&window, client(&format!("{id}{long}")), 1.0, at(0));
         }
-        assert!(sensors.cost <= MOST && sensors.by_client.len() < 1100);
+        assert!(sensors.cost <= MAX_TOTAL_BYTES && sensors.by_client.len() < 1100);
         assert_eq!(sensors.by_client.len(), sensors.by_use.len());
         assert!(sensors.by_client.contains_key(&client(&format!("2999{long}"))));
         assert!(!sensors.by_client.contains_key(&client(&format!("0{long}"))));

@@ -30,7 +30,7 @@ impl Describer<'_> {
         };
         let mut synonyms = Vec::new();
         if self.with_synonyms {
-            let behind = layers(self.directory, self.node, self.static_configs).broker_config(def);
+            let behind = layers(self.metadata, self.node, self.static_configs).broker_config(def);
             let own = set.iter().map(|(source, value)| (key, Some((*value).to_owned()), *source));
             let behind = behind.synonyms.into_iter();
             let behind = behind.map(|behind| (behind.name, behind.value, behind.source));

@@ -23,17 +23,16 @@ use protocol::messages::{
     ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use protocol::{ErrorCode, RequestBody, ResponseBody};
-use storage::Disk;
 
 use super::operations;
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The first version of OffsetFetch that names several groups.
 const FIRST_BATCHED_FETCH: i16 = 8;
 
 /// Hands a request to the coordinator. Only for the APIs in the table above.
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: RequestBody,
     reply: Responder,
@@ -88,8 +87,8 @@ struct Gather {
 }
 
 /// Asks for every part; `finish` gets the answers in the order of the parts.
-fn ask_all<D: Disk, P: TryFrom<ResponseBody>>(
-    core: &Arc<BrokerCore<D>>,
+fn ask_all<P: TryFrom<ResponseBody>>(
+    core: &Arc<Broker>,
     context: &CallContext,
     parts: Vec<(Option<i32>, RequestBody)>,
     finish: impl FnOnce(Vec<P>) + Send + 'static,
@@ -126,8 +125,8 @@ fn ask_all<D: Disk, P: TryFrom<ResponseBody>>(
 }
 
 /// Asks for each group at its own shard; `finish` gets the parts of the answer in the groups' order.
-fn ask_each<D: Disk, G, P: TryFrom<ResponseBody>>(
-    core: &Arc<BrokerCore<D>>,
+fn ask_each<G, P: TryFrom<ResponseBody>>(
+    core: &Arc<Broker>,
     context: &CallContext,
     groups: impl IntoIterator<Item = G>,
     id: fn(&G) -> &str,
@@ -141,8 +140,8 @@ fn ask_each<D: Disk, G, P: TryFrom<ResponseBody>>(
     ask_all(core, context, parts.collect(), finish);
 }
 
-fn fetch_offsets<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn fetch_offsets(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: OffsetFetchRequest,
     reply: Responder,
@@ -156,8 +155,8 @@ fn fetch_offsets<D: Disk>(
     });
 }
 
-fn describe<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn describe(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: DescribeGroupsRequest,
     reply: Responder,
@@ -174,8 +173,8 @@ fn describe<D: Disk>(
     ask_each(core, context, request.groups, String::as_str, part, finish);
 }
 
-fn describe_consumers<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn describe_consumers(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: ConsumerGroupDescribeRequest,
     reply: Responder,
@@ -197,8 +196,8 @@ fn allowed(asked: bool, error_code: i16) -> i32 {
     if asked && error_code == 0 { operations::GROUP } else { operations::NOT_ASKED }
 }
 
-fn delete<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn delete(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: DeleteGroupsRequest,
     reply: Responder,
@@ -215,12 +214,7 @@ fn delete<D: Disk>(
 
 /// All groups of all partitions; of a partition that is still being loaded nobody can say, so the
 /// whole answer is its error. One that was lost meanwhile is somebody else's to list.
-fn list<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    context: &CallContext,
-    request: &ListGroupsRequest,
-    reply: Responder,
-) {
+fn list(core: &Arc<Broker>, context: &CallContext, request: &ListGroupsRequest, reply: Responder) {
     let partitions = core.groups.partitions().into_iter();
     let parts = partitions.map(|index| (Some(index), request.clone().into()));
     ask_all(core, context, parts.collect(), |parts: Vec<ListGroupsResponse>| {

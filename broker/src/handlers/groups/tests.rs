@@ -13,9 +13,8 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, TopicPartition, Uuid};
 
-use crate::core::replicas::{ProduceEntry, ProduceOutcome};
+use crate::core::replica_manager::{ProduceEntry, ProduceOutcome};
 use crate::handlers::testing::{Inbox, TestBroker, answer_of, keyed_batch, log_end};
-use crate::host::drive::beat;
 
 const COMMIT_VERSION: i16 = 8;
 const FETCH_VERSION: i16 = 8;
@@ -257,17 +256,4 @@ fn a_tick_does_not_wait_for_a_group_that_is_long_at_work() {
     let mut next = None;
     broker.core.groups.while_busy(0, || next = broker.core.groups.on_tick());
     assert!(next.is_some(), "it is looked at again");
-}
-
-#[tokio::test]
-async fn heartbeats_do_not_wait_for_a_tick_that_is_long_at_work() {
-    let broker = TestBroker::new();
-    let (stop, stopped) = tokio::sync::watch::channel(false);
-    let beating = tokio::spawn(beat(broker.core.clone(), stopped));
-    // Nobody ticks: the tick is at work for ever.
-    while broker.calls().is_empty() {
-        tokio::task::yield_now().await;
-    }
-    stop.send(true).unwrap();
-    beating.await.unwrap();
 }

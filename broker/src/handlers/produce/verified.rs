@@ -10,23 +10,23 @@ use std::sync::Arc;
 use coordinator::transactions::{ProducerIdAndEpoch, TxnPartition};
 use protocol::ErrorCode;
 use replication::bugs::{self, Bug};
-use storage::Disk;
 
 use super::{Place, Write};
-use crate::core::replicas::{ProduceEntry, ProduceOutcome, Unverified};
-use crate::core::{BrokerCore, Responder};
+use crate::core::partition::PendingVerification;
+use crate::core::replica_manager::{ProduceEntry, ProduceOutcome};
+use crate::core::{Broker, Responder};
 
 /// The first version that adds partitions to the transaction by itself.
 pub(super) const FIRST_ADDING_VERSION: i16 = 12;
 /// The first version that knows TRANSACTION_ABORTABLE.
 const FIRST_ABORTABLE_VERSION: i16 = 11;
 
-pub(super) fn append<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn append(
+    core: &Arc<Broker>,
     id: &str,
     write: Write,
     (places, mut entries): (Vec<Place>, Vec<ProduceEntry>),
-    unverified: Vec<Option<Unverified>>,
+    unverified: Vec<Option<PendingVerification>>,
     reply: Responder,
 ) {
     let mut asked = Vec::new();
@@ -38,7 +38,7 @@ pub(super) fn append<D: Disk>(
             entry.guard = Some(needed.guard);
             asked.push((needed.partition.topic.to_string(), needed.partition.partition));
         } else {
-            core.replicas.settle_verification(entry, needed, ErrorCode::InvalidTxnState);
+            core.replicas.complete_verification(entry, needed, ErrorCode::InvalidTxnState);
         }
     }
     let Some((producer_id, epoch)) = producer else {
@@ -54,14 +54,14 @@ pub(super) fn append<D: Disk>(
             if let (Some(needed), Some(_)) = (needed, entry.guard) {
                 let key = (entry.partition.topic.to_string(), entry.partition.partition);
                 let verdict = verdict_on(&verdicts, &key);
-                then.replicas.settle_verification(entry, needed, verdict);
+                then.replicas.complete_verification(entry, needed, verdict);
             }
         }
         let (places, entries) = judge(write.version, &verdicts, places, entries);
         super::append(&then, write, places, entries, reply);
     });
     let producer = ProducerIdAndEpoch { id: producer_id, epoch };
-    core.transactions.ask_about(id, producer, asked, add, on_verdicts);
+    core.transactions.verify_partitions(id, producer, asked, add, on_verdicts);
 }
 
 /// What was not answered was not agreed to.

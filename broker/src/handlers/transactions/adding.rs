@@ -12,11 +12,10 @@ use protocol::messages::add_partitions_to_txn_response::{
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, ResponseBody};
-use storage::Disk;
 
 use super::{as_told, producer};
-use crate::core::directory::Directory;
-use crate::core::{BrokerCore, Outcome, Responder};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::{Broker, Outcome, Responder};
 
 /// The first version for leaders, with several transactions.
 const FIRST_BATCHED: i16 = 4;
@@ -36,8 +35,8 @@ struct Gather {
     reply: Option<Responder>,
 }
 
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn handle(
+    core: &Arc<Broker>,
     version: i16,
     request: AddPartitionsToTxnRequest,
     reply: Responder,
@@ -65,11 +64,7 @@ pub(super) fn handle<D: Disk>(
     ask(core, part, false, finish);
 }
 
-fn batched<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    request: AddPartitionsToTxnRequest,
-    reply: Responder,
-) {
+fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Responder) {
     if request.transactions.is_empty() {
         return reply(Outcome::Answer(AddPartitionsToTxnResponse::default().into()));
     }
@@ -110,14 +105,14 @@ fn batched<D: Disk>(
     }
 }
 
-fn ask<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+fn ask(
+    core: &Arc<Broker>,
     part: Part,
     raises_epoch: bool,
     finish: impl FnOnce(Vec<AddPartitionsToTxnTopicResult>) + Send + 'static,
 ) {
     let Part { id, producer, verify_only, topics } = part;
-    let partitions = match existing(&core.directory(), &topics) {
+    let partitions = match existing(&core.metadata(), &topics) {
         Ok(partitions) => partitions,
         Err(refused) => return finish(refused),
     };
@@ -141,7 +136,7 @@ fn ask<D: Disk>(
 /// Names are written out for each partition only when all exist: a long name costs its sender once, but would
 /// cost us as often as it has partitions.
 fn existing(
-    directory: &Directory,
+    metadata: &MetadataCache,
     topics: &[AddPartitionsToTxnTopic],
 ) -> Result<Vec<TxnPartition>, Vec<AddPartitionsToTxnTopicResult>> {
     let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -149,7 +144,7 @@ fn existing(
         named.entry(&topic.name).or_default().extend(&topic.partitions);
     }
     let exists = |name: &str, index: &i32| {
-        let topic = directory.image.topic_by_name(name);
+        let topic = metadata.image.topic_by_name(name);
         topic.is_some_and(|topic| topic.partitions.contains_key(index))
     };
     if named.iter().all(|(name, indexes)| indexes.iter().all(|index| exists(name, index))) {

@@ -12,15 +12,14 @@ use protocol::messages::{
     ListTransactionsResponse,
 };
 use protocol::{ErrorCode, ProducerId};
-use storage::Disk;
 
-use crate::core::BrokerCore;
+use crate::core::Broker;
 
 /// States that Kafka knows and no log ever holds: no transaction is in them.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(super) fn describe<D: Disk>(
-    core: &BrokerCore<D>,
+pub(super) fn describe(
+    core: &Broker,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     // Unlike Kafka, a transaction with partitions is told once however often it is named: its line may be
@@ -73,10 +72,7 @@ fn line_of(found: &Transaction) -> Described {
     }
 }
 
-pub(super) fn list<D: Disk>(
-    core: &BrokerCore<D>,
-    request: ListTransactionsRequest,
-) -> ListTransactionsResponse {
+pub(super) fn list(core: &Broker, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let state = |name: &String| TransactionState::ALL.into_iter().find(|of| of.name() == *name);
     let unknown = request
         .state_filters

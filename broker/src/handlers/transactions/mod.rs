@@ -23,9 +23,8 @@ use std::sync::Arc;
 use coordinator::transactions::{ProducerIdAndEpoch, TxnAnswer, TxnRequest};
 use protocol::messages::{EndTxnRequest, EndTxnResponse, WriteTxnMarkersRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
-use storage::Disk;
 
-use crate::core::{BrokerCore, Responder};
+use crate::core::{Broker, Responder};
 
 /// The first version of EndTxn that raises the epoch.
 const FIRST_RAISING_END: i16 = 5;
@@ -33,12 +32,7 @@ const FIRST_RAISING_END: i16 = 5;
 const FIRST_WITH_FENCED: i16 = 2;
 
 /// Takes the requests of this folder's APIs.
-pub(super) fn handle<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    version: i16,
-    request: RequestBody,
-    reply: Responder,
-) {
+pub(super) fn handle(core: &Arc<Broker>, version: i16, request: RequestBody, reply: Responder) {
     match request {
         RequestBody::AddPartitionsToTxn(request) => adding::handle(core, version, request, reply),
         RequestBody::AddOffsetsToTxn(request) => offsets::add(core, version, request, reply),
@@ -66,7 +60,7 @@ fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
-fn end<D: Disk>(core: &Arc<BrokerCore<D>>, version: i16, request: EndTxnRequest, reply: Responder) {
+fn end(core: &Arc<Broker>, version: i16, request: EndTxnRequest, reply: Responder) {
     let raises_epoch = version >= FIRST_RAISING_END;
     let asked = TxnRequest::End {
         producer: producer(request.producer_id, request.producer_epoch),
@@ -87,11 +81,7 @@ fn end<D: Disk>(core: &Arc<BrokerCore<D>>, version: i16, request: EndTxnRequest,
     core.transactions.request(&request.transactional_id, asked, on_answer);
 }
 
-fn write_markers<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    request: WriteTxnMarkersRequest,
-    reply: Responder,
-) {
+fn write_markers(core: &Arc<Broker>, request: WriteTxnMarkersRequest, reply: Responder) {
     core.transactions
         .write_markers(request, Box::new(move |response| super::answer(reply, response)));
 }

@@ -8,21 +8,20 @@ use coordinator::transactions::{TxnAnswer, TxnRequest};
 use coordinator::{Caller, refuse_request};
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, TxnOffsetCommitRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
-use storage::Disk;
 
 use super::{as_told, producer};
-use crate::core::groups::{GroupReply, Verified};
+use crate::core::coordinators::groups::{GroupReply, Verified};
 use crate::core::internal_topics::{GROUP_TOPIC, partition_of};
-use crate::core::replicas::Question;
-use crate::core::{BrokerCore, CallContext, Outcome, Responder};
+use crate::core::partition::VerificationRequest;
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The first version of TxnOffsetCommit that adds the partition by itself.
 const FIRST_ADDING_VERSION: i16 = 5;
 /// The first one that knows TRANSACTION_ABORTABLE.
 const FIRST_ABORTABLE_VERSION: i16 = 4;
 
-pub(super) fn add<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(super) fn add(
+    core: &Arc<Broker>,
     version: i16,
     request: AddOffsetsToTxnRequest,
     reply: Responder,
@@ -49,8 +48,8 @@ pub(super) fn add<D: Disk>(
     core.transactions.request(&request.transactional_id, asked, on_answer);
 }
 
-pub(in crate::handlers) fn commit<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
+pub(in crate::handlers) fn commit(
+    core: &Arc<Broker>,
     context: &CallContext,
     request: TxnOffsetCommitRequest,
     reply: Responder,
@@ -72,7 +71,7 @@ pub(in crate::handlers) fn commit<D: Disk>(
     // The question is what adds the partition.
     let must_be_verified = add || core.transactions.settings().verifies;
     // Offsets have no sequence.
-    let question = Question { producer: whom, sequence: 0, raises_epoch: add };
+    let question = VerificationRequest { producer: whom, sequence: 0, raises_epoch: add };
     let unverified =
         if must_be_verified { core.groups.begin_verification(index, &question) } else { None };
     let guard = unverified.as_ref().map(|unverified| unverified.guard);
@@ -93,7 +92,7 @@ pub(in crate::handlers) fn commit<D: Disk>(
     let asked = place.clone();
     let on_verdict = Box::new(move |verdicts: std::collections::BTreeMap<_, ErrorCode>| {
         let told = verdicts.get(&place).copied().unwrap_or(ErrorCode::UnknownServerError);
-        then.groups.settle_verification(index, &unverified, told);
+        then.groups.complete_verification(index, &unverified, told);
         match told {
             ErrorCode::None => then.groups.request_in_transaction(
                 index,
@@ -111,7 +110,7 @@ pub(in crate::handlers) fn commit<D: Disk>(
         }
     });
     let whom = producer(whom.0.get(), whom.1.get());
-    core.transactions.ask_about(&id, whom, vec![asked], add, on_verdict);
+    core.transactions.verify_partitions(&id, whom, vec![asked], add, on_verdict);
 }
 
 /// The coordinator's word as producers of this version know it.

@@ -1,0 +1,237 @@
+//! Adapts the group state machine to the coordinator runtime.
+//!
+//! Records take effect when they are appended. A response that depends on uncommitted records is
+//! delayed until the high watermark passes them, so no client sees state that a failover could undo.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use coordinator::{
+    Answer, Caller, Output, Record, Token, Write, append_error, fail_response, refuse_request,
+};
+use protocol::messages::HeartbeatResponse;
+use protocol::records::{BatchBuilder, Codec, ProducerStamp};
+use protocol::{ErrorCode, Offset, RequestBody, ResponseBody};
+use replication::time::{Instant, Now};
+
+use super::topics::TopicsView;
+use super::transactional::{GroupMarker, Verified, marker_response};
+use super::{GroupConfig, GroupReply};
+use crate::core::coordinators::runtime::{Context, LogEntry, Shard};
+use crate::core::internal_topics::GROUP_TOPIC;
+
+/// The groups of one `__consumer_offsets` partition.
+pub(super) struct GroupShard {
+    pub(super) machine: coordinator::Shard,
+    compression: Codec,
+    /// The API version and callback of each request that has no response yet.
+    pending: BTreeMap<Token, (i16, GroupReply)>,
+}
+
+/// A response that waits for the high watermark.
+pub(super) struct DelayedResponse {
+    version: i16,
+    reply: GroupReply,
+    response: ResponseBody,
+}
+
+impl DelayedResponse {
+    fn fail(self, error: ErrorCode, context: &mut Context<'_, GroupShard>) {
+        context.respond(self.reply, fail_response(self.version, self.response, error));
+    }
+}
+
+impl GroupShard {
+    pub(super) fn new(config: &GroupConfig, seed: u64) -> Self {
+        let machine = coordinator::Shard::new(config.shard.clone(), seed);
+        Self { machine, compression: config.compression, pending: BTreeMap::new() }
+    }
+
+    /// Handles a request. If it writes transactional offsets, `verified` must still be valid.
+    pub(super) fn on_request(
+        &mut self,
+        caller: &Caller,
+        version: i16,
+        request: RequestBody,
+        verified: Option<Verified>,
+        reply: GroupReply,
+        context: &mut Context<'_, Self>,
+    ) {
+        if let Err(error) = context.check_active() {
+            // Heartbeats succeed during loading; the member's next request reports the state.
+            if error == ErrorCode::CoordinatorLoadInProgress
+                && matches!(request, RequestBody::Heartbeat(_))
+            {
+                context.reject(reply, HeartbeatResponse::default().into());
+            } else if let Some(response) = refuse_request(version, &request, error) {
+                context.reject(reply, response);
+            }
+            return;
+        }
+        // Markers are written under the same lock, so none can land between this check and the write.
+        if let Some(Verified { producer, guard }) = verified
+            && let Err(error) = context.partition.check_verified(producer, guard)
+        {
+            if let Some(response) = refuse_request(version, &request, error) {
+                context.respond(reply, response);
+            }
+            return;
+        }
+        let token = context.next_token();
+        self.pending.insert(token, (version, reply));
+        let output =
+            self.machine.on_request(token, caller, version, request, context.metadata, context.now);
+        self.apply(output, context);
+    }
+
+    /// Appends a transaction marker, and commits or aborts the offsets that it covers.
+    pub(super) fn on_marker(
+        &mut self,
+        marker: &GroupMarker,
+        reply: GroupReply,
+        context: &mut Context<'_, Self>,
+    ) {
+        let active = context.check_active();
+        if let Err(error) = active.and_then(|()| context.partition.begin_marker(marker.ending)) {
+            return context.reject(reply, marker_response(error));
+        }
+        match context.append(&marker.batch) {
+            Err(error) => context.respond(reply, marker_response(error)),
+            Ok(offset) => {
+                self.machine.on_marker(marker.ending.producer.0, marker.commit, offset);
+                let (token, response) = (context.next_token(), marker_response(ErrorCode::None));
+                context.await_commit(
+                    offset,
+                    token,
+                    DelayedResponse { version: 0, reply, response },
+                );
+            }
+        }
+    }
+
+    /// Called when topics or partitions have been created or deleted.
+    pub(super) fn on_topics_changed(&mut self, context: &mut Context<'_, Self>) {
+        if context.check_active().is_ok() {
+            let output = self.machine.on_topics_changed(context.metadata, context.now);
+            self.apply(output, context);
+        }
+    }
+
+    /// Appends the writes in order and feeds each result back into the state machine.
+    fn apply(&mut self, output: Output, context: &mut Context<'_, Self>) {
+        let (topics, now) = (context.metadata, context.now);
+        let mut writes = VecDeque::from(output.writes);
+        self.respond(output.answers, context);
+        while let Some(write) = writes.pop_front() {
+            let more = match context.write(encode(&write, self.compression, now)) {
+                Ok(base) => self.machine.on_written(write, base, now.wall_clock_ms, topics, now),
+                Err(error) => self.machine.on_write_failed(write, error, topics, now),
+            };
+            writes.extend(more.writes);
+            self.respond(more.answers, context);
+        }
+    }
+
+    fn respond(&mut self, responses: Vec<Answer>, context: &mut Context<'_, Self>) {
+        for Answer { token, response, seen } in responses {
+            let Some((version, reply)) = self.pending.remove(&token) else {
+                tracing::error!(?token, "group coordinator responded to a request twice");
+                continue;
+            };
+            match seen {
+                None => context.respond(reply, response),
+                Some(offset) => context.await_commit(
+                    offset,
+                    token,
+                    DelayedResponse { version, reply, response },
+                ),
+            }
+        }
+    }
+}
+
+impl Shard for GroupShard {
+    const TOPIC: &'static str = GROUP_TOPIC;
+    const NAME: &'static str = "group coordinator";
+    const SURVIVES_EPOCH_BUMP: bool = true;
+    const AWAITS_COMMIT_AFTER_LOAD: bool = false;
+    // One expensive request must not stall the broker's other timers.
+    const TICK_SKIPS_BUSY: bool = true;
+    const REPLAYS_MARKERS: bool = true;
+
+    type Metadata = TopicsView;
+    type Response = ResponseBody;
+    type Uncommitted = DelayedResponse;
+    type Effects = ();
+
+    fn replay(&mut self, entry: LogEntry) -> Result<(), String> {
+        match entry {
+            LogEntry::Marker { offset, producer, commit } => {
+                self.machine.on_marker(producer, commit, offset);
+            }
+            LogEntry::Record { offset, timestamp_ms, key, value, transaction } => {
+                let record = Record::decode(key, value).map_err(|error| error.to_string())?;
+                // Skip unknown record types: share groups, streams groups, later Kafka releases.
+                let Some(record) = record else { return Ok(()) };
+                match transaction {
+                    Some(producer) => self.machine.replay_transactional(producer, &record, offset),
+                    None => self.machine.replay(&record, offset, timestamp_ms),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn on_loaded(&mut self, context: &mut Context<'_, Self>) {
+        let output = self.machine.on_loaded(context.metadata, context.now);
+        self.apply(output, context);
+    }
+
+    fn on_tick(&mut self, context: &mut Context<'_, Self>) {
+        if self.next_deadline().is_some_and(|at| at <= context.now.monotonic) {
+            let output = self.machine.on_tick(context.metadata, context.now);
+            self.apply(output, context);
+        }
+        context.expire(|delayed, context| {
+            delayed.fail(append_error(ErrorCode::RequestTimedOut), context);
+            None
+        });
+    }
+
+    fn on_committed(&mut self, items: Vec<DelayedResponse>, context: &mut Context<'_, Self>) {
+        for delayed in items {
+            context.respond(delayed.reply, delayed.response);
+        }
+    }
+
+    fn on_unloaded(&mut self, items: Vec<DelayedResponse>, context: &mut Context<'_, Self>) {
+        for Answer { token, response, .. } in self.machine.on_unloaded() {
+            if let Some((_, reply)) = self.pending.remove(&token) {
+                context.respond(reply, response);
+            }
+        }
+        for delayed in items {
+            delayed.fail(ErrorCode::NotCoordinator, context);
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        self.machine.next_deadline()
+    }
+}
+
+/// Encodes the records as one batch.
+fn encode(write: &Write, compression: Codec, now: Now) -> Result<Bytes, String> {
+    let mut builder = BatchBuilder::new(Offset::ZERO).compression(compression);
+    if let Some((id, epoch)) = write.producer {
+        let stamp = ProducerStamp { id, epoch, ..ProducerStamp::NONE };
+        builder = builder.producer(stamp).transactional();
+    }
+    for record in &write.records {
+        let (key, value) = record.encode().map_err(|error| error.to_string())?;
+        builder
+            .append(now.wall_clock_ms, Some(&key), value.as_deref(), [])
+            .map_err(|error| error.to_string())?;
+    }
+    builder.build().map_err(|error| error.to_string())
+}

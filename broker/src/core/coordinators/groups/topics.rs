@@ -1,0 +1,53 @@
+//! Adapts the metadata cache to the group coordinator's `Topics` trait.
+
+use std::sync::Arc;
+
+use controller::{ConfigResource, ConfigResourceType};
+use coordinator::Topics;
+use protocol::Uuid;
+
+use crate::core::metadata_cache::MetadataCache;
+
+/// A snapshot of topic metadata.
+pub(super) struct TopicsView {
+    pub(super) metadata: Arc<MetadataCache>,
+    /// Incremented when topics or partitions are created or deleted.
+    pub(super) version: u64,
+}
+
+impl Topics for TopicsView {
+    fn topic_id(&self, name: &str) -> Option<Uuid> {
+        self.metadata.image.topic_id(name)
+    }
+
+    fn topic_name(&self, id: Uuid) -> Option<String> {
+        self.metadata.image.topic_name(id).map(|name| name.to_string())
+    }
+
+    fn partition_count(&self, name: &str) -> Option<i32> {
+        let topic = self.metadata.image.topic_by_name(name)?;
+        i32::try_from(topic.partitions.len()).ok()
+    }
+
+    fn racks(&self, name: &str, partition: i32) -> Vec<String> {
+        let image = &self.metadata.image;
+        let found = image.topic_by_name(name).and_then(|topic| topic.partitions.get(&partition));
+        let replicas = found.map(|partition| partition.replicas.as_slice()).unwrap_or_default();
+        let rack_of = |id: &protocol::NodeId| image.broker(*id)?.rack.as_deref().map(str::to_owned);
+        replicas.iter().filter_map(rack_of).collect()
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.metadata.image.topics_by_name().map(|topic| topic.name.to_string()).collect()
+    }
+
+    fn version(&self) -> u64 {
+        self.version
+    }
+
+    fn group_config(&self, group: &str, key: &str) -> Option<String> {
+        let resource = ConfigResource { kind: ConfigResourceType::Group, name: group.into() };
+        let configs = self.metadata.image.configs(&resource)?;
+        configs.get(key).map(|value| value.to_string())
+    }
+}

@@ -1,0 +1,8 @@
+//! The group and transaction coordinators, and the runtime they share.
+//!
+//! The `coordinator` crate holds the state machines. This layer connects them to the partitions of
+//! the internal topics, through the replica manager.
+
+pub mod groups;
+mod runtime;
+pub mod transactions;

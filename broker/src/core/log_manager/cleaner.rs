@@ -1,0 +1,361 @@
+//! Schedules and throttles log compaction.
+//!
+//! Among the eligible logs (`min.cleanable.dirty.ratio`, `max.compaction.lag.ms`), the dirtiest
+//! goes first, and up to `log.cleaner.threads` are cleaned in rotation. Every replica cleans its
+//! own log, up to the last stable offset. A tick runs one bounded step of each job, and does not
+//! hold the partition lock while copying. The next tick is due when
+//! `log.cleaner.io.max.bytes.per.second` allows, or after `log.cleaner.backoff.ms` when idle.
+//!
+//! A corrupt log is reported once and skipped until restart, but keeps serving requests. Only an
+//! I/O failure takes its directory offline (C08).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::ConfigCatalogue;
+use controller::config::{ConfigLayers, ConfigValue};
+use protocol::{Offset, TopicIdPartition};
+use replication::time::{Instant, Now};
+use storage::cleaner::{Cleaning, CleaningStep, OffsetMap};
+use storage::{Cleanable, LogError};
+
+use super::{LogEvent, LogManager, Slot};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::partition::{Partition, Replica};
+use crate::core::settings::broker_layers;
+
+/// How often a disabled cleaner rereads its settings.
+const DISABLED_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The current `log.cleaner.*` settings.
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct CleanerSettings {
+    enabled: bool,
+    threads: usize,
+    /// Offset map memory, shared by all jobs.
+    map_bytes: usize,
+    load_factor: f64,
+    step_bytes: u64,
+    bytes_per_second: f64,
+    backoff: Duration,
+}
+
+impl CleanerSettings {
+    fn read(layers: &ConfigLayers<'_>) -> Self {
+        let value = |key: &str| -> Option<ConfigValue> {
+            let def = ConfigCatalogue::broker().get(key)?;
+            let text = layers.broker_config(def).value?;
+            def.kind.parse(def.name, &text).ok().or(def.default_value())
+        };
+        let number = |key: &str, default: u64| {
+            let set = value(key).and_then(|value| value.as_i64());
+            set.map_or(default, |number| u64::try_from(number).unwrap_or(0))
+        };
+        let fraction = |key: &str, default: f64| {
+            value(key).and_then(|value| value.as_f64()).unwrap_or(default)
+        };
+        let size =
+            |key: &str, default: u64| usize::try_from(number(key, default)).unwrap_or(usize::MAX);
+        Self {
+            enabled: value("log.cleaner.enable").and_then(|value| value.as_bool()).unwrap_or(true),
+            threads: size("log.cleaner.threads", 1),
+            map_bytes: size("log.cleaner.dedupe.buffer.size", 128 << 20),
+            load_factor: fraction("log.cleaner.io.buffer.load.factor", 0.9),
+            step_bytes: number("log.cleaner.io.buffer.size", 512 << 10).max(1),
+            bytes_per_second: fraction("log.cleaner.io.max.bytes.per.second", f64::MAX),
+            backoff: Duration::from_millis(number("log.cleaner.backoff.ms", 15_000)),
+        }
+    }
+
+    /// The minimum time that processing `bytes` must take under the I/O limit.
+    fn pause(&self, bytes: u64) -> Duration {
+        let seconds = bytes as f64 / self.bytes_per_second.max(1.0);
+        Duration::try_from_secs_f64(seconds).unwrap_or(Duration::from_secs(3600))
+    }
+}
+
+/// One log that is being cleaned.
+#[derive(Debug)]
+struct Job {
+    partition: Arc<Partition>,
+    cleaning: Cleaning,
+    map: OffsetMap,
+    began: Instant,
+}
+
+/// The result of one step of a job.
+enum Outcome {
+    Worked(u64),
+    Finished,
+    /// Abandoned because file descriptors are exhausted.
+    Retry,
+}
+
+/// The cleaner of one broker.
+#[derive(Debug)]
+pub(super) struct Cleaner {
+    jobs: Vec<Job>,
+    next: Instant,
+    /// When to scan for cleanable logs again.
+    next_scan: Instant,
+    /// Corrupt logs.
+    uncleanable: BTreeSet<TopicIdPartition>,
+    stopped: bool,
+}
+
+impl Default for Cleaner {
+    fn default() -> Self {
+        Self {
+            jobs: Vec::new(),
+            next: Instant::ZERO,
+            next_scan: Instant::ZERO,
+            uncleanable: BTreeSet::new(),
+            stopped: false,
+        }
+    }
+}
+
+impl LogManager {
+    /// Runs one step of each job if due, blocking on disk I/O. Returns the deadline for the next
+    /// call.
+    pub(crate) fn on_cleaner_tick(
+        &self,
+        metadata: &MetadataCache,
+        events: &mut Vec<LogEvent>,
+    ) -> Instant {
+        let now = self.now();
+        let mut cleaner = self.cleaner.lock();
+        if cleaner.stopped {
+            return now.monotonic + DISABLED_POLL_INTERVAL;
+        }
+        if now.monotonic < cleaner.next {
+            return cleaner.next;
+        }
+        let settings = self.cleaner_settings(metadata);
+        let threads = if settings.enabled { settings.threads } else { 0 };
+        while cleaner.jobs.len() > threads {
+            cleaner.jobs.pop().into_iter().for_each(abandon);
+        }
+        if threads == 0 {
+            cleaner.next = now.monotonic + DISABLED_POLL_INTERVAL;
+            return cleaner.next;
+        }
+        while cleaner.jobs.len() < threads && now.monotonic >= cleaner.next_scan {
+            match self.begin_job(&mut cleaner, &settings, now, events) {
+                Some(job) => cleaner.jobs.push(job),
+                None => cleaner.next_scan = now.monotonic + settings.backoff,
+            }
+        }
+        let mut worked = 0;
+        for mut job in std::mem::take(&mut cleaner.jobs) {
+            match self.step_job(&mut cleaner, &mut job, &settings, now, events) {
+                Outcome::Worked(bytes) => {
+                    worked += bytes;
+                    cleaner.jobs.push(job);
+                }
+                Outcome::Finished => {
+                    abandon(job);
+                    cleaner.next_scan = now.monotonic;
+                }
+                Outcome::Retry => {
+                    abandon(job);
+                    cleaner.next_scan = now.monotonic + settings.backoff;
+                }
+            }
+        }
+        let rest = if cleaner.jobs.is_empty() {
+            cleaner.next_scan
+        } else {
+            now.monotonic + settings.pause(worked)
+        };
+        cleaner.next = rest;
+        rest
+    }
+
+    /// The corrupt logs that the cleaner skips, each with its log directory index.
+    pub fn uncleanable(&self) -> Vec<(usize, TopicIdPartition)> {
+        let uncleanable: Vec<TopicIdPartition> =
+            self.cleaner.lock().uncleanable.iter().cloned().collect();
+        let here = uncleanable.into_iter().filter_map(|id| {
+            let Slot::Online(partition) = self.get(&id.topic_partition)? else { return None };
+            (*partition.id() == id).then(|| (partition.dir(), id))
+        });
+        here.collect()
+    }
+
+    /// Stops the cleaner and abandons its jobs, leaving the logs intact.
+    pub(crate) fn stop_cleaner(&self) {
+        let mut cleaner = self.cleaner.lock();
+        cleaner.stopped = true;
+        cleaner.jobs.drain(..).for_each(abandon);
+    }
+
+    fn cleaner_settings(&self, metadata: &MetadataCache) -> CleanerSettings {
+        let static_configs = &self.config.static_configs;
+        CleanerSettings::read(&broker_layers(&metadata.image, self.config.node, static_configs))
+    }
+
+    /// Starts cleaning the dirtiest eligible log.
+    fn begin_job(
+        &self,
+        cleaner: &mut Cleaner,
+        settings: &CleanerSettings,
+        now: Now,
+        events: &mut Vec<LogEvent>,
+    ) -> Option<Job> {
+        let (partition, cleanable) = self.dirtiest(cleaner, now, events)?;
+        let cleaning = {
+            let mut replica = partition.lock();
+            replica.log.begin_cleaning(&cleanable, now)
+        };
+        match cleaning {
+            Ok(cleaning) => {
+                let seed = [self.config.seed, cleanable.first_dirty.0.unsigned_abs()];
+                let bytes = settings.map_bytes / settings.threads.max(1);
+                let map = OffsetMap::new(bytes, settings.load_factor, seed);
+                Some(Job { partition, cleaning, map, began: now.monotonic })
+            }
+            Err(error) => {
+                self.on_cleaning_failed(cleaner, &partition, &error, events);
+                None
+            }
+        }
+    }
+
+    fn dirtiest(
+        &self,
+        cleaner: &mut Cleaner,
+        now: Now,
+        events: &mut Vec<LogEvent>,
+    ) -> Option<(Arc<Partition>, Cleanable)> {
+        let mut best: Option<(Arc<Partition>, Cleanable)> = None;
+        let (mut dirtiest, mut most_overdue_ms) = (0.0_f64, 0);
+        for partition in self.online_partitions() {
+            let id = partition.id();
+            let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id);
+            let settings = partition.settings();
+            if busy || !settings.log.compact || cleaner.uncleanable.contains(id) {
+                continue;
+            }
+            let cleanable = {
+                let replica = partition.lock();
+                if !replica.has_role() {
+                    continue;
+                }
+                replica.log.cleanable(last_stable_offset(&replica), now)
+            };
+            match cleanable {
+                Ok(Some(cleanable)) => {
+                    dirtiest = dirtiest.max(cleanable.dirty_ratio());
+                    most_overdue_ms = most_overdue_ms.max(cleanable.overdue_ms);
+                    let more = best
+                        .as_ref()
+                        .is_none_or(|(_, other)| cleanable.dirty_ratio() > other.dirty_ratio());
+                    if more && cleanable.is_due(settings.log.min_cleanable_dirty_ratio) {
+                        best = Some((partition, cleanable));
+                    }
+                }
+                Ok(None) => {}
+                Err(error) => self.on_cleaning_failed(cleaner, &partition, &error, events),
+            }
+        }
+        let counts = &self.counts.cleaner;
+        counts.max_dirty_percent.set((dirtiest * 100.0) as u64);
+        counts.max_compaction_delay_ms.set(most_overdue_ms.unsigned_abs());
+        counts.last_run_ms.set(now.monotonic.0.as_millis() as u64);
+        best
+    }
+
+    fn step_job(
+        &self,
+        cleaner: &mut Cleaner,
+        job: &mut Job,
+        settings: &CleanerSettings,
+        now: Now,
+        events: &mut Vec<LogEvent>,
+    ) -> Outcome {
+        let partition = &job.partition;
+        if !self.is_online(partition) || !partition.settings().log.compact {
+            return Outcome::Finished;
+        }
+        let done = match job.cleaning.step(&mut job.map, settings.step_bytes) {
+            Ok(CleaningStep::Worked(bytes)) => return Outcome::Worked(bytes),
+            Ok(CleaningStep::Install) => {
+                let mut replica = partition.lock();
+                if partition.is_removed() {
+                    return Outcome::Finished;
+                }
+                match replica.log.install_cleaned(&mut job.cleaning, now) {
+                    Ok(true) => return Outcome::Worked(0),
+                    Ok(false) => Ok(false),
+                    Err(error) => Err(error),
+                }
+            }
+            Ok(CleaningStep::Done) => partition.lock().log.complete_cleaning(&job.cleaning),
+            Err(error) => Err(error),
+        };
+        match done {
+            Ok(true) => {
+                self.checkpoint_cleaner_offsets(events);
+                let (stats, end) = (job.cleaning.stats(), job.cleaning.end_offset());
+                let took = now.monotonic.since(job.began);
+                let counts = &self.counts.cleaner;
+                counts.cleaned.add(1);
+                counts.last_clean_ms.set(took.as_millis() as u64);
+                let recopied = stats.written_bytes * 100 / stats.read_bytes.max(1);
+                counts.recopy_percent.set(recopied);
+                tracing::info!(
+                    partition = %partition.id().topic_partition, %end, ?stats, ?took, "log cleaned"
+                );
+            }
+            Ok(false) => {
+                let name = &partition.id().topic_partition;
+                tracing::info!(partition = %name, "cleaning aborted because the log changed");
+            }
+            Err(error) if error.is_out_of_descriptors() => {
+                self.on_storage_failure(partition, &error, events);
+                return Outcome::Retry;
+            }
+            Err(_) if !partition.lock().log.is_being_cleaned_by(&job.cleaning) => {
+                // The change to the log may have deleted the job's input files.
+                let name = &partition.id().topic_partition;
+                tracing::info!(partition = %name, "cleaning aborted because the log changed");
+            }
+            Err(error) => self.on_cleaning_failed(cleaner, partition, &error, events),
+        }
+        Outcome::Finished
+    }
+
+    fn on_cleaning_failed(
+        &self,
+        cleaner: &mut Cleaner,
+        partition: &Partition,
+        error: &LogError,
+        events: &mut Vec<LogEvent>,
+    ) {
+        if partition.is_removed() {
+            // The partition directory may have been renamed or deleted during cleaning.
+            return;
+        }
+        if let LogError::CorruptFile { .. } = error {
+            let name = &partition.id().topic_partition;
+            tracing::error!(partition = %name, %error, "log is corrupt; marking it uncleanable");
+            cleaner.uncleanable.insert(partition.id().clone());
+        } else {
+            self.on_storage_failure(partition, error, events);
+        }
+    }
+}
+
+fn last_stable_offset(replica: &Replica) -> Offset {
+    let high_watermark = replica.state.high_watermark().offset;
+    replica.log.first_unstable_offset().map_or(high_watermark, |first| first.min(high_watermark))
+}
+
+fn abandon(job: Job) {
+    let name = job.partition.id().topic_partition.clone();
+    if let Err(error) = job.cleaning.abandon() {
+        tracing::warn!(partition = %name, %error, "failed to remove a temporary cleaner file");
+    }
+}

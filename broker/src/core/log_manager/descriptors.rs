@@ -1,0 +1,47 @@
+//! Recovery from file descriptor exhaustion (EMFILE, ENFILE).
+//!
+//! This is not a disk failure, so no log directory goes offline (C08). Requests fail with
+//! `KAFKA_STORAGE_ERROR`, which clients and followers retry, and a later tick repairs any
+//! interrupted log.
+
+use std::time::Duration;
+
+use replication::time::Now;
+use replication::trace::Why;
+use storage::LogError;
+
+use super::LogManager;
+use crate::core::partition::{DeferredEffects, Replica};
+
+/// Backoff after running out of file descriptors.
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// Minimum interval between log messages, since every request may hit the limit.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Replica {
+    /// Repairs a log after an interrupted operation, and updates the replication state to match.
+    pub(super) fn repair(&mut self, now: Now) -> Result<DeferredEffects, LogError> {
+        self.log.mend(now)?;
+        if self.state.is_leader() {
+            // The epoch may not have reached the checkpoint file.
+            self.log.assign_leader_epoch(self.state.leader_epoch())?;
+            return Ok(DeferredEffects::default());
+        }
+        let facts = self.facts();
+        let effects = self.state.on_truncated(&facts, Why::RecoveredFromDisk);
+        self.apply_effects(effects)
+    }
+}
+
+impl LogManager {
+    /// Schedules a retry and logs the exhaustion, rate-limited.
+    pub(super) fn on_descriptors_exhausted(&self, error: &LogError) {
+        let now = self.now().monotonic;
+        (self.host.wake_by)(now + RETRY_BACKOFF);
+        let mut logged_at = self.exhaustion_logged_at.lock();
+        if logged_at.is_none_or(|logged_at| now >= logged_at + LOG_INTERVAL) {
+            *logged_at = Some(now);
+            tracing::error!(%error, "out of file descriptors; requests will fail until the limit of open files (ulimit -n) is raised or files are closed");
+        }
+    }
+}

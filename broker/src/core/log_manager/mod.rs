@@ -1,0 +1,160 @@
+//! The log manager: the broker's log directories and the partition logs in them.
+//!
+//! It recovers logs at startup, places new ones, writes checkpoints, and runs flushing, retention
+//! and compaction. It never calls the replica manager. Anything that affects replication or delayed
+//! requests is appended to a list of `LogEvent`s, which the caller handles with no lock held.
+//!
+//! Lock order: cleaner, checkpoints, directories, then a partition or the partition table.
+
+mod checkpoints;
+mod cleaner;
+mod descriptors;
+mod dirs;
+mod maintenance;
+mod placement;
+mod recovery;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use protocol::{NodeId, TopicId, TopicIdPartition, TopicPartition};
+use replication::time::{Instant, Now};
+use storage::DynDisk;
+
+use crate::core::counts::ReplicaCounts;
+use crate::core::host::Host;
+use crate::core::partition::{DeferredEffects, Partition};
+use crate::core::settings::StaticConfigs;
+
+pub(crate) use descriptors::RETRY_BACKOFF;
+pub use dirs::{DirDescription, DirToLoad, open_dirs, previous_broker_epoch};
+pub(crate) use maintenance::Periodic;
+pub(crate) use placement::CreateError;
+pub use recovery::{OpenReplicas, StartupError};
+
+/// The broker settings that the log manager uses.
+#[derive(Debug)]
+pub(crate) struct LogManagerConfig {
+    pub(crate) node: NodeId,
+    pub(crate) high_watermark_checkpoint_interval: Duration,
+    pub(crate) recovery_point_checkpoint_interval: Duration,
+    pub(crate) log_start_checkpoint_interval: Duration,
+    pub(crate) retention_check_interval: Duration,
+    pub(crate) static_configs: Arc<StaticConfigs>,
+    /// Seeds the hash of the cleaner's offset map.
+    pub(crate) seed: u64,
+}
+
+/// A change to the logs that the layer above must react to.
+#[derive(Debug)]
+pub(crate) enum LogEvent {
+    /// A log directory failed. These partitions were in it, and lookups report them as offline.
+    DirFailed(Vec<Arc<Partition>>),
+    /// An interrupted operation on this partition's log was repaired.
+    Repaired(Arc<Partition>, DeferredEffects),
+}
+
+/// An entry in the partition table.
+#[derive(Clone, Debug)]
+pub(crate) enum Slot {
+    Online(Arc<Partition>),
+    /// The partition's log directory has failed (C08). Requests get `KAFKA_STORAGE_ERROR`.
+    Offline(TopicId),
+}
+
+/// Owns the log directories and the table of local partitions.
+#[derive(Debug)]
+pub struct LogManager {
+    disk: DynDisk,
+    config: LogManagerConfig,
+    host: Host,
+    dirs: Mutex<Vec<dirs::DirState>>,
+    partitions: RwLock<BTreeMap<TopicPartition, Slot>>,
+    /// Logs found at startup whose name is taken by a log with another topic id (I01).
+    duplicates: Mutex<Vec<Arc<Partition>>>,
+    schedule: Mutex<maintenance::Schedule>,
+    /// Held while writing checkpoints, and while truncating or creating a log.
+    checkpoints: Mutex<()>,
+    /// When file descriptor exhaustion was last logged.
+    exhaustion_logged_at: Mutex<Option<Instant>>,
+    cleaner: Mutex<cleaner::Cleaner>,
+    counts: Arc<ReplicaCounts>,
+}
+
+impl LogManager {
+    /// Looks up a partition by name.
+    pub(crate) fn get(&self, name: &TopicPartition) -> Option<Slot> {
+        self.partitions.read().get(name).cloned()
+    }
+
+    /// Adds a partition to the table, replacing any entry of the same name.
+    pub(crate) fn insert(&self, partition: Arc<Partition>) {
+        let name = partition.id().topic_partition.clone();
+        self.partitions.write().insert(name, Slot::Online(partition));
+    }
+
+    /// Records that the log of a partition is in an offline directory.
+    pub(crate) fn insert_offline(&self, id: &TopicIdPartition) {
+        self.partitions.write().insert(id.topic_partition.clone(), Slot::Offline(id.topic_id));
+    }
+
+    /// Removes the entry with this name and topic id. Returns the partition if it was online.
+    pub(crate) fn remove(
+        &self,
+        name: &TopicPartition,
+        topic_id: TopicId,
+    ) -> Option<Arc<Partition>> {
+        let mut partitions = self.partitions.write();
+        let (found_id, online) = match partitions.get(name)? {
+            Slot::Online(found) => (found.id().topic_id, Some(found.clone())),
+            Slot::Offline(id) => (*id, None),
+        };
+        if found_id != topic_id {
+            return None;
+        }
+        partitions.remove(name);
+        online
+    }
+
+    /// Takes the logs that recovery left out of the table because their name was taken.
+    pub(crate) fn take_duplicates(&self) -> Vec<Arc<Partition>> {
+        std::mem::take(&mut *self.duplicates.lock())
+    }
+
+    /// Whether the table holds this instance of the partition.
+    pub(crate) fn is_online(&self, partition: &Arc<Partition>) -> bool {
+        let partitions = self.partitions.read();
+        let slot = partitions.get(&partition.id().topic_partition);
+        matches!(slot, Some(Slot::Online(online)) if Arc::ptr_eq(online, partition))
+    }
+
+    /// The partitions in online log directories, sorted by name.
+    pub fn online_partitions(&self) -> Vec<Arc<Partition>> {
+        let partitions = self.partitions.read();
+        partitions
+            .values()
+            .filter_map(|slot| match slot {
+                Slot::Online(partition) => Some(partition.clone()),
+                Slot::Offline(_) => None,
+            })
+            .collect()
+    }
+
+    /// The number of open log files: one per segment.
+    pub fn open_log_files(&self) -> usize {
+        let partitions = self.online_partitions();
+        partitions.iter().map(|partition| partition.lock().untracked().log.segment_count()).sum()
+    }
+
+    /// The number of partitions in failed log directories.
+    pub fn offline_count(&self) -> usize {
+        let partitions = self.partitions.read();
+        partitions.values().filter(|slot| matches!(slot, Slot::Offline(_))).count()
+    }
+
+    fn now(&self) -> Now {
+        self.host.clock.now()
+    }
+}

@@ -1,0 +1,184 @@
+//! Creating and deleting logs, and choosing the log directory for a new one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::{Offset, TopicIdPartition, Uuid};
+use replication::partition::{LogFacts, PartitionState};
+use replication::time::Now;
+use storage::{Log, LogDirError};
+
+use super::{LogEvent, LogManager, Slot};
+use crate::core::partition::{Partition, Replica, VerificationGuards};
+use crate::core::settings::TopicSettings;
+
+/// Why a log could not be created.
+pub(crate) enum CreateError {
+    /// Its log directory is offline.
+    Offline,
+    /// File descriptors are exhausted; the caller should retry.
+    NoDescriptor,
+}
+
+impl LogManager {
+    /// Creates a log and adds its partition to the table. It goes to the directory that already
+    /// holds it, else to the `assigned` one, else to the one with the fewest partitions.
+    pub(crate) fn create_replica(
+        &self,
+        settings: Arc<TopicSettings>,
+        id: &TopicIdPartition,
+        assigned: Uuid,
+        now: Now,
+        events: &mut Vec<LogEvent>,
+    ) -> Result<Arc<Partition>, CreateError> {
+        let (dir, log) = match self.create_log(id, assigned, &settings, now) {
+            Ok(Some(created)) => created,
+            Ok(None) => {
+                tracing::error!(partition = %id.topic_partition, "every log directory is offline");
+                return Err(CreateError::Offline);
+            }
+            Err((_, LogDirError::Log(error))) if error.is_out_of_descriptors() => {
+                self.on_descriptors_exhausted(&error);
+                return Err(CreateError::NoDescriptor);
+            }
+            Err((dir, error)) => {
+                let name = &id.topic_partition;
+                self.on_dir_failure(
+                    dir,
+                    &format!("failed to create the log for {name}: {error}"),
+                    events,
+                );
+                self.insert_offline(id);
+                return Err(CreateError::Offline);
+            }
+        };
+        let replica = self.new_replica(log, id, &settings, None);
+        let counts = self.counts.topic(&id.topic_partition.topic);
+        let partition = Arc::new(Partition::new(id.clone(), dir, replica, settings, counts));
+        self.insert(partition.clone());
+        Ok(partition)
+    }
+
+    /// Wraps a log in a replica that has no role yet.
+    pub(super) fn new_replica(
+        &self,
+        log: Log,
+        id: &TopicIdPartition,
+        settings: &TopicSettings,
+        checkpoint: Option<protocol::Offset>,
+    ) -> Replica {
+        let facts = LogFacts {
+            log_start: log.log_start_offset(),
+            log_end: log.log_end(),
+            first_unstable: None,
+        };
+        let state = PartitionState::new(
+            self.config.node,
+            id.topic_partition.clone(),
+            settings.partition,
+            &facts,
+            checkpoint,
+        );
+        Replica { state, log, guards: VerificationGuards::default() }
+    }
+
+    #[allow(clippy::type_complexity)]
+    fn create_log(
+        &self,
+        id: &TopicIdPartition,
+        assigned: Uuid,
+        settings: &TopicSettings,
+        now: Now,
+    ) -> Result<Option<(usize, Log)>, (usize, LogDirError)> {
+        let _checkpoints = self.checkpoints.lock();
+        let dirs = self.dirs.lock();
+        let online = dirs.iter().enumerate().filter(|(_, state)| state.online().is_some());
+        let mut counts: Vec<(usize, usize)> = online.map(|(at, _)| (at, 0)).collect();
+        let holds = |at: usize| {
+            dirs[at].online().is_some_and(|dir| dir.holds(&id.topic_partition, id.topic_id))
+        };
+        let holder = counts.iter().find(|(at, _)| counts.len() > 1 && holds(*at));
+        if let Some(preferred) =
+            holder.or_else(|| counts.iter().find(|(at, _)| dirs[*at].id == assigned))
+        {
+            counts = vec![*preferred];
+        }
+        // Skip counting when there is only one candidate; a topic may have thousands of partitions.
+        let is_choice = counts.len() > 1;
+        for slot in self.partitions.read().values().filter(|_| is_choice) {
+            let Slot::Online(partition) = slot else {
+                continue;
+            };
+            if let Some(count) = counts.iter_mut().find(|(at, _)| *at == partition.dir()) {
+                count.1 += 1;
+            }
+        }
+        let sizes: Vec<usize> = counts.iter().map(|(_, count)| *count).collect();
+        let Some(chosen) = storage::choose_dir(&sizes) else {
+            return Ok(None);
+        };
+        let at = counts[chosen].0;
+        let Some(dir) = dirs[at].online() else {
+            return Ok(None);
+        };
+        let log = dir.create_log(&id.topic_partition, id.topic_id, settings.log.clone(), now);
+        log.map(|log| Some((at, log))).map_err(|error| (at, error))
+    }
+
+    /// Syncs the log directories of partitions whose directory entries may not be durable: new
+    /// ones, and those found at startup, which a killed process may have created. If file
+    /// descriptors are exhausted, they stay marked as not durable.
+    pub(crate) fn sync_dirs<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a Partition>,
+        events: &mut Vec<LogEvent>,
+    ) {
+        let mut by_dir: BTreeMap<usize, Vec<&Partition>> = BTreeMap::new();
+        for partition in partitions.filter(|partition| !partition.is_durable()) {
+            by_dir.entry(partition.dir()).or_default().push(partition);
+        }
+        for (at, created) in by_dir {
+            let synced = self.dirs.lock()[at].online().map_or(Ok(()), storage::LogDir::sync_names);
+            match synced {
+                Ok(()) => created.into_iter().for_each(Partition::mark_durable),
+                Err(error) => {
+                    self.on_dir_error(at, &error, &"syncing new partition directories", events)
+                }
+            }
+        }
+    }
+
+    /// Schedules deletion of a removed partition's log, or renames it as a stray if it has records
+    /// but has had no role since startup.
+    ///
+    /// A stray usually means that the topic was deleted or reassigned while the broker was down.
+    /// But a broker pointed at the wrong controllers sees every log that way, so strays are never
+    /// deleted automatically.
+    pub(crate) fn discard(&self, removed: &Partition, now: Now, events: &mut Vec<LogEvent>) {
+        removed.mark_removed();
+        let (renamed, is_stray) = {
+            let mut replica = removed.lock();
+            let is_stray = !replica.has_role() && replica.log.log_end_offset() != Offset::ZERO;
+            let log = &mut replica.log;
+            let renamed = if is_stray { log.set_aside() } else { log.rename_to_deleted() };
+            (renamed, is_stray)
+        };
+        match renamed {
+            Ok(path) if is_stray => {
+                let TopicIdPartition { topic_id, topic_partition } = removed.id();
+                tracing::warn!(
+                    partition = %topic_partition, %topic_id, path = %path.display(),
+                    "replica is not assigned to this broker; its log was set aside as a stray and can be deleted manually"
+                );
+            }
+            Ok(path) => {
+                let delay = removed.settings().log.file_delete_delay;
+                self.schedule.lock().remove_later(path, now.monotonic + delay);
+                (self.host.wake_by)(now.monotonic + delay);
+            }
+            Err(error) => {
+                self.on_dir_error(removed.dir(), &error, &removed.id().topic_partition, events)
+            }
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Loads and recovers logs at startup. The replicas have no role until metadata is applied. Logs
+//! are never truncated to the high watermark here; only leader epochs decide truncation (T01).
+
+use std::collections::btree_map::Entry;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+use protocol::{TopicIdPartition, TopicPartition, Uuid};
+use replication::time::Now;
+use replication::trace::{Event, Why};
+use storage::log_dir::LoadedLogs;
+use storage::{Disk, DynDisk, LoadOptions, LogDir, LogDirError};
+
+use super::dirs::{DirState, DirToLoad};
+use super::maintenance::Schedule;
+use super::{LogManager, LogManagerConfig, Slot};
+use crate::core::counts::ReplicaCounts;
+use crate::core::host::Host;
+use crate::core::partition::Partition;
+use crate::core::settings::SettingsReader;
+
+/// A failure to load the logs at startup.
+#[derive(Debug, thiserror::Error)]
+pub enum StartupError {
+    /// A directory belongs to another node or cluster, is locked, or is not a Kafka log directory.
+    #[error(transparent)]
+    Dir(#[from] LogDirError),
+    /// The open file limit is too low for the logs. This is fatal, because taking a healthy
+    /// directory offline would abandon intact replicas.
+    #[error("{0}; the limit of open files (ulimit -n) is too low for this broker's logs")]
+    NoDescriptor(storage::LogError),
+    /// All directories failed.
+    #[error("no log directory can be used: {}", .failures.join("; "))]
+    NoDir {
+        /// The error of each directory.
+        failures: Vec<String>,
+    },
+    /// A replica exists in two directories, and the correct copy cannot be determined.
+    #[error("partition {partition} exists in both {first} and {second}; remove one of them")]
+    TwoLogs {
+        /// The partition.
+        partition: TopicPartition,
+        /// The first directory.
+        first: PathBuf,
+        /// The second directory.
+        second: PathBuf,
+    },
+}
+
+/// The log directories to load.
+pub struct OpenReplicas<'a, D: Disk = DynDisk> {
+    /// The disk.
+    pub disk: &'a D,
+    /// `log.dirs`, as returned by [`super::open_dirs`].
+    pub dirs: Vec<DirToLoad<D>>,
+    /// `num.recovery.threads.per.data.dir`.
+    pub recovery_threads: usize,
+}
+
+impl LogManager {
+    /// Loads the directories, recovering logs after an unclean shutdown (T12). A directory with an
+    /// I/O error or corrupt file starts offline (C08).
+    pub(crate) fn open(
+        open: OpenReplicas<'_>,
+        config: LogManagerConfig,
+        reader: &SettingsReader<'_>,
+        host: Host,
+        counts: Arc<ReplicaCounts>,
+        now: Now,
+    ) -> Result<Self, StartupError> {
+        let manager = Self {
+            disk: open.disk.clone(),
+            schedule: Mutex::new(Schedule::new(&config, now.monotonic)),
+            config,
+            host,
+            checkpoints: Mutex::default(),
+            dirs: Mutex::default(),
+            partitions: RwLock::default(),
+            duplicates: Mutex::default(),
+            exhaustion_logged_at: Mutex::default(),
+            cleaner: Mutex::default(),
+            counts,
+        };
+        let mut failures = Vec::new();
+        for (at, DirToLoad { path, opened }) in open.dirs.into_iter().enumerate() {
+            let id = opened.as_ref().map_or(Uuid::ZERO, LogDir::directory_id);
+            let loaded = match &opened {
+                Ok(dir) => Self::load_logs(dir, reader, open.recovery_threads, now)?,
+                Err(error) => Err(error.to_string()),
+            };
+            let offline = loaded.is_err();
+            manager.dirs.lock().push(DirState {
+                path: path.clone(),
+                id,
+                dir: opened.ok(),
+                offline,
+            });
+            match loaded {
+                Ok(loaded) => manager.register_logs(at, loaded, reader, now)?,
+                Err(error) => {
+                    tracing::error!(dir = %path.display(), "log directory is offline: {error}");
+                    failures.push(error);
+                }
+            }
+        }
+        if manager.have_all_dirs_failed() || manager.dirs.lock().is_empty() {
+            return Err(StartupError::NoDir { failures });
+        }
+        Ok(manager)
+    }
+
+    /// Loads one directory. The outer error is fatal; the inner one only takes the directory
+    /// offline.
+    fn load_logs(
+        dir: &LogDir,
+        reader: &SettingsReader<'_>,
+        threads: usize,
+        now: Now,
+    ) -> Result<Result<LoadedLogs, String>, StartupError> {
+        let config_of = |partition: &TopicPartition| reader.topic(&partition.topic).log;
+        match dir.load(LoadOptions { config_of: &config_of, threads }, now) {
+            Ok(loaded) => Ok(Ok(loaded)),
+            Err(LogDirError::Log(error)) if error.is_out_of_descriptors() => {
+                Err(StartupError::NoDescriptor(error))
+            }
+            Err(LogDirError::Log(error)) => Ok(Err(error.to_string())),
+            Err(fatal) => Err(fatal.into()),
+        }
+    }
+
+    fn register_logs(
+        &self,
+        at: usize,
+        loaded: LoadedLogs,
+        reader: &SettingsReader<'_>,
+        now: Now,
+    ) -> Result<(), StartupError> {
+        let LoadedLogs { logs, high_watermarks, .. } = loaded;
+        for log in logs {
+            let name = log.topic_partition().clone();
+            let id = TopicIdPartition {
+                topic_id: log.topic_id().unwrap_or(Uuid::ZERO),
+                topic_partition: name.clone(),
+            };
+            let settings = Arc::new(reader.topic(&name.topic));
+            let checkpoint = high_watermarks.get(&name).copied();
+            let replica = self.new_replica(log, &id, &settings, checkpoint);
+            let event = Event::LogRecovered {
+                partition: name.clone(),
+                log_start: replica.log.log_start_offset(),
+                log_end: replica.log.log_end_offset(),
+                high_watermark: replica.state.high_watermark().offset,
+                why: Why::RecoveredFromDisk,
+            };
+            self.host.trace.emit(now, self.config.node, event);
+            let counts = self.counts.topic(&name.topic);
+            let partition = Arc::new(Partition::new(id, at, replica, settings, counts));
+            self.register_log(name, partition)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a recovered log to the table. Two logs share a name with different topic ids if the
+    /// topic was recreated while one directory was offline. The metadata later decides which to
+    /// keep.
+    fn register_log(
+        &self,
+        name: TopicPartition,
+        partition: Arc<Partition>,
+    ) -> Result<(), StartupError> {
+        let other = match self.partitions.write().entry(name) {
+            Entry::Vacant(vacant) => {
+                vacant.insert(Slot::Online(partition));
+                return Ok(());
+            }
+            Entry::Occupied(occupied) => match occupied.get() {
+                Slot::Online(other) => other.clone(),
+                Slot::Offline(_) => return Ok(()),
+            },
+        };
+        let ids = [other.id().topic_id, partition.id().topic_id];
+        if ids[0] == ids[1] || ids.iter().any(Uuid::is_zero) {
+            let path = |at: usize| self.dirs.lock()[at].path.clone();
+            return Err(StartupError::TwoLogs {
+                partition: partition.id().topic_partition.clone(),
+                first: path(other.dir()),
+                second: path(partition.dir()),
+            });
+        }
+        self.duplicates.lock().push(partition);
+        Ok(())
+    }
+}

@@ -1,0 +1,299 @@
+//! Delayed operations and their completion conditions: fetch (F04), produce (H07) and DeleteRecords
+//! (I02).
+
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
+use replication::PartitionError;
+use replication::delayed_fetch::{
+    FetchPartitionFault, FetchPartitionNow, ParkedPartition, ReadableEnd, wake_reason,
+};
+use replication::fetch_session::{FetchContext, PartitionSlot};
+use replication::partition::AckStatus;
+use replication::purgatory::{DelayedOperation, Trigger};
+
+use super::append::{ProduceOutcome, ProduceReply, ack_status};
+use super::delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
+use super::fetch::{FetchParams, FetchReply};
+use crate::core::partition::Partition;
+
+/// A handle for cancelling a delayed request when its client disconnects.
+pub struct DelayedRequest(Box<dyn FnOnce() + Send>);
+
+impl DelayedRequest {
+    pub(super) fn new(cancel: impl FnOnce() + Send + 'static) -> Self {
+        Self(Box::new(cancel))
+    }
+
+    /// Ends the wait and releases the request (P05). A fetch responds with the available data,
+    /// because a half-closed client may still read. Other requests get no response.
+    pub fn cancel(self) {
+        (self.0)();
+    }
+}
+
+impl fmt::Debug for DelayedRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Parked")
+    }
+}
+
+/// An appended acks=all batch that is awaiting replication.
+#[derive(Debug)]
+pub(super) struct WaitingProduce {
+    /// Index into the request's outcomes.
+    at: usize,
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    required: Offset,
+    /// Final once set: losing leadership later does not revoke an acknowledgement.
+    settled: Mutex<Option<ErrorCode>>,
+}
+
+impl WaitingProduce {
+    pub(super) fn new(
+        at: usize,
+        partition: Arc<Partition>,
+        epoch: LeaderEpoch,
+        required: Offset,
+    ) -> Self {
+        Self { at, partition, epoch, required, settled: Mutex::new(None) }
+    }
+
+    fn is_complete(&self) -> bool {
+        let mut settled = self.settled.lock();
+        if settled.is_none() {
+            *settled = match ack_status(&self.partition, self.epoch, self.required) {
+                AckStatus::Waiting => None,
+                AckStatus::Acknowledged => Some(ErrorCode::None),
+                AckStatus::Failed(error) => Some(error.code()),
+            };
+        }
+        settled.is_some()
+    }
+}
+
+/// A produce with acks=all whose records are appended.
+pub(super) struct DelayedProduce {
+    waiting: Vec<WaitingProduce>,
+    outcomes: Vec<ProduceOutcome>,
+    reply: ProduceReply,
+}
+
+impl DelayedProduce {
+    pub(super) fn new(
+        waiting: Vec<WaitingProduce>,
+        outcomes: Vec<ProduceOutcome>,
+        reply: ProduceReply,
+    ) -> Self {
+        Self { waiting, outcomes, reply }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.waiting.iter().all(WaitingProduce::is_complete)
+    }
+
+    pub(super) fn keys(&self) -> Vec<TopicPartition> {
+        let ids = self.waiting.iter().map(|waiting| waiting.partition.id());
+        ids.map(|id| id.topic_partition.clone()).collect()
+    }
+
+    /// Builds the results; pending partitions time out. `leader` supplies the hint for
+    /// `NOT_LEADER_OR_FOLLOWER`.
+    pub(super) fn finish(
+        self,
+        leader: impl Fn(&Partition) -> Option<(NodeId, LeaderEpoch)>,
+    ) -> (Vec<ProduceOutcome>, ProduceReply) {
+        let mut outcomes = self.outcomes;
+        for waiting in self.waiting {
+            waiting.is_complete();
+            let error = waiting.settled.lock().unwrap_or(ErrorCode::RequestTimedOut);
+            if error != ErrorCode::None {
+                let refused = ProduceOutcome::refused(error, None);
+                outcomes[waiting.at] = ProduceOutcome {
+                    current_leader: (error == ErrorCode::NotLeaderOrFollower)
+                        .then(|| leader(&waiting.partition))
+                        .flatten(),
+                    ..refused
+                };
+            }
+        }
+        (outcomes, self.reply)
+    }
+}
+
+impl fmt::Debug for DelayedProduce {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DelayedProduce").field("waiting", &self.waiting.len()).finish()
+    }
+}
+
+impl DelayedOperation for DelayedProduce {
+    type Key = TopicPartition;
+
+    fn is_satisfied(&self, trigger: Trigger<'_, TopicPartition>) -> bool {
+        if let Trigger::Key(key) = trigger {
+            // Only this partition changed, so check the others only once it is complete.
+            let of_key = |waiting: &&WaitingProduce| waiting.partition.id().topic_partition == *key;
+            if !self.waiting.iter().filter(of_key).all(WaitingProduce::is_complete) {
+                return false;
+            }
+        }
+        self.is_complete()
+    }
+}
+
+/// A delayed fetch's state for one partition.
+#[derive(Debug)]
+pub(super) struct DelayedFetchPartition {
+    /// The partition's slot in the fetch session.
+    pub(super) slot: PartitionSlot,
+    pub(super) partition: Arc<Partition>,
+    pub(super) current_leader_epoch: LeaderEpoch,
+    pub(super) parked: ParkedPartition,
+    /// Whether the replication throttle withheld records (KIP-73). If so, new data does not
+    /// complete the fetch.
+    pub(super) is_throttled: bool,
+    /// Bytes returned by the read.
+    pub(super) bytes: usize,
+    /// The partition's change counter at the time of the read.
+    pub(super) changes: u64,
+}
+
+impl DelayedFetchPartition {
+    /// Whether the partition is unchanged since the read.
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.partition.changes() == self.changes
+    }
+}
+
+/// A fetch that is waiting for `min_bytes`.
+pub(super) struct DelayedFetch {
+    pub(super) params: FetchParams,
+    pub(super) partitions: Arc<Vec<DelayedFetchPartition>>,
+    /// Whether the fetch has nothing to return until one of its partitions changes.
+    pub(super) is_idle: bool,
+    pub(super) context: FetchContext,
+    pub(super) reply: FetchReply,
+}
+
+impl fmt::Debug for DelayedFetch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DelayedFetch").field("params", &self.params).finish_non_exhaustive()
+    }
+}
+
+impl DelayedFetch {
+    pub(super) fn keys(&self) -> Vec<TopicPartition> {
+        let ids = self.partitions.iter().map(|parked| parked.partition.id());
+        ids.map(|id| id.topic_partition.clone()).collect()
+    }
+
+    fn partition_status(&self, parked: &DelayedFetchPartition) -> FetchPartitionNow {
+        if parked.partition.is_removed() {
+            return Err(FetchPartitionFault::NotReplica);
+        }
+        let mut locked = parked.partition.lock();
+        let replica = locked.untracked();
+        replica.state.check_fetch(self.params.reader, parked.current_leader_epoch).map_err(
+            |error| match error {
+                PartitionError::StorageOffline => FetchPartitionFault::StorageOffline,
+                PartitionError::FencedLeaderEpoch { .. }
+                | PartitionError::UnknownLeaderEpoch { .. } => FetchPartitionFault::EpochMismatch,
+                _ => FetchPartitionFault::NotLeader,
+            },
+        )?;
+        let end = replica
+            .readable_end(self.params.isolation)
+            .map_err(|_| FetchPartitionFault::StorageOffline)?;
+        let last_epoch = parked.parked.last_fetched_epoch;
+        let epoch_end = (last_epoch > LeaderEpoch::NONE).then(|| {
+            let log_end = replica.log.log_end_offset();
+            let found = replica.log.epochs().end_offset_for(last_epoch, log_end);
+            (found.epoch, found.end_offset)
+        });
+        Ok(ReadableEnd { end, epoch_end, is_throttled: parked.is_throttled })
+    }
+}
+
+impl DelayedOperation for DelayedFetch {
+    type Key = TopicPartition;
+
+    fn is_satisfied(&self, _trigger: Trigger<'_, TopicPartition>) -> bool {
+        // An idle fetch needs to check only the partitions that have changed.
+        let changed = |parked: &&DelayedFetchPartition| !self.is_idle || !parked.is_unchanged();
+        let mut partitions = self.partitions.iter().filter(changed).peekable();
+        if self.is_idle && partitions.peek().is_none() {
+            return false;
+        }
+        let partitions = partitions.map(|parked| (&parked.parked, self.partition_status(parked)));
+        wake_reason(self.params.min_bytes, partitions).is_some()
+    }
+}
+
+/// A partition whose new log start offset has not yet reached every live replica.
+#[derive(Debug)]
+pub(super) struct WaitingDeletion {
+    pub(super) at: usize,
+    pub(super) partition: Arc<Partition>,
+    pub(super) required: Offset,
+}
+
+/// Computes a partition's low watermark from the current metadata.
+pub(super) type LowWatermark =
+    Arc<dyn Fn(&Partition) -> Result<Offset, PartitionError> + Send + Sync>;
+
+/// A DeleteRecords that waits for the low watermark.
+pub(super) struct DelayedDeleteRecords {
+    pub(super) waiting: Vec<WaitingDeletion>,
+    pub(super) outcomes: Vec<DeleteRecordsOutcome>,
+    pub(super) low_watermark: LowWatermark,
+    pub(super) reply: DeleteRecordsReply,
+}
+
+impl fmt::Debug for DelayedDeleteRecords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DelayedDeleteRecords").field("waiting", &self.waiting.len()).finish()
+    }
+}
+
+impl DelayedDeleteRecords {
+    pub(super) fn is_complete(&self) -> bool {
+        self.waiting.iter().all(|waiting| match (self.low_watermark)(&waiting.partition) {
+            Ok(low_watermark) => low_watermark >= waiting.required,
+            Err(_) => true,
+        })
+    }
+
+    pub(super) fn keys(&self) -> Vec<TopicPartition> {
+        let ids = self.waiting.iter().map(|waiting| waiting.partition.id());
+        ids.map(|id| id.topic_partition.clone()).collect()
+    }
+
+    /// Builds the results. A partition that timed out still reports its current low watermark.
+    pub(super) fn finish(self) -> (Vec<DeleteRecordsOutcome>, DeleteRecordsReply) {
+        let mut outcomes = self.outcomes;
+        for waiting in &self.waiting {
+            outcomes[waiting.at] = match (self.low_watermark)(&waiting.partition) {
+                Ok(low) if low >= waiting.required => {
+                    DeleteRecordsOutcome { error: ErrorCode::None, low_watermark: low }
+                }
+                Ok(low) => {
+                    DeleteRecordsOutcome { error: ErrorCode::RequestTimedOut, low_watermark: low }
+                }
+                Err(error) => DeleteRecordsOutcome::refused(error.code()),
+            };
+        }
+        (outcomes, self.reply)
+    }
+}
+
+impl DelayedOperation for DelayedDeleteRecords {
+    type Key = TopicPartition;
+
+    fn is_satisfied(&self, _trigger: Trigger<'_, TopicPartition>) -> bool {
+        self.is_complete()
+    }
+}

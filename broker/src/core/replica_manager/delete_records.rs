@@ -1,0 +1,121 @@
+//! DeleteRecords: the leader raises its log start offset immediately and responds once every live
+//! replica has done the same (I02).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::{ErrorCode, Offset, TopicPartition, Uuid};
+use replication::PartitionError;
+use replication::partition::Wake;
+
+use super::ReplicaManager;
+use super::append::log_error_code;
+use super::delayed::{DelayedDeleteRecords, DelayedRequest, WaitingDeletion};
+use crate::core::internal_topics::INTERNAL_TOPICS;
+use crate::core::partition::{DeferredEffects, Partition};
+
+/// The result for one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DeleteRecordsOutcome {
+    /// The error code; `NONE` on success.
+    pub error: ErrorCode,
+    /// The lowest log start offset among live replicas; -1 on any error except a timeout.
+    pub low_watermark: Offset,
+}
+
+impl DeleteRecordsOutcome {
+    /// An error result.
+    pub fn refused(error: ErrorCode) -> Self {
+        Self { error, low_watermark: Offset::NONE }
+    }
+}
+
+/// Receives the results, in request order.
+pub type DeleteRecordsReply = Box<dyn FnOnce(Vec<DeleteRecordsOutcome>) + Send>;
+
+impl ReplicaManager {
+    /// Deletes the records below the given offsets; -1 stands for the high watermark.
+    pub fn delete_records(
+        self: &Arc<Self>,
+        timeout: Duration,
+        partitions: Vec<(TopicPartition, Offset)>,
+        reply: DeleteRecordsReply,
+    ) -> Option<DelayedRequest> {
+        let mut outcomes = Vec::with_capacity(partitions.len());
+        let mut waiting = Vec::new();
+        for (name, requested) in &partitions {
+            match self.delete_below(name, *requested) {
+                Ok((partition, required)) => {
+                    waiting.push(WaitingDeletion { at: outcomes.len(), partition, required });
+                    outcomes.push(DeleteRecordsOutcome::refused(ErrorCode::RequestTimedOut));
+                }
+                Err(error) => outcomes.push(DeleteRecordsOutcome::refused(error)),
+            }
+        }
+        let manager = Arc::downgrade(self);
+        let low_watermark = Arc::new(move |partition: &Partition| {
+            let manager = manager.upgrade().ok_or(PartitionError::NotLeaderOrFollower)?;
+            if partition.is_removed() {
+                return Err(PartitionError::NotLeaderOrFollower);
+            }
+            let metadata = manager.metadata();
+            let replica = partition.lock();
+            replica.state.low_watermark(&replica.facts(), metadata.as_ref())
+        });
+        let deletion = DelayedDeleteRecords { waiting, outcomes, low_watermark, reply };
+        if deletion.is_complete() {
+            self.complete_delete_records(deletion);
+            return None;
+        }
+        let keys = deletion.keys();
+        let deadline = self.now().monotonic + timeout;
+        match self.park(&self.deletions, deletion, &keys, deadline) {
+            Ok(handle) => {
+                let manager = Arc::downgrade(self);
+                Some(DelayedRequest::new(move || {
+                    if let Some(manager) = manager.upgrade() {
+                        drop(manager.deletions.cancel(&handle));
+                    }
+                }))
+            }
+            Err(deletion) => {
+                self.complete_delete_records(deletion);
+                None
+            }
+        }
+    }
+
+    pub(super) fn complete_delete_records(&self, deletion: DelayedDeleteRecords) {
+        let (outcomes, reply) = deletion.finish();
+        reply(outcomes);
+    }
+
+    fn delete_below(
+        &self,
+        name: &TopicPartition,
+        requested: Offset,
+    ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
+        if INTERNAL_TOPICS.contains(&&*name.topic) {
+            return Err(ErrorCode::InvalidTopicException);
+        }
+        let partition = self.partition(name, Uuid::ZERO).map_err(super::LookupError::code)?;
+        if !partition.settings().log.delete {
+            return Err(ErrorCode::PolicyViolation);
+        }
+        let mut replica = partition.lock();
+        let facts = replica.facts();
+        let target =
+            replica.state.delete_records_target(requested, &facts).map_err(|error| error.code())?;
+        let raised = replica.log.increment_log_start(target);
+        drop(replica);
+        if let Err(error) = raised {
+            if error.is_about_files() {
+                self.on_storage_failure(&partition, &error);
+            }
+            return Err(log_error_code(&error));
+        }
+        let wake = Wake { fetch: true, delete_records: true, ..Wake::NONE };
+        self.apply_deferred(&partition, DeferredEffects::waking(wake));
+        Ok((partition, target))
+    }
+}

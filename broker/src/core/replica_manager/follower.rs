@@ -1,0 +1,263 @@
+//! The fetchers' access to local replicas: appending the leader's records, adopting its high
+//! watermark and log start offset, and truncating on divergence (T03, T04, T08, T11).
+//!
+//! Writes are rejected once the partition no longer follows the fetcher's leader epoch (T10).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fetcher::{LeaderData, PartitionFailure, ReplicaAccess, ReplicaError, ReplicaLog};
+use protocol::{LeaderEpoch, Offset, TopicIdPartition};
+use replication::EpochEndOffset;
+use replication::partition::{PartitionState, Wake};
+use replication::trace::{Event, Why};
+use replication::truncation::{FollowerLog, Truncation, decide_truncation};
+use storage::LogError;
+
+use super::ReplicaManager;
+use crate::core::partition::{DeferredEffects, Partition, Replica};
+
+impl ReplicaManager {
+    fn followed(&self, partition: &TopicIdPartition) -> Result<Arc<Partition>, ReplicaError> {
+        self.partition(&partition.topic_partition, partition.topic_id)
+            .map_err(|_| ReplicaError::NotFollower)
+    }
+
+    /// Converts a log error for the fetcher, taking the directory offline on a storage failure.
+    fn replica_error(&self, partition: &Partition, error: LogError) -> ReplicaError {
+        if error.is_out_of_descriptors() {
+            self.on_storage_failure(partition, &error);
+            return ReplicaError::NotNow(error.to_string());
+        }
+        if error.is_storage_failure() {
+            self.on_storage_failure(partition, &error);
+            return ReplicaError::Storage(error.to_string());
+        }
+        match error {
+            LogError::UnexpectedAppendOffset { log_end_offset, .. } => {
+                ReplicaError::UnexpectedOffset { log_end_offset }
+            }
+            LogError::CorruptBatch(reason) | LogError::InvalidRecord(reason) => {
+                ReplicaError::Corrupt(reason)
+            }
+            other => ReplicaError::Other(other.to_string()),
+        }
+    }
+
+    /// Lowers the checkpoints to `offset`, runs `truncate` if the replica still follows
+    /// `leader_epoch`, and applies the effects.
+    fn truncate(
+        &self,
+        partition: &TopicIdPartition,
+        (leader_epoch, offset): (LeaderEpoch, Offset),
+        event: impl FnOnce(Offset, Offset) -> Event,
+        why: Why,
+        truncate: impl FnOnce(&mut Replica) -> Result<(), LogError>,
+    ) -> Result<(), ReplicaError> {
+        let found = self.followed(partition)?;
+        let checkpoints = self
+            .logs
+            .lower_checkpoints(&found, offset)
+            .map_err(|error| self.replica_error(&found, error))?;
+        let mut replica = found.lock();
+        check_follows(&replica.state, leader_epoch)?;
+        let from = replica.log.log_end_offset();
+        let truncate = truncate(&mut replica).and_then(|()| {
+            let facts = replica.facts();
+            let effects = replica.state.on_truncated(&facts, why);
+            replica.apply_effects(effects)
+        });
+        let to = replica.log.log_end_offset();
+        drop(replica);
+        drop(checkpoints);
+        match truncate {
+            Ok(mut deferred) => {
+                deferred.events.insert(0, event(from, to));
+                self.apply_deferred(&found, deferred);
+                Ok(())
+            }
+            Err(error) => Err(self.replica_error(&found, error)),
+        }
+    }
+
+    fn append_locked(
+        &self,
+        replica: &mut Replica,
+        data: &LeaderData,
+        bytes: &bytes::Bytes,
+    ) -> Result<Option<(Offset, Offset)>, LogError> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let now = self.now();
+        let info = replica.log.append_as_follower(bytes, data.leader_epoch, now)?;
+        Ok(info.map(|info| (info.base_offset, info.last_offset.next())))
+    }
+}
+
+fn check_follows(state: &PartitionState, leader_epoch: LeaderEpoch) -> Result<(), ReplicaError> {
+    if state.is_leader() || state.is_offline() || state.leader_epoch() != leader_epoch {
+        return Err(ReplicaError::NotFollower);
+    }
+    Ok(())
+}
+
+fn log_of(replica: &Replica) -> ReplicaLog {
+    ReplicaLog {
+        log_start_offset: replica.log.log_start_offset(),
+        log_end_offset: replica.log.log_end_offset(),
+        high_watermark: replica.state.high_watermark().offset,
+        latest_epoch: replica.log.latest_epoch(),
+    }
+}
+
+impl ReplicaAccess for ReplicaManager {
+    fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
+        let found = self.followed(partition)?;
+        let replica = found.lock();
+        Ok(log_of(&replica))
+    }
+
+    fn decide_truncation(
+        &self,
+        partition: &TopicIdPartition,
+        diverging: EpochEndOffset,
+    ) -> Result<Truncation, ReplicaError> {
+        let found = self.followed(partition)?;
+        let replica = found.lock();
+        let log = FollowerLog {
+            epochs: replica.log.epochs(),
+            log_end: replica.log.log_end_offset(),
+            high_watermark: replica.state.high_watermark().offset,
+        };
+        let truncation = decide_truncation(diverging, &log);
+        if truncation.below_high_watermark {
+            tracing::warn!(
+                partition = %partition.topic_partition,
+                to = %truncation.to,
+                high_watermark = %log.high_watermark,
+                "truncating below the high watermark; this is expected only after an unclean leader election (T02)"
+            );
+        }
+        Ok(truncation)
+    }
+
+    fn truncate_to(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        let topic_partition = partition.topic_partition.clone();
+        let event = move |from, to| Event::Truncated {
+            partition: topic_partition,
+            from,
+            to,
+            complete: false,
+            why: Why::CommonEpochEnd,
+        };
+        let now = self.now();
+        self.truncate(partition, (leader_epoch, offset), event, Why::CommonEpochEnd, |replica| {
+            replica.log.truncate_to(offset, now).map(|_| ())
+        })
+    }
+
+    fn truncate_fully_and_start_at(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        let topic_partition = partition.topic_partition.clone();
+        let event = move |from, to| Event::TruncatedFully {
+            partition: topic_partition,
+            from,
+            to,
+            why: Why::BelowLeaderLogStart,
+        };
+        let now = self.now();
+        self.truncate(
+            partition,
+            (leader_epoch, offset),
+            event,
+            Why::BelowLeaderLogStart,
+            |replica| replica.log.truncate_fully_and_start_at(offset, None, now),
+        )
+    }
+
+    fn append_from_leader(
+        &self,
+        partition: &TopicIdPartition,
+        data: LeaderData,
+    ) -> Result<ReplicaLog, ReplicaError> {
+        let found = self.followed(partition)?;
+        let bytes =
+            data.records.read().map_err(|error| ReplicaError::Corrupt(error.to_string()))?;
+        let mut replica = found.lock();
+        check_follows(&replica.state, data.leader_epoch)?;
+        let log_end_offset = replica.log.log_end_offset();
+        if data.fetch_offset != log_end_offset {
+            return Err(ReplicaError::UnexpectedOffset { log_end_offset });
+        }
+        let appended = self.append_locked(&mut replica, &data, &bytes);
+        let done = appended.and_then(|appended| {
+            let facts = replica.facts();
+            let effects = replica.state.on_fetch_response(
+                data.leader_epoch,
+                data.high_watermark,
+                data.log_start_offset,
+                &facts,
+            );
+            // The role was checked under the same lock, so this cannot fail.
+            let effects = effects.unwrap_or_default();
+            Ok((appended, replica.apply_effects(effects)?))
+        });
+        let log = log_of(&replica);
+        drop(replica);
+        let (appended, mut deferred) = match done {
+            Ok(done) => done,
+            Err(error) => return Err(self.replica_error(&found, error)),
+        };
+        if let Some((base_offset, log_end)) = appended {
+            self.counts.replication_bytes_in.add(bytes.len() as u64);
+            self.record_fetched_from_leader(&found, bytes.len());
+            let event = Event::AppendedAsFollower {
+                partition: partition.topic_partition.clone(),
+                base_offset,
+                log_end,
+                leader_epoch: data.leader_epoch,
+                why: Why::FetchedFromLeader,
+            };
+            deferred.events.insert(0, event);
+            // A consumer or debugging replica may be fetching from this follower.
+            deferred.wake = deferred.wake.or(Wake { fetch: true, ..Wake::NONE });
+        }
+        self.apply_deferred(&found, deferred);
+        Ok(log)
+    }
+
+    fn hold(&self, partition: &TopicIdPartition) -> Duration {
+        self.followed(partition).map_or(Duration::ZERO, |found| self.follower_throttle_time(&found))
+    }
+
+    fn trace(&self, event: Event) {
+        self.host.trace.emit(self.now(), self.config.node, event);
+    }
+
+    fn on_partition_failed(&self, partition: &TopicIdPartition, failure: &PartitionFailure) {
+        tracing::warn!(partition = %partition.topic_partition, %failure, "fetching stopped");
+        let error_code = match failure {
+            PartitionFailure::Fenced(_) => protocol::ErrorCode::FencedLeaderEpoch.code(),
+            PartitionFailure::Replica(_) => protocol::ErrorCode::UnknownServerError.code(),
+        };
+        if let Ok(found) = self.followed(partition) {
+            let event = Event::FetchStopped {
+                partition: partition.topic_partition.clone(),
+                error_code,
+                why: Why::EpochMismatch,
+            };
+            let deferred = DeferredEffects { events: vec![event], ..DeferredEffects::default() };
+            self.apply_deferred(&found, deferred);
+        }
+    }
+}
