@@ -1,6 +1,10 @@
 //! Clusters for tests: real ones as child processes, simulated ones on one thread, and a plain client.
 
-pub mod stage;
+pub mod backend;
+mod compat;
+
+#[doc(hidden)]
+pub use compat::stage;
 
 #[doc(inline)]
 pub use testkit_checker::{history, invariants, online, trace};

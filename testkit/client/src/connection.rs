@@ -1,6 +1,6 @@
-//! One blocking connection to a broker, with one request in flight at a time.
+//! A blocking connection to one broker.
 
-use std::io::{IoSlice, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
@@ -9,16 +9,20 @@ use bytes::Bytes;
 use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::messages::{FetchRequest, MetadataRequest, MetadataResponse};
-use protocol::{Request, RequestBody, Uuid};
+use protocol::messages::{FetchRequest, MetadataResponse};
+use protocol::{ApiKey, Request, RequestBody, ResponseBody, Uuid};
 
-use crate::secure::{ClientTls, Socket};
-use crate::{ReadRecord, fetch_request, list_offsets_request, produce_request, read_batches};
+use crate::tls::{ClientTls, Socket};
+use crate::{
+    ReadRecord, fetch_partition, fetch_request, list_offsets_request, metadata_request,
+    produce_partition, produce_request, read_records, responses,
+};
 
-/// Largest answer this client takes, in bytes.
+/// Largest accepted response.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
-/// One connection to one broker.
+/// A blocking connection to one broker. It never retries, and returns Kafka error codes as the
+/// broker sent them.
 #[derive(Debug)]
 pub struct Client {
     stream: Socket,
@@ -26,12 +30,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to `host:port`; connecting, reading and writing each give up after `timeout`.
+    /// Connects to `host:port`. `timeout` applies to connecting and to each read and write.
     pub fn connect(address: &str, timeout: Duration) -> Result<Client> {
         Self::connect_over(address, timeout, None)
     }
 
-    /// As [`Client::connect`], under TLS where it is given.
+    /// Like [`Client::connect`], optionally over TLS.
     pub fn connect_over(
         address: &str,
         timeout: Duration,
@@ -41,7 +45,7 @@ impl Client {
             .to_socket_addrs()
             .with_context(|| format!("cannot resolve {address}"))?
             .next()
-            .with_context(|| format!("{address} resolves to nothing"))?;
+            .with_context(|| format!("{address} resolves to no address"))?;
         let stream = TcpStream::connect_timeout(&resolved, timeout)
             .with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
@@ -57,74 +61,95 @@ impl Client {
         Ok(Client { stream, correlation_id: 0 })
     }
 
-    /// Sends a request in `version` and reads its answer.
-    pub fn call<R: Request>(&mut self, version: i16, request: R) -> Result<R::Response> {
-        let correlation_id = self.send(version, request.into())?;
-        let frame = self.read_frame()?;
-        let body = decode_response(frame, correlation_id, R::KEY, version)?;
-        Ok(R::Response::try_from(body)?)
+    /// Wraps a connected plaintext socket, keeping its options.
+    pub fn from_stream(stream: TcpStream) -> Client {
+        Client { stream: Socket::Plain(stream), correlation_id: 0 }
     }
 
-    /// Sends a request without reading an answer; returns its correlation id.
+    /// Sends a request with the given API version and waits for its response.
+    pub fn call<R: Request>(&mut self, version: i16, request: R) -> Result<R::Response> {
+        Ok(self.exchange(version, request.into())?.try_into()?)
+    }
+
+    /// The non-generic part of [`Client::call`], compiled once for all request types.
+    pub(crate) fn exchange(&mut self, version: i16, request: RequestBody) -> Result<ResponseBody> {
+        let key = request.api_key();
+        let correlation_id = self.send(version, request)?;
+        self.receive_body(key, version, correlation_id)
+    }
+
+    /// Reads the response to an earlier [`Client::send`]. Fails if another response arrives first.
+    pub fn receive<R: Request>(
+        &mut self,
+        version: i16,
+        correlation_id: i32,
+    ) -> Result<R::Response> {
+        Ok(self.receive_body(R::KEY, version, correlation_id)?.try_into()?)
+    }
+
+    /// Like [`Client::receive`], for an API that is known only at run time.
+    pub fn receive_body(
+        &mut self,
+        key: ApiKey,
+        version: i16,
+        correlation_id: i32,
+    ) -> Result<ResponseBody> {
+        Ok(decode_response(self.read_frame()?, correlation_id, key, version)?)
+    }
+
+    /// Sends a request without waiting for the response. Returns the correlation id.
     pub fn send(&mut self, version: i16, request: RequestBody) -> Result<i32> {
         self.correlation_id += 1;
         let header =
             request_header(request.api_key(), version, self.correlation_id, Some("testkit"));
-        // In one write: a part by itself would be a packet by itself.
+        // Use one write: with TCP_NODELAY, each part would become its own packet.
         self.stream.write_all(&protocol::join_parts(encode_request(header, &request)?)?)?;
         self.stream.flush()?;
         Ok(self.correlation_id)
     }
 
-    /// Sends bytes as they are, for what no well-behaved client would send.
+    /// Sends raw bytes, for testing malformed requests.
     pub fn send_raw(&mut self, parts: &[&[u8]]) -> Result<()> {
-        let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
-        let total: usize = parts.iter().map(|part| part.len()).sum();
-        let written = self.stream.write_vectored(&slices)?;
+        self.stream.write_all(&parts.concat())?;
         self.stream.flush()?;
-        ensure!(written == total, "wrote {written} of {total} bytes at once");
         Ok(())
     }
 
-    /// Reads one answer without its size.
+    /// Reads one response frame and strips the size prefix.
     pub fn read_frame(&mut self) -> Result<Bytes> {
         let mut size = [0; 4];
-        self.stream.read_exact(&mut size).context("the broker closed or did not answer")?;
-        let size = usize::try_from(i32::from_be_bytes(size)).context("a negative size")?;
+        self.stream
+            .read_exact(&mut size)
+            .context("the broker closed the connection or did not respond")?;
+        let size = usize::try_from(i32::from_be_bytes(size)).context("negative response size")?;
         ensure!(
             size <= MAX_RESPONSE_BYTES,
-            "an answer of {size} bytes: this is no Kafka broker, or a listener with TLS"
+            "response of {size} bytes: the peer is not a Kafka broker, or the listener requires TLS"
         );
         let mut frame = vec![0; size];
         self.stream.read_exact(&mut frame)?;
         Ok(frame.into())
     }
 
-    /// Whether the broker has closed the connection; waits up to the read timeout for it.
+    /// Returns whether reading a byte hits end of stream or an error. A read timeout counts as an
+    /// error.
     pub fn is_closed(&mut self) -> bool {
         matches!(self.stream.read(&mut [0]), Ok(0) | Err(_))
     }
 
-    /// All topics and brokers as this broker sees them.
+    /// Returns this broker's metadata for all topics.
     pub fn metadata(&mut self) -> Result<MetadataResponse> {
-        self.call(
-            12,
-            MetadataRequest {
-                topics: None,
-                allow_auto_topic_creation: false,
-                ..Default::default()
-            },
-        )
+        self.call(12, metadata_request(None))
     }
 
-    /// The id of a topic; an error when this broker does not know it.
+    /// Returns a topic's id. Fails if this broker does not know the topic.
     pub fn topic_id(&mut self, topic: &str) -> Result<Uuid> {
         let metadata = self.metadata()?;
         let found = metadata.topics.iter().find(|known| known.name.as_deref() == Some(topic));
-        Ok(found.with_context(|| format!("no topic {topic}"))?.topic_id)
+        Ok(found.with_context(|| format!("unknown topic {topic}"))?.topic_id)
     }
 
-    /// Produces one batch to one partition and returns its answer, whatever it says.
+    /// Produces one batch and returns the partition's response, which may carry an error code.
     pub fn produce(
         &mut self,
         topic: &str,
@@ -134,9 +159,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<PartitionProduceResponse> {
         let request = produce_request(topic, partition, acks, batch, timeout);
-        let response = self.call(12, request)?;
-        let topic = response.responses.into_iter().next().context("no topic in the answer")?;
-        topic.partition_responses.into_iter().next().context("no partition in the answer")
+        produce_partition(self.call(12, request)?)
     }
 
     /// Fetches from one partition as an ordinary consumer, without a session.
@@ -144,7 +167,8 @@ impl Client {
         self.fetch_with(12, fetch_request(topic, partition, offset), topic)
     }
 
-    /// Sends a fetch for one partition and unpacks the one answer.
+    /// Sends a single-partition fetch and returns that partition's data. Fails on a top-level
+    /// error.
     pub fn fetch_with(
         &mut self,
         version: i16,
@@ -152,18 +176,14 @@ impl Client {
         topic: &str,
     ) -> Result<PartitionData> {
         let response = self.call(version, request)?;
-        ensure!(response.error_code == 0, "fetch of {topic} failed whole: {}", response.error_code);
-        let topic = response.responses.into_iter().next().context("no topic in the answer")?;
-        topic.partitions.into_iter().next().context("no partition in the answer")
+        fetch_partition(response).with_context(|| format!("cannot fetch {topic}"))
     }
 
-    /// Asks for an offset: -1 latest, -2 earliest, else by time. Returns error code and offset.
+    /// Looks up an offset by timestamp (-1 for latest, -2 for earliest). Returns the error code and
+    /// offset.
     pub fn list_offset(&mut self, topic: &str, partition: i32, time: i64) -> Result<(i16, i64)> {
         let request = list_offsets_request(topic, partition, -1, time);
-        let response = self.call(7, request)?;
-        let topic = response.topics.first().context("no topic in the answer")?;
-        let partition = topic.partitions.first().context("no partition in the answer")?;
-        Ok((partition.error_code, partition.offset))
+        responses::of_list_offsets(self.exchange(7, request.into())?)
     }
 
     /// Reads everything from `offset` to the high watermark.
@@ -177,19 +197,18 @@ impl Client {
         let mut next = offset;
         loop {
             let data = self.fetch(topic, partition, next)?;
-            ensure!(
-                data.error_code == 0,
-                "fetch of {topic}-{partition}@{next}: {}",
-                data.error_code
-            );
-            let bytes = data.records.map_or(Ok(Bytes::new()), |records| records.read())?;
-            let before = next;
-            next = read_batches(bytes, next, &mut records)?;
+            let (fetched, after) = read_records(&data, next)
+                .with_context(|| format!("cannot read {topic}-{partition} at offset {next}"))?;
+            records.extend(fetched);
+            let before = std::mem::replace(&mut next, after);
             if next >= data.high_watermark {
                 return Ok(records);
             }
             if next == before {
-                bail!("{topic}-{partition} gives nothing at {next}, below {}", data.high_watermark);
+                bail!(
+                    "empty fetch of {topic}-{partition} at offset {next}, below high watermark {}",
+                    data.high_watermark
+                );
             }
         }
     }

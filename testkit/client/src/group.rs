@@ -1,8 +1,8 @@
-//! Plain members and committers of consumer groups, which keep their own record of what they were told:
-//! every acknowledged commit, and every assignment with its generation.
+//! Minimal consumer group clients: offset commits, and classic-protocol members that record every
+//! assignment.
 //!
-//! They go on through failovers as real clients do: on a coordinator's error, or on none answering, they
-//! look for it again and repeat. What comes of it is judged by the caller.
+//! Like real clients, they rediscover the coordinator and retry after a coordinator error or a lost
+//! connection. The caller validates the results.
 
 use std::time::{Duration, Instant};
 
@@ -15,47 +15,47 @@ use protocol::messages::offset_commit_request::{
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{
-    FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest,
+    SyncGroupRequest,
 };
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, RequestBody, ResponseBody};
 
-use crate::Client;
+use crate::{Client, CoordinatorType, find_coordinator_request};
 
-/// How long one attempt may take on the wire; longer than any rebalance here lasts.
-const ATTEMPT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(20);
-/// Subscription version 0, no topic, no user data: this group's leader knows what there is to own.
+/// Socket timeout for one attempt. It must exceed the longest rebalance in the tests.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// An empty version 0 subscription. The group leader already knows the partition count.
 const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff];
 
-/// A connection to a group's coordinator, found again whenever it is lost.
+/// A connection to a group's coordinator, rediscovered after a failure.
 #[derive(Debug)]
 pub struct GroupClient {
     bootstrap: Vec<String>,
     group: String,
     connection: Option<Client>,
-    /// How often the coordinator was looked for.
+    /// Number of coordinator lookups so far.
     pub searches: usize,
 }
 
 impl GroupClient {
-    /// Connects when it is first used.
+    /// Creates a client that connects on first use.
     pub fn new(bootstrap: &str, group: &str) -> Self {
         let bootstrap = bootstrap.split(',').map(str::to_owned).collect();
         Self { bootstrap, group: group.into(), connection: None, searches: 0 }
     }
 
-    /// Asks this node first, whether it coordinates the group or not.
+    /// Connects to `address` first, whether or not it is the coordinator.
     pub fn at(address: &str, group: &str) -> Result<Self> {
-        let connection = Some(Client::connect(address, ATTEMPT)?);
+        let connection = Some(Client::connect(address, ATTEMPT_TIMEOUT)?);
         Ok(Self { connection, ..Self::new(address, group) })
     }
 
-    /// Who coordinates the group just now.
+    /// Looks up the current coordinator's node id and address.
     pub fn coordinator(&self) -> Result<(i32, String)> {
-        let mut last = anyhow::anyhow!("nobody answers");
+        let mut last = anyhow::anyhow!("no bootstrap server responded");
         for address in &self.bootstrap {
-            match self.coordinator_by(address) {
+            match self.find_coordinator(address) {
                 Ok(found) => return Ok(found),
                 Err(error) => last = error,
             }
@@ -63,51 +63,53 @@ impl GroupClient {
         Err(last)
     }
 
-    fn coordinator_by(&self, address: &str) -> Result<(i32, String)> {
+    fn find_coordinator(&self, address: &str) -> Result<(i32, String)> {
         let mut client = Client::connect(address, Duration::from_secs(3))?;
-        let request = FindCoordinatorRequest {
-            coordinator_keys: vec![self.group.clone()],
-            ..FindCoordinatorRequest::default()
-        };
+        let request = find_coordinator_request(CoordinatorType::Group, &self.group);
         let response = client.call(4, request)?;
-        let found = response.coordinators.first().context("no coordinator in the answer")?;
+        let found = response.coordinators.first().context("the response has no coordinator")?;
         match ErrorCode::from_code(found.error_code) {
             ErrorCode::None => Ok((found.node_id, format!("{}:{}", found.host, found.port))),
             error => bail!("FindCoordinator: {}", error.kafka_name()),
         }
     }
 
-    /// One request to the coordinator; the connection is given up on any failure.
-    pub fn ask<R: Request>(&mut self, version: i16, request: R) -> Result<R::Response> {
+    /// Sends one request to the coordinator. Drops the connection if no valid response arrives.
+    pub fn call<R: Request>(&mut self, version: i16, request: R) -> Result<R::Response> {
+        Ok(self.exchange(version, request.into())?.try_into()?)
+    }
+
+    fn exchange(&mut self, version: i16, request: RequestBody) -> Result<ResponseBody> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
                 self.searches += 1;
                 let (_, address) = self.coordinator()?;
-                Client::connect(&address, ATTEMPT)?
+                Client::connect(&address, ATTEMPT_TIMEOUT)?
             }
         };
-        let response = connection.call(version, request)?;
+        let response = connection.exchange(version, request)?;
         self.connection = Some(connection);
         Ok(response)
     }
 
-    /// Looks for the coordinator anew with the next request.
-    pub fn forget(&mut self) {
+    /// Drops the connection, so that the next request rediscovers the coordinator.
+    pub fn disconnect(&mut self) {
         self.connection = None;
     }
 
-    /// Asks until the answer, or its lack, is not one that finding the coordinator again mends.
-    pub fn insist<R: Request + Clone>(
+    /// Sends a request, retrying on connection and coordinator errors until `timeout` expires.
+    /// `error_of` extracts the response's error code.
+    pub fn call_with_retry<R: Request + Clone>(
         &mut self,
         version: i16,
         request: &R,
-        patience: Duration,
+        timeout: Duration,
         error_of: impl Fn(&R::Response) -> i16,
     ) -> Result<(ErrorCode, R::Response)> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
-            let last = match self.ask(version, request.clone()) {
+            let last = match self.call(version, request.clone()) {
                 Ok(response) => match ErrorCode::from_code(error_of(&response)) {
                     error @ (ErrorCode::NotCoordinator
                     | ErrorCode::CoordinatorNotAvailable
@@ -116,22 +118,23 @@ impl GroupClient {
                 },
                 Err(error) => format!("{error:#}"),
             };
-            self.forget();
+            self.disconnect();
             if Instant::now() > deadline {
-                bail!("{:?}: nothing better than {last} within {patience:?}", R::KEY);
+                bail!("{:?} timed out after {timeout:?}; last error: {last}", R::KEY);
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
 
-    /// Commits one offset; without a member if `member` is `None`. Gives the error of the partition.
+    /// Commits one offset and returns the partition's error. `member` is the member id and
+    /// generation, or `None` for a standalone consumer.
     pub fn commit(
         &mut self,
         topic: &str,
         partition: i32,
         offset: i64,
         member: Option<(&str, i32)>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<ErrorCode> {
         let (member_id, generation) = member.unwrap_or(("", -1));
         let request = OffsetCommitRequest {
@@ -150,14 +153,14 @@ impl GroupClient {
             }],
             ..OffsetCommitRequest::default()
         };
-        let (error, _) = self.insist(8, &request, patience, |response| {
+        let (error, _) = self.call_with_retry(8, &request, timeout, |response| {
             let topic = response.topics.first();
             topic.and_then(|topic| topic.partitions.first()).map_or(-1, |part| part.error_code)
         })?;
         Ok(error)
     }
 
-    /// One fetch of all committed offsets, whatever comes of it.
+    /// Sends one OffsetFetch without retrying and returns the group's error.
     pub fn error_of_fetch(&mut self) -> Result<ErrorCode> {
         let group = OffsetFetchRequestGroup {
             group_id: self.group.clone(),
@@ -165,12 +168,14 @@ impl GroupClient {
             ..Default::default()
         };
         let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
-        let response = self.ask(8, request)?;
-        Ok(ErrorCode::from_code(response.groups.first().context("no group")?.error_code))
+        let response = self.call(8, request)?;
+        Ok(ErrorCode::from_code(
+            response.groups.first().context("the response has no group")?.error_code,
+        ))
     }
 
-    /// The committed offset of one partition; -1 without one.
-    pub fn committed(&mut self, topic: &str, partition: i32, patience: Duration) -> Result<i64> {
+    /// Returns a partition's committed offset, or -1 if it has none.
+    pub fn committed(&mut self, topic: &str, partition: i32, timeout: Duration) -> Result<i64> {
         let request = OffsetFetchRequest {
             groups: vec![OffsetFetchRequestGroup {
                 group_id: self.group.clone(),
@@ -185,44 +190,46 @@ impl GroupClient {
             require_stable: true,
             ..OffsetFetchRequest::default()
         };
-        let (error, response) = self.insist(8, &request, patience, |response| {
+        let (error, response) = self.call_with_retry(8, &request, timeout, |response| {
             response.groups.first().map_or(-1, |group| group.error_code)
         })?;
         if error != ErrorCode::None {
             bail!("OffsetFetch: {}", error.kafka_name());
         }
         let topic = response.groups.first().and_then(|group| group.topics.first());
-        let found = topic.and_then(|topic| topic.partitions.first()).context("no partition")?;
+        let found = topic
+            .and_then(|topic| topic.partitions.first())
+            .context("the response has no partition")?;
         Ok(found.committed_offset)
     }
 }
 
-/// What a member was told to own, and in which generation.
+/// A member's assignment in one generation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Owned {
     /// The group's generation.
     pub generation: i32,
-    /// Who.
+    /// The member's id.
     pub member_id: String,
-    /// Which partitions.
+    /// The assigned partitions.
     pub partitions: Vec<i32>,
 }
 
-/// A member of the classic protocol. As a leader it deals the partitions out in turn.
+/// A classic-protocol group member. As group leader it assigns partitions round-robin.
 #[derive(Debug)]
 pub struct RawMember {
-    /// Its way to the coordinator.
+    /// The coordinator connection.
     pub client: GroupClient,
     partitions: i32,
     session: Duration,
     member_id: String,
     leads: bool,
-    /// The assignments of all generations that it took part in.
+    /// Every assignment received, oldest first.
     pub history: Vec<Owned>,
 }
 
 impl RawMember {
-    /// A member of a group that owns partitions 0 to `partitions` of some topic.
+    /// Creates a member of a group that shares partitions `0..partitions`.
     pub fn new(bootstrap: &str, group: &str, partitions: i32, session: Duration) -> Self {
         let client = GroupClient::new(bootstrap, group);
         Self {
@@ -235,17 +242,17 @@ impl RawMember {
         }
     }
 
-    /// Its id, empty before it has one.
+    /// Returns the member id, which is empty until the coordinator assigns one.
     pub fn id(&self) -> &str {
         &self.member_id
     }
 
-    /// What it owns by its newest generation.
+    /// Returns the latest assignment.
     pub fn owned(&self) -> Option<&Owned> {
         self.history.last()
     }
 
-    /// Whether the last join made it the one that deals out.
+    /// Returns whether the last join made this member the group leader.
     pub fn leads(&self) -> bool {
         self.leads
     }
@@ -266,18 +273,19 @@ impl RawMember {
         }
     }
 
-    /// Asks once to join; an answer, if one comes, is left alone.
+    /// Sends one JoinGroup request without acting on the response.
     pub fn try_join(&mut self) -> Result<JoinGroupResponse> {
-        self.client.ask(7, self.join_request())
+        self.client.call(7, self.join_request())
     }
 
-    /// The first half of joining: gives the answer that makes it a member of a generation.
-    pub fn join(&mut self, patience: Duration) -> Result<JoinGroupResponse> {
-        let deadline = Instant::now() + patience;
+    /// Sends JoinGroup until it succeeds. Follow it with [`Self::sync`].
+    pub fn join(&mut self, timeout: Duration) -> Result<JoinGroupResponse> {
+        let deadline = Instant::now() + timeout;
         loop {
             let request = self.join_request();
             let (error, response) =
-                self.client.insist(7, &request, patience, |response| response.error_code)?;
+                self.client
+                    .call_with_retry(7, &request, timeout, |response| response.error_code)?;
             match error {
                 ErrorCode::None => {
                     self.member_id.clone_from(&response.member_id);
@@ -290,16 +298,17 @@ impl RawMember {
                 error => bail!("JoinGroup: {}", error.kafka_name()),
             }
             if Instant::now() > deadline {
-                bail!("not joined within {patience:?}");
+                bail!("JoinGroup timed out after {timeout:?}");
             }
         }
     }
 
-    /// The second half: whether it now owns something of this generation, or must join again.
-    pub fn sync(&mut self, joined: &JoinGroupResponse, patience: Duration) -> Result<bool> {
-        let shares = (0..).zip(&joined.members).map(|(place, member)| {
+    /// Sends SyncGroup. Returns `true` on receiving an assignment and `false` if the member must
+    /// rejoin.
+    pub fn sync(&mut self, joined: &JoinGroupResponse, timeout: Duration) -> Result<bool> {
+        let shares = (0..).zip(&joined.members).map(|(index, member)| {
             let share = (0..self.partitions)
-                .filter(|partition| *partition as usize % joined.members.len() == place)
+                .filter(|partition| *partition as usize % joined.members.len() == index)
                 .flat_map(i32::to_be_bytes);
             SyncGroupRequestAssignment {
                 member_id: member.member_id.clone(),
@@ -317,7 +326,7 @@ impl RawMember {
             ..SyncGroupRequest::default()
         };
         let (error, response) =
-            self.client.insist(5, &request, patience, |response| response.error_code)?;
+            self.client.call_with_retry(5, &request, timeout, |response| response.error_code)?;
         match error {
             ErrorCode::None => {}
             ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => return Ok(false),
@@ -339,20 +348,20 @@ impl RawMember {
         Ok(true)
     }
 
-    /// Joins until it owns something.
-    pub fn enter(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
+    /// Joins and syncs until the member has an assignment.
+    pub fn enter(&mut self, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
-            let joined = self.join(patience)?;
-            if self.sync(&joined, patience)? {
+            let joined = self.join(timeout)?;
+            if self.sync(&joined, timeout)? {
                 return Ok(());
             }
         }
-        bail!("no assignment within {patience:?}")
+        bail!("no assignment within {timeout:?}")
     }
 
-    /// One heartbeat: whether the generation still holds.
-    pub fn heartbeat(&mut self, patience: Duration) -> Result<bool> {
+    /// Sends a heartbeat. Returns `false` if the member must rejoin.
+    pub fn heartbeat(&mut self, timeout: Duration) -> Result<bool> {
         let generation = self.owned().map_or(-1, |owned| owned.generation);
         let request = HeartbeatRequest {
             group_id: self.client.group.clone(),
@@ -360,7 +369,8 @@ impl RawMember {
             member_id: self.member_id.clone(),
             ..HeartbeatRequest::default()
         };
-        let (error, _) = self.client.insist(4, &request, patience, |answer| answer.error_code)?;
+        let (error, _) =
+            self.client.call_with_retry(4, &request, timeout, |response| response.error_code)?;
         match error {
             ErrorCode::None => Ok(true),
             ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => Ok(false),

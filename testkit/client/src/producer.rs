@@ -1,25 +1,24 @@
-//! An idempotent producer with acks=all that never gives up: it keeps sending the same batch, with the
-//! same sequence, to whoever leads, until it is acknowledged. What it was told is its history.
+//! An idempotent acks=all producer that retries across leader changes and records every
+//! acknowledgement.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use protocol::messages::{InitProducerIdRequest, ProduceResponse};
 use protocol::records::{BatchBuilder, ProducerStamp};
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 
-use crate::{Client, produce_request};
+use crate::{Client, init_producer_id_request, produce_partition, produce_request};
 
-/// How long one attempt may take, on the wire and at the broker.
-const ATTEMPT: Duration = Duration::from_millis(1500);
-const PAUSE: Duration = Duration::from_millis(20);
+/// Socket and request timeout for one attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A record that was acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acknowledged {
-    /// Where the broker said it is.
+    /// The offset returned by the broker.
     pub offset: i64,
-    /// What it says.
+    /// The record's value.
     pub value: Vec<u8>,
     /// How long the acknowledgement took, retries included.
     pub took: Duration,
@@ -34,12 +33,12 @@ pub struct RetryingProducer {
     connection: Option<Client>,
     producer_id: i64,
     next_sequence: i32,
-    /// Everything acknowledged so far, in the order in which it was sent.
+    /// The acknowledged records, in send order.
     pub history: Vec<Acknowledged>,
 }
 
 impl RetryingProducer {
-    /// A producer that finds its leader through any of `bootstrap`.
+    /// Obtains a producer id from one of the comma-separated `bootstrap` servers.
     pub fn new(bootstrap: &str, topic: &str, partition: i32) -> Result<Self> {
         let mut producer = Self {
             bootstrap: bootstrap.split(',').map(str::to_owned).collect(),
@@ -55,30 +54,25 @@ impl RetryingProducer {
             if Instant::now() > deadline {
                 bail!("no producer id within 30 s");
             }
-            producer.producer_id = producer.ask_for_id().unwrap_or(-1);
+            producer.producer_id = producer.request_id().unwrap_or(-1);
         }
         Ok(producer)
     }
 
-    fn ask_for_id(&self) -> Result<i64> {
+    fn request_id(&self) -> Result<i64> {
         for address in &self.bootstrap {
-            let Ok(mut client) = Client::connect(address, ATTEMPT) else { continue };
-            let request = InitProducerIdRequest {
-                transactional_id: None,
-                transaction_timeout_ms: 60_000,
-                ..InitProducerIdRequest::default()
-            };
-            let response = client.call(4, request)?;
+            let Ok(mut client) = Client::connect(address, ATTEMPT_TIMEOUT) else { continue };
+            let response = client.call(4, init_producer_id_request(None))?;
             if response.error_code == 0 {
                 return Ok(response.producer_id);
             }
         }
-        bail!("nobody gave a producer id")
+        bail!("no broker returned a producer id")
     }
 
-    /// Sends one record until it is acknowledged; fails after `patience`, or on an error that no retry
-    /// mends.
-    pub fn send(&mut self, value: &[u8], patience: Duration) -> Result<()> {
+    /// Sends one record and retries until it is acknowledged. Fails after `timeout` or on a
+    /// non-retriable error.
+    pub fn send(&mut self, value: &[u8], timeout: Duration) -> Result<()> {
         let started = Instant::now();
         let batch = self.batch(value)?;
         loop {
@@ -89,13 +83,13 @@ impl RetryingProducer {
                     self.history.push(Acknowledged { offset, value, took: started.elapsed() });
                     return Ok(());
                 }
-                Err(Attempt::Fatal(error)) => return Err(error),
-                Err(Attempt::Retry(last)) => {
+                Err(AttemptError::Fatal(error)) => return Err(error),
+                Err(AttemptError::Retry(last)) => {
                     self.connection = None;
-                    if started.elapsed() > patience {
-                        bail!("not acknowledged within {patience:?}: {last}");
+                    if started.elapsed() > timeout {
+                        bail!("not acknowledged within {timeout:?}: {last}");
                     }
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(RETRY_BACKOFF);
                 }
             }
         }
@@ -112,27 +106,24 @@ impl RetryingProducer {
         Ok(builder.build()?)
     }
 
-    fn attempt(&mut self, batch: bytes::Bytes) -> std::result::Result<i64, Attempt> {
+    fn attempt(&mut self, batch: bytes::Bytes) -> std::result::Result<i64, AttemptError> {
         if self.connection.is_none() {
-            self.connection = Some(self.connect_to_leader().map_err(Attempt::retry)?);
+            self.connection = Some(self.connect_to_leader().map_err(AttemptError::retry)?);
         }
-        let request = produce_request(&self.topic, self.partition, -1, batch, ATTEMPT);
+        let request = produce_request(&self.topic, self.partition, -1, batch, ATTEMPT_TIMEOUT);
         let Some(connection) = self.connection.as_mut() else {
-            return Err(Attempt::Retry("not connected".into()));
+            return Err(AttemptError::Retry("not connected".into()));
         };
-        let response: ProduceResponse = connection.call(12, request).map_err(Attempt::retry)?;
-        let answer = response
-            .responses
-            .first()
-            .and_then(|topic| topic.partition_responses.first())
-            .context("no partition in the answer")
-            .map_err(Attempt::retry)?;
-        let error = ErrorCode::from_code(answer.error_code);
+        let response = connection
+            .call(12, request)
+            .and_then(produce_partition)
+            .map_err(AttemptError::retry)?;
+        let error = ErrorCode::from_code(response.error_code);
         match error {
-            ErrorCode::None => Ok(answer.base_offset),
-            error if error.is_retriable() => Err(Attempt::Retry(error.kafka_name().into())),
-            error => Err(Attempt::Fatal(anyhow::anyhow!(
-                "produce of sequence {}: {}",
+            ErrorCode::None => Ok(response.base_offset),
+            error if error.is_retriable() => Err(AttemptError::Retry(error.kafka_name().into())),
+            error => Err(AttemptError::Fatal(anyhow::anyhow!(
+                "cannot produce sequence {}: {}",
                 self.next_sequence,
                 error.kafka_name()
             ))),
@@ -140,17 +131,17 @@ impl RetryingProducer {
     }
 
     fn connect_to_leader(&self) -> Result<Client> {
-        let mut last = anyhow::anyhow!("nobody answers");
+        let mut last = anyhow::anyhow!("no bootstrap server responded");
         for address in &self.bootstrap {
-            match self.leader_by(address) {
-                Ok(leader) => return Client::connect(&leader, ATTEMPT + PAUSE),
+            match self.find_leader(address) {
+                Ok(leader) => return Client::connect(&leader, ATTEMPT_TIMEOUT + RETRY_BACKOFF),
                 Err(error) => last = error,
             }
         }
         Err(last)
     }
 
-    fn leader_by(&self, address: &str) -> Result<String> {
+    fn find_leader(&self, address: &str) -> Result<String> {
         let metadata = Client::connect(address, Duration::from_millis(500))?.metadata()?;
         let partition = metadata
             .topics
@@ -158,23 +149,23 @@ impl RetryingProducer {
             .filter(|topic| topic.name.as_deref() == Some(self.topic.as_str()))
             .flat_map(|topic| &topic.partitions)
             .find(|partition| partition.partition_index == self.partition)
-            .context("the partition is not known")?;
+            .context("the partition is not in the metadata")?;
         let leader = metadata
             .brokers
             .iter()
             .find(|broker| broker.node_id == partition.leader_id)
-            .context("no leader")?;
+            .context("the partition has no leader")?;
         Ok(format!("{}:{}", leader.host, leader.port))
     }
 }
 
-enum Attempt {
+enum AttemptError {
     Retry(String),
     Fatal(anyhow::Error),
 }
 
-impl Attempt {
+impl AttemptError {
     fn retry(error: anyhow::Error) -> Self {
-        Attempt::Retry(format!("{error:#}"))
+        AttemptError::Retry(format!("{error:#}"))
     }
 }

@@ -1,43 +1,52 @@
-//! Events in a few signs, for the columns of a story.
+//! Summarizes trace events to fit a transcript column.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::{NodeId, PartitionEpoch, TopicPartition};
+use protocol::{ErrorCode, NodeId, PartitionEpoch, TopicPartition};
 use replication::trace::{Event, Nodes};
 
-use super::{Node, StageEvent};
+use super::{BackendEvent, Node};
 
-/// Picks what a story shows of a trace.
+/// Selects and formats the events that a transcript shows.
 #[derive(Debug, Default)]
-pub(super) struct Narrator {
+pub(super) struct EventFormatter {
     partition: Option<TopicPartition>,
-    told_isrs: BTreeSet<PartitionEpoch>,
+    seen_isr_changes: BTreeSet<PartitionEpoch>,
 }
 
-impl Narrator {
-    /// The story is about the first topic that it makes.
+impl EventFormatter {
+    /// Only the first topic that a scenario creates is shown.
     pub(super) fn on_topic(&mut self, topic: &str) {
         self.partition.get_or_insert_with(|| TopicPartition::new(topic, 0));
     }
 
-    /// The event as the story shows it, if it does.
-    pub(super) fn tell(&mut self, at: Duration, node: Node, event: &Event) -> Option<StageEvent> {
+    /// Returns the event's summary, or `None` if transcripts omit it.
+    pub(super) fn format(
+        &mut self,
+        at: Duration,
+        node: Node,
+        event: &Event,
+    ) -> Option<BackendEvent> {
         if event.partition().zip(self.partition.as_ref()).is_some_and(|(its, own)| its != own) {
             return None;
         }
-        let (text, is_controllers) = match isr_change(event) {
-            // The controller tells of it first, then the leader hears of it.
-            Some((text, epoch)) => (text, self.told_isrs.insert(epoch)),
-            None => short(event)?,
+        let (text, from_controller) = match isr_change(event) {
+            // The controller emits each ISR change first, and the leader repeats it.
+            Some((text, epoch)) => (text, self.seen_isr_changes.insert(epoch)),
+            None => summarize(event)?,
         };
-        Some(StageEvent {
+        Some(BackendEvent {
             at,
-            node: if is_controllers { 0 } else { node },
+            node: if from_controller { 0 } else { node },
             text,
             kind: event.name(),
         })
     }
+}
+
+fn reader_name(reader: NodeId) -> String {
+    if reader.get() < 0 { "consumer".into() } else { format!("b{reader}") }
 }
 
 fn nodes(nodes: &Nodes) -> String {
@@ -45,22 +54,23 @@ fn nodes(nodes: &Nodes) -> String {
     format!("{{{}}}", ids.join(","))
 }
 
-/// The event in a few signs, and whether it is the controller's rather than a broker's. `None` for
-/// what a story leaves out.
-fn short(event: &Event) -> Option<(String, bool)> {
+/// Returns the summary and whether it belongs in the controller column.
+fn summarize(event: &Event) -> Option<(String, bool)> {
     let broker = |text: String| Some((text, false));
     let controller = |text: String| Some((text, true));
     match event {
         Event::AppendedAsLeader { base_offset, log_end, .. } => {
-            broker(format!("write [{base_offset},{log_end})"))
+            broker(format!("append [{base_offset},{log_end})"))
         }
         Event::AppendedAsFollower { base_offset, log_end, .. } => {
-            broker(format!("copy [{base_offset},{log_end})"))
+            broker(format!("replicate [{base_offset},{log_end})"))
         }
-        Event::HighWatermarkMoved { from, to, .. } => broker(format!("hw {from}>{to}")),
-        Event::FollowerProgressed { replica, to, .. } => broker(format!("b{replica} is at {to}")),
+        Event::HighWatermarkMoved { from, to, .. } => broker(format!("HW {from}->{to}")),
+        Event::FollowerProgressed { replica, to, .. } => {
+            broker(format!("b{replica} fetches at {to}"))
+        }
         Event::BecameLeader { leader_epoch, epoch_start, .. } => {
-            broker(format!("lead e{leader_epoch} from {epoch_start}"))
+            broker(format!("become leader e{leader_epoch} at offset {epoch_start}"))
         }
         Event::BecameFollower { leader, leader_epoch, .. } if *leader == NodeId::NONE => {
             broker(format!("no leader e{leader_epoch}"))
@@ -68,8 +78,8 @@ fn short(event: &Event) -> Option<(String, bool)> {
         Event::BecameFollower { leader, leader_epoch, .. } => {
             broker(format!("follow b{leader} e{leader_epoch}"))
         }
-        Event::Truncated { from, to, .. } => broker(format!("cut {from}>{to}")),
-        Event::TruncatedFully { to, .. } => broker(format!("emptied, start {to}")),
+        Event::Truncated { from, to, .. } => broker(format!("truncate {from}->{to}")),
+        Event::TruncatedFully { to, .. } => broker(format!("reset log to offset {to}")),
         Event::FetchDiverged {
             reader,
             fetch_offset,
@@ -78,19 +88,24 @@ fn short(event: &Event) -> Option<(String, bool)> {
             end_offset,
             ..
         } => broker(format!(
-            "b{reader} ({fetch_offset},e{last_fetched_epoch}): e{epoch} ends {end_offset}"
+            "{} at {fetch_offset} e{last_fetched_epoch} diverges: e{epoch} ends at {end_offset}",
+            reader_name(*reader)
         )),
-        Event::IsrProposed { to, .. } => broker(format!("ask ISR {}", nodes(to))),
-        Event::IsrRejected { error_code, .. } => broker(format!("ISR refused {error_code}")),
-        Event::FetchStopped { error_code, .. } => broker(format!("stop fetching: {error_code}")),
+        Event::IsrProposed { to, .. } => broker(format!("propose ISR {}", nodes(to))),
+        Event::IsrRejected { error_code, .. } => {
+            broker(format!("ISR error {}", ErrorCode::from_code(*error_code)))
+        }
+        Event::FetchStopped { error_code, .. } => {
+            broker(format!("stop fetching: {}", ErrorCode::from_code(*error_code)))
+        }
         Event::LogRecovered { log_end, high_watermark, .. } => {
-            broker(format!("recover end {log_end} hw {high_watermark}"))
+            broker(format!("recover LEO {log_end} HW {high_watermark}"))
         }
         Event::NodeStarted { .. } => broker("start".into()),
         Event::NodeStopped { .. } => broker("stopped".into()),
         Event::NodeCrashed { .. } => broker("crash".into()),
         Event::LeaderElected { to, leader_epoch, isr, clean, .. } => {
-            let who = if *to == NodeId::NONE { "nobody".into() } else { format!("b{to}") };
+            let who = if *to == NodeId::NONE { "none".into() } else { format!("b{to}") };
             let how = if *clean { "" } else { " unclean" };
             controller(format!("leader {who} e{leader_epoch} ISR {}{how}", nodes(isr)))
         }
@@ -98,7 +113,7 @@ fn short(event: &Event) -> Option<(String, bool)> {
             controller(format!("voters {}", nodes(to)))
         }
         Event::VotersChanged { to, catching_up, .. } => {
-            controller(format!("voters {} and soon {}", nodes(to), nodes(catching_up)))
+            controller(format!("voters {}, adding {}", nodes(to), nodes(catching_up)))
         }
         Event::BrokerFenced { broker, .. } => controller(format!("fence b{broker}")),
         Event::BrokerUnfenced { broker, .. } => controller(format!("unfence b{broker}")),
@@ -106,7 +121,7 @@ fn short(event: &Event) -> Option<(String, bool)> {
     }
 }
 
-/// A change of the ISR with its partition epoch: both the controller and the leader tell of it.
+/// Returns an ISR change with its partition epoch, which identifies the leader's repeat of it.
 fn isr_change(event: &Event) -> Option<(String, PartitionEpoch)> {
     match event {
         Event::IsrChanged { to, partition_epoch, .. } => {

@@ -1,29 +1,29 @@
-//! What readers of committed transactions leave out, by what the answer to a fetch says (KIP-98).
+//! Filters aborted transactions out of a `read_committed` fetch response (KIP-98).
 
 use std::collections::BTreeSet;
 
 use protocol::messages::fetch_response::AbortedTransaction;
 use protocol::records::BatchView;
 
-/// The aborted transactions that an answer tells of, as it is read.
+/// Tracks a response's aborted transactions while its batches are read in offset order.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Aborted {
-    /// Those that begin further on: first offsets and producers, the next one last.
+    /// First offset and producer id of the transactions not yet reached, in descending order.
     ahead: Vec<(i64, i64)>,
-    /// The producers of those that have begun.
+    /// Producers whose aborted transaction has started but whose marker has not been read.
     open: BTreeSet<i64>,
 }
 
 impl Aborted {
-    pub fn new(told: Option<Vec<AbortedTransaction>>) -> Self {
-        let told = told.unwrap_or_default().into_iter();
-        let mut ahead: Vec<_> = told.map(|one| (one.first_offset, one.producer_id)).collect();
+    pub fn new(listed: Option<Vec<AbortedTransaction>>) -> Self {
+        let listed = listed.unwrap_or_default().into_iter();
+        let mut ahead: Vec<_> = listed.map(|one| (one.first_offset, one.producer_id)).collect();
         ahead.sort_unstable_by(|one, other| other.cmp(one));
         Self { ahead, open: BTreeSet::new() }
     }
 
-    /// Whether the next batch belongs to one.
+    /// Advances to `batch` and returns whether it belongs to an aborted transaction.
     pub fn covers(&mut self, batch: &BatchView<'_>) -> bool {
         let header = batch.header();
         let last = header.last_offset().get();

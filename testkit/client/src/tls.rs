@@ -1,5 +1,4 @@
-//! The plain client's socket, under TLS where it is asked for: the same configuration as nodes have, made of
-//! PEM files.
+//! Client TLS configuration from PEM files, and a socket that is either plaintext or TLS.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -12,18 +11,18 @@ use controller::handshake::explained;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-/// Whom a client under TLS trusts, and who it says it is. Clones are the same.
+/// Trusted certificates and an optional client identity. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ClientTls {
     config: Arc<ClientConfig>,
 }
 
 impl ClientTls {
-    /// Trusts the certificates in a PEM file, and shows the one of `key_store` (a private key, its certificate,
-    /// and those that lead to one that brokers trust) to brokers that ask for it.
+    /// Trusts the certificates in the PEM file `trusted`. For mutual TLS, `key_store` is a PEM file
+    /// with the client's private key and certificate chain.
     ///
     /// # Errors
-    /// Files that cannot be read, or are not what they should be.
+    /// Fails if a file is unreadable or invalid.
     pub fn from_files(trusted: &Path, key_store: Option<&Path>) -> Result<ClientTls> {
         let read = |path: &Path| {
             std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
@@ -41,29 +40,30 @@ impl ClientTls {
             checks_host_names: true,
             ..TlsSettings::default()
         };
-        let config = client_config(&settings)
-            .with_context(|| format!("no TLS with what {} has", trusted.display()))?;
+        let config = client_config(&settings).with_context(|| {
+            format!("invalid TLS configuration with CA file {}", trusted.display())
+        })?;
         Ok(ClientTls { config })
     }
 
-    /// Agrees on keys with `host`.
+    /// Performs the TLS handshake with `host`.
     pub(super) fn connect(&self, host: &str, mut socket: TcpStream) -> Result<Socket> {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name =
-            ServerName::try_from(host.clone()).with_context(|| format!("no name: {host}"))?;
+        let name = ServerName::try_from(host.clone())
+            .with_context(|| format!("invalid TLS server name: {host}"))?;
         let mut connection = ClientConnection::new(Arc::clone(&self.config), name)?;
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(|error| in_words(&error))?;
+            connection.complete_io(&mut socket).map_err(|error| handshake_error(&error))?;
         }
         Ok(Socket::Tls(Box::new(StreamOwned::new(connection, socket))))
     }
 }
 
-fn in_words(error: &io::Error) -> anyhow::Error {
-    let of_tls = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
-    match of_tls {
-        Some(of_tls) => anyhow::anyhow!("no TLS: {}", explained(of_tls)),
-        None => anyhow::anyhow!("no TLS: {error}"),
+fn handshake_error(error: &io::Error) -> anyhow::Error {
+    let tls_error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
+    match tls_error {
+        Some(tls_error) => anyhow::anyhow!("TLS handshake failed: {}", explained(tls_error)),
+        None => anyhow::anyhow!("TLS handshake failed: {error}"),
     }
 }
 
@@ -88,13 +88,6 @@ impl Write for Socket {
         match self {
             Socket::Plain(stream) => stream.write(bytes),
             Socket::Tls(stream) => stream.write(bytes),
-        }
-    }
-
-    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Socket::Plain(stream) => stream.write_vectored(parts),
-            Socket::Tls(stream) => stream.write_vectored(parts),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The simulated stage: every message, every moment and every event is in the story's hands.
+//! The simulator backend, which controls every message and the passage of time.
 
 use std::time::Duration;
 
@@ -7,37 +7,38 @@ use protocol::records::BatchBuilder;
 use protocol::{ApiKey, NodeId, Offset, RequestBody, ResponseBody, Uuid};
 use storage::Disk;
 
-use super::recording::Notes;
+use super::recording::HistoryWriter;
+use super::requests::{as_text, build_batch};
 use super::{
-    Ability, Between, ClusterNeeds, Hold, Message, Node, PartitionView, Process, ReplicaView, Sent,
-    Stage, StageEvent, Written, short,
+    Backend, BackendEvent, Between, Capability, ClusterRequirements, Hold, Message, Node,
+    PartitionView, PendingRequest, Process, ReplicaView, Written, events,
 };
-use crate::client::{fetch_request, produce_request, read_batches};
+use crate::client::{fetch_partition, fetch_request, produce_request, read_records, responses};
 use crate::history::Recorder;
 use crate::invariants::FaultModel;
 use crate::sim::disk::CrashKind;
 use crate::sim::{HoldId, Kind, Plane, SimConfig, Simulation, log_dir};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const PRODUCE_VERSION: i16 = 12;
 const FETCH_VERSION: i16 = 12;
 
-/// A simulated cluster on stage.
+/// A backend that runs a deterministic simulated cluster.
 #[derive(Debug)]
-pub struct SimStage {
+pub struct SimBackend {
     simulation: Simulation,
-    told: usize,
-    narrator: short::Narrator,
+    events_read: usize,
+    formatter: events::EventFormatter,
     holds: Vec<HoldId>,
-    notes: Notes,
+    history: HistoryWriter,
 }
 
-impl SimStage {
-    /// Starts a cluster as the story needs it, with all brokers alive.
+impl SimBackend {
+    /// Starts a simulated cluster and waits until every broker is live.
     ///
     /// # Errors
-    /// When it does not come to life.
-    pub fn start(needs: ClusterNeeds, seed: u64) -> Result<Self> {
+    /// Fails if the cluster does not start.
+    pub fn start(needs: ClusterRequirements, seed: u64) -> Result<Self> {
         let mut config = SimConfig::new(seed);
         config.nodes = needs.nodes;
         config.settings.log_dirs = needs.log_dirs;
@@ -54,17 +55,17 @@ impl SimStage {
         }
         let mut simulation = Simulation::new(config)?;
         simulation.wait_until_all_live()?;
-        let told = simulation.event_count();
+        let events_read = simulation.event_count();
         Ok(Self {
             simulation,
-            told,
-            narrator: short::Narrator::default(),
+            events_read,
+            formatter: events::EventFormatter::default(),
             holds: Vec::new(),
-            notes: Notes::default(),
+            history: HistoryWriter::default(),
         })
     }
 
-    /// The simulation behind it.
+    /// Returns the underlying simulation.
     pub fn simulation(&mut self) -> &mut Simulation {
         &mut self.simulation
     }
@@ -73,9 +74,9 @@ impl SimStage {
         self.simulation.settings().heartbeat_interval
     }
 
-    /// From now on it is written down what the story's clients do.
+    /// Records subsequent client operations in `recorder`.
     pub fn record_history(&mut self, recorder: Recorder) {
-        self.notes.take(recorder);
+        self.history.attach(recorder);
     }
 
     fn write_batch(
@@ -86,56 +87,29 @@ impl SimStage {
         values: &[String],
         timeout: Duration,
     ) -> Result<Written> {
-        let mut builder = BatchBuilder::new(Offset::ZERO);
-        for value in values {
-            builder.append(1_700_000_000_000, None, Some(value.as_bytes()), [])?;
-        }
-        let request = produce_request(topic, 0, acks, builder.build()?, timeout);
-        let ResponseBody::Produce(response) =
-            self.simulation.call(NodeId(node), PRODUCE_VERSION, request)?
-        else {
-            bail!("not an answer to Produce");
-        };
-        let answered = response
-            .responses
-            .first()
-            .and_then(|topic| topic.partition_responses.first())
-            .context("no partition in the answer")?;
-        Ok(Written { error_code: answered.error_code, base_offset: answered.base_offset })
+        let batch = build_batch(BatchBuilder::new(Offset::ZERO), values)?;
+        let request = produce_request(topic, 0, acks, batch, timeout);
+        let response = self.simulation.call(NodeId(node), PRODUCE_VERSION, request)?;
+        let result = responses::of_produce(response)?;
+        Ok(Written { error_code: result.error_code, base_offset: result.base_offset })
     }
 
-    fn read_committed(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
-        let leader = self.simulation.leads(topic, 0).context("no leader")?;
+    fn read_from_leader(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
+        let leader = self.simulation.leads(topic, 0).context("the partition has no leader")?;
         let request = fetch_request(topic, 0, 0);
-        let ResponseBody::Fetch(response) = self.simulation.call(leader, FETCH_VERSION, request)?
-        else {
-            bail!("not an answer to Fetch");
-        };
-        let data = response
-            .responses
-            .into_iter()
-            .next()
-            .and_then(|topic| topic.partitions.into_iter().next())
-            .context("no partition in the answer")?;
-        if data.error_code != 0 {
-            bail!("fetch from {leader}: error {}", data.error_code);
-        }
-        let mut records = Vec::new();
-        read_batches(data.records.unwrap_or_default().read()?, 0, &mut records)?;
-        Ok(records
-            .into_iter()
-            .map(|record| (record.offset, text(&record.value.unwrap_or_default())))
-            .collect())
+        let response = self.simulation.call(leader, FETCH_VERSION, request)?.try_into()?;
+        let (records, _) = read_records(&fetch_partition(response)?, 0)?;
+        Ok(as_text(records))
     }
 }
 
-impl Stage for SimStage {
+impl Backend for SimBackend {
     fn name(&self) -> &'static str {
         "simulated"
     }
 
-    fn can(&self, ability: Ability) -> bool {
-        ability != Ability::Connections
+    fn can(&self, capability: Capability) -> bool {
+        capability != Capability::Connections
     }
 
     fn nodes(&self) -> Vec<Node> {
@@ -162,16 +136,19 @@ impl Stage for SimStage {
         configs: &[(&str, &str)],
     ) -> Result<()> {
         self.simulation.create_topic(topic, &[replicas], configs)?;
-        self.simulation.run_until("every replica to know its role", PATIENCE, |simulation| {
-            replicas.iter().map(|node| NodeId(*node)).all(|node| {
-                simulation.node(node).running().is_none()
-                    || simulation
-                        .replica(node, topic, 0)
-                        .is_some_and(|facts| facts.leader != NodeId::NONE)
-            })
-        })?;
-        // The story is about its first topic.
-        self.narrator.on_topic(topic);
+        self.simulation.run_until(
+            "every replica to know its role",
+            WAIT_TIMEOUT,
+            |simulation| {
+                replicas.iter().map(|node| NodeId(*node)).all(|node| {
+                    simulation.node(node).running().is_none()
+                        || simulation
+                            .replica(node, topic, 0)
+                            .is_some_and(|facts| facts.leader != NodeId::NONE)
+                })
+            },
+        )?;
+        self.formatter.on_topic(topic);
         Ok(())
     }
 
@@ -183,16 +160,16 @@ impl Stage for SimStage {
         values: &[String],
         timeout: Duration,
     ) -> Result<Written> {
-        self.notes.writes(self.simulation.now().0, topic, acks, values);
+        self.history.begin_produce(self.simulation.now().0, topic, acks, values);
         let written = self.write_batch(node, topic, acks, values, timeout);
-        self.notes.has_written(self.simulation.now().0, &written);
+        self.history.end_produce(self.simulation.now().0, &written);
         written
     }
 
     fn read_all(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
-        self.notes.reads(self.simulation.now().0, topic);
-        let read = self.read_committed(topic);
-        self.notes.has_read(self.simulation.now().0, &read);
+        self.history.begin_read(self.simulation.now().0, topic);
+        let read = self.read_from_leader(topic);
+        self.history.end_read(self.simulation.now().0, &read);
         read
     }
 
@@ -260,7 +237,7 @@ impl Stage for SimStage {
     }
 
     fn release(&mut self, hold: Hold, lost: bool) -> Result<()> {
-        let id = *self.holds.get(hold.0).context("nothing is held under this name")?;
+        let id = *self.holds.get(hold.0).context("unknown hold")?;
         if lost {
             self.simulation.network.discard(id);
         } else {
@@ -297,15 +274,15 @@ impl Stage for SimStage {
         self.simulation.call_controller(version, request)
     }
 
-    fn send(&mut self, node: Node, version: i16, request: RequestBody) -> Result<Sent> {
+    fn send(&mut self, node: Node, version: i16, request: RequestBody) -> Result<PendingRequest> {
         let at = self.simulation.now().0;
-        let noted = request.clone();
+        let recorded = request.clone();
         let sent = self.simulation.send(NodeId(node), version, request);
-        self.notes.sends(at, sent, &noted);
-        Ok(Sent(sent))
+        self.history.begin_request(at, sent, &recorded);
+        Ok(PendingRequest(sent))
     }
 
-    fn hang_up(&mut self, sent: Sent) -> Result<()> {
+    fn hang_up(&mut self, sent: PendingRequest) -> Result<()> {
         self.simulation.hang_up(sent.0);
         Ok(())
     }
@@ -314,10 +291,10 @@ impl Stage for SimStage {
         self.simulation.waiting_fetches(NodeId(node))
     }
 
-    fn answer(&mut self, sent: Sent) -> Result<ResponseBody> {
-        let answer = self.simulation.wait_for_answer(sent.0);
-        self.notes.has_answer(self.simulation.now().0, sent.0, &answer);
-        answer
+    fn answer(&mut self, sent: PendingRequest) -> Result<ResponseBody> {
+        let response = self.simulation.wait_for_answer(sent.0);
+        self.history.end_request(self.simulation.now().0, sent.0, &response);
+        response
     }
 
     fn exact_time(&self) -> Option<Duration> {
@@ -354,23 +331,27 @@ impl Stage for SimStage {
         })
     }
 
-    fn wait(&mut self, what: &str, reached: &mut dyn FnMut(&mut dyn Stage) -> bool) -> Result<()> {
-        let end = self.simulation.now() + PATIENCE;
+    fn wait(
+        &mut self,
+        what: &str,
+        reached: &mut dyn FnMut(&mut dyn Backend) -> bool,
+    ) -> Result<()> {
+        let end = self.simulation.now() + WAIT_TIMEOUT;
         while !reached(self) {
             if self.simulation.now() > end || !self.simulation.step()? {
-                bail!("{what} did not come; {}", self.simulation.describe());
+                bail!("timed out waiting until {what}; {}", self.simulation.describe());
             }
         }
         Ok(())
     }
 
-    fn events(&mut self) -> Vec<StageEvent> {
-        let entries = self.simulation.events_since(self.told);
-        self.told += entries.len();
-        let told = entries.iter().filter_map(|entry| {
-            self.narrator.tell(entry.at.monotonic.0, entry.node.get(), &entry.event)
+    fn events(&mut self) -> Vec<BackendEvent> {
+        let entries = self.simulation.events_since(self.events_read);
+        self.events_read += entries.len();
+        let summaries = entries.iter().filter_map(|entry| {
+            self.formatter.format(entry.at.monotonic.0, entry.node.get(), &entry.event)
         });
-        told.collect()
+        summaries.collect()
     }
 
     fn check(&mut self) -> Result<()> {

@@ -1,6 +1,6 @@
-//! The real stage: processes, sockets and files. A fault proxy on the links between nodes cuts them and holds
-//! messages back; a log directory fails by being taken away. Time does not stop. Events come from the nodes'
-//! trace file, and invariants are checked by what clients can see ([`crate::online`]).
+//! The backend for real processes. A proxy between the nodes partitions the network and holds
+//! messages, and a log directory is failed by moving it away. Events come from the nodes' trace
+//! file, and invariants are checked through the Kafka protocol ([`crate::online`]).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,28 +9,30 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use protocol::frame::decode_response;
 use protocol::{ApiKey, RequestBody, ResponseBody};
 
-use super::heard::Heard;
-use super::recording::Notes;
-use super::short::Narrator;
+use super::events::EventFormatter;
+use super::recording::HistoryWriter;
+use super::requests::as_text;
+use super::trace_tail::TraceTail;
 use super::{
-    Ability, Between, ClusterNeeds, Hold, Message, Node, PartitionView, Process, ReplicaView, Sent,
-    Stage, StageEvent, Written, rack_of,
+    Backend, BackendEvent, Between, Capability, ClusterRequirements, Hold, Message, Node,
+    PartitionView, PendingRequest, Process, ReplicaView, Written, rack_of,
 };
 use crate::client::{Client, batch_of};
 use crate::history::Recorder;
 use crate::online::Watcher;
-use crate::real::Message as Named;
+use crate::real::Message as ProxyMessage;
 use crate::real::{
     Cluster, ClusterBuilder, FaultId, Harm, NodeState, OnSockets, Plane, Way, partitions_of,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(5);
-/// Timeouts short enough for stories of a few seconds.
-pub(super) const SHORT: &[(&str, &str)] = &[
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Polling backs off between these bounds, so that concurrent scenarios leave CPU for the nodes.
+const MIN_POLL: Duration = Duration::from_millis(5);
+const MAX_POLL: Duration = Duration::from_millis(50);
+/// Short timeouts, so that a scenario finishes in seconds.
+pub(super) const SHORT_TIMEOUTS: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "1500"),
     ("broker.heartbeat.interval.ms", "200"),
     ("replica.lag.time.max.ms", "2000"),
@@ -40,23 +42,23 @@ pub(super) const SHORT: &[(&str, &str)] = &[
     ("controller.quorum.election.timeout.ms", "300"),
     ("controller.quorum.fetch.timeout.ms", "600"),
 ];
-/// What sends consumers to the replica in their rack.
+/// Enables fetching from the replica in the consumer's rack.
 pub(super) const RACK_AWARE: &[(&str, &str)] =
     &[("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector")];
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
-/// A cluster of processes on stage: ours, unless said otherwise.
+/// A backend that runs real processes, by default Highwater's.
 #[derive(Debug)]
-pub struct RealStage<C = Cluster> {
+pub struct RealBackend<C = Cluster> {
     cluster: C,
     holds: Vec<FaultId>,
-    /// Requests that wait for their answers, each on a connection of its own.
+    /// Pending requests. Each has its own connection unless it was pipelined.
     waiting: BTreeMap<u64, Waiting>,
     next_sent: u64,
-    notes: Notes,
-    /// Apache Kafka has no trace.
-    heard: Option<Heard>,
-    narrator: Narrator,
+    history: HistoryWriter,
+    /// `None` for Apache Kafka, which writes no trace.
+    trace: Option<TraceTail>,
+    formatter: EventFormatter,
     watcher: Watcher,
     /// The nodes of the last snapshot.
     watched: Vec<Node>,
@@ -64,36 +66,36 @@ pub struct RealStage<C = Cluster> {
 
 #[derive(Debug)]
 struct Waiting {
-    /// Its connection, and that of what was sent behind it.
+    /// Shared with any requests pipelined behind this one.
     client: Rc<RefCell<Client>>,
     correlation_id: i32,
     key: ApiKey,
     version: i16,
 }
 
-impl RealStage<Cluster> {
-    /// Starts a cluster as the story needs it, with all brokers alive.
+impl RealBackend<Cluster> {
+    /// Starts a cluster and waits until every broker is live.
     ///
     /// # Errors
-    /// When it does not come to life, or there is no `highwater` binary.
-    pub fn start(needs: ClusterNeeds) -> Result<Self> {
+    /// Fails if the `highwater` binary is missing or the cluster does not start.
+    pub fn start(needs: ClusterRequirements) -> Result<Self> {
         Self::start_with(needs, Cluster::builder())
     }
 
-    /// As [`RealStage::start`], with a builder that knows its binary.
+    /// Like [`RealBackend::start`], with a custom builder, for example to select the binary.
     ///
     /// # Errors
-    /// When it does not come to life.
-    pub fn start_with(needs: ClusterNeeds, builder: ClusterBuilder) -> Result<Self> {
-        let heard = Heard::new()?;
+    /// Fails if the cluster does not start.
+    pub fn start_with(needs: ClusterRequirements, builder: ClusterBuilder) -> Result<Self> {
+        let trace = TraceTail::new()?;
         let mut builder = builder
-            .set("highwater.trace.file", heard.path().display())
+            .set("highwater.trace.file", trace.path().display())
             .brokers(needs.nodes)
-            .patience(PATIENCE)
+            .patience(WAIT_TIMEOUT)
             .log_dirs(needs.log_dirs)
             .with_faults(true);
         let selector = if needs.racks { RACK_AWARE } else { &[] };
-        for (key, value) in SHORT.iter().chain(needs.settings).chain(selector) {
+        for (key, value) in SHORT_TIMEOUTS.iter().chain(needs.settings).chain(selector) {
             builder = builder.set(key, value);
         }
         if needs.racks {
@@ -101,26 +103,26 @@ impl RealStage<Cluster> {
                 builder = builder.set_on(node, "broker.rack", rack_of(node));
             }
         }
-        Ok(Self { heard: Some(heard), ..Self::on(builder.start()?) })
+        Ok(Self { trace: Some(trace), ..Self::on(builder.start()?) })
     }
 
-    /// Where the nodes write their events, as JSON Lines; it goes with the stage.
+    /// Returns the nodes' JSON Lines trace file, which is deleted when the backend is dropped.
     pub fn trace_file(&self) -> Option<&Path> {
-        self.heard.as_ref().map(Heard::path)
+        self.trace.as_ref().map(TraceTail::path)
     }
 }
 
-impl<C: OnSockets> RealStage<C> {
-    /// A stage on a cluster that lives.
+impl<C: OnSockets> RealBackend<C> {
+    /// Wraps a running cluster.
     pub fn on(cluster: C) -> Self {
         Self {
             cluster,
             holds: Vec::new(),
             waiting: BTreeMap::new(),
             next_sent: 0,
-            notes: Notes::default(),
-            heard: None,
-            narrator: Narrator::default(),
+            history: HistoryWriter::default(),
+            trace: None,
+            formatter: EventFormatter::default(),
             watcher: Watcher::new("", []),
             watched: Vec::new(),
         }
@@ -128,17 +130,19 @@ impl<C: OnSockets> RealStage<C> {
 
     fn ours(&mut self) -> Result<&mut Cluster> {
         let kind = self.cluster.kind();
-        self.cluster.ours_mut().with_context(|| format!("a {kind} cluster has no hands for that"))
+        self.cluster
+            .ours_mut()
+            .with_context(|| format!("the {kind} backend does not support this fault"))
     }
 
-    /// The cluster behind it.
+    /// Returns the underlying cluster.
     pub fn cluster(&mut self) -> &mut C {
         &mut self.cluster
     }
 
-    /// From now on it is written down what the story's clients do.
+    /// Records subsequent client operations in `recorder`.
     pub fn record_history(&mut self, recorder: Recorder) {
-        self.notes.take(recorder);
+        self.history.attach(recorder);
     }
 
     fn send_on(
@@ -146,13 +150,13 @@ impl<C: OnSockets> RealStage<C> {
         client: Rc<RefCell<Client>>,
         version: i16,
         request: RequestBody,
-    ) -> Result<Sent> {
+    ) -> Result<PendingRequest> {
         let key = request.api_key();
         self.next_sent += 1;
-        self.notes.sends(self.notes.elapsed(), self.next_sent, &request);
+        self.history.begin_request(self.history.elapsed(), self.next_sent, &request);
         let correlation_id = client.borrow_mut().send(version, request)?;
         self.waiting.insert(self.next_sent, Waiting { client, correlation_id, key, version });
-        Ok(Sent(self.next_sent))
+        Ok(PendingRequest(self.next_sent))
     }
 
     fn write_batch(
@@ -165,31 +169,28 @@ impl<C: OnSockets> RealStage<C> {
     ) -> Result<Written> {
         let values: Vec<&[u8]> = values.iter().map(|value| value.as_bytes()).collect();
         let batch = batch_of(&values)?;
-        let answered = self.cluster.client(node)?.produce(topic, 0, acks, batch, timeout)?;
-        Ok(Written { error_code: answered.error_code, base_offset: answered.base_offset })
+        let result = self.cluster.client(node)?.produce(topic, 0, acks, batch, timeout)?;
+        Ok(Written { error_code: result.error_code, base_offset: result.base_offset })
     }
 
-    fn read_committed(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
+    fn read_from_leader(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
         let leader = self.cluster.partition(topic, 0)?.leader_id;
         ensure!(leader >= 0, "{topic} has no leader");
         let records = self.cluster.client(leader)?.read_all(topic, 0, 0)?;
-        Ok(records
-            .into_iter()
-            .map(|record| (record.offset, text(&record.value.unwrap_or_default())))
-            .collect())
+        Ok(as_text(records))
     }
 }
 
-impl<C: OnSockets> Stage for RealStage<C> {
+impl<C: OnSockets> Backend for RealBackend<C> {
     fn name(&self) -> &'static str {
         self.cluster.kind()
     }
 
-    fn can(&self, ability: Ability) -> bool {
+    fn can(&self, capability: Capability) -> bool {
         let is_ours = self.cluster.ours().is_some();
-        match ability {
-            Ability::Connections => true,
-            Ability::Cut | Ability::Hold | Ability::FailDisk => is_ours,
+        match capability {
+            Capability::Connections => true,
+            Capability::Cut | Capability::Hold | Capability::FailDisk => is_ours,
             _ => false,
         }
     }
@@ -212,7 +213,7 @@ impl<C: OnSockets> Stage for RealStage<C> {
         replicas: &[Node],
         configs: &[(&str, &str)],
     ) -> Result<()> {
-        self.narrator.on_topic(topic);
+        self.formatter.on_topic(topic);
         self.cluster.create_topic(topic, &[replicas], configs)
     }
 
@@ -224,25 +225,22 @@ impl<C: OnSockets> Stage for RealStage<C> {
         values: &[String],
         timeout: Duration,
     ) -> Result<Written> {
-        self.notes.writes(self.notes.elapsed(), topic, acks, values);
+        self.history.begin_produce(self.history.elapsed(), topic, acks, values);
         let written = self.write_batch(node, topic, acks, values, timeout);
-        self.notes.has_written(self.notes.elapsed(), &written);
+        self.history.end_produce(self.history.elapsed(), &written);
         written
     }
 
     fn read_all(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
-        self.notes.reads(self.notes.elapsed(), topic);
-        let read = self.read_committed(topic);
-        self.notes.has_read(self.notes.elapsed(), &read);
+        self.history.begin_read(self.history.elapsed(), topic);
+        let read = self.read_from_leader(topic);
+        self.history.end_read(self.history.elapsed(), &read);
         read
     }
 
     fn read_replica(&mut self, node: Node, topic: &str) -> Result<Vec<(i64, String)>> {
         let records = self.cluster.read_replica(node, topic, 0)?;
-        Ok(records
-            .into_iter()
-            .map(|record| (record.offset, text(&record.value.unwrap_or_default())))
-            .collect())
+        Ok(as_text(records))
     }
 
     fn kill(&mut self, node: Node) -> Result<()> {
@@ -283,11 +281,13 @@ impl<C: OnSockets> Stage for RealStage<C> {
 
     fn hold(&mut self, what: Message, from: Option<Node>, to: Option<Node>) -> Result<Hold> {
         let (message, plane) = match what {
-            Message::Fetch => (Named::Request(ApiKey::Fetch), Plane::Data),
-            Message::FetchAnswer => (Named::Answer(ApiKey::Fetch), Plane::Data),
-            Message::AlterPartition => (Named::Request(ApiKey::AlterPartition), Plane::Control),
-            Message::Metadata => (Named::MetadataStream, Plane::Control),
-            Message::Vote => bail!("what controllers tell each other is not told apart here"),
+            Message::Fetch => (ProxyMessage::Request(ApiKey::Fetch), Plane::Data),
+            Message::FetchAnswer => (ProxyMessage::Answer(ApiKey::Fetch), Plane::Data),
+            Message::AlterPartition => {
+                (ProxyMessage::Request(ApiKey::AlterPartition), Plane::Control)
+            }
+            Message::Metadata => (ProxyMessage::MetadataStream, Plane::Control),
+            Message::Vote => bail!("only the simulator can hold votes"),
         };
         let held = self.ours()?.hold(message, Way { from, to, plane: Some(plane) })?;
         self.holds.push(held);
@@ -301,7 +301,7 @@ impl<C: OnSockets> Stage for RealStage<C> {
     }
 
     fn release(&mut self, hold: Hold, lost: bool) -> Result<()> {
-        let id = *self.holds.get(hold.0).context("nothing is held under this name")?;
+        let id = *self.holds.get(hold.0).context("unknown hold")?;
         let ours = self.ours()?;
         if lost { ours.lose(id) } else { ours.release(id) }
     }
@@ -310,11 +310,11 @@ impl<C: OnSockets> Stage for RealStage<C> {
         let ours = self.ours()?;
         let dir = ours.log_dir_of(node, topic, 0)?;
         ours.fail_disk(node, dir)?;
-        // What is open stays open: the broker learns of it by its next checkpoint.
-        ours.wait_for("the failed directory to be noticed", |cluster| {
-            let seen = cluster.partition(topic, 0)?;
-            let is_noticed = seen.offline_replicas.contains(&node);
-            Ok(if is_noticed { Ok(()) } else { Err(format!("{seen:?}")) })
+        // Open files stay usable, so the broker detects the failure at its next checkpoint.
+        ours.wait_for("the broker to detect the failed directory", |cluster| {
+            let partition = cluster.partition(topic, 0)?;
+            let is_noticed = partition.offline_replicas.contains(&node);
+            Ok(if is_noticed { Ok(()) } else { Err(format!("{partition:?}")) })
         })
     }
 
@@ -326,30 +326,33 @@ impl<C: OnSockets> Stage for RealStage<C> {
         None
     }
 
-    fn send(&mut self, node: Node, version: i16, request: RequestBody) -> Result<Sent> {
+    fn send(&mut self, node: Node, version: i16, request: RequestBody) -> Result<PendingRequest> {
         let client = Rc::new(RefCell::new(self.cluster.client(node)?));
         self.send_on(client, version, request)
     }
 
-    fn send_behind(&mut self, first: Sent, version: i16, request: RequestBody) -> Result<Sent> {
-        let waiting = self.waiting.get(&first.0).context("no such request waits")?;
+    fn send_behind(
+        &mut self,
+        first: PendingRequest,
+        version: i16,
+        request: RequestBody,
+    ) -> Result<PendingRequest> {
+        let waiting = self.waiting.get(&first.0).context("the request is not pending")?;
         let client = Rc::clone(&waiting.client);
         self.send_on(client, version, request)
     }
 
-    fn hang_up(&mut self, sent: Sent) -> Result<()> {
-        self.waiting.remove(&sent.0).context("no such request waits")?;
+    fn hang_up(&mut self, sent: PendingRequest) -> Result<()> {
+        self.waiting.remove(&sent.0).context("the request is not pending")?;
         Ok(())
     }
 
-    fn answer(&mut self, sent: Sent) -> Result<ResponseBody> {
-        let waiting = self.waiting.remove(&sent.0).context("no such request waits")?;
+    fn answer(&mut self, sent: PendingRequest) -> Result<ResponseBody> {
+        let waiting = self.waiting.remove(&sent.0).context("the request is not pending")?;
         let Waiting { client, correlation_id, key, version } = waiting;
-        let frame = client.borrow_mut().read_frame();
-        let answer =
-            frame.and_then(|frame| Ok(decode_response(frame, correlation_id, key, version)?));
-        self.notes.has_answer(self.notes.elapsed(), sent.0, &answer);
-        answer
+        let response = client.borrow_mut().receive_body(key, version, correlation_id);
+        self.history.end_request(self.history.elapsed(), sent.0, &response);
+        response
     }
 
     fn pass(&mut self, time: Duration) -> Result<()> {
@@ -363,28 +366,28 @@ impl<C: OnSockets> Stage for RealStage<C> {
     }
 
     fn partition(&mut self, topic: &str) -> Result<PartitionView> {
-        let seen = self.cluster.partition(topic, 0)?;
-        let mut isr = seen.isr_nodes.clone();
+        let partition = self.cluster.partition(topic, 0)?;
+        let mut isr = partition.isr_nodes.clone();
         isr.sort_unstable();
-        Ok(PartitionView { leader: seen.leader_id, leader_epoch: seen.leader_epoch, isr })
+        Ok(PartitionView { leader: partition.leader_id, leader_epoch: partition.leader_epoch, isr })
     }
 
     fn replica(&mut self, node: Node, topic: &str) -> Result<ReplicaView> {
         if self.process(node) != Process::Runs {
-            bail!("b{node} does not answer");
+            bail!("b{node} is not running");
         }
         let records = self.cluster.read_replica(node, topic, 0)?;
         let mut client = self.cluster.client(node)?;
-        // Only a leader answers this; metadata may be ahead of it.
+        // Only a leader serves ListOffsets. Metadata may be ahead of the replica's role.
         let earliest = client.list_offset(topic, 0, -2);
         let leads = earliest.is_ok_and(|(error_code, _)| error_code == 0);
         let log_end = records.last().map_or(0, |record| record.offset + 1);
-        // Its first records may be deleted.
-        let mut told = client.fetch(topic, 0, 0)?;
-        if told.error_code != 0 {
-            told = client.fetch(topic, 0, log_end)?;
+        // Offset 0 may have been deleted, so fall back to the log end.
+        let mut reported = client.fetch(topic, 0, 0)?;
+        if reported.error_code != 0 {
+            reported = client.fetch(topic, 0, log_end)?;
         }
-        let high_watermark = if told.error_code == 0 { told.high_watermark } else { -1 };
+        let high_watermark = if reported.error_code == 0 { reported.high_watermark } else { -1 };
         let known = partitions_of(&client.metadata()?, topic)
             .into_iter()
             .find(|it| it.partition_index == 0);
@@ -395,21 +398,28 @@ impl<C: OnSockets> Stage for RealStage<C> {
         Ok(ReplicaView { leads, leader_epoch, isr, high_watermark, log_end })
     }
 
-    fn wait(&mut self, what: &str, reached: &mut dyn FnMut(&mut dyn Stage) -> bool) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+    fn wait(
+        &mut self,
+        what: &str,
+        reached: &mut dyn FnMut(&mut dyn Backend) -> bool,
+    ) -> Result<()> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let mut interval = MIN_POLL;
         while !reached(self) {
             if Instant::now() > deadline {
-                bail!("{what} did not come within {PATIENCE:?}");
+                bail!("timed out after {WAIT_TIMEOUT:?} waiting until {what}");
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(interval);
+            interval = (interval * 2).min(MAX_POLL);
         }
         Ok(())
     }
 
-    fn events(&mut self) -> Vec<StageEvent> {
-        let news = self.heard.as_mut().map(Heard::news).unwrap_or_default();
-        news.iter()
-            .filter_map(|(at, line)| self.narrator.tell(*at, line.node, &line.event))
+    fn events(&mut self) -> Vec<BackendEvent> {
+        let new_events = self.trace.as_mut().map(TraceTail::new_events).unwrap_or_default();
+        new_events
+            .iter()
+            .filter_map(|(at, line)| self.formatter.format(*at, line.node, &line.event))
             .collect()
     }
 
@@ -417,7 +427,7 @@ impl<C: OnSockets> Stage for RealStage<C> {
         self.watched = nodes.to_vec();
         let running = nodes.iter().filter(|node| self.process(**node) == Process::Runs);
         let addresses = running.map(|node| (*node, self.cluster.address(*node))).collect();
-        // While no replica answers there is nothing to judge.
+        // There is nothing to check while no replica responds.
         let report = self.watcher.look_at(addresses).unwrap_or_default();
         report.violations.into_iter().next().map_or(Ok(()), |violation| Err(violation.into()))
     }
@@ -426,8 +436,4 @@ impl<C: OnSockets> Stage for RealStage<C> {
         self.watcher.forget_places();
         self.check_snapshot(&self.watched.clone())
     }
-}
-
-fn text(value: &[u8]) -> String {
-    String::from_utf8_lossy(value).into_owned()
 }

@@ -1,6 +1,6 @@
-//! What a story's clients do, as a history ([`crate::history`]): the writes of `produce_to`, the readings of
-//! `read_all`, and every Produce, EndTxn and Fetch of committed records that is sent by itself. Other single requests
-//! are questions, no client's work.
+//! Records a scenario's client operations as a [`crate::history`]: `produce_to`, `read_all`, and
+//! individual Produce, EndTxn and `read_committed` Fetch requests. Other requests only inspect or
+//! administer the cluster and are omitted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,44 +11,45 @@ use protocol::records::Batches;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::Written;
-use crate::client::{Aborted, read_batches, read_committed_batches};
-use crate::history::{Act, Phase, RecordName, Recorder, name_of, phase_of};
+use crate::client::{read_batches, read_records};
+use crate::history::{Act, Phase, Recorder, name_of, phase_of};
 
 const WRITER: &str = "writer";
 const READER: &str = "reader";
 
-/// Writes down what a stage's clients do, if that is wanted.
+/// Translates requests and responses into history entries. Does nothing until a recorder is
+/// attached.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct HistoryWriter {
     history: Option<Recorder>,
-    /// By producer id and epoch: the number of its transaction, and whether the end of that was asked for.
+    /// For each producer id and epoch: the current transaction number, and whether EndTxn was sent.
     transactions: BTreeMap<(i64, i16), (u32, bool)>,
 }
 
-impl Notes {
-    pub(super) fn take(&mut self, recorder: Recorder) {
+impl HistoryWriter {
+    pub(super) fn attach(&mut self, recorder: Recorder) {
         self.history = Some(recorder);
     }
 
-    /// The real time since the history began.
+    /// Returns the wall-clock time since the history began.
     pub(super) fn elapsed(&self) -> Duration {
         self.history.as_ref().map_or(Duration::ZERO, Recorder::elapsed)
     }
 
-    pub(super) fn writes(&self, at: Duration, topic: &str, acks: i16, values: &[String]) {
+    pub(super) fn begin_produce(&self, at: Duration, topic: &str, acks: i16, values: &[String]) {
         if let Some(history) = &self.history {
             history.begin(at, WRITER, &format!("{topic}-0"), Act::send(acks, values));
         }
     }
 
-    pub(super) fn has_written(&self, at: Duration, written: &Result<Written>) {
+    pub(super) fn end_produce(&self, at: Duration, written: &Result<Written>) {
         match written {
             Ok(written) => self.end_write(at, WRITER, written.error_code, written.base_offset),
             Err(error) => self.end_unknown(at, WRITER, &error.to_string()),
         }
     }
 
-    pub(super) fn reads(&self, at: Duration, topic: &str) {
+    pub(super) fn begin_read(&self, at: Duration, topic: &str) {
         if let Some(history) = &self.history {
             let partition = format!("{topic}-0");
             history.assign(at, READER, &partition, 0);
@@ -56,7 +57,7 @@ impl Notes {
         }
     }
 
-    pub(super) fn has_read(&self, at: Duration, read: &Result<Vec<(i64, String)>>) {
+    pub(super) fn end_read(&self, at: Duration, read: &Result<Vec<(i64, String)>>) {
         let Some(history) = &self.history else {
             return;
         };
@@ -70,11 +71,11 @@ impl Notes {
         }
     }
 
-    pub(super) fn sends(&mut self, at: Duration, sent: u64, request: &RequestBody) {
+    pub(super) fn begin_request(&mut self, at: Duration, sent: u64, request: &RequestBody) {
         let Some(history) = self.history.clone() else {
             return;
         };
-        let begun = match request {
+        let started = match request {
             RequestBody::Produce(request) => self.send_of(request),
             RequestBody::Fetch(request) => committed_poll_of(request),
             RequestBody::EndTxn(end) => {
@@ -83,12 +84,12 @@ impl Notes {
             }
             _ => None,
         };
-        if let Some((partition, act)) = begun {
+        if let Some((partition, act)) = started {
             history.begin(at, &requester(sent), &partition, act);
         }
     }
 
-    /// The name of a producer's transaction. The first write after an end belongs to the next one.
+    /// Names a producer's current transaction. The first write after EndTxn starts the next one.
     fn transaction(&mut self, (id, epoch): (i64, i16), ends: bool) -> String {
         let (number, has_ended) = self.transactions.entry((id, epoch)).or_insert((1, false));
         *number += u32::from(*has_ended && !ends);
@@ -108,7 +109,7 @@ impl Notes {
             self.transaction((header.producer_id().get(), header.producer_epoch().get()), false)
         });
         let mut records = Vec::new();
-        // What is no batch is refused, and no record of it is ever read.
+        // The broker rejects a malformed batch, so its records can never be read.
         let _ = read_batches(bytes, 0, &mut records);
         let records =
             records.iter().map(|record| (None, name_of(record.value.as_deref()))).collect();
@@ -116,13 +117,13 @@ impl Notes {
         Some((format!("{}-{}", topic.name, data.index), act))
     }
 
-    pub(super) fn has_answer(&self, at: Duration, sent: u64, answer: &Result<ResponseBody>) {
-        match answer {
+    pub(super) fn end_request(&self, at: Duration, sent: u64, response: &Result<ResponseBody>) {
+        match response {
             Ok(ResponseBody::Produce(response)) => {
                 let topic = response.responses.first();
-                let answered = topic.and_then(|topic| topic.partition_responses.first());
-                if let Some(answered) = answered {
-                    let (code, base) = (answered.error_code, answered.base_offset);
+                let result = topic.and_then(|topic| topic.partition_responses.first());
+                if let Some(result) = result {
+                    let (code, base) = (result.error_code, result.base_offset);
                     self.end_write(at, &requester(sent), code, base);
                 }
             }
@@ -151,9 +152,20 @@ impl Notes {
         if let Some(history) = &self.history
             && let Some(act @ Act::Poll { from, .. }) = history.open(client)
         {
-            match committed_in(response, from) {
-                Some(records) => history.end(at, client, Phase::Ok, act.read(records), None),
-                None => history.end_without(at, client, Phase::Fail, "no records in the answer"),
+            let data = response.responses.first().and_then(|topic| topic.partitions.first());
+            match data.and_then(|data| read_records(data, from).ok()) {
+                Some((records, _)) => {
+                    let named = records
+                        .iter()
+                        .map(|record| (record.offset, name_of(record.value.as_deref())));
+                    history.end(at, client, Phase::Ok, act.read(named.collect()), None);
+                }
+                None => history.end_without(
+                    at,
+                    client,
+                    Phase::Fail,
+                    "the response has no readable records",
+                ),
             }
         }
     }
@@ -165,7 +177,7 @@ impl Notes {
     }
 }
 
-/// Each request that is sent by itself is a client of its own.
+/// Each individual request counts as a separate client in the history.
 fn requester(sent: u64) -> String {
     format!("request {sent}")
 }
@@ -180,14 +192,4 @@ fn committed_poll_of(request: &FetchRequest) -> Option<(String, Act)> {
         format!("{}-{}", topic.topic, wanted.partition),
         Act::poll_committed(wanted.fetch_offset),
     ))
-}
-
-fn committed_in(response: &FetchResponse, from: i64) -> Option<Vec<(i64, RecordName)>> {
-    let data =
-        response.responses.first()?.partitions.first().filter(|data| data.error_code == 0)?;
-    let bytes = data.records.clone().unwrap_or_default().read().ok()?;
-    let mut aborted = Aborted::new(data.aborted_transactions.clone());
-    let mut records = Vec::new();
-    read_committed_batches(bytes, from, &mut aborted, &mut records).ok()?;
-    Some(records.iter().map(|record| (record.offset, name_of(record.value.as_deref()))).collect())
 }

@@ -1,0 +1,190 @@
+//! Transactional produce and `read_committed` fetch requests (KIP-98). Producers add partitions
+//! explicitly, as before KIP-890.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest};
+use protocol::records::{BatchBuilder, ProducerStamp};
+use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, RequestBody, ResponseBody, Uuid};
+
+use super::requests::{as_text, build_batch};
+use super::{Backend, CONSUMER, FetchParams, Node, PendingRequest, one_fetch};
+use crate::client::{
+    CoordinatorType, add_partitions_to_txn_request, end_txn_request, fetch_partition,
+    find_coordinator_request, init_producer_id_request, produce_request, read_records,
+};
+
+/// Maximum attempts while the coordinator is not ready.
+const ATTEMPTS: usize = 200;
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// `transaction.timeout.ms` of every producer: longer than any scenario.
+const TRANSACTION_TIMEOUT_MS: i32 = 300_000;
+
+/// The identity of a transactional producer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TransactionalProducer {
+    /// Its `transactional.id`.
+    pub id: String,
+    /// The producer id assigned by the coordinator.
+    pub producer_id: i64,
+    /// The producer epoch.
+    pub epoch: i16,
+}
+
+/// The result of a `read_committed` fetch.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CommittedRead {
+    /// The last stable offset.
+    pub last_stable: i64,
+    /// The high watermark.
+    pub high_watermark: i64,
+    /// Producer id and first offset of each aborted transaction in the response.
+    pub aborted: Vec<(i64, i64)>,
+    /// Offsets and values, excluding aborted records.
+    pub records: Vec<(i64, String)>,
+}
+
+impl dyn Backend + '_ {
+    /// Sends a request to the transaction coordinator, retrying on retriable errors.
+    fn call_coordinator(
+        &mut self,
+        id: &str,
+        version: i16,
+        request: RequestBody,
+        error_of: fn(&ResponseBody) -> Option<i16>,
+    ) -> Result<ResponseBody> {
+        let mut last = String::new();
+        for _ in 0..ATTEMPTS {
+            if let Some(node) = self.transaction_coordinator(id)? {
+                match self.call(node, version, request.clone()) {
+                    Ok(response) => {
+                        let code = error_of(&response)
+                            .context("unexpected response from the coordinator")?;
+                        let error = ErrorCode::from_code(code);
+                        if error == ErrorCode::None {
+                            return Ok(response);
+                        }
+                        ensure!(error.is_retriable(), "{:?}: {error}", request.api_key());
+                        last = format!("{error}");
+                    }
+                    Err(error) => last = error.to_string(),
+                }
+            }
+            self.pass(RETRY_BACKOFF)?;
+        }
+        bail!("{:?} for transactional id {id} failed after retries: {last}", request.api_key())
+    }
+
+    fn transaction_coordinator(&mut self, id: &str) -> Result<Option<Node>> {
+        let nodes = self.nodes();
+        let running = |node: &Node| self.process(*node) == super::Process::Runs;
+        let node = nodes.into_iter().find(running).context("no node is running")?;
+        let request = find_coordinator_request(CoordinatorType::Transaction, id);
+        let response = self.request(node, 4, request)?;
+        let found = response.coordinators.first().filter(|found| found.error_code == 0);
+        Ok(found.map(|found| found.node_id))
+    }
+
+    /// Initializes a producer, fencing any earlier one with this transactional id. Fails if no
+    /// coordinator becomes available.
+    pub fn init_transactions(&mut self, id: &str) -> Result<TransactionalProducer> {
+        let request = InitProducerIdRequest {
+            transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
+            ..init_producer_id_request(Some(id))
+        };
+        let response = self.call_coordinator(id, 4, request.into(), |response| match response {
+            ResponseBody::InitProducerId(response) => Some(response.error_code),
+            _ => None,
+        })?;
+        let response: InitProducerIdResponse = response.try_into()?;
+        let (producer_id, epoch) = (response.producer_id, response.producer_epoch);
+        Ok(TransactionalProducer { id: id.to_owned(), producer_id, epoch })
+    }
+
+    /// Adds the partition to the producer's transaction, starting one if necessary. Fails if the
+    /// coordinator rejects it.
+    pub fn join_transaction(
+        &mut self,
+        producer: &TransactionalProducer,
+        topic: &str,
+    ) -> Result<()> {
+        let request = add_partitions_to_txn_request(
+            &producer.id,
+            (producer.producer_id, producer.epoch),
+            topic,
+            &[0],
+        );
+        let done =
+            self.call_coordinator(&producer.id, 3, request.into(), |response| match response {
+                ResponseBody::AddPartitionsToTxn(response) => {
+                    let topic = response.results_by_topic_v3_and_below.first()?;
+                    Some(topic.results_by_partition.first()?.partition_error_code)
+                }
+                _ => None,
+            });
+        done.map(|_| ())
+    }
+
+    /// Commits or aborts the transaction; the markers may be written later. Fails if the
+    /// coordinator rejects it.
+    pub fn end_transaction(
+        &mut self,
+        producer: &TransactionalProducer,
+        commit: bool,
+    ) -> Result<()> {
+        let request = end_txn_request(&producer.id, (producer.producer_id, producer.epoch), commit);
+        let done =
+            self.call_coordinator(&producer.id, 4, request.into(), |response| match response {
+                ResponseBody::EndTxn(response) => Some(response.error_code),
+                _ => None,
+            });
+        done.map(|_| ())
+    }
+
+    /// Sends one transactional record without waiting for the response.
+    pub fn send_in_transaction(
+        &mut self,
+        node: Node,
+        topic: &str,
+        producer: &TransactionalProducer,
+        sequence: i32,
+        value: &str,
+    ) -> Result<PendingRequest> {
+        let stamp = ProducerStamp {
+            id: ProducerId(producer.producer_id),
+            epoch: ProducerEpoch(producer.epoch),
+            base_sequence: sequence,
+        };
+        let builder = BatchBuilder::new(Offset::ZERO).producer(stamp).transactional();
+        let request = ProduceRequest {
+            transactional_id: Some(producer.id.clone()),
+            ..produce_request(topic, 0, -1, build_batch(builder, &[value])?, Duration::from_secs(5))
+        };
+        // Version 11 is the last in which the producer adds the partition explicitly.
+        self.send(node, 11, request.into())
+    }
+
+    /// Fetches with `read_committed` isolation. Fails on an error response.
+    pub fn read_committed(
+        &mut self,
+        node: Node,
+        topic: &str,
+        offset: i64,
+    ) -> Result<CommittedRead> {
+        let params = FetchParams { offset, ..CONSUMER };
+        let mut request = one_fetch(topic, Uuid::ZERO, params, Duration::ZERO);
+        request.isolation_level = 1;
+        let response = self.request(node, params.version, request)?;
+        let data = fetch_partition(response)?;
+        let (records, _) = read_records(&data, offset)?;
+        let reported = data.aborted_transactions.iter().flatten();
+        let aborted = reported.map(|one| (one.producer_id, one.first_offset)).collect();
+        Ok(CommittedRead {
+            last_stable: data.last_stable_offset,
+            high_watermark: data.high_watermark,
+            aborted,
+            records: as_text(records),
+        })
+    }
+}
