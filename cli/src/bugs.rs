@@ -1,21 +1,22 @@
-//! `--bug NAME`: a wrong rule of the past on a switch (`replication::bugs`), for `scenario run` and `sim`.
-//! Only a build with the feature `historical-bugs` has them; any other says how to make one.
+//! `--bug NAME` for `scenario run` and `sim`: enables a historical replication bug from
+//! `replication::bugs`. A build without the `historical-bugs` feature rejects the option and
+//! explains how to enable it.
 
 use anyhow::{Result, bail};
 use clap::Args;
 use replication::bugs::Bug;
 
-/// The option.
+/// The `--bug` option.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BugArgument {
-    /// Have a historical bug on, by its name (a wrong one lists them); may be given more than once. Only in
-    /// builds with the feature `historical-bugs`.
+    /// Enable a historical bug (repeatable; an unknown name lists them all). Requires a build with
+    /// the `historical-bugs` feature.
     #[arg(long = "bug", value_name = "NAME")]
     names: Vec<String>,
 }
 
 impl BugArgument {
-    /// The bugs that are asked for.
+    /// Resolves the names. Fails if one is unknown or this build has no historical bugs.
     pub fn bugs(&self) -> Result<Vec<Bug>> {
         let mut bugs = Vec::new();
         for name in &self.names {
@@ -25,7 +26,7 @@ impl BugArgument {
                     .map(|bug| bug.description())
                     .map(|about| format!("  {} ({}): {}", about.name, about.origin, about.what))
                     .collect();
-                bail!("there is no bug called {name}; there are\n{}", known.join("\n"));
+                bail!("unknown bug {name}; available bugs:\n{}", known.join("\n"));
             };
             bugs.push(bug);
         }
@@ -33,8 +34,8 @@ impl BugArgument {
         Ok(bugs)
     }
 
-    /// The option as it would be typed, with a space before it.
-    pub fn typed(&self) -> String {
+    /// Formats the option for a command line, with a leading space.
+    pub fn to_command_line(&self) -> String {
         self.names.iter().map(|name| format!(" --bug {name}")).collect()
     }
 }
@@ -43,13 +44,13 @@ impl BugArgument {
 mod tests {
     use super::*;
 
-    fn asked(name: &str) -> Result<Vec<Bug>> {
+    fn resolve(name: &str) -> Result<Vec<Bug>> {
         BugArgument { names: vec![name.into()] }.bugs()
     }
 
     #[test]
-    fn a_name_that_no_bug_has_is_answered_with_those_that_there_are() {
-        let error = asked("no-such").expect_err("no such bug").to_string();
+    fn unknown_name_lists_the_available_bugs() {
+        let error = resolve("no-such").expect_err("no such bug").to_string();
         assert!(error.contains("truncate-to-high-watermark (KIP-101)"), "{error}");
     }
 }

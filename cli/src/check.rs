@@ -1,5 +1,5 @@
-//! `highwater check`: watches a running cluster, ours or Apache Kafka, and tells when it breaks a promise; or
-//! judges the history of what clients did, without any cluster.
+//! `highwater check`: checks replication invariants on a running Highwater or Apache Kafka cluster,
+//! or validates a recorded client history offline.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,101 +11,104 @@ use testkit::online::{LookReport, Watcher};
 use crate::history_file;
 use crate::tls::TlsArguments;
 
-/// How often a calm watch says that all is well.
-const STATUS_EVERY: Duration = Duration::from_secs(10);
+/// Time between status lines.
+const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pause between two looks of `up --check`.
-const BESIDE_PAUSE: Duration = Duration::from_millis(500);
+/// Time between checks for `up --check`.
+const BACKGROUND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Options of `check`.
 #[derive(Debug, Args)]
 pub struct CheckArguments {
-    /// Addresses of brokers; of listeners with TLS where --ca is given.
+    /// Bootstrap servers (TLS listeners if --ca is given).
     #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:9092")]
     bootstrap: String,
     #[command(flatten)]
     tls: TlsArguments,
-    /// A topic to watch. Repeatable; all but internal ones otherwise.
+    /// Topic to check (repeatable; default: all non-internal topics).
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Ends after so many seconds; watches until it is stopped otherwise.
+    /// Stop after this many seconds (default: run until interrupted).
     #[arg(long, value_name = "N")]
     seconds: Option<u64>,
-    /// The pause between two looks, in milliseconds.
+    /// Time between checks, in milliseconds.
     #[arg(long, value_name = "N", default_value_t = 500)]
     interval_ms: u64,
-    /// Judges this history of JSON Lines, as `sim --history` and `scenario run --history` write it, and watches
-    /// nothing: is what was acknowledged still there, once and in order, and nothing else?
+    /// Instead of a cluster, check a history file for lost, duplicated, reordered or unexpected
+    /// records (written by `sim --history` or `scenario run --history`).
     #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap", "topics", "seconds", "interval_ms", "ca", "certificate"])]
     history: Option<PathBuf>,
 }
 
-/// Looks again and again. Every broken promise is a line of its own, as soon as it is seen.
+/// Polls the cluster and prints each violation as it is found.
 ///
 /// # Errors
-/// Something was broken; or nothing could be seen at the beginning, or at the end.
+/// Fails if there was a violation, or if the first or last poll could not reach the cluster.
 pub fn run(arguments: &CheckArguments) -> Result<()> {
     if let Some(path) = &arguments.history {
-        return history_file::judge(path, &mut std::io::stdout());
+        return history_file::check_file(path, &mut std::io::stdout());
     }
-    let begun = Instant::now();
-    let length = arguments.seconds.map(Duration::from_secs);
+    let started = Instant::now();
+    let duration = arguments.seconds.map(Duration::from_secs);
     let watcher = Watcher::new(&arguments.bootstrap, arguments.topics.iter().cloned());
     let mut watcher = watcher.over(arguments.tls.read()?);
-    let (mut broken, mut told) = (0, None::<Instant>);
+    let (mut violations, mut last_status) = (0, None::<Instant>);
     let mut last = watcher.look()?;
-    let mut blind_since = None;
+    let mut unreachable_since = None;
     loop {
-        broken += tell(&mut last);
-        if blind_since.is_none() && told.is_none_or(|told| told.elapsed() >= STATUS_EVERY) {
+        violations += print_violations(&mut last);
+        if unreachable_since.is_none()
+            && last_status.is_none_or(|last_status| last_status.elapsed() >= STATUS_INTERVAL)
+        {
             println!("{}", status(&last));
-            told = Some(Instant::now());
+            last_status = Some(Instant::now());
         }
-        if length.is_some_and(|length| begun.elapsed() >= length) {
+        if duration.is_some_and(|duration| started.elapsed() >= duration) {
             break;
         }
         std::thread::sleep(Duration::from_millis(arguments.interval_ms));
         match watcher.look() {
-            Ok(report) => (last, blind_since) = (report, None),
+            Ok(report) => (last, unreachable_since) = (report, None),
             Err(error) => {
-                blind_since.get_or_insert_with(Instant::now);
-                println!("nothing to be seen: {error:#}");
+                unreachable_since.get_or_insert_with(Instant::now);
+                println!("cannot inspect the cluster: {error:#}");
             }
         }
     }
     println!("{}", status(&last));
-    if broken > 0 {
-        bail!("{broken} times something was broken that must hold");
+    if violations > 0 {
+        bail!("violations found: {violations}");
     }
-    if let Some(since) = blind_since {
+    if let Some(since) = unreachable_since {
         bail!(
-            "no broker has answered for the last {:.1?}; until then nothing was broken",
+            "no broker has responded for the last {:.1?}; there were no violations before that",
             since.elapsed()
         );
     }
-    println!("nothing broken was seen");
+    println!("no violations found");
     Ok(())
 }
 
-/// Watches on a thread of its own until the process ends; what is broken goes to standard error.
+/// Checks the cluster on a background thread until the process exits, printing violations to
+/// standard error.
 pub fn watch_beside(bootstrap: String) {
     std::thread::spawn(move || {
         let mut watcher = Watcher::new(&bootstrap, []);
         loop {
-            // Nothing can be seen while all nodes stop, or before there is a topic.
+            // Errors are expected during shutdown and before the first topic exists.
             for violation in watcher.look().map(|report| report.violations).unwrap_or_default() {
-                eprintln!("highwater: BROKEN {violation}");
+                eprintln!("highwater: VIOLATION {violation}");
             }
-            std::thread::sleep(BESIDE_PAUSE);
+            std::thread::sleep(BACKGROUND_INTERVAL);
         }
     });
 }
 
-/// Prints what was broken and takes it out of the report; gives how much.
-fn tell(report: &mut LookReport) -> usize {
+/// Drains and prints the report's violations. Returns their number.
+fn print_violations(report: &mut LookReport) -> usize {
     let violations = std::mem::take(&mut report.violations);
     for violation in &violations {
-        println!("BROKEN {violation}");
+        println!("VIOLATION {violation}");
     }
     violations.len()
 }
@@ -115,7 +118,7 @@ fn status(report: &LookReport) -> String {
     let mut text =
         format!("{brokers} brokers, {partitions} partitions, {batches_compared} batches compared");
     for (broker, why) in &report.silent {
-        text.push_str(&format!("; broker {broker} does not answer: {why}"));
+        text.push_str(&format!("; broker {broker} is not responding: {why}"));
     }
     text
 }

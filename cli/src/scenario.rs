@@ -1,52 +1,52 @@
-//! `highwater scenario`: the stories of `scenarios`, told line by line, in the simulator, by a real cluster
-//! or by Apache Kafka. A story that is not true ends with exit code 1 and its verdict.
+//! `highwater scenario`: lists scenarios, or runs one and prints its transcript. A failed scenario
+//! exits with status 1.
 
 use std::io::Write;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use replication::bugs::Bug;
-use scenarios::{Broken, Scenario, TRANSCRIPT_SEED, find, keeps_from_reality, list, tell};
+use scenarios::{Failure, Scenario, TRANSCRIPT_SEED, find, list, unsupported_on_real};
+use testkit::backend::{KafkaBackend, RealBackend, SimBackend};
 use testkit::history::Recorder;
 use testkit::real::Cluster;
 use testkit::sim::bugs::switch_on;
 use testkit::sim::write_trace_lines;
-use testkit::stage::{KafkaStage, RealStage, SimStage};
 
 use crate::bugs::BugArgument;
 use crate::run_files::RunFiles;
 
-/// What to do with the stories.
+/// Subcommands of `scenario`.
 #[derive(Debug, Subcommand)]
 pub enum ScenarioCommand {
-    /// Names every story, with its rules and what it shows.
+    /// List the scenarios and the replication rules they demonstrate.
     List,
-    /// Tells a story as it happens: a line per event, a column per broker.
+    /// Run a scenario and print its transcript (in the simulator by default).
     Run(RunArguments),
 }
 
 /// Options of `scenario run`.
 #[derive(Debug, Args)]
 pub struct RunArguments {
-    /// The story's name, as `scenario list` has it.
+    /// Scenario name, as shown by `scenario list`.
     name: String,
-    /// Tell it with a cluster of processes on this machine, in real time.
+    /// Run on local Highwater processes.
     #[arg(long, conflicts_with_all = ["seed", "names"])]
     real: bool,
-    /// Tell it with a cluster of Apache Kafka: needs Java, and refkafka where its sources are or where
-    /// the variable REFKAFKA says.
+    /// Run on Apache Kafka (requires Java and tools/reference-kafka/refkafka, or its path in
+    /// REFKAFKA).
     #[arg(long, conflicts_with_all = ["real", "trace", "seed", "names"])]
     kafka: bool,
     #[command(flatten)]
     files: RunFiles,
-    /// Where all chance comes from: the same seed tells the same story.
+    /// Random seed; the same seed reproduces the same run.
     #[arg(long, default_value_t = TRANSCRIPT_SEED)]
     seed: u64,
     #[command(flatten)]
     bug: BugArgument,
 }
 
-/// Lists the stories, or tells one; an error when it is not true.
+/// Runs the subcommand. Returns an error if the scenario fails.
 pub fn run(command: &ScenarioCommand) -> Result<()> {
     let mut out = std::io::stdout();
     match command {
@@ -73,39 +73,46 @@ fn write_list(out: &mut dyn Write) -> Result<()> {
     let rules_width = width(&|scenario| rules(scenario).len());
     for scenario in list() {
         let (name, rules) = (scenario.name, rules(scenario));
-        let note = if keeps_from_reality(scenario).is_some() { " (simulated only)" } else { "" };
+        let note = if unsupported_on_real(scenario).is_some() { " (simulator only)" } else { "" };
         writeln!(out, "{name:<name_width$}  {rules:<rules_width$}  {}{note}", scenario.title)?;
     }
     Ok(())
 }
 
 fn run_real(scenario: &Scenario, files: &RunFiles, out: &mut dyn Write) -> Result<()> {
-    if let Some(ability) = keeps_from_reality(scenario) {
-        bail!("{} wants {ability}, which only the simulator can", scenario.name);
+    if let Some(capability) = unsupported_on_real(scenario) {
+        bail!(
+            "only the simulator can run {}, which depends on {capability}; omit --real",
+            scenario.name
+        );
     }
     let cluster = Cluster::builder().binary(std::env::current_exe()?);
-    let mut stage = RealStage::start_with(scenario.needs, cluster)?;
+    let mut backend = RealBackend::start_with(scenario.needs, cluster)?;
     let history = Recorder::new();
-    stage.record_history(history.clone());
-    let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
+    backend.record_history(history.clone());
+    let result = scenarios::run(scenario, &mut backend, &mut printer(out)).map(|_| ());
     files.write(&history, |file| {
-        let text = stage.trace_file().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
-        // The nodes still run, and one may be in the middle of a line.
-        file.write_all(text.trim_end_matches(|sign| sign != '\n').as_bytes())
+        let text =
+            backend.trace_file().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
+        // The nodes are still running, so the last line may be incomplete.
+        file.write_all(text.trim_end_matches(|character| character != '\n').as_bytes())
     })?;
-    verdict(scenario, told)
+    without_transcript(scenario, result)
 }
 
 fn run_kafka(scenario: &Scenario, files: &RunFiles, out: &mut dyn Write) -> Result<()> {
-    if let Some(ability) = scenario.demands.first() {
-        bail!("{} wants {ability}, which nobody can with Kafka's processes", scenario.name);
+    if let Some(capability) = scenario.demands.first() {
+        bail!(
+            "{} requires {capability}, which the Kafka backend does not support; omit --kafka",
+            scenario.name
+        );
     }
-    let mut stage = KafkaStage::start_kafka(scenario.needs)?;
+    let mut backend = KafkaBackend::start_kafka(scenario.needs)?;
     let history = Recorder::new();
-    stage.record_history(history.clone());
-    let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
+    backend.record_history(history.clone());
+    let result = scenarios::run(scenario, &mut backend, &mut printer(out)).map(|_| ());
     files.write(&history, |_| Ok(()))?;
-    verdict(scenario, told)
+    without_transcript(scenario, result)
 }
 
 fn run_simulated(
@@ -115,27 +122,28 @@ fn run_simulated(
     files: &RunFiles,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let mut stage = SimStage::start(scenario.needs, seed)?;
+    let mut backend = SimBackend::start(scenario.needs, seed)?;
     switch_on(bugs)?;
     let history = Recorder::new();
-    stage.record_history(history.clone());
-    let told = tell(scenario, &mut stage, &mut printer(out)).map(|_| ());
-    files.write(&history, |file| write_trace_lines(&stage.simulation().events_since(0), file))?;
-    verdict(scenario, told)
+    backend.record_history(history.clone());
+    let result = scenarios::run(scenario, &mut backend, &mut printer(out)).map(|_| ());
+    files.write(&history, |file| write_trace_lines(&backend.simulation().events_since(0), file))?;
+    without_transcript(scenario, result)
 }
 
-/// Prints each line at once. Who closes the pipe has heard enough; the story's end still counts.
+/// Prints each line immediately. Write errors are ignored, so that a closed pipe does not change
+/// the exit status.
 fn printer(out: &mut dyn Write) -> impl FnMut(&str) + '_ {
     move |line| {
         let _ = writeln!(out, "{line}").and_then(|()| out.flush());
     }
 }
 
-/// What was told already is not told again.
-fn verdict(scenario: &Scenario, told: Result<()>) -> Result<()> {
-    told.map_err(|error| {
-        if error.downcast_ref::<Broken>().is_some() {
-            anyhow::anyhow!("{} is not as it must be", scenario.name)
+/// Removes the transcript from a failure, because it has already been printed.
+fn without_transcript(scenario: &Scenario, result: Result<()>) -> Result<()> {
+    result.map_err(|error| {
+        if error.downcast_ref::<Failure>().is_some() {
+            anyhow::anyhow!("scenario {} failed", scenario.name)
         } else {
             error
         }
@@ -147,25 +155,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_story_that_is_not_true_fails_with_its_verdict_and_leaves_its_trace() {
+    fn failed_scenario_prints_its_result_and_writes_the_trace() {
         let scenario = Scenario {
-            script: |story| {
-                story.until_leader(1)?;
-                story.claim("the moon is a broker", false)
+            script: |runner| {
+                runner.until_leader(1)?;
+                runner.assert("always false", false)
             },
-            ..*find("H01").expect("a story")
+            ..*find("H01").expect("H01 exists")
         };
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("trace.jsonl");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let path = dir.path().join("trace.jsonl");
         let mut out = Vec::new();
         let files = RunFiles { trace: Some(path.clone()), history: None };
-        let error = run_simulated(&scenario, 1, &[], &files, &mut out).expect_err("it is not true");
-        assert_eq!(error.to_string(), "H01 is not as it must be");
+        let error =
+            run_simulated(&scenario, 1, &[], &files, &mut out).expect_err("the assertion is false");
+        assert_eq!(error.to_string(), "scenario H01 failed");
         let text = String::from_utf8(out).expect("text");
-        let end = "verdict: NOT as it must be: not so: the moon is a broker\n";
+        let end = "result: FAILED: assertion failed: always false\n";
         assert!(text.ends_with(end), "{text}");
-        assert_eq!(text.matches("NOT as it must be").count(), 1, "{text}");
-        let trace = std::fs::read_to_string(&path).expect("a trace");
+        assert_eq!(text.matches("result: FAILED").count(), 1, "{text}");
+        let trace = std::fs::read_to_string(&path).expect("read the trace");
         assert!(trace.contains(r#""event":"BecameLeader""#), "{trace}");
     }
 }

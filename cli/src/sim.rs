@@ -1,14 +1,15 @@
-//! `highwater sim`: random runs of a simulated cluster, a seed each, on as many threads as wanted. Every
-//! run breaks what it can, heals everything, and must come back to health with nothing lost; the
-//! invariants are checked after every step. A failure is told with its seed and the command that repeats
-//! it, and the first one is made smaller: `--only-events` plays what is left of it. With `--scenario` the
-//! seeds are those of a story, whose script stays the same while chance differs.
+//! `highwater sim`: runs randomized simulations in parallel, one per seed.
 //!
-//! Seeds are handed out in order and every one that was begun is ended, so `--until-failure` names the
-//! smallest that fails, whatever the number of threads.
+//! Each run injects faults, heals the cluster, and requires it to recover without data loss.
+//! Invariants are checked after every step. Each failure is printed with a command that reproduces
+//! it, and the first is shrunk to a list for `--only-events`. With `--scenario`, the script is
+//! fixed and the seed varies only the schedule.
+//!
+//! Seeds start in order and always run to completion, so `--until-failure` reports the lowest
+//! failing seed regardless of the thread count.
 
 mod plan;
-mod tally;
+mod summary;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,47 +21,47 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::Bug;
-use scenarios::{Scenario, find, tell};
+use scenarios::{Scenario, find};
+use testkit::backend::SimBackend;
 use testkit::sim::bugs::switch_on;
 use testkit::sim::{
     Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink, write_trace_lines,
 };
-use testkit::stage::SimStage;
 
 use crate::run_files::RunFiles;
 use plan::PlanArguments;
-use tally::{Done, Outcome, Tally};
+use summary::{Outcome, RunStats, Summary};
 
-/// Runs without `--seeds` and `--until-failure`.
-const USUAL_SEEDS: u64 = 100;
-/// Between two lines of progress.
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+/// Number of runs when neither `--seeds` nor `--until-failure` is given.
+const DEFAULT_SEEDS: u64 = 100;
+/// Minimum time between progress lines.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Options of `sim`.
 #[derive(Clone, Debug, Args)]
 pub struct SimArguments {
-    /// How many runs; 100, or without end under --until-failure.
+    /// Number of runs (default: 100, or unlimited with --until-failure).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// The first seed; the others follow it.
+    /// First seed; later runs use consecutive seeds.
     #[arg(long, value_name = "SEED", default_value_t = 0)]
     first: u64,
-    /// This seed and no other.
+    /// Run only this seed.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "first", "until_failure"])]
     seed: Option<u64>,
-    /// Runs at the same time; as many as there are processors.
+    /// Number of parallel runs (default: the number of CPUs).
     #[arg(long, value_name = "J")]
     jobs: Option<usize>,
     /// Stop at the first failure.
     #[arg(long)]
     until_failure: bool,
-    /// In how many runs the first failure may be made smaller; 0 leaves it as it is.
+    /// Maximum runs spent shrinking the first failure; 0 disables shrinking.
     #[arg(long, value_name = "N", default_value_t = 300)]
     shrink_runs: usize,
-    /// The seeds of this story, by its name, in place of random runs.
+    /// Run this scenario with each seed instead of injecting random faults.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["trace", "history", "only_events"])]
     scenario: Option<String>,
-    /// Only these of the run's events, by their numbers from 1; 0 leaves an idle cluster.
+    /// Replay only these events, numbered from 1; 0 selects none (requires --seed).
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only_events: Vec<u32>,
     #[command(flatten)]
@@ -69,15 +70,15 @@ pub struct SimArguments {
     plan: PlanArguments,
 }
 
-/// What is done with a seed.
-enum Work {
-    /// A random run, perhaps with some of its events only.
+/// The workload to run for each seed.
+enum Workload {
+    /// A randomized run, restricted to the events in `only` unless that is empty.
     Run { plan: RunPlan, only: BTreeSet<u32>, recording: Option<Recording> },
-    /// A story.
-    Story { scenario: &'static Scenario, bugs: Vec<Bug> },
+    /// A scripted scenario.
+    Scenario { scenario: &'static Scenario, bugs: Vec<Bug> },
 }
 
-impl Work {
+impl Workload {
     fn script(&self, plan: &RunPlan, only: &BTreeSet<u32>, seed: u64) -> Script {
         let mut script = plan.script(seed);
         if !only.is_empty() {
@@ -86,25 +87,25 @@ impl Work {
         script
     }
 
-    fn of_seed(&self, seed: u64) -> Outcome {
+    fn run_seed(&self, seed: u64) -> Outcome {
         let result = match self {
-            Work::Run { plan, only, recording } => {
+            Workload::Run { plan, only, recording } => {
                 let script = self.script(plan, only, seed);
-                play_and_record(&script, plan, recording.as_ref()).map(|report| Done {
+                play_and_record(&script, plan, recording.as_ref()).map(|report| RunStats {
                     simulated: report.simulated,
                     steps: report.steps,
                     records: report.records as u64,
                 })
             }
-            Work::Story { scenario, bugs } => tell_quietly(scenario, bugs, seed),
+            Workload::Scenario { scenario, bugs } => run_scenario(scenario, bugs, seed),
         };
         Outcome { seed, result }
     }
 
-    fn smaller(&self, seed: u64, budget: usize) -> Option<Shrunk> {
+    fn shrink_seed(&self, seed: u64, budget: usize) -> Option<Shrunk> {
         match self {
-            Work::Run { plan, only, .. } if budget > 0 => {
-                eprintln!("making seed {seed} smaller");
+            Workload::Run { plan, only, .. } if budget > 0 => {
+                eprintln!("shrinking seed {seed}");
                 shrink(&self.script(plan, only, seed), plan, budget)
             }
             _ => None,
@@ -112,28 +113,30 @@ impl Work {
     }
 }
 
-fn tell_quietly(scenario: &Scenario, bugs: &[Bug], seed: u64) -> Result<Done, RunFailure> {
-    let told = catch_unwind(AssertUnwindSafe(|| {
-        let mut stage = SimStage::start(scenario.needs, seed)?;
+fn run_scenario(scenario: &Scenario, bugs: &[Bug], seed: u64) -> Result<RunStats, RunFailure> {
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        let mut backend = SimBackend::start(scenario.needs, seed)?;
         switch_on(bugs)?;
-        tell(scenario, &mut stage, &mut |_| {})?;
-        let simulation = stage.simulation();
+        scenarios::run(scenario, &mut backend, &mut |_| {})?;
+        let simulation = backend.simulation();
         let led =
             simulation.cluster().partitions().filter(|(topic, ..)| !topic.name.starts_with("__"));
         let ends = led.filter_map(|(topic, index, _)| {
             simulation.replica(simulation.leads(&topic.name, index)?, &topic.name, index)
         });
         let records = ends.map(|facts| facts.log_end.get().unsigned_abs()).sum();
-        Ok(Done { simulated: simulation.now().0, steps: simulation.steps(), records })
+        Ok(RunStats { simulated: simulation.now().0, steps: simulation.steps(), records })
     }));
-    told.unwrap_or_else(|_| Err(anyhow::anyhow!("a panic"))).map_err(|error: anyhow::Error| {
-        let whole = error.to_string();
-        let what = whole.lines().last().unwrap_or_default().to_owned();
-        RunFailure { by: scenario.name.to_owned(), what, whole }
-    })
+    result.unwrap_or_else(|_| Err(anyhow::anyhow!("the scenario panicked"))).map_err(
+        |error: anyhow::Error| {
+            let whole = error.to_string();
+            let what = whole.lines().last().unwrap_or_default().to_owned();
+            RunFailure { by: scenario.name.to_owned(), what, whole }
+        },
+    )
 }
 
-/// Runs the seeds; an error when one failed.
+/// Runs the selected seeds. Returns an error if any fails.
 pub fn run(arguments: &SimArguments) -> Result<()> {
     let jobs = match arguments.jobs {
         Some(jobs) => jobs,
@@ -144,51 +147,54 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     let only: BTreeSet<u32> = arguments.only_events.iter().copied().collect();
     ensure!(
         only.is_empty() || arguments.seed.is_some(),
-        "--only-events are those of one run: name it with --seed"
+        "--only-events applies to a single run; select one with --seed"
     );
     if let Some((seed, last)) = arguments.seed.zip(only.last()) {
         let events = plan.script(seed).events.len();
         ensure!(
             *last as usize <= events,
-            "there is no event {last}: with these options the run has {events}"
+            "event {last} does not exist; with these options the run has {events} events"
         );
     }
     let files = &arguments.files;
     ensure!(
-        !files.are_wanted() || arguments.seed.is_some(),
-        "a trace or a history is that of one run: name it with --seed"
+        !files.any_requested() || arguments.seed.is_some(),
+        "--trace and --history apply to a single run; select one with --seed"
     );
     ensure!(
         files.history.is_none() || !plan.cleaning,
-        "--history cannot go with --cleaning: compacted topics forget records by right"
+        "--history cannot be used with --compaction: compacted records would appear lost"
     );
     let recording = Recording::default();
-    let work = match &arguments.scenario {
+    let workload = match &arguments.scenario {
         Some(name) => {
-            let usual = RunPlan { bugs: plan.bugs.clone(), ..RunPlan::default() };
+            let default = RunPlan { bugs: plan.bugs.clone(), ..RunPlan::default() };
             ensure!(
-                plan == usual,
-                "a story has its own faults and clients: of their options it takes --bug alone"
+                plan == default,
+                "--scenario defines its own faults and clients; remove those options (--bug is allowed)"
             );
-            Work::Story { scenario: find(name)?, bugs: usual.bugs }
+            Workload::Scenario { scenario: find(name)?, bugs: default.bugs }
         }
-        None => Work::Run {
+        None => Workload::Run {
             plan: plan.clone(),
             only,
-            recording: files.are_wanted().then(|| recording.clone()),
+            recording: files.any_requested().then(|| recording.clone()),
         },
     };
     files.create()?;
-    let repeat = |seed| match &arguments.scenario {
+    let reproduce = |seed| match &arguments.scenario {
         Some(name) => {
-            format!("highwater scenario run {name} --seed {seed}{}", arguments.plan.bug.typed())
+            format!(
+                "highwater scenario run {name} --seed {seed}{}",
+                arguments.plan.bug.to_command_line()
+            )
         }
         None => plan.command(seed, &arguments.only_events),
     };
-    let tally = run_all(arguments, jobs, &work, &repeat);
+    let summary = run_all(arguments, jobs, &workload, &reproduce);
     files.write(&recording.history, |file| write_trace_lines(&recording.trace.since(0), file))?;
-    tally.finish(&repeat, &|seed| {
-        let shrunk = work.smaller(seed, arguments.shrink_runs)?;
+    summary.finish(&reproduce, &|seed| {
+        let shrunk = workload.shrink_seed(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
         let command = plan.command(seed, &numbers);
         Some((shrunk, command))
@@ -198,23 +204,24 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
 fn run_all(
     arguments: &SimArguments,
     jobs: usize,
-    work: &Work,
-    repeat: &dyn Fn(u64) -> String,
-) -> Tally {
-    let usual = if arguments.until_failure { u64::MAX } else { USUAL_SEEDS };
+    workload: &Workload,
+    reproduce: &dyn Fn(u64) -> String,
+) -> Summary {
+    let default = if arguments.until_failure { u64::MAX } else { DEFAULT_SEEDS };
     let first = arguments.seed.unwrap_or(arguments.first);
-    let count = if arguments.seed.is_some() { 1 } else { arguments.seeds.unwrap_or(usual) };
+    let count = if arguments.seed.is_some() { 1 } else { arguments.seeds.unwrap_or(default) };
     let next = AtomicU64::new(0);
-    let enough = AtomicBool::new(false);
-    let mut tally = Tally::new();
+    let stop = AtomicBool::new(false);
+    let mut summary = Summary::new();
     thread::scope(|scope| {
         let (outcomes, incoming) = mpsc::channel();
         for _ in 0..jobs {
-            let (outcomes, next, enough) = (outcomes.clone(), &next, &enough);
+            let (outcomes, next, stop) = (outcomes.clone(), &next, &stop);
             scope.spawn(move || {
-                while !enough.load(Ordering::SeqCst) {
+                while !stop.load(Ordering::SeqCst) {
                     let run = next.fetch_add(1, Ordering::SeqCst);
-                    if run >= count || outcomes.send(work.of_seed(first.wrapping_add(run))).is_err()
+                    if run >= count
+                        || outcomes.send(workload.run_seed(first.wrapping_add(run))).is_err()
                     {
                         break;
                     }
@@ -222,20 +229,20 @@ fn run_all(
             });
         }
         drop(outcomes);
-        let mut told = Instant::now();
+        let mut last_progress = Instant::now();
         for outcome in incoming {
-            let repeat = repeat(outcome.seed);
-            tally.add(outcome, &repeat);
-            if arguments.until_failure && !tally.failed.is_empty() {
-                enough.store(true, Ordering::SeqCst);
+            let reproduce = reproduce(outcome.seed);
+            summary.add(outcome, &reproduce);
+            if arguments.until_failure && !summary.failed.is_empty() {
+                stop.store(true, Ordering::SeqCst);
             }
-            if told.elapsed() >= PROGRESS_EVERY {
-                told = Instant::now();
-                eprintln!("{}", tally.line());
+            if last_progress.elapsed() >= PROGRESS_INTERVAL {
+                last_progress = Instant::now();
+                eprintln!("{}", summary.line());
             }
         }
     });
-    tally
+    summary
 }
 
 #[cfg(test)]
@@ -243,18 +250,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_story_of_another_seed_is_told_and_its_claims_count() {
-        let work = Work::Story { scenario: find("H01").expect("a story"), bugs: Vec::new() };
-        let told = work.of_seed(5).result.map(|done| done.records > 0);
-        assert!(told.is_ok_and(|passed| passed));
+    fn scenario_runs_report_records_and_failed_assertions() {
+        let workload =
+            Workload::Scenario { scenario: find("H01").expect("H01 exists"), bugs: Vec::new() };
+        let result = workload.run_seed(5).result.map(|stats| stats.records > 0);
+        assert!(result.is_ok_and(|passed| passed));
         let broken = Scenario {
-            script: |story| {
-                story.until_leader(1)?;
-                story.claim("the moon is a broker", false)
+            script: |runner| {
+                runner.until_leader(1)?;
+                runner.assert("always false", false)
             },
-            ..*find("H01").expect("a story")
+            ..*find("H01").expect("H01 exists")
         };
-        let failure = tell_quietly(&broken, &[], 1).map(|_| ()).expect_err("it is not true");
-        assert!(failure.what.contains("not so: the moon is a broker"), "{}", failure.what);
+        let failure =
+            run_scenario(&broken, &[], 1).map(|_| ()).expect_err("the assertion is false");
+        assert!(failure.what.contains("assertion failed: always false"), "{}", failure.what);
     }
 }

@@ -1,46 +1,54 @@
-//! Named stories of a cluster. Each is one file in `stories/`, a script over [`testkit::stage::Stage`],
-//! told by the simulator and by a real cluster alike; what the simulator tells is kept whole in
-//! `transcripts/`.
+//! Scripted failure scenarios that demonstrate and test Kafka's replication rules.
 //!
-//! A story says what it does (`--`), what every broker decided (a line each, a column per broker), how
-//! the replicas stand then (`=`), and what must be true (`ok`). It fails at the first claim that is not.
+//! A [`Scenario`] is a script of [`Runner`] steps and assertions. The same script runs on any
+//! [`Backend`]: the simulator, Highwater processes or Apache Kafka. A run produces a [`Transcript`]
+//! and stops at the first failed assertion.
+//!
+//! ```
+//! let transcript = scenarios::run_simulated("T01", 1, &mut |line| println!("{line}"))?;
+//! assert!(transcript.text.ends_with("result: PASSED\n"));
+//! # Ok::<(), anyhow::Error>(())
+//! ```
+//!
+//! The built-in scenarios are in `src/library/`, grouped by subject, and their expected transcripts
+//! are in `transcripts/`. See `docs/scenarios.md` for the transcript format.
 
-mod asking;
-mod controllers;
-mod producers;
-mod sessions;
-#[path = "../stories/mod.rs"]
-mod stories;
-mod story;
-mod transactions;
+mod compat;
+mod library;
+mod runner;
+mod steps;
 
 use anyhow::{Context, Result, bail};
-use testkit::stage::{Ability, ClusterNeeds, KafkaStage, RealStage, SimStage, Stage};
+use testkit::backend::{
+    Backend, Capability, ClusterRequirements, KafkaBackend, RealBackend, SimBackend,
+};
 
-pub use stories::list;
-pub use story::{Broken, Story, Transcript};
+#[doc(hidden)]
+pub use compat::*;
+pub use library::list;
+pub use runner::{Failure, Runner, Transcript};
 
-/// A story that can be told.
+/// A script and the cluster it runs on.
 #[derive(Clone, Copy)]
 pub struct Scenario {
-    /// The name by which it is asked for.
+    /// Unique name, matched case-insensitively.
     pub name: &'static str,
-    /// The rules it shows, by id.
+    /// Ids of the rules it demonstrates (see `docs/replication-rules.md`).
     pub rules: &'static [&'static str],
-    /// What it shows, in a sentence.
+    /// One-line summary.
     pub title: &'static str,
-    /// The replicas of its topic, the preferred leader first.
+    /// Replica assignment of the topic's single partition, preferred leader first.
     pub replicas: &'static [i32],
-    /// Other brokers that have a column, since the topic moves to them.
+    /// Additional brokers that get a transcript column, such as reassignment targets.
     pub also_shown: &'static [i32],
-    /// Its topic's configs.
+    /// Topic configuration.
     pub configs: &'static [(&'static str, &'static str)],
-    /// The cluster it needs.
-    pub needs: ClusterNeeds,
-    /// What its stage must be able to do; a stage that cannot does not tell it.
-    pub demands: &'static [Ability],
-    /// How it goes.
-    pub script: fn(&mut Story<'_>) -> Result<()>,
+    /// Cluster size and configuration.
+    pub needs: ClusterRequirements,
+    /// Capabilities that the backend must have.
+    pub demands: &'static [Capability],
+    /// Steps and assertions, run after the topic is created.
+    pub script: fn(&mut Runner<'_>) -> Result<()>,
 }
 
 impl std::fmt::Debug for Scenario {
@@ -49,116 +57,117 @@ impl std::fmt::Debug for Scenario {
     }
 }
 
-/// What most stories have in common: three nodes and no wishes. Each names itself, its replicas and its
-/// script.
-const PLAIN: Scenario = Scenario {
+/// Defaults for library scenarios: three nodes and no required capabilities.
+const DEFAULTS: Scenario = Scenario {
     name: "",
     rules: &[],
     title: "",
     replicas: &[],
     also_shown: &[],
     configs: &[],
-    needs: ClusterNeeds::nodes(3),
+    needs: ClusterRequirements::nodes(3),
     demands: &[],
     script: |_| Ok(()),
 };
 
-/// Five nodes that elect leaders outside the ISR: two brokers take turns, and the controllers go on.
-const UNCLEAN_NODES: ClusterNeeds = ClusterNeeds {
+/// Unclean leader election on five nodes, so that the quorum survives with two brokers down.
+const UNCLEAN_NODES: ClusterRequirements = ClusterRequirements {
     settings: &[("unclean.leader.election.enable", "true")],
-    ..ClusterNeeds::nodes(5)
+    ..ClusterRequirements::nodes(5)
 };
 
-/// The seed with which the kept transcripts were told.
+/// The seed of the transcripts in `transcripts/`.
 pub const TRANSCRIPT_SEED: u64 = 1;
 
-/// The story of that name, in any case.
+/// Finds a scenario by name, ignoring case.
 ///
 /// # Errors
-/// When there is none; the error says which there are.
+/// Fails with the list of available names if there is no match.
 pub fn find(name: &str) -> Result<&'static Scenario> {
     let found = list().iter().find(|scenario| scenario.name.eq_ignore_ascii_case(name));
     found.with_context(|| {
         let names: Vec<&str> = list().iter().map(|scenario| scenario.name).collect();
-        format!("no story is called {name}; there are {}", names.join(", "))
+        format!("unknown scenario {name}; available scenarios: {}", names.join(", "))
     })
 }
 
-/// Stories that hold messages back, and are true in real time too. The others of their kind also look at
-/// events, or at what lasts for one message only.
-const HELD_IN_REAL_TIME: [&str; 4] = ["H02", "H03", "H05", "T10"];
+/// Scenarios that hold messages and also pass on a real cluster. The others that hold messages
+/// depend on trace events or on states that last for a single message.
+const HOLDS_WORK_ON_REAL: [&str; 4] = ["H02", "H03", "H05", "T10"];
 
-/// What a story demands that no real cluster can do, or not so that the story is told; if anything.
-pub fn keeps_from_reality(scenario: &Scenario) -> Option<Ability> {
-    let is_told = HELD_IN_REAL_TIME.contains(&scenario.name);
+/// Returns the first required capability that prevents `scenario` from running on a real cluster.
+pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
+    let holds_work = HOLDS_WORK_ON_REAL.contains(&scenario.name);
     let mut demands = scenario.demands.iter().copied();
-    demands.find(|ability| match ability {
-        Ability::Cut | Ability::FailDisk | Ability::Connections => false,
-        Ability::Hold => !is_told,
-        Ability::LosePower
-        | Ability::AskController
-        | Ability::Events
-        | Ability::ExactMoments
-        | Ability::ChangeVoters => true,
+    demands.find(|capability| match capability {
+        Capability::Cut | Capability::FailDisk | Capability::Connections => false,
+        Capability::Hold => !holds_work,
+        Capability::LosePower
+        | Capability::AskController
+        | Capability::Events
+        | Capability::ExactMoments
+        | Capability::ChangeVoters => true,
     })
 }
 
-/// Tells a story on a stage that has what it needs; every line goes to `listener` as it is told.
+/// Runs a scenario on a backend started with its [`Scenario::needs`], passing each transcript line
+/// to `listener` as it is produced.
 ///
 /// # Errors
-/// A stage that cannot do what the story demands; or, as [`Broken`], a claim that is not true or a
-/// cluster that fails.
-pub fn tell(
+/// Fails if the backend lacks a required capability. If a step or assertion fails, the error can be
+/// downcast to [`Failure`].
+pub fn run(
     scenario: &Scenario,
-    stage: &mut dyn Stage,
+    backend: &mut dyn Backend,
     listener: &mut dyn FnMut(&str),
 ) -> Result<Transcript> {
-    if let Some(ability) = scenario.demands.iter().find(|ability| !stage.can(**ability)) {
-        let (name, stage) = (scenario.name, stage.name());
-        bail!("{name} wants {ability}, which a {stage} cluster does not offer here");
+    if let Some(capability) = scenario.demands.iter().find(|capability| !backend.can(**capability))
+    {
+        let (name, backend) = (scenario.name, backend.name());
+        bail!("{name} requires {capability}, which the {backend} backend does not support");
     }
-    Story::tell(scenario, stage, true, listener)
+    Runner::run(scenario, backend, true, listener)
 }
 
-/// Tells a story as a stage without any ability would: what clients and processes can do, and nothing
-/// else. So two clusters can be compared of which one can do more.
+/// Runs a scenario with client requests and process control only, so that Highwater and Apache
+/// Kafka take the same path through the script.
 ///
 /// # Errors
-/// A story that demands an ability; or as [`tell`].
-pub fn tell_plainly(
+/// As [`run`], and if the scenario requires any capability.
+pub fn run_portable(
     scenario: &Scenario,
-    stage: &mut dyn Stage,
+    backend: &mut dyn Backend,
     listener: &mut dyn FnMut(&str),
 ) -> Result<Transcript> {
-    if let Some(ability) = scenario.demands.first() {
-        bail!("{} wants {ability}", scenario.name);
+    if let Some(capability) = scenario.demands.first() {
+        bail!("{} requires {capability}", scenario.name);
     }
-    Story::tell(scenario, stage, false, listener)
+    Runner::run(scenario, backend, false, listener)
 }
 
-/// Tells a story in the simulator.
+/// Runs the named scenario in the simulator.
 ///
 /// # Errors
-/// As [`tell`], and when no story has this name.
+/// As [`find`] and [`run`].
 pub fn run_simulated(name: &str, seed: u64, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    tell(scenario, &mut SimStage::start(scenario.needs, seed)?, listener)
+    run(scenario, &mut SimBackend::start(scenario.needs, seed)?, listener)
 }
 
-/// Tells a story with a cluster of child processes.
+/// Runs the named scenario on Highwater child processes.
 ///
 /// # Errors
-/// As [`tell`], and when no story has this name.
+/// As [`find`] and [`run`].
 pub fn run_real(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    tell(scenario, &mut RealStage::start(scenario.needs)?, listener)
+    run(scenario, &mut RealBackend::start(scenario.needs)?, listener)
 }
 
-/// Tells a story with a cluster of Apache Kafka.
+/// Runs the named scenario on Apache Kafka.
 ///
 /// # Errors
-/// As [`tell`], when no story has this name, and when Kafka or Java is not here.
+/// As [`find`] and [`run`], and if Kafka or Java is not installed.
 pub fn run_kafka(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    tell(scenario, &mut KafkaStage::start_kafka(scenario.needs)?, listener)
+    run(scenario, &mut KafkaBackend::start_kafka(scenario.needs)?, listener)
 }

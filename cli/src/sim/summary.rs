@@ -1,0 +1,129 @@
+//! Aggregates simulation results and prints progress and failures.
+
+use std::fs;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use testkit::sim::{RunFailure, Shrunk};
+
+/// The result of one seed.
+pub struct Outcome {
+    pub seed: u64,
+    pub result: Result<RunStats, RunFailure>,
+}
+
+/// Statistics of a successful run.
+pub struct RunStats {
+    pub simulated: Duration,
+    pub steps: u64,
+    pub records: u64,
+}
+
+/// Totals over the completed runs.
+pub struct Summary {
+    started: Instant,
+    runs: u64,
+    simulated: Duration,
+    steps: u64,
+    records: u64,
+    pub failed: Vec<(u64, RunFailure)>,
+}
+
+impl Summary {
+    pub fn new() -> Self {
+        Self {
+            started: Instant::now(),
+            runs: 0,
+            simulated: Duration::ZERO,
+            steps: 0,
+            records: 0,
+            failed: Vec::new(),
+        }
+    }
+
+    /// Records a result. `reproduce` is the command that reproduces the run.
+    pub fn add(&mut self, outcome: Outcome, reproduce: &str) {
+        self.runs += 1;
+        match outcome.result {
+            Ok(stats) => {
+                self.simulated += stats.simulated;
+                self.steps += stats.steps;
+                self.records += stats.records;
+            }
+            Err(failure) => {
+                let seed = outcome.seed;
+                eprintln!("seed {seed} FAILED: {}\n  reproduce: {reproduce}", failure.what);
+                self.failed.push((seed, failure));
+            }
+        }
+    }
+
+    /// Formats a progress line. Simulated time, steps and records count successful runs only.
+    pub fn line(&self) -> String {
+        let seconds = self.started.elapsed().as_secs_f64().max(0.001);
+        let simulated = self.simulated.as_secs_f64();
+        let cpu = cpu_seconds().map_or(String::new(), |cpu| {
+            format!(", {:.0} simulated seconds per CPU second", simulated / cpu.max(0.001))
+        });
+        format!(
+            "{} runs, {} failed; {simulated:.0} simulated seconds, {} steps, {} records; \
+             {:.1} seeds per second{cpu}",
+            self.runs,
+            self.failed.len(),
+            self.steps,
+            self.records,
+            self.runs as f64 / seconds,
+        )
+    }
+
+    /// Prints the totals and failures, and returns an error if any run failed. `shrink_seed` shrinks
+    /// the first failure if possible, and returns the result with its reproduction command.
+    pub fn finish(
+        mut self,
+        reproduce: &dyn Fn(u64) -> String,
+        shrink_seed: &dyn Fn(u64) -> Option<(Shrunk, String)>,
+    ) -> Result<()> {
+        let mut out = std::io::stdout();
+        writeln!(out, "{}", self.line())?;
+        self.failed.sort_by_key(|(seed, _)| *seed);
+        let Some((first, failure)) = self.failed.first() else {
+            return Ok(());
+        };
+        writeln!(out, "\nseed {first} failed:\n{}\n", failure.whole)?;
+        if let Some((shrunk, command)) = shrink_seed(*first) {
+            write_shrunk(&mut out, &shrunk, &command)?;
+        }
+        for (seed, failure) in &self.failed {
+            writeln!(out, "seed {seed}: {}", failure.what)?;
+            writeln!(out, "  reproduce: {}", reproduce(*seed))?;
+        }
+        bail!("{} of {} runs failed", self.failed.len(), self.runs)
+    }
+}
+
+fn write_shrunk(out: &mut dyn Write, shrunk: &Shrunk, command: &str) -> Result<()> {
+    let events = &shrunk.script.events;
+    writeln!(
+        out,
+        "shrunk in {} runs: {} of {} events reproduce {}",
+        shrunk.runs,
+        events.len(),
+        shrunk.events_before,
+        shrunk.failure.by
+    )?;
+    for event in events {
+        writeln!(out, "  {event}")?;
+    }
+    writeln!(out, "result: {}\n  reproduce: {command}\n", shrunk.failure.whole)?;
+    Ok(())
+}
+
+/// Returns the CPU time of this process, or `None` on systems without `/proc`.
+fn cpu_seconds() -> Option<f64> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The command name (field 2) may contain any character, so split at its closing parenthesis.
+    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let ticks = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
+    Some((ticks(14)? + ticks(15)?) / rustix::param::clock_ticks_per_second() as f64)
+}

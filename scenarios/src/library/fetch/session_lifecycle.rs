@@ -1,0 +1,97 @@
+//! S01 (KIP-227): after a full fetch creates a session, incremental fetches list only what changed.
+//! The session id and epoch keep client and broker in step. A request with the wrong epoch is
+//! rejected and leaves the session intact.
+
+use anyhow::Result;
+use testkit::backend::{CONSUMER, ErrorCode, FetchParams, SessionFetchParams};
+
+use crate::runner::{Runner, values};
+use crate::{DEFAULTS, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "S01",
+    rules: &["S01", "S04"],
+    title: "incremental fetches are validated by session id and epoch",
+    replicas: &[1, 2, 3],
+    script,
+    ..DEFAULTS
+};
+
+fn script(runner: &mut Runner<'_>) -> Result<()> {
+    runner.until_leader(1)?;
+    runner.produce(-1, &["m0"])?;
+    let at = |offset| Some(FetchParams { offset, ..CONSUMER });
+    let params = |id, epoch, partition| SessionFetchParams {
+        version: 12,
+        id,
+        epoch,
+        partition,
+        forgets: false,
+    };
+    let opened = runner.session_fetch(1, params(0, 0, at(1)))?;
+    let id = opened.id;
+    runner.assert(
+        "a full fetch creates a session and returns the partition",
+        id != 0 && opened.partition.is_some(),
+    )?;
+    let actual = runner.session_fetch(1, params(id, 1, None))?;
+    runner.assert(
+        "an unchanged partition is omitted",
+        actual.id == id && actual.partition.is_none(),
+    )?;
+    let actual = runner.session_fetch(1, params(id, 5, None))?;
+    runner.assert_eq(
+        "a wrong session epoch is rejected",
+        &(actual.error_code, actual.id),
+        &(ErrorCode::InvalidFetchSessionEpoch.code(), 0),
+    )?;
+    let actual = runner.session_fetch(1, params(id ^ 1, 2, None))?;
+    runner.assert_eq(
+        "an unknown session id is rejected",
+        &(actual.error_code, actual.id),
+        &(ErrorCode::FetchSessionIdNotFound.code(), 0),
+    )?;
+    runner.produce(-1, &["m1"])?;
+    let actual = runner.session_fetch(1, params(id, 2, None))?;
+    let reported = actual.partition.unwrap_or_default();
+    runner.assert_eq(
+        "the session continues with the correct epoch",
+        &values(&reported.records),
+        &vec!["m1"],
+    )?;
+    let actual = runner.session_fetch(1, params(id, 3, at(2)))?;
+    runner.assert(
+        "the partition is omitted once the consumer has caught up",
+        actual.partition.is_none(),
+    )?;
+    let by_id = SessionFetchParams { version: 13, ..params(id, 4, None) };
+    let actual = runner.session_fetch(1, by_id)?;
+    runner.assert_eq(
+        "a session created with topic names rejects topic ids",
+        &(actual.error_code, actual.id),
+        &(ErrorCode::FetchSessionTopicIdError.code(), 0),
+    )?;
+    let actual = runner.session_fetch(1, params(id, 4, None))?;
+    runner.assert_eq(
+        "the rejected request did not consume the session epoch",
+        &(actual.error_code, actual.id),
+        &(0, id),
+    )?;
+    let actual = runner.session_fetch(1, params(id, -1, at(1)))?;
+    runner.assert_eq("the session is closed", &(actual.error_code, actual.id), &(0, 0))?;
+    let actual = runner.session_fetch(1, params(id, 5, None))?;
+    runner.assert_error(
+        "the closed session's id is unknown",
+        actual.error_code,
+        ErrorCode::FetchSessionIdNotFound,
+    )?;
+    let opened = runner.session_fetch(1, params(0, 0, at(2)))?;
+    let forgets = SessionFetchParams { forgets: true, ..params(opened.id, 1, None) };
+    let actual = runner.session_fetch(1, forgets)?;
+    runner.assert_eq(
+        "removing the last partition closes the session",
+        &(actual.error_code, actual.id),
+        &(0, 0),
+    )?;
+    Ok(())
+}

@@ -1,0 +1,285 @@
+//! Runs a scenario's script, checks its assertions and writes the transcript.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use testkit::backend::{Backend, BackendEvent, Capability, ErrorCode, Node, Process, ReplicaView};
+
+use crate::Scenario;
+
+/// The topic that every scenario uses.
+pub const TOPIC: &str = "t";
+const WIDTH: usize = 30;
+const LEGEND: [&str; 2] = [
+    "legend: bN broker, eN leader epoch, HW high watermark, LEO log end offset, {..} ISR,",
+    "        [a,b) offset range, -- step, = replica states, ok: assertion",
+];
+
+/// The output of a scenario that passed.
+#[derive(Clone, Debug)]
+pub struct Transcript {
+    /// The full transcript.
+    pub text: String,
+    /// The broker and controller events of the run.
+    pub events: Vec<BackendEvent>,
+}
+
+/// Error context that carries the transcript of a failed scenario.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// The transcript up to and including the result line.
+    pub text: String,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// A running scenario. Scripts call its methods to act on the cluster and make assertions.
+///
+/// # Errors
+/// A step fails if its node is unreachable or in the wrong state, the backend does not support it,
+/// or an invariant is violated. The `until_*` steps also fail on timeout. Steps that return a Kafka
+/// error code leave it to the script to check.
+pub struct Runner<'a> {
+    pub(crate) backend: &'a mut dyn Backend,
+    listener: &'a mut dyn FnMut(&str),
+    /// Whether the script may use optional backend capabilities.
+    uses_capabilities: bool,
+    columns: Vec<Node>,
+    text: String,
+    events: Vec<BackendEvent>,
+    last_states: String,
+}
+
+impl fmt::Debug for Runner<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl<'a> Runner<'a> {
+    /// Runs `scenario` from topic creation to the result line.
+    pub(crate) fn run(
+        scenario: &Scenario,
+        backend: &'a mut dyn Backend,
+        uses_capabilities: bool,
+        listener: &'a mut dyn FnMut(&str),
+    ) -> Result<Transcript> {
+        let mut columns = [scenario.replicas, scenario.also_shown].concat();
+        columns.sort_unstable();
+        let mut runner = Runner {
+            backend,
+            listener,
+            uses_capabilities,
+            columns,
+            text: String::new(),
+            events: Vec::new(),
+            last_states: String::new(),
+        };
+        runner.line(&format!("{} ({}): {}", scenario.name, runner.backend.name(), scenario.title));
+        runner.line(&format!("rules: {}", scenario.rules.join(", ")));
+        for line in LEGEND {
+            runner.line(line);
+        }
+        runner.heading();
+        if let Err(error) = runner.run_script(scenario) {
+            // Include the events leading up to the failure, if the cluster still responds.
+            let _ = runner.flush();
+            runner.line(&format!("result: FAILED: {error:#}"));
+            return Err(error.context(Failure { text: runner.text }));
+        }
+        runner.line("result: PASSED");
+        Ok(Transcript { text: runner.text, events: runner.events })
+    }
+
+    fn run_script(&mut self, scenario: &Scenario) -> Result<()> {
+        self.backend.create_topic(TOPIC, scenario.replicas, scenario.configs)?;
+        self.step(&format!("create a topic with replicas {:?}", scenario.replicas))?;
+        (scenario.script)(self)?;
+        self.backend.check()?;
+        self.flush()
+    }
+
+    pub(crate) fn line(&mut self, line: &str) {
+        let line = line.trim_end();
+        (self.listener)(line);
+        self.text.push_str(line);
+        self.text.push('\n');
+    }
+
+    fn row(&mut self, time: &str, controller: &str, cells: &[(Node, &str)]) {
+        let mut line = format!("{time:>8} | {controller:<WIDTH$}");
+        for column in self.columns.clone() {
+            let cell = cells.iter().find(|(node, _)| *node == column).map_or("", |(_, text)| *text);
+            line.push_str(&format!(" | {cell:<WIDTH$}"));
+        }
+        let line = line.trim_end_matches([' ', '|']).to_owned();
+        self.line(&line);
+    }
+
+    fn heading(&mut self) {
+        let names: Vec<(Node, String)> =
+            self.columns.iter().map(|node| (*node, format!("b{node}"))).collect();
+        let cells: Vec<(Node, &str)> =
+            names.iter().map(|(node, name)| (*node, name.as_str())).collect();
+        self.row("time", "controller", &cells);
+    }
+
+    /// Prints the events since the last call, then the replica states if they changed.
+    pub(crate) fn flush(&mut self) -> Result<()> {
+        for event in self.backend.events() {
+            let time = format!("{:.3}", event.at.as_secs_f64());
+            if event.node == 0 {
+                self.row(&time, &event.text, &[]);
+            } else if self.columns.contains(&event.node) {
+                self.row(&time, "", &[(event.node, &event.text)]);
+            }
+            self.events.push(event);
+        }
+        let (mut states, mut responsive) = (Vec::new(), Vec::new());
+        for node in self.columns.clone() {
+            let state = match self.backend.process(node) {
+                Process::Runs => {
+                    let view = self.backend.replica(node, TOPIC).inspect(|_| responsive.push(node));
+                    view.map_or("no replica".into(), |view| state_of(&view))
+                }
+                Process::IsFrozen => "frozen".into(),
+                Process::IsDown => "down".into(),
+            };
+            states.push((node, state));
+        }
+        let cells: Vec<(Node, &str)> =
+            states.iter().map(|(node, state)| (*node, state.as_str())).collect();
+        let summary = format!("{cells:?}");
+        if summary != self.last_states {
+            self.last_states = summary;
+            self.row("=", "", &cells);
+            self.backend.check_snapshot(&responsive)?;
+        }
+        Ok(())
+    }
+
+    /// Prints a step line, after the events caused by the previous step.
+    pub fn step(&mut self, what: &str) -> Result<()> {
+        self.flush()?;
+        self.line(&format!("-- {what}"));
+        Ok(())
+    }
+
+    /// Records an assertion, and fails the scenario if it is false.
+    pub fn assert(&mut self, what: &str, is_true: bool) -> Result<()> {
+        self.flush()?;
+        if is_true {
+            self.line(&format!("   ok: {what}"));
+            Ok(())
+        } else {
+            self.line(&format!("   FAILED: {what}"));
+            bail!("assertion failed: {what}")
+        }
+    }
+
+    /// Asserts that two values are equal.
+    pub fn assert_eq<T: PartialEq + std::fmt::Debug>(
+        &mut self,
+        what: &str,
+        actual: &T,
+        expected: &T,
+    ) -> Result<()> {
+        if actual == expected {
+            self.assert(what, true)
+        } else {
+            self.assert(&format!("{what}: got {actual:?}, expected {expected:?}"), false)
+        }
+    }
+
+    /// Asserts that a response carries the expected Kafka error.
+    pub fn assert_error(&mut self, what: &str, code: i16, expected: ErrorCode) -> Result<()> {
+        self.assert_eq(what, &ErrorCode::from_code(code), &expected)
+    }
+
+    /// Prints the outcome of a step and passes its value through.
+    pub(crate) fn report<T>(&mut self, outcome: &str, value: T) -> Result<T> {
+        self.flush()?;
+        self.line(&format!("   {outcome}"));
+        Ok(value)
+    }
+
+    /// Returns whether the script may use a capability. Pipelining needs only a client, so portable
+    /// runs allow it too.
+    pub fn can(&self, capability: Capability) -> bool {
+        (self.uses_capabilities || capability == Capability::Connections)
+            && self.backend.can(capability)
+    }
+
+    /// Lets the cluster run for `time`.
+    pub fn run_for(&mut self, time: Duration) -> Result<()> {
+        self.step(&format!("wait {time:?}"))?;
+        self.backend.pass(time)
+    }
+
+    /// Returns the simulated time since the cluster started, or `None` on other backends.
+    pub fn exact_time(&self) -> Option<Duration> {
+        if self.can(Capability::ExactMoments) { self.backend.exact_time() } else { None }
+    }
+
+    /// Waits long enough for every broker to send a heartbeat.
+    pub fn pass_heartbeats(&mut self) -> Result<()> {
+        self.backend.pass_heartbeats()
+    }
+
+    pub(crate) fn until(
+        &mut self,
+        what: &str,
+        mut reached: impl FnMut(&mut dyn Backend) -> bool,
+    ) -> Result<()> {
+        self.backend.wait(what, &mut reached)?;
+        self.flush()?;
+        self.line(&format!("   now {what}"));
+        Ok(())
+    }
+
+    /// Returns the current position in the event stream, for [`Self::since`].
+    pub fn mark(&mut self) -> Result<usize> {
+        self.flush()?;
+        Ok(self.events.len())
+    }
+
+    /// Returns the text of `node`'s events of these kinds since `mark`. Node 0 is the controller.
+    /// Complete only with [`Capability::Events`].
+    pub fn since(&mut self, mark: usize, node: Node, kinds: &[&str]) -> Result<Vec<String>> {
+        self.flush()?;
+        let since = self.events.iter().skip(mark);
+        let of_kind = since.filter(|event| event.node == node && kinds.contains(&event.kind));
+        Ok(of_kind.map(|event| event.text.clone()).collect())
+    }
+
+    /// Counts `node`'s events of one kind. Complete only with [`Capability::Events`].
+    pub fn count(&mut self, node: Node, kind: &str) -> Result<usize> {
+        self.flush()?;
+        Ok(self.events.iter().filter(|event| event.node == node && event.kind == kind).count())
+    }
+}
+
+fn state_of(view: &ReplicaView) -> String {
+    let offsets = format!("e{} HW {} LEO {}", view.leader_epoch, view.high_watermark, view.log_end);
+    let isr: Vec<String> = view.isr.iter().map(ToString::to_string).collect();
+    if view.leads {
+        format!("leader {offsets} {{{}}}", isr.join(","))
+    } else {
+        format!("follower {offsets}")
+    }
+}
+
+/// Strips the offsets from records.
+pub fn values(records: &[(i64, String)]) -> Vec<&str> {
+    records.iter().map(|(_, value)| value.as_str()).collect()
+}
+
+/// Builds expected records with consecutive offsets from 0.
+pub fn records(values: &[&str]) -> Vec<(i64, String)> {
+    (0..).zip(values).map(|(offset, value)| (offset, (*value).to_owned())).collect()
+}
