@@ -127,7 +127,7 @@ pub fn write_modules(writer: &mut Writer, messages: &[Message]) {
 pub fn write_body_enum(writer: &mut Writer, apis: &[ApiFile], kind: &str) {
     let small = kind.to_lowercase();
     writer.doc(&format!("The {small} of any API."));
-    writer.line("#[derive(Clone, Debug, PartialEq)]");
+    writer.line("#[derive(PartialEq)]");
     writer.line("#[allow(clippy::large_enum_variant)]");
     writer.line(format!("pub enum {kind}Body {{"));
     for api in apis {
@@ -170,6 +170,8 @@ pub fn write_body_enum(writer: &mut Writer, apis: &[ApiFile], kind: &str) {
     writer.line("}");
     writer.line("}");
     writer.line("");
+    let names: Vec<&str> = apis.iter().map(|api| api.name.as_str()).collect();
+    writer.line(format!("body_clone_and_debug!({kind}Body: {});", names.join(" ")));
     for api in apis {
         writer.line(format!("body_conversions!({kind}Body, {0}, {0}{kind});", api.name));
     }

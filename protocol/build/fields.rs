@@ -151,7 +151,7 @@ fn decode_call(field: &Field, versions: Versions, nullable: bool) -> String {
         FieldType::Array(element) => match &**element {
             FieldType::Struct(_) => format!("decoder.get_{or_null}structs({flexible}, version)?"),
             FieldType::String => format!(
-                "decoder.get_{or_null}array({flexible}, 1, |decoder| decoder.get_string({flexible}))?"
+                "decoder.get_{or_null}array({flexible}, 1, Decoder::string_reader({flexible}))?"
             ),
             fixed => format!(
                 "decoder.get_{or_null}array({flexible}, {}, Decoder::get_{})?",

@@ -156,15 +156,19 @@ fn write_decode(writer: &mut Writer, current: &Struct, main: bool) {
     write_flexible(writer, current);
     let tagged: Vec<&Field> = current.fields.iter().filter(|field| field.tag.is_some()).collect();
     let section = tag_section(current);
-    let binding = match section {
-        TagSection::Never => "Ok(Self {",
-        _ => "let mut decoded = Self {",
-    };
-    writer.line(binding);
+    writer.line(if tagged.is_empty() { "Ok(Self {" } else { "let mut decoded = Self {" });
     for field in &current.fields {
         write_decode_field(writer, field, current);
     }
-    if matches!(section, TagSection::Never) {
+    if tagged.is_empty() {
+        let read = "decoder.get_unknown_tagged_fields()?";
+        match section {
+            TagSection::Never => {}
+            TagSection::Always => writer.line(format!("unknown_tagged_fields: {read},")),
+            TagSection::Sometimes => writer.line(format!(
+                "unknown_tagged_fields: if flexible {{ {read} }} else {{ Vec::new() }},"
+            )),
+        }
         writer.line("})");
     } else {
         writer.line("unknown_tagged_fields: Vec::new(),");
@@ -199,12 +203,6 @@ fn write_decode_field(writer: &mut Writer, field: &Field, current: &Struct) {
 }
 
 fn write_decode_tags(writer: &mut Writer, tagged: &[&Field], current: &Struct) {
-    if tagged.is_empty() {
-        writer.line(
-            "decoded.unknown_tagged_fields = decoder.get_tagged_fields(&mut |_, _| Ok(false))?;",
-        );
-        return;
-    }
     writer.line("decoded.unknown_tagged_fields = decoder.get_tagged_fields(&mut |decoder, tag| {");
     writer.line("match tag {");
     let flexible = current.flexible;

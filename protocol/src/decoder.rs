@@ -15,6 +15,7 @@ pub struct Decoder {
     end: usize,
 }
 
+// Generated code calls the primitives at thousands of sites, so they are not inlined.
 impl Decoder {
     /// A reader at the start of `frame`.
     pub fn new(frame: Bytes) -> Decoder {
@@ -65,16 +66,19 @@ impl Decoder {
     }
 
     /// A byte that is not 0 for true.
+    #[inline(never)]
     pub fn get_bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.get_i8()? != 0)
     }
 
     /// A signed byte.
+    #[inline(never)]
     pub fn get_i8(&mut self) -> Result<i8, DecodeError> {
         Ok(i8::from_be_bytes(self.get_array_of()?))
     }
 
     /// Two bytes, big-endian, signed.
+    #[inline(never)]
     pub fn get_i16(&mut self) -> Result<i16, DecodeError> {
         Ok(i16::from_be_bytes(self.get_array_of()?))
     }
@@ -85,11 +89,13 @@ impl Decoder {
     }
 
     /// Four bytes, big-endian, signed.
+    #[inline(never)]
     pub fn get_i32(&mut self) -> Result<i32, DecodeError> {
         Ok(i32::from_be_bytes(self.get_array_of()?))
     }
 
     /// Eight bytes, big-endian, signed.
+    #[inline(never)]
     pub fn get_i64(&mut self) -> Result<i64, DecodeError> {
         Ok(i64::from_be_bytes(self.get_array_of()?))
     }
@@ -100,6 +106,7 @@ impl Decoder {
     }
 
     /// Sixteen bytes.
+    #[inline(never)]
     pub fn get_uuid(&mut self) -> Result<Uuid, DecodeError> {
         Ok(Uuid(self.get_array_of()?))
     }
@@ -176,9 +183,17 @@ impl Decoder {
     }
 
     /// A string.
+    #[inline(never)]
     pub fn get_string(&mut self, flexible: bool) -> Result<String, DecodeError> {
         let value = self.get_nullable_string(flexible)?;
         self.required(value)
+    }
+
+    /// One closure type for all string arrays, so that their decoding is compiled once.
+    pub(crate) fn string_reader(
+        flexible: bool,
+    ) -> impl Fn(&mut Decoder) -> Result<String, DecodeError> {
+        move |decoder| decoder.get_string(flexible)
     }
 
     /// Bytes that may be null.
@@ -191,6 +206,7 @@ impl Decoder {
     }
 
     /// Bytes.
+    #[inline(never)]
     pub fn get_bytes(&mut self, flexible: bool) -> Result<Bytes, DecodeError> {
         let value = self.get_nullable_bytes(flexible)?;
         self.required(value)
@@ -212,32 +228,37 @@ impl Decoder {
         &mut self,
         flexible: bool,
         min_element_size: usize,
-        read: impl FnMut(&mut Decoder) -> Result<T, DecodeError>,
+        mut read: impl FnMut(&mut Decoder) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        let at = self.at;
-        let Some(length) = self.get_length(flexible, Decoder::get_i32)? else {
+        let Some(length) = self.get_array_length(flexible, min_element_size)? else {
             return Ok(None);
         };
-        let left = self.remaining();
-        if length > left / min_element_size.max(1) {
-            return Err(DecodeError::InvalidLength { at, length: length as i64, left });
-        }
-        self.get_elements(length, read).map(Some)
-    }
-
-    fn get_elements<T>(
-        &mut self,
-        length: usize,
-        mut read: impl FnMut(&mut Decoder) -> Result<T, DecodeError>,
-    ) -> Result<Vec<T>, DecodeError> {
-        // A small frame may promise many elements that are far larger in memory than on the wire,
-        // so the first reservation is bounded by the bytes that are left; real elements make it grow.
+        // Elements can be far larger in memory than on the wire, so the remaining input bounds
+        // the first allocation. The vector grows as elements are actually decoded.
         let affordable = 4 * self.remaining() / size_of::<T>().max(1);
         let mut elements = Vec::with_capacity(length.min(affordable));
         for _ in 0..length {
             elements.push(read(self)?);
         }
-        Ok(elements)
+        Ok(Some(elements))
+    }
+
+    /// Reads an element count and checks that the remaining input can hold that many elements.
+    #[inline(never)]
+    fn get_array_length(
+        &mut self,
+        flexible: bool,
+        min_element_size: usize,
+    ) -> Result<Option<usize>, DecodeError> {
+        let at = self.at;
+        let length = self.get_length(flexible, Decoder::get_i32)?;
+        let left = self.remaining();
+        match length {
+            Some(length) if length > left / min_element_size.max(1) => {
+                Err(DecodeError::InvalidLength { at, length: length as i64, left })
+            }
+            _ => Ok(length),
+        }
     }
 
     /// An array of elements that take at least `min_element_size` bytes each.
@@ -291,6 +312,13 @@ impl Decoder {
             0 => Ok(None),
             _ => T::decode(self, version).map(Some),
         }
+    }
+
+    /// Reads the tagged fields of a struct whose schema defines none.
+    pub(crate) fn get_unknown_tagged_fields(
+        &mut self,
+    ) -> Result<Vec<UnknownTaggedField>, DecodeError> {
+        self.get_tagged_fields(&mut |_, _| Ok(false))
     }
 
     /// The tagged fields at the end of a flexible struct. `read` takes those it knows and returns false

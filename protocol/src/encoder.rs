@@ -31,6 +31,7 @@ pub struct Encoder {
     parts: Vec<Part>,
 }
 
+// Generated code calls the primitives at thousands of sites, so they are not inlined.
 impl Encoder {
     /// An encoder that writes nothing and counts.
     pub fn measuring() -> Encoder {
@@ -79,16 +80,19 @@ impl Encoder {
     }
 
     /// 1 for true, 0 for false.
+    #[inline(never)]
     pub fn put_bool(&mut self, value: bool) {
         self.put_raw(&[u8::from(value)]);
     }
 
     /// A signed byte.
+    #[inline(never)]
     pub fn put_i8(&mut self, value: i8) {
         self.put_raw(&value.to_be_bytes());
     }
 
     /// Two bytes, big-endian, signed.
+    #[inline(never)]
     pub fn put_i16(&mut self, value: i16) {
         self.put_raw(&value.to_be_bytes());
     }
@@ -99,11 +103,13 @@ impl Encoder {
     }
 
     /// Four bytes, big-endian, signed.
+    #[inline(never)]
     pub fn put_i32(&mut self, value: i32) {
         self.put_raw(&value.to_be_bytes());
     }
 
     /// Eight bytes, big-endian, signed.
+    #[inline(never)]
     pub fn put_i64(&mut self, value: i64) {
         self.put_raw(&value.to_be_bytes());
     }
@@ -114,11 +120,13 @@ impl Encoder {
     }
 
     /// Sixteen bytes.
+    #[inline(never)]
     pub fn put_uuid(&mut self, value: Uuid) {
         self.put_raw(&value.0);
     }
 
     /// An unsigned varint.
+    #[inline(never)]
     pub fn put_unsigned_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.put_raw(&[value as u8 | 0x80]);
@@ -128,6 +136,7 @@ impl Encoder {
     }
 
     /// A length of four bytes, or compact; `None` is null.
+    #[inline(never)]
     fn put_length(&mut self, flexible: bool, length: Option<usize>) -> Result<(), EncodeError> {
         let wire = match length {
             None => -1,
@@ -142,6 +151,7 @@ impl Encoder {
     }
 
     /// A string that may be null.
+    #[inline(never)]
     pub fn put_nullable_string(
         &mut self,
         value: Option<&str>,
@@ -327,10 +337,15 @@ impl Encoder {
     }
 
     /// The tagged fields at the end of a flexible struct that defines none itself.
+    #[inline(never)]
     pub fn put_unknown_tagged_fields(
         &mut self,
         unknown: &[UnknownTaggedField],
     ) -> Result<(), EncodeError> {
+        if unknown.is_empty() {
+            self.put_unsigned_varint(0);
+            return Ok(());
+        }
         self.put_tagged_fields(unknown, &[], &|_, _| Ok(()))
     }
 

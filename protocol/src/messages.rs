@@ -70,6 +70,29 @@ macro_rules! body_conversions {
     };
 }
 
+/// Derived impls are `#[inline]`, so every crate that used one would compile it again for all
+/// messages of the protocol. These are compiled once.
+macro_rules! body_clone_and_debug {
+    ($bodies:ident: $($api:ident)*) => {
+        impl Clone for $bodies {
+            fn clone(&self) -> Self {
+                match self {
+                    $(Self::$api(message) => Self::$api(message.clone()),)*
+                }
+            }
+        }
+
+        impl std::fmt::Debug for $bodies {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                let message: &dyn std::fmt::Debug = match self {
+                    $(Self::$api(message) => message,)*
+                };
+                f.debug_tuple(self.api_key().name()).field(message).finish()
+            }
+        }
+    };
+}
+
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 
 macro_rules! body_in_one_piece {

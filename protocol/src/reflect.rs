@@ -1,6 +1,8 @@
 //! For tests and tools (feature `json`): messages as JSON in the form that Kafka's own converters give
 //! them, made from such JSON, and filled at random. Nothing of a running node uses this.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::Value as JsonValue;
 
@@ -221,52 +223,12 @@ impl<T: FromJson> FromJson for Option<T> {
 
 /// The bytes behind standard base64 with padding.
 pub fn unbase64(text: &str) -> Option<Vec<u8>> {
-    let digit = |letter: u8| {
-        Some(match letter {
-            b'A'..=b'Z' => letter - b'A',
-            b'a'..=b'z' => letter - b'a' + 26,
-            b'0'..=b'9' => letter - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        })
-    };
-    if !text.len().is_multiple_of(4) {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
-    let body = text.trim_end_matches('=');
-    if text.len() - body.len() > 2 {
-        return None;
-    }
-    for chunk in body.as_bytes().chunks(4) {
-        let mut word = 0u32;
-        for i in 0..4 {
-            let value = chunk.get(i).map_or(Some(0), |letter| digit(*letter))?;
-            word = word << 6 | u32::from(value);
-        }
-        bytes.extend_from_slice(&word.to_be_bytes()[1..chunk.len()]);
-    }
-    Some(bytes)
+    STANDARD.decode(text).ok()
 }
 
 /// Standard base64 with padding.
 pub fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let word = chunk
-            .iter()
-            .enumerate()
-            .fold(0u32, |word, (i, byte)| word | u32::from(*byte) << (16 - 8 * i));
-        for i in 0..4 {
-            match i <= chunk.len() {
-                true => text.push(char::from(ALPHABET[(word >> (18 - 6 * i)) as usize & 63])),
-                false => text.push('='),
-            }
-        }
-    }
-    text
+    STANDARD.encode(bytes)
 }
 
 /// Random values of the primitive types: short, so that messages stay small.

@@ -4,6 +4,14 @@
 use std::fmt;
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+
+/// Like Kafka, ignores the four unused bits of the last character; hand-written cluster ids set them.
+const UUID_BASE64: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+
 macro_rules! wire_newtype {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -183,19 +191,7 @@ impl Uuid {
 
     /// Kafka's text form: 22 characters of URL-safe base64 without padding.
     pub fn to_base64(&self) -> String {
-        const ALPHABET: &[u8; 64] =
-            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        let mut text = String::with_capacity(22);
-        for chunk in self.0.chunks(3) {
-            let word = chunk
-                .iter()
-                .enumerate()
-                .fold(0u32, |word, (i, byte)| word | u32::from(*byte) << (16 - 8 * i));
-            for i in 0..=chunk.len() {
-                text.push(char::from(ALPHABET[(word >> (18 - 6 * i)) as usize & 63]));
-            }
-        }
-        text
+        UUID_BASE64.encode(self.0)
     }
 
     /// Reads Kafka's text form; `None` when it is not 22 characters of URL-safe base64.
@@ -203,24 +199,7 @@ impl Uuid {
         if text.len() != 22 {
             return None;
         }
-        let mut bits: u128 = 0;
-        for (i, character) in text.bytes().enumerate() {
-            let value = match character {
-                b'A'..=b'Z' => character - b'A',
-                b'a'..=b'z' => character - b'a' + 26,
-                b'0'..=b'9' => character - b'0' + 52,
-                b'-' => 62,
-                b'_' => 63,
-                _ => return None,
-            };
-            // 22 characters carry 132 bits; the last four are padding.
-            bits = if i < 21 {
-                bits << 6 | u128::from(value)
-            } else {
-                bits << 2 | u128::from(value >> 4)
-            };
-        }
-        Some(Uuid(bits.to_be_bytes()))
+        UUID_BASE64.decode(text).ok()?.try_into().ok().map(Uuid)
     }
 }
 
@@ -287,6 +266,7 @@ mod tests {
         assert_eq!(uuid.to_base64().len(), 22);
         assert_eq!(Uuid::from_base64(&uuid.to_base64()), Some(uuid));
         assert_eq!(Uuid::from_base64("not base64 not base64!"), None);
+        assert_eq!(Uuid::from_base64("AAAAAAAAAAAAAAAAAAAAAB"), Some(Uuid([0; 16])));
     }
 
     #[test]

@@ -9,13 +9,11 @@ use std::io::{self, Read, Write};
 
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use zstd::zstd_safe::{CCtx, DCtx, ResetDirective};
 
 use super::error::BatchError;
 use super::header::Compression;
+use super::zstandard;
 
-/// Log2 of the largest Zstandard window that is read.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// The start of snappy-java's stream framing.
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// The magic, then a version and the lowest compatible version, 4 bytes each.
@@ -35,7 +33,7 @@ const LZ4_INDEPENDENT: u8 = 0x20;
 #[derive(Default)]
 pub struct ReadBuffer {
     output: Vec<u8>,
-    zstd: Option<DCtx<'static>>,
+    zstd: Option<zstandard::Context>,
 }
 
 impl ReadBuffer {
@@ -44,7 +42,7 @@ impl ReadBuffer {
         Self::default()
     }
 
-    pub(super) fn zstd_context(&mut self) -> &mut Option<DCtx<'static>> {
+    pub(super) fn zstd_context(&mut self) -> &mut Option<zstandard::Context> {
         &mut self.zstd
     }
 
@@ -76,7 +74,7 @@ pub(super) enum Decoder<'a> {
     Gzip(Box<GzDecoder<&'a [u8]>>),
     Snappy(SnappyReader<'a>),
     Lz4(Box<lz4_flex::frame::FrameDecoder<EndNoting<'a>>>),
-    Zstd(Box<zstd::Decoder<'a, &'a [u8]>>),
+    Zstd(Box<dyn Read + Send + Sync + 'a>),
 }
 
 impl<'a> Decoder<'a> {
@@ -85,7 +83,7 @@ impl<'a> Decoder<'a> {
     pub(super) fn new(
         codec: Compression,
         input: &'a [u8],
-        zstd_context: &'a mut Option<DCtx<'static>>,
+        zstd_context: &'a mut Option<zstandard::Context>,
         limit_bytes: usize,
     ) -> io::Result<Self> {
         Ok(match codec {
@@ -97,16 +95,7 @@ impl<'a> Decoder<'a> {
                 let input = EndNoting { rest: input, read_beyond: false };
                 Decoder::Lz4(Box::new(lz4_flex::frame::FrameDecoder::new(input)))
             }
-            Compression::Zstd => {
-                let context = zstd_context.get_or_insert_with(DCtx::create);
-                // A failed batch before this one may have left the context in the middle of a frame.
-                context
-                    .reset(ResetDirective::SessionOnly)
-                    .map_err(|code| io::Error::other(zstd::zstd_safe::get_error_name(code)))?;
-                let mut decoder = zstd::Decoder::with_context(input, context);
-                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-                Decoder::Zstd(Box::new(decoder))
-            }
+            Compression::Zstd => Decoder::Zstd(zstandard::decoder(input, zstd_context)?),
         })
     }
 }
@@ -295,7 +284,7 @@ pub(super) fn compress(codec: Codec, records: &[u8], out: &mut Vec<u8>) -> Resul
         Compression::Gzip => compress_gzip(codec.level, records, out),
         Compression::Snappy => compress_snappy(records, out),
         Compression::Lz4 => compress_lz4(records, out),
-        Compression::Zstd => compress_zstd(codec.level, records, out),
+        Compression::Zstd => zstandard::compress(codec.level, records, out),
     };
     result.map_err(|error| decoding_error(codec.compression, usize::MAX, &error))
 }
@@ -332,16 +321,5 @@ fn compress_lz4(records: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, out);
     encoder.write_all(records)?;
     encoder.finish()?;
-    Ok(())
-}
-
-fn compress_zstd(level: Option<i32>, records: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
-    let start = out.len();
-    out.resize(start + zstd::zstd_safe::compress_bound(records.len()), 0);
-    let length = CCtx::create()
-        .compress(&mut out[start..], records, level)
-        .map_err(|code| io::Error::other(zstd::zstd_safe::get_error_name(code)))?;
-    out.truncate(start + length);
     Ok(())
 }

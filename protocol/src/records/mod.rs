@@ -24,6 +24,7 @@ mod validate;
 mod varint;
 mod view;
 mod walk;
+mod zstandard;
 
 pub use builder::{BatchBuilder, BuildError, ProducerStamp};
 pub use compression::{Codec, ReadBuffer};
