@@ -1,62 +1,63 @@
-//! The wrong rules of the past, on a switch: each stands beside the right one as
-//! `if bugs::is_on(Bug::X) { wrong }`, so that tests can show what each of them costs and that an
-//! invariant sees it.
+//! Historical replication bugs that the simulator can switch on.
 //!
-//! Only with the feature `historical-bugs` can one be on, and then only for the thread that asked, which
-//! is the simulator's. Without it [`is_on`] is `false` for the compiler too, and nothing of them is left.
+//! Each bug sits next to the correct rule as `if bugs::is_on(Bug::X) { ... }`, so tests can show
+//! the damage it does and that an invariant detects it.
+//!
+//! Bugs need the `historical-bugs` feature and are enabled per thread. Without the feature,
+//! [`is_on`] is a constant `false` and the faulty branches are compiled out.
 
-/// A wrong rule.
+/// A deliberately incorrect variant of a replication rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum Bug {
-    /// T01.
+    /// Truncates to the high watermark instead of by leader epoch (T01).
     TruncateToHighWatermark,
-    /// T03.
+    /// Compares end offsets without comparing their epochs (T03).
     OneStepEpochLookup,
-    /// E01, T09, H13.
+    /// Skips leader epoch validation (E01, T09, H13).
     NoEpochFencing,
-    /// H03.
+    /// Computes the high watermark from a subset of the maximal ISR (H03).
     WatermarkFromProposedIsr,
-    /// H03.
+    /// Computes the high watermark from a subset of the maximal ISR (H03).
     WatermarkFromCommittedIsr,
-    /// H11.
+    /// Ignores the broker epoch when expanding the ISR (H11).
     StaleBrokerEpochJoins,
-    /// H05.
+    /// Admits a replica to the ISR before it reaches the epoch start offset (H05).
     JoinsBelowEpochStart,
-    /// H06.
+    /// Advances the high watermark below `min.insync.replicas` (H06).
     WatermarkUnderMinIsr,
-    /// T08.
+    /// Adopts the high watermark of a diverging response (T08).
     WatermarkFromDivergingAnswer,
-    /// H02.
+    /// Lets the latest offset go backwards after a failover (H02).
     LatestOffsetGoesBack,
-    /// H07.
+    /// Acknowledges acks=all before the records are replicated (H07).
     AckedByAppendAlone,
-    /// C05.
+    /// Holds an unclean election although it is disabled (C05).
     UncleanLeaderUnasked,
-    /// T04, I9.
+    /// Leaves the epoch cache untouched on truncation (T04, INV-I9).
     EpochsOutliveTruncation,
-    /// T07.
+    /// Restarts the fetcher only when the leader id changes (T07).
     SameLeaderNotFollowedAnew,
-    /// H10.
+    /// Admits fenced or shutting-down brokers to the ISR (H10).
     FencedReplicaJoins,
-    /// H04.
+    /// Does not re-evaluate the high watermark after an ISR change (H04).
     WatermarkWaitsForNextFetch,
-    /// C06.
+    /// Keeps a replica in the ELR after an unclean shutdown (C06).
     UncleanReplicaStaysEligible,
-    /// X03, KIP-890.
+    /// Skips transaction verification, which can stall the last stable offset (X03, KIP-890).
     TransactionBegunUnasked,
-    /// X03.
+    /// Advances the last stable offset before the marker is committed (X03).
     StableBeforeMarkerIsCommitted,
 }
 
-/// What a bug is called, where it comes from, and what it does.
+/// The name, origin and effect of a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Description {
-    /// Its name on command lines and in tables.
+    /// The name accepted by `--bug`.
     pub name: &'static str,
-    /// The KIP or the JIRA ticket that tells of it.
+    /// The KIP or JIRA ticket that describes the bug.
     pub origin: &'static str,
-    /// What the wrong rule does.
+    /// A one-line summary of the faulty behaviour.
     pub what: &'static str,
 }
 
@@ -65,7 +66,7 @@ const fn description(name: &'static str, origin: &'static str, what: &'static st
 }
 
 impl Bug {
-    /// All of them.
+    /// Every bug, in declaration order.
     pub const ALL: [Bug; 19] = [
         Bug::TruncateToHighWatermark,
         Bug::OneStepEpochLookup,
@@ -88,33 +89,33 @@ impl Bug {
         Bug::StableBeforeMarkerIsCommitted,
     ];
 
-    /// Name, origin and effect.
+    /// Returns the bug's name, origin and effect.
     pub const fn description(self) -> Description {
         match self {
             Bug::TruncateToHighWatermark => description(
                 "truncate-to-high-watermark",
                 "KIP-101",
-                "a new follower first cuts its log to its high watermark",
+                "a new follower truncates its log to its high watermark",
             ),
             Bug::OneStepEpochLookup => description(
                 "one-step-epoch-lookup",
                 "KIP-279",
-                "logs are compared by the end of an epoch alone, whichever epoch it is the end of",
+                "divergence detection compares end offsets and ignores their epochs",
             ),
             Bug::NoEpochFencing => description(
                 "no-epoch-fencing",
                 "KIP-320",
-                "fetches and ISR changes of other leader epochs are served",
+                "fetches and ISR changes with a mismatched leader epoch are accepted",
             ),
             Bug::WatermarkFromProposedIsr => description(
                 "watermark-from-proposed-isr",
                 "KIP-497",
-                "members proposed to leave the ISR are not waited for any more",
+                "the high watermark ignores replicas whose removal from the ISR is pending",
             ),
             Bug::WatermarkFromCommittedIsr => description(
                 "watermark-from-committed-isr",
                 "KIP-497",
-                "a replica proposed to join the ISR is not waited for yet",
+                "the high watermark ignores a replica whose addition to the ISR is pending",
             ),
             Bug::StaleBrokerEpochJoins => description(
                 "stale-broker-epoch-joins",
@@ -124,22 +125,22 @@ impl Bug {
             Bug::JoinsBelowEpochStart => description(
                 "joins-below-epoch-start",
                 "KIP-320, its TLA+ model",
-                "a replica joins the ISR at a new leader's own high watermark",
+                "a replica joins the ISR at a new leader's stale high watermark",
             ),
             Bug::WatermarkUnderMinIsr => description(
                 "watermark-under-min-isr",
                 "KIP-966",
-                "the high watermark moves under min.insync.replicas",
+                "the high watermark advances below min.insync.replicas",
             ),
             Bug::WatermarkFromDivergingAnswer => description(
                 "watermark-from-diverging-answer",
                 "KAFKA-14704",
-                "the high watermark of a diverging answer is taken before the log is cut",
+                "a follower adopts a diverging response's high watermark before truncating",
             ),
             Bug::LatestOffsetGoesBack => description(
                 "latest-offset-goes-back",
                 "KIP-207",
-                "a new leader tells its high watermark before it has reached its epoch's start",
+                "a new leader reports a high watermark below its epoch start offset",
             ),
             Bug::AckedByAppendAlone => description(
                 "acked-by-append-alone",
@@ -149,37 +150,37 @@ impl Bug {
             Bug::UncleanLeaderUnasked => description(
                 "unclean-leader-unasked",
                 "KIP-106",
-                "a replica outside the ISR is elected although nobody allowed it",
+                "a replica outside the ISR is elected although unclean election is disabled",
             ),
             Bug::EpochsOutliveTruncation => description(
                 "epochs-outlive-truncation",
                 "KAFKA-10706",
-                "cutting the log leaves its epoch cache as it was",
+                "log truncation does not truncate the epoch cache",
             ),
             Bug::SameLeaderNotFollowedAnew => description(
                 "same-leader-not-followed-anew",
                 "KAFKA-7164",
-                "a follower goes on under its old epoch when the leader's id is the same",
+                "a follower keeps its old leader epoch if the leader id is unchanged",
             ),
             Bug::FencedReplicaJoins => description(
                 "fenced-replica-joins",
                 "KIP-841",
-                "fenced and stopping brokers may join the ISR",
+                "fenced and shutting-down brokers can join the ISR",
             ),
             Bug::WatermarkWaitsForNextFetch => description(
                 "watermark-waits-for-next-fetch",
                 "KAFKA-13091",
-                "a confirmed ISR does not move the high watermark",
+                "a confirmed ISR change does not advance the high watermark",
             ),
             Bug::UncleanReplicaStaysEligible => description(
                 "unclean-replica-stays-eligible",
                 "KIP-966",
-                "a replica whose process ended uncleanly may still be elected without an ISR",
+                "a replica stays eligible for leadership after an unclean shutdown",
             ),
             Bug::TransactionBegunUnasked => description(
                 "transaction-begun-unasked",
                 "KIP-890",
-                "a leader takes the first batch of a transaction without asking its coordinator",
+                "a leader appends a transaction's first batch without coordinator verification",
             ),
             Bug::StableBeforeMarkerIsCommitted => description(
                 "stable-before-marker-is-committed",
@@ -200,12 +201,12 @@ mod switch {
         static ON: Cell<u64> = const { Cell::new(0) };
     }
 
-    /// Whether this thread has the bug on.
+    /// Whether `bug` is enabled on this thread.
     pub fn is_on(bug: Bug) -> bool {
         ON.get() & (1 << bug as u8) != 0
     }
 
-    /// Has exactly these bugs on in this thread.
+    /// Enables exactly these bugs on this thread.
     pub fn set(bugs: &[Bug]) {
         ON.set(bugs.iter().fold(0, |on, bug| on | 1 << *bug as u8));
     }
@@ -214,7 +215,7 @@ mod switch {
 #[cfg(feature = "historical-bugs")]
 pub use switch::{is_on, set};
 
-/// Whether this thread has the bug on: never, without the feature `historical-bugs`.
+/// Always `false`, because the `historical-bugs` feature is off.
 #[cfg(not(feature = "historical-bugs"))]
 #[inline(always)]
 pub const fn is_on(_: Bug) -> bool {
@@ -226,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bug_has_a_name_of_its_own_and_is_in_the_list_at_its_number() {
+    fn bugs_have_unique_names_and_are_listed_in_order() {
         for (at, bug) in Bug::ALL.into_iter().enumerate() {
             assert_eq!(bug as usize, at);
             let same = Bug::ALL.iter().filter(|b| b.description().name == bug.description().name);

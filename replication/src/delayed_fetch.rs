@@ -1,93 +1,92 @@
-//! When a parked fetch must be answered (rules F02 and F04), decided on values that the host reads
+//! Completion conditions for a delayed fetch (F02, F04), evaluated on values that the host reads
 //! from each partition.
 //!
-//! | case | the wait ends because |
+//! | case | the fetch completes because |
 //! |---|---|
-//! | A | this broker does not lead a partition that the fetch may only read from a leader |
-//! | B | this broker holds no replica of a partition any more |
-//! | C | a partition is not known any more |
+//! | A | it requires a leader and this broker is no longer the leader |
+//! | B | this broker no longer hosts a replica |
+//! | C | a partition no longer exists |
 //! | D | a partition's log directory failed |
-//! | E | the fetch's leader epoch is fenced, or newer than ours |
-//! | F | the fetch offset is above the readable end (the log was truncated), or the readable end is in a later segment than the offset (a whole segment is there to read) |
-//! | G | enough bytes can be read over all partitions |
-//! | H | the fetcher's last epoch ends below its offset by now: it must truncate |
+//! | E | the request's leader epoch no longer matches |
+//! | F | the log was truncated below the fetch offset, or the readable end is in a later segment |
+//! | G | `min_bytes` are readable across all partitions |
+//! | H | the last fetched epoch ends below the fetch offset, so the fetcher must truncate |
 //!
-//! Case F does not look at an offset that equals the readable end: right after a roll the high
-//! watermark still lies on the old segment although there is nothing to read (KAFKA-3159). Partitions
-//! whose fetch offset could not be placed in the log on arrival count for nothing, as does a
-//! throttled follower's share.
+//! Case F ignores a fetch offset equal to the readable end: just after a segment roll the two can
+//! be on different segments with nothing to read (KAFKA-3159). A partition contributes no bytes if
+//! its fetch offset could not be located on arrival or if the follower is throttled.
 
 use crate::log_offset::LogOffsetMetadata;
 use protocol::types::{LeaderEpoch, Offset};
 
-/// Why a fetch waits no longer; the letter of the table above.
+/// The reason a delayed fetch completes. Letters refer to the table in the module docs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FetchWake {
-    /// Case A.
+    /// This broker is no longer the leader (case A).
     NotLeader,
-    /// Case B.
+    /// The replica was removed (case B).
     NotReplica,
-    /// Case C.
+    /// The partition no longer exists (case C).
     UnknownPartition,
-    /// Case D.
+    /// The log directory failed (case D).
     StorageOffline,
-    /// Case E.
+    /// The leader epoch changed (case E).
     EpochMismatch,
-    /// Case F, by truncation.
+    /// The log was truncated below the fetch offset (case F).
     Truncated,
-    /// Case F, by a roll.
+    /// The fetch offset is on an older segment than the readable end (case F).
     OlderSegment,
-    /// Case G.
+    /// At least `min_bytes` are readable (case G).
     EnoughBytes,
-    /// Case H.
+    /// The fetcher's log diverges (case H).
     Diverging,
 }
 
-/// Why the host cannot look at a partition.
+/// The reason the host cannot read a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FetchPartitionFault {
-    /// Case A: error 6, the fetch needs a leader.
+    /// `NOT_LEADER_OR_FOLLOWER`: the fetch requires a leader (case A).
     NotLeader,
-    /// Case B: error 6, no replica here.
+    /// `NOT_LEADER_OR_FOLLOWER`: there is no local replica (case B).
     NotReplica,
-    /// Case C: error 3, 100 or 103.
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, `UNKNOWN_TOPIC_ID` or `INCONSISTENT_TOPIC_ID` (case C).
     UnknownPartition,
-    /// Case D: error 56.
+    /// `KAFKA_STORAGE_ERROR` (case D).
     StorageOffline,
-    /// Case E: error 74 or 75.
+    /// `FENCED_LEADER_EPOCH` or `UNKNOWN_LEADER_EPOCH` (case E).
     EpochMismatch,
 }
 
-/// The readable part of a partition now, for the isolation of the fetch.
+/// The current read limit of a partition at the fetch's isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadableEnd {
-    /// Log end, high watermark or last stable offset, with its place in the log.
+    /// The log end offset, high watermark or last stable offset, with its physical position.
     pub end: LogOffsetMetadata,
-    /// Where the epoch nearest to the fetcher's last one ends here: (that epoch, its end). `None`
-    /// when the fetch names no last epoch. [`LeaderEpoch::NONE`] when nothing is known of it.
+    /// The epoch cache lookup for the last fetched epoch, as (epoch, end offset). `None` if the
+    /// fetch has no last fetched epoch; the epoch is [`LeaderEpoch::NONE`] if the lookup failed.
     pub epoch_end: Option<(LeaderEpoch, Offset)>,
-    /// Whether the replication quota holds this follower back.
+    /// Whether the replication quota throttles this follower.
     pub is_throttled: bool,
 }
 
-/// A partition as it is at the moment of the check.
+/// The state of a partition at the time of the check.
 pub type FetchPartitionNow = Result<ReadableEnd, FetchPartitionFault>;
 
-/// What a parked fetch remembers of one partition.
+/// The per-partition state of a delayed fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ParkedPartition {
-    /// Where it reads from, placed in the log when it arrived; `None` when it could not be placed.
+    /// The fetch offset and its position, resolved on arrival; `None` if it could not be located.
     pub start: Option<LogOffsetMetadata>,
-    /// Most bytes it wants of the partition.
+    /// The request's byte limit for this partition.
     pub max_bytes: i32,
-    /// Epoch of the record before its offset; -1 for none.
+    /// The epoch of the record before the fetch offset, or -1.
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// What one partition contributes: a reason to answer now, or so many readable bytes.
+/// Returns the number of bytes that one partition contributes towards `min_bytes`.
 ///
 /// # Errors
-/// The reason to answer now.
+/// Returns the reason if the fetch must complete regardless of the byte count.
 pub fn partition_bytes(
     parked: &ParkedPartition,
     now: &FetchPartitionNow,
@@ -115,7 +114,7 @@ pub fn partition_bytes(
     Ok(bytes)
 }
 
-/// Cases F and G for one partition.
+/// Evaluates cases F and G for one partition.
 fn bytes_between(
     start: &LogOffsetMetadata,
     max_bytes: i32,
@@ -136,8 +135,8 @@ fn bytes_between(
     Ok(available.clamp(0, i64::from(max_bytes.max(0))) as u64)
 }
 
-/// The decision over all partitions: `None` while the fetch has to wait. A `min_bytes` of 0 or less
-/// never waits.
+/// Returns the reason the fetch can complete, or `None` if it must keep waiting. A fetch with a
+/// `min_bytes` of 0 or less never waits.
 pub fn wake_reason<'a>(
     min_bytes: i32,
     partitions: impl IntoIterator<Item = (&'a ParkedPartition, FetchPartitionNow)>,

@@ -1,51 +1,55 @@
-//! Which leader epoch starts at which offset: the memory by which two logs find where they part.
+//! The leader epoch cache, which maps each epoch to its start offset so that two replicas can find
+//! where their logs diverge.
 //!
-//! Keeps I9: epochs and start offsets both grow strictly, and an entry never starts beyond the log's
-//! end once [`LeaderEpochCache::trim_to`] has run. Decides E02 (the end of an epoch), T05 (whether a
-//! fetch position diverges) and T12 (what of a loaded cache may stay). The text file is storage's.
+//! Epochs and start offsets are strictly increasing, and after [`LeaderEpochCache::trim_to`] no
+//! entry starts beyond the log end (INV-I9). This module implements epoch end lookup (E02),
+//! divergence detection (T05) and trimming after recovery (T12). The `storage` crate owns the
+//! checkpoint file.
 
 use protocol::{LeaderEpoch, Offset};
 
 use crate::bugs::{self, Bug};
 
-/// Where an epoch starts in a log.
+/// A leader epoch and its start offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEntry {
     /// The leader epoch; never negative.
     pub epoch: LeaderEpoch,
-    /// Offset of its first record, or where it would be.
+    /// The offset of the epoch's first record, which may not have been written yet.
     pub start_offset: Offset,
 }
 
-/// The last offset of an epoch, exclusive, as OffsetForLeaderEpoch and diverging answers give it.
+/// The exclusive end of an epoch, as returned by OffsetForLeaderEpoch and diverging fetch
+/// responses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEndOffset {
-    /// The greatest known epoch that is not above the requested one; or the requested one itself
-    /// when it lies below all known.
+    /// The largest known epoch at or below the requested one, or the requested epoch if it precedes
+    /// all known epochs.
     pub epoch: LeaderEpoch,
-    /// Where the epoch after it starts, or the log's end.
+    /// The start offset of the next epoch, or the log end offset.
     pub end_offset: Offset,
 }
 
 impl EpochEndOffset {
-    /// "Not known": -1 and -1 (KAFKA-6857: never the log's end).
+    /// The result for an unknown epoch. The offset is -1, never the log end (KAFKA-6857).
     pub const UNDEFINED: EpochEndOffset =
         EpochEndOffset { epoch: LeaderEpoch::NONE, end_offset: Offset::NONE };
 
-    /// Whether this is the answer that says nothing.
+    /// Whether the epoch or the offset is unknown.
     pub fn is_undefined(&self) -> bool {
         self.epoch == LeaderEpoch::NONE || self.end_offset == Offset::NONE
     }
 }
 
-/// Whether a reader whose last record has `last_fetched_epoch` may go on at its fetch offset (T05).
+/// The result of checking a fetch offset and last fetched epoch for divergence (T05).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FetchPosition {
     /// The reader's log is a prefix of ours.
     Ok,
-    /// The logs part: the reader must truncate by this answer before it may fetch again.
+    /// The logs diverge. The reader must truncate based on this epoch end before it fetches again.
     Diverging(EpochEndOffset),
-    /// Below the log's start, or with an epoch above all known: OFFSET_OUT_OF_RANGE.
+    /// `OFFSET_OUT_OF_RANGE`: the offset is below the log start, or the epoch is above all known
+    /// epochs.
     OutOfRange,
 }
 
@@ -56,14 +60,14 @@ pub struct LeaderEpochCache {
 }
 
 impl LeaderEpochCache {
-    /// A cache of an empty log.
+    /// Creates an empty cache.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Builds a cache from a file's entries, in any order. A later entry that breaks the strict
-    /// growth replaces those it contradicts, as [`assign`](Self::assign) does; entries with a
-    /// negative epoch or offset are dropped, since a damaged file must not stop a start.
+    /// Builds a cache from checkpoint entries in any order. Conflicts are resolved as in
+    /// [`assign`](Self::assign). Entries with a negative epoch or offset are dropped, because a
+    /// corrupt file must not prevent startup.
     pub fn from_entries(entries: impl IntoIterator<Item = EpochEntry>) -> Self {
         let mut cache = Self::new();
         let mut sorted: Vec<EpochEntry> = entries
@@ -87,11 +91,12 @@ impl LeaderEpochCache {
         self.entries.is_empty()
     }
 
-    /// Notes that `epoch` starts at `start_offset`; returns whether anything changed (the host then
-    /// writes the file before it goes on, T12: an entry is never missing). Entries that start at or
-    /// after it, or whose epoch is not below, are dropped: nothing was written in them.
+    /// Records that `epoch` starts at `start_offset`, removing entries whose epoch or start offset
+    /// is not lower. Returns whether the cache changed. If so, the host must write the checkpoint
+    /// before continuing, so that recovery never finds an entry missing (T12).
     ///
-    /// Panics on a negative epoch or offset: both come from ourselves or from a checked batch.
+    /// # Panics
+    /// If the epoch or offset is negative. Both come from this node or from a validated batch.
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         assert!(
             epoch.get() >= 0 && start_offset.get() >= 0,
@@ -117,7 +122,7 @@ impl LeaderEpochCache {
         self.entries.last().copied()
     }
 
-    /// The latest epoch; what a follower sends as `last_fetched_epoch`.
+    /// The latest epoch, which a follower sends as `last_fetched_epoch`.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|entry| entry.epoch)
     }
@@ -139,9 +144,10 @@ impl LeaderEpochCache {
         at_or_above.checked_sub(1).map(|below| self.entries[below].epoch)
     }
 
-    /// The end of `requested` (E02): the greatest known epoch not above it, and where the next known
-    /// epoch starts, or `log_end` for the latest. Below the first entry the requested epoch is
-    /// echoed with the first start. -1, or an epoch above all known, is undefined.
+    /// Looks up the end of `requested` (E02): the largest known epoch at or below it, and the start
+    /// of the next epoch (`log_end` for the latest). An epoch before the first entry is returned
+    /// unchanged with the first start offset. The result is undefined for -1 and for an epoch above
+    /// all known.
     pub fn end_offset_for(&self, requested: LeaderEpoch, log_end: Offset) -> EpochEndOffset {
         if requested == LeaderEpoch::NONE {
             return EpochEndOffset::UNDEFINED;
@@ -160,9 +166,10 @@ impl LeaderEpochCache {
         EpochEndOffset { epoch, end_offset: next.start_offset }
     }
 
-    /// Drops entries that start at or beyond `end_offset`; returns whether any were dropped. The
-    /// host calls it with min(target, log end) even when the log itself needs no cut: an epoch that
-    /// was opened here and never written to may contradict the new leader's (KAFKA-10706).
+    /// Removes entries that start at or after `end_offset`, and returns whether there were any.
+    ///
+    /// The host calls this with min(target, log end) even if no records are truncated, because a
+    /// local epoch with no records can conflict with the new leader's history (KAFKA-10706).
     pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
@@ -170,8 +177,8 @@ impl LeaderEpochCache {
         changed
     }
 
-    /// Drops epochs that end at or before `start_offset` and lets the one that spans it start there;
-    /// returns whether anything changed. The latest epoch always survives.
+    /// Removes epochs that end at or before `start_offset` and moves the start of the next one up
+    /// to it. The latest epoch is always kept. Returns whether the cache changed.
     pub fn truncate_from_start(&mut self, start_offset: Offset) -> bool {
         let above = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(floor) = above.checked_sub(1) else {
@@ -183,16 +190,14 @@ impl LeaderEpochCache {
         changed
     }
 
-    /// What of a loaded cache may stay beside a recovered log (T12): entries that start at or beyond
-    /// the log's end go, those below its start collapse into one that starts there. Returns whether
-    /// anything changed.
+    /// Trims a loaded cache to the range of the recovered log (T12). Returns whether it changed.
     pub fn trim_to(&mut self, log_start: Offset, log_end: Offset) -> bool {
         let end = self.truncate_from_end(log_end);
         let start = self.truncate_from_start(log_start);
         end || start
     }
 
-    /// Forgets everything: the log was emptied and starts elsewhere (T11).
+    /// Removes all entries after a full truncation (T11). Returns whether there were any.
     pub fn clear(&mut self) -> bool {
         let changed = !self.entries.is_empty();
         self.entries.clear();
@@ -200,12 +205,12 @@ impl LeaderEpochCache {
     }
 }
 
-/// Judges a reader's position against a log (T05, KIP-279, KIP-320): `last_fetched_epoch` is the
+/// Checks a reader's position for divergence (T05, KIP-279, KIP-320). `last_fetched_epoch` is the
 /// epoch of the record before `fetch_offset` in the reader's log.
 ///
-/// An epoch above all known is out of range; the range check against the log's start precedes the
-/// divergence check. Whether `fetch_offset` lies beyond the log's end without diverging is the
-/// reading's business, since a fetch without an epoch needs that check too.
+/// An epoch above all known epochs or an offset below the log start is out of range; this takes
+/// precedence over divergence. The caller checks the offset against the log end, because fetches
+/// without an epoch need that check too.
 pub fn validate_fetch_position(
     epochs: &LeaderEpochCache,
     log_start: Offset,
@@ -218,7 +223,7 @@ pub fn validate_fetch_position(
         return FetchPosition::OutOfRange;
     }
     if bugs::is_on(Bug::OneStepEpochLookup) && end.end_offset >= fetch_offset {
-        return FetchPosition::Ok; // wrong (KIP-279): the end may be that of another epoch
+        return FetchPosition::Ok; // Bug (KIP-279): the end may belong to a different epoch.
     }
     if end.epoch < last_fetched_epoch || end.end_offset < fetch_offset {
         return FetchPosition::Diverging(end);

@@ -1,63 +1,65 @@
-//! Why a partition refuses a request, and the Kafka error code of each refusal, in one place.
+//! Partition-level errors and their Kafka error codes.
 
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
-/// A refusal by a partition. Every one is an ordinary answer to a peer, never a fault of ours.
+/// The reason a partition rejects a request. These are normal protocol responses, not internal
+/// errors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PartitionError {
-    /// This node does not lead the partition, and the request needs a leader.
+    /// The request requires the leader and this node is not the leader.
     #[error("not the leader of the partition")]
     NotLeaderOrFollower,
-    /// The requester's leader epoch is older than ours (E01).
+    /// The request's leader epoch is older than the local one (E01).
     #[error("leader epoch {requested} is older than {current}")]
     FencedLeaderEpoch {
         /// The epoch in the request.
         requested: LeaderEpoch,
-        /// Our epoch.
+        /// The local leader epoch.
         current: LeaderEpoch,
     },
-    /// The requester's leader epoch is newer than ours (E01): our metadata is behind.
+    /// The request's leader epoch is newer than the local one, so local metadata is stale (E01).
     #[error("leader epoch {requested} is newer than {current}")]
     UnknownLeaderEpoch {
         /// The epoch in the request.
         requested: LeaderEpoch,
-        /// Our epoch.
+        /// The local leader epoch.
         current: LeaderEpoch,
     },
-    /// A replica fetch from a broker that our replica set lacks, though its epoch is ours (C07).
+    /// The leader epoch matches, but the fetching broker is not in the local replica set. This can
+    /// happen during a reassignment (C07).
     #[error("broker {replica} is not among the replicas yet")]
     UnknownReplica {
-        /// Who fetched.
+        /// The fetching broker.
         replica: NodeId,
     },
     /// A replica fetch from an earlier registration of its broker (H11, KIP-903).
     #[error("broker {replica} has registered again since it sent this fetch")]
     StaleBrokerEpoch {
-        /// Who fetched.
+        /// The fetching broker.
         replica: NodeId,
     },
     /// The offset lies outside the log.
     #[error("offset {offset} is outside [{log_start}, {log_end}]")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
-        /// Where the log starts.
+        /// The log start offset.
         log_start: Offset,
-        /// Where the readable log ends.
+        /// The highest valid offset for the request.
         log_end: Offset,
     },
-    /// Nothing says how far the requested epoch went (T05).
+    /// The last fetched epoch is above all known epochs (T05).
     #[error("the end of leader epoch {epoch} is not known")]
     UnknownEpochEnd {
         /// The last fetched epoch of the request.
         epoch: LeaderEpoch,
     },
-    /// The new leader cannot yet say what the latest offset is (H02, KIP-207).
+    /// A new leader does not know the latest committed offset yet (H02, KIP-207).
     #[error("the high watermark {high_watermark} is below the epoch's start {epoch_start}")]
     OffsetNotAvailable {
-        /// Where this leader's epoch started.
+        /// The start offset of the current leader epoch.
         epoch_start: Offset,
-        /// How far the high watermark is.
+        /// The current high watermark.
         high_watermark: Offset,
     },
     /// Too few in-sync replicas to accept an acks=all write; nothing was written (H07).
@@ -68,7 +70,7 @@ pub enum PartitionError {
         /// The effective min.insync.replicas.
         min: usize,
     },
-    /// The write is committed, but the ISR is now too small (H07).
+    /// The write is committed, but the ISR has since become too small (H07).
     #[error("{in_sync} in-sync replicas after the append, {min} needed")]
     NotEnoughReplicasAfterAppend {
         /// Size of the maximal ISR.
@@ -76,10 +78,10 @@ pub enum PartitionError {
         /// The effective min.insync.replicas.
         min: usize,
     },
-    /// acks is none of -1, 0 and 1 (H07).
-    #[error("acks {acks} is none of -1, 0, 1")]
+    /// `acks` is not -1, 0 or 1 (H07).
+    #[error("acks must be -1, 0 or 1, but is {acks}")]
     InvalidRequiredAcks {
-        /// What the request said.
+        /// The value in the request.
         acks: i16,
     },
     /// The partition's log directory failed (C08).

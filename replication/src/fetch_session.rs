@@ -1,15 +1,14 @@
-//! Fetch sessions, both ends (KIP-227, KIP-516): the server's cache of sessions and the client end
-//! that a follower uses. Rules S01 to S08 of the replication rules.
+//! Server and client sides of incremental fetch sessions (KIP-227, KIP-516; rules S01 to S08).
 //!
-//! - [`FetchSessionCache`] opens, continues, closes and evicts sessions and turns a request into a
-//!   [`FetchContext`]: which partitions to read, and afterwards which results to answer with.
-//! - [`FetchSessionHandler`] decides what a fetcher puts into its next request, and what a response
-//!   means for the session.
+//! - [`FetchSessionCache`] creates, updates, closes and evicts sessions. It turns each request into
+//!   a [`FetchContext`], which lists the partitions to read and filters the results.
+//! - [`FetchSessionHandler`] builds a follower's next request and validates the response.
 //!
-//! Both ends cost what changes, not what the session holds: an idle request allocates nothing here.
+//! Updating a session costs time proportional to the changes, not to the session's size. An idle
+//! request allocates nothing here.
 //!
-//! Locks, outermost first: cache shard, session, and then whatever the visitor of
-//! [`FetchContext::for_each`] takes. No lock is held while a request is parked.
+//! Lock order: cache shard, session, then any lock taken by the visitor of
+//! [`FetchContext::for_each`]. No lock is held while a request waits in the purgatory.
 
 mod cache;
 mod context;
@@ -18,7 +17,8 @@ mod partitions;
 
 pub use cache::{FetchSessionCache, SeededSessionIds, SessionCacheConfig, SessionIdSource};
 pub use context::{
-    FetchContext, PartitionResult, ResultFacts, SessionReply, SessionRequest, TopicNames,
+    CachedState, FetchContext, PartitionResult, ResultFacts, SessionReply, SessionRequest,
+    TopicNames,
 };
 pub use handler::{FetchSessionHandler, ResponseVerdict, SessionFetch, SessionMetadata};
 pub use partitions::{PartitionSet, PartitionSlot, SessionPartition};
@@ -27,24 +27,24 @@ use protocol::messages::fetch_request::FetchPartition;
 use protocol::types::{LeaderEpoch, Offset, Uuid};
 use std::sync::Arc;
 
-/// The first version of Fetch that names topics by id.
+/// The first Fetch version that identifies topics by id.
 pub const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
-/// How a request names a topic: by id from version 13 on, by name before.
+/// A topic as identified in a Fetch request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum TopicKey {
-    /// By id.
+    /// The topic id, from version 13.
     Id(Uuid),
-    /// By name.
+    /// The topic name, before version 13.
     Name(Arc<str>),
 }
 
-/// How a request names a partition.
+/// A partition as identified in a Fetch request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PartitionKey {
-    /// Its topic.
+    /// The topic.
     pub topic: TopicKey,
-    /// Its index in the topic.
+    /// The partition index.
     pub partition: i32,
 }
 
@@ -60,23 +60,23 @@ impl PartitionKey {
     }
 }
 
-/// What a request wants of one partition.
+/// The fetch parameters for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionFetch {
-    /// Where to read from.
+    /// The offset to read from.
     pub fetch_offset: Offset,
     /// The follower's own log start; -1 from a consumer.
     pub log_start_offset: Offset,
-    /// Most bytes wanted of this partition.
+    /// The byte limit for this partition.
     pub max_bytes: i32,
-    /// The leader epoch the fetcher believes in; -1 when it asks for no check (KIP-320).
+    /// The leader epoch known to the fetcher; -1 skips validation (KIP-320).
     pub current_leader_epoch: LeaderEpoch,
     /// Epoch of the record before `fetch_offset`; -1 when unknown (KIP-595).
     pub last_fetched_epoch: LeaderEpoch,
 }
 
 impl PartitionFetch {
-    /// What a request's partition asks for. Any negative epoch is none.
+    /// Extracts the parameters from a request, normalizing negative epochs to -1.
     pub fn from_message(partition: &FetchPartition) -> Self {
         Self {
             fetch_offset: Offset(partition.fetch_offset),

@@ -1,47 +1,47 @@
-//! How far a partition is committed: the candidate high watermark as one free function.
+//! High watermark and last stable offset calculation.
 //!
-//! The rule, whole: under the effective min.insync.replicas nothing moves (H06). Otherwise the
-//! candidate is the least log end among the leader, every member of the *maximal* ISR (H03), and every
-//! other replica that is caught up within the lag limit and may join: such a one is waited for, or it
-//! could never catch up with a moving watermark. The caller applies it only when it is greater than
-//! the present one, so it grows within a leader epoch (I8).
+//! The high watermark does not advance below the effective `min.insync.replicas` (H06). Otherwise
+//! the candidate is the lowest log end offset among the leader, the *maximal* ISR (H03) and every
+//! other replica that is caught up and eligible to join. Without the last group, a replica might
+//! never reach a moving high watermark. Only a higher candidate is applied, so the value is
+//! monotonic within a leader epoch (INV-I8).
 //!
-//! Where the leader's epoch starts needs no term of its own here: the leader's own log end counts
-//! and a new leader knows no follower's log end, so it climbs with their fetches (H02, H12).
-//! Admission to the ISR is where the epoch's start counts (H05).
+//! The epoch start offset is not an input. A new leader does not know its followers' log end
+//! offsets, so the high watermark rises only as they fetch (H02, H12). The epoch start matters for
+//! ISR admission instead (H05).
 
 use protocol::Offset;
 
 use crate::bugs::{self, Bug};
 use crate::log_offset::LogOffsetMetadata;
 
-/// One follower as the rule sees it.
+/// One follower's inputs to the high watermark calculation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerProgress {
-    /// Its log end as of its last fetch; unknown (-1) before that.
+    /// The log end offset as of the last fetch; -1 before the first.
     pub log_end: LogOffsetMetadata,
     /// Whether it is in the maximal ISR.
     pub in_maximal_isr: bool,
-    /// Whether it is caught up by time (H09).
+    /// Whether it is caught up within the lag limit (H09).
     pub is_caught_up: bool,
-    /// Whether the controller would take it into the ISR (H10, H11).
+    /// Whether the controller would admit it to the ISR (H10, H11).
     pub is_isr_eligible: bool,
 }
 
-/// The effective min.insync.replicas: never more than there are replicas (H06).
+/// `min.insync.replicas`, capped at the number of replicas (H06).
 pub fn effective_min_isr(min_insync_replicas: usize, replicas: usize) -> usize {
     min_insync_replicas.min(replicas)
 }
 
-/// The offset up to which the partition is committed; `None` when the confirmed ISR is under the
-/// effective min.insync.replicas and nothing may move.
+/// The offset up to which the partition is committed, or `None` if the confirmed ISR is smaller
+/// than the effective `min.insync.replicas`.
 pub fn candidate_high_watermark(
     leader_log_end: LogOffsetMetadata,
     confirmed_isr: usize,
     effective_min_isr: usize,
     followers: impl IntoIterator<Item = FollowerProgress>,
 ) -> Option<LogOffsetMetadata> {
-    // With the bug on wrong (KIP-966): too few may have it to survive what the topic promises.
+    // Bug (KIP-966): records are committed on fewer replicas than the topic guarantees.
     if confirmed_isr < effective_min_isr && !bugs::is_on(Bug::WatermarkUnderMinIsr) {
         return None;
     }
@@ -56,9 +56,11 @@ pub fn candidate_high_watermark(
     Some(candidate)
 }
 
-/// The high watermark after `candidate`: greater offsets win, and an equal offset that is known to lie
-/// in a newer segment replaces the older place of it (a roll happened at the watermark, F04).
-/// Panics when the candidate is beyond the leader's log end.
+/// Returns `candidate` if it should replace `current`: its offset is higher, or equal but on a
+/// newer segment because the log rolled at the high watermark (F04).
+///
+/// # Panics
+/// If the candidate is beyond the leader's log end offset.
 pub fn advance(
     current: LogOffsetMetadata,
     candidate: LogOffsetMetadata,
@@ -73,8 +75,22 @@ pub fn advance(
     moves.then_some(candidate)
 }
 
-/// The high watermark at start (H12): the checkpoint, or 0 without one, brought into the log.
+/// The initial high watermark: the checkpoint (0 if missing), clamped to the log's range (H12).
 pub fn from_checkpoint(checkpoint: Option<Offset>, log_start: Offset, log_end: Offset) -> Offset {
     assert!(log_start <= log_end, "log start {log_start} beyond its end {log_end}");
     checkpoint.unwrap_or(Offset::ZERO).clamp(log_start, log_end)
+}
+
+/// The last stable offset (X03): the first unstable offset, capped at the high watermark. If
+/// DeleteRecords moved the log start offset into an open transaction, it is the log start offset.
+pub fn last_stable_offset(
+    first_unstable: Option<LogOffsetMetadata>,
+    high_watermark: LogOffsetMetadata,
+    log_start: Offset,
+) -> LogOffsetMetadata {
+    match first_unstable.filter(|unstable| unstable.offset < high_watermark.offset) {
+        Some(unstable) if unstable.offset < log_start => LogOffsetMetadata::message_only(log_start),
+        Some(unstable) => unstable,
+        None => high_watermark,
+    }
 }

@@ -1,15 +1,14 @@
-//! The in-sync replicas and their pending change (KIP-497).
+//! The leader's ISR state, including a pending AlterPartition (KIP-497).
 //!
-//! One enum, so that a second AlterPartition in flight cannot be written down. Every variant knows
-//! two sets:
+//! [`IsrState`] cannot represent more than one change in flight. Each state defines two sets:
 //!
-//! - the **maximal** ISR: all who may be in the ISR at the controller once the answer is known. The
-//!   high watermark waits for all of them (H03), since any of them may be elected;
-//! - the **effective** ISR: the last one the controller confirmed. Only it counts towards
-//!   min.insync.replicas before an append (H03, H06).
+//! - The **maximal** ISR holds every replica that may be in the controller's ISR. Any of them could
+//!   be elected, so the high watermark waits for all of them (H03).
+//! - The **effective** ISR is the last one the controller confirmed. Only this set counts towards
+//!   `min.insync.replicas` before an append (H03, H06).
 //!
-//! While an expansion is pending the maximal ISR has the newcomer already; while a shrink is pending
-//! it still has those proposed to leave.
+//! The maximal ISR gains a replica when its addition is proposed, and loses one only when its
+//! removal is confirmed.
 
 use std::collections::BTreeSet;
 
@@ -46,22 +45,22 @@ impl LeaderRecoveryState {
     }
 }
 
-/// A member of a proposed ISR exactly as it was judged (H11d).
+/// A member of a proposed ISR, with the state that passed the eligibility check (H11d).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProposedMember {
     /// The replica.
     pub replica: NodeId,
-    /// The broker epoch of the state that was judged; [`BrokerEpoch::NONE`] for an ISR member that
-    /// has not fetched from this leader yet.
+    /// The broker epoch that was checked; [`BrokerEpoch::NONE`] for an ISR member that has not
+    /// fetched from this leader yet.
     pub broker_epoch: BrokerEpoch,
-    /// The log end of the state that was judged. Not sent; kept for the trace.
+    /// The log end offset that was checked. Kept for the trace and not sent.
     pub log_end_offset: Offset,
 }
 
-/// What to ask of the controller: one AlterPartition entry.
+/// One partition entry of an AlterPartition request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IsrProposal {
-    /// The leader epoch under which it is asked.
+    /// The proposing leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the controller must still have.
     pub partition_epoch: PartitionEpoch,
@@ -74,25 +73,25 @@ pub struct IsrProposal {
 impl IsrProposal {
     /// The proposed members' ids.
     pub fn member_ids(&self) -> BTreeSet<NodeId> {
-        self.new_isr.iter().map(|member| member.replica).collect()
+        node_set(self.new_isr.iter().map(|member| member.replica))
     }
 }
 
-/// The answer to an [`IsrProposal`], as far as the leader's reaction differs (H03, H13).
+/// The controller's response to an [`IsrProposal`] (H03, H13).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterPartitionResponse {
-    /// Error 0: what the controller holds now.
+    /// The change was accepted; contains the controller's resulting state.
     Success(ConfirmedPartition),
-    /// The partition's or the whole request's error, or REQUEST_TIMED_OUT when no answer came.
+    /// A partition-level or top-level error, or `REQUEST_TIMED_OUT` if no response arrived.
     Error(ErrorCode),
 }
 
-/// A partition as a successful AlterPartition answer describes it.
+/// The partition state in a successful AlterPartition response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfirmedPartition {
     /// The leader.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch after the change.
     pub partition_epoch: PartitionEpoch,
@@ -102,21 +101,22 @@ pub struct ConfirmedPartition {
     pub leader_recovery_state: LeaderRecoveryState,
 }
 
-/// What an error in an AlterPartition answer asks of the leader.
+/// The leader's reaction to an AlterPartition error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AlterPartitionErrorKind {
-    /// 107 INELIGIBLE_REPLICA, 55 OPERATION_NOT_ATTEMPTED: the change certainly did not happen; go
-    /// back to the confirmed ISR.
+    /// The change was definitely not applied, as with `INELIGIBLE_REPLICA`. Restore the confirmed
+    /// ISR.
     Revert,
-    /// 3, 42, 74, 95, 100, 108: the controller knows better than we do; keep the maximal ISR until
-    /// its metadata arrives.
+    /// The leader's state is stale, as with `FENCED_LEADER_EPOCH` or `INVALID_UPDATE_VERSION`. Keep
+    /// the maximal ISR until a metadata update arrives.
     AwaitMetadata,
-    /// 7, 41, 77 and all others: whether it happened is not known; ask the same again.
+    /// The outcome is unknown, as with `REQUEST_TIMED_OUT`, `NOT_CONTROLLER` or
+    /// `STALE_BROKER_EPOCH`. Resend the same proposal.
     Retry,
 }
 
 impl AlterPartitionErrorKind {
-    /// The kind of an error.
+    /// Classifies an error code.
     pub fn of(error: ErrorCode) -> Self {
         use AlterPartitionErrorKind::{AwaitMetadata, Retry, Revert};
         match error {
@@ -135,27 +135,27 @@ impl AlterPartitionErrorKind {
 /// The ISR at the leader: confirmed, or with one change in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IsrState {
-    /// Nothing is in flight.
+    /// No change is in flight.
     Committed {
         /// The ISR that the controller confirmed.
         isr: BTreeSet<NodeId>,
     },
-    /// A replica was proposed to join.
+    /// An expansion is in flight.
     PendingExpand {
         /// The ISR that the controller confirmed.
         committed: BTreeSet<NodeId>,
-        /// Who is to join.
+        /// The replica being added.
         joining: NodeId,
-        /// What was sent.
+        /// The proposal sent to the controller.
         proposal: IsrProposal,
     },
-    /// Replicas were proposed to leave.
+    /// A shrink is in flight.
     PendingShrink {
         /// The ISR that the controller confirmed.
         committed: BTreeSet<NodeId>,
-        /// Who is to leave.
+        /// The replicas being removed.
         leaving: BTreeSet<NodeId>,
-        /// What was sent.
+        /// The proposal sent to the controller.
         proposal: IsrProposal,
     },
 }
@@ -163,10 +163,10 @@ pub enum IsrState {
 impl IsrState {
     /// A confirmed ISR.
     pub fn committed(isr: impl IntoIterator<Item = NodeId>) -> Self {
-        IsrState::Committed { isr: isr.into_iter().collect() }
+        IsrState::Committed { isr: node_set(isr) }
     }
 
-    /// The ISR that the controller confirmed last; what min.insync.replicas counts.
+    /// The last confirmed ISR, which is the one compared with `min.insync.replicas`.
     pub fn effective(&self) -> &BTreeSet<NodeId> {
         match self {
             IsrState::Committed { isr } => isr,
@@ -175,23 +175,23 @@ impl IsrState {
         }
     }
 
-    /// Whether the controller may, now or after the pending answer, hold `replica` in the ISR.
+    /// Whether `replica` is in the maximal ISR.
     pub fn is_maximal_member(&self, replica: NodeId) -> bool {
         if bugs::is_on(Bug::WatermarkFromProposedIsr)
             && let IsrState::PendingShrink { leaving, .. } = self
         {
-            // Wrong (KIP-497): the controller may refuse, and elect who was to leave.
+            // Bug (KIP-497): the controller may reject the shrink and elect a leaving replica.
             return self.effective().contains(&replica) && !leaving.contains(&replica);
         }
         if bugs::is_on(Bug::WatermarkFromCommittedIsr) {
-            // Wrong (KIP-497): the controller may have agreed already, and elect who joined.
+            // Bug (KIP-497): the controller may already have added the replica and can elect it.
             return self.effective().contains(&replica);
         }
         self.effective().contains(&replica)
             || matches!(self, IsrState::PendingExpand { joining, .. } if *joining == replica)
     }
 
-    /// All who may be in the controller's ISR.
+    /// Every replica that may be in the controller's ISR.
     pub fn maximal(&self) -> BTreeSet<NodeId> {
         let mut maximal = self.effective().clone();
         if let IsrState::PendingExpand { joining, .. } = self {
@@ -215,8 +215,10 @@ impl IsrState {
         }
     }
 
-    /// The state with `joining` proposed. Panics when a change is in flight or it is a member: both
-    /// are for the caller to have checked.
+    /// Returns the state with the addition of `joining` pending.
+    ///
+    /// # Panics
+    /// If a change is in flight or the replica is already a member.
     #[must_use]
     pub fn propose_expand(&self, joining: NodeId, proposal: IsrProposal) -> IsrState {
         let IsrState::Committed { isr } = self else {
@@ -226,8 +228,10 @@ impl IsrState {
         IsrState::PendingExpand { committed: isr.clone(), joining, proposal }
     }
 
-    /// The state with `leaving` proposed to go. Panics when a change is in flight, or when nobody or
-    /// a non-member would leave.
+    /// Returns the state with the removal of `leaving` pending.
+    ///
+    /// # Panics
+    /// If a change is in flight, or `leaving` is empty or contains a non-member.
     #[must_use]
     pub fn propose_shrink(&self, leaving: BTreeSet<NodeId>, proposal: IsrProposal) -> IsrState {
         let IsrState::Committed { isr } = self else {
@@ -245,6 +249,13 @@ impl IsrState {
     pub fn revert(&self) -> IsrState {
         IsrState::Committed { isr: self.effective().clone() }
     }
+}
+
+/// Builds a set by insertion, because `collect` would instantiate a sort and a bulk build.
+pub(crate) fn node_set(ids: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
+    let mut set = BTreeSet::new();
+    set.extend(ids);
+    set
 }
 
 #[cfg(test)]
@@ -282,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn h03_a_pending_shrink_keeps_those_who_are_to_leave() {
+    fn h03_a_pending_shrink_keeps_the_leaving_replicas() {
         let pending =
             IsrState::committed(ids(&[1, 2, 3])).propose_shrink(ids(&[2]), proposal(&[1, 3]));
         assert_eq!(pending.maximal(), ids(&[1, 2, 3]));
@@ -299,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn h13_every_error_code_has_its_reaction() {
+    fn h13_error_codes_are_classified() {
         use AlterPartitionErrorKind::*;
         for (code, kind) in [
             (107, Revert),

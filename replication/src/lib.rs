@@ -1,42 +1,76 @@
-//! The rules of replication: plain, synchronous state machines without clocks, files or sockets.
+//! Kafka's replication rules as synchronous state machines, with no clocks, files or sockets.
 //!
-//! # The contract of the core
+//! The real broker and the simulator run these same types. Rule ids such as H03 and invariant ids
+//! such as INV-I9 are defined in `docs/replication-rules.md`.
 //!
-//! Every function takes values and `now` and returns values. State changes inside the call; the world
-//! changes when the host carries out what came back. The host keeps **one lock per partition** around
-//! the log (storage's) and its [`PartitionState`], reads [`LogFacts`] under that lock, and calls the
-//! rules under it, so that what is judged is what is. Within that lock the order is fixed:
+//! # Layout
 //!
-//! **Leading.** On [`RoleChange::Leader`], `assign_epoch` is written to the log's epoch cache, durably,
-//! before anything is appended or answered under the epoch (I9).
+//! | modules | responsibility |
+//! |---|---|
+//! | [`partition`] | [`PartitionState`], the entry point: roles, validation and effects |
+//! | [`isr`], [`replica_state`], [`high_watermark`] | ISR membership, follower progress, commit point |
+//! | [`epoch_cache`], [`truncation`] | divergence detection and repair |
+//! | [`fetch_session`], [`preferred_replica`] | incremental fetch, fetch from follower |
+//! | [`purgatory`], [`timer`], [`delayed_fetch`], [`delayed_produce`] | delayed requests |
+//! | [`producer_state`] | idempotence and transactions |
+//! | [`quota`] | rate measurement and throttling |
+//! | [`trace`], [`bugs`] | trace events, switchable historical bugs |
 //!
-//! **A produce.** 1. `check_produce` refuses or admits. 2. The log appends: the batch gets its offsets
-//! and the leader epoch. 3. `on_leader_append` with the facts *after* the append: the high
-//! watermark moves if nobody else is waited for. 4. The lock is released, and only then are the
-//! operations named by `wake` checked. 5. acks=all is answered when `check_enough_replicas` says so,
-//! never because the append succeeded.
+//! # Contract with the host
 //!
-//! **A follower's fetch.** 1. `check_fetch` (epoch, then role, then membership). 2. The log's end is
-//! noted. 3. `check_fetch_offset`: a diverging answer ends here and counts for nothing (T08). 4. The
-//! log is read up to `last_fetchable_offset`. 5. `on_follower_fetch` with the end noted in step 2:
-//! the follower's state, then a proposal to the controller, then the high watermark. 6. The answer
-//! carries the high watermark from before step 5, which is what H01 draws: followers are one round
-//! trip behind. A parked fetch that is read again skips step 5 (F02).
+//! A call takes its inputs and the current time as arguments, updates the state and returns
+//! [`Effects`], which the host must apply in field order. The host keeps **one lock per partition**
+//! around the log and its [`PartitionState`]. It reads [`LogFacts`] and calls the rules under that
+//! lock, so no decision uses stale log state.
 //!
-//! **A fetch answer at the follower.** 1. [`truncation::on_fetch_answer`] says which step it is; an
-//! answer to an earlier state is dropped whole (T10). 2. Either cut: the log and its epoch cache,
-//! then `on_truncated`, and no watermark from that answer (T08). 3. Or append, then
-//! `on_fetch_response` with the facts after the append: the high watermark is never beyond what
-//! this log holds.
+//! ## Becoming leader
 //!
-//! **An ISR change.** The proposal is part of the state from the moment it is returned, so the
-//! high watermark already waits for all who may be in the ISR (H03). The host sends it, and hands the
-//! answer back with the proposal that it answers. A lost answer is handed back as code 7.
+//! On [`RoleChange::Leader`], persist `assign_epoch` in the epoch cache before appending or serving
+//! any request in that epoch (INV-I9).
 //!
-//! Safety invariants are asserted in release builds too: a broken one stops the node before it
-//! acknowledges what it may lose. Input of peers never panics; it is refused with a [`PartitionError`].
+//! ## Produce
+//!
+//! 1. Validate the request with `check_produce`.
+//! 2. Append the batch, assigning its offsets and leader epoch.
+//! 3. Call `on_leader_append` with the log state *after* the append.
+//! 4. Release the lock, then check the delayed operations listed in `wake`.
+//! 5. Respond to acks=all only when `check_enough_replicas` returns a final status or the request
+//!    times out.
+//!
+//! ## Serving a follower's fetch
+//!
+//! 1. Validate the epoch, role and replica with `check_fetch`.
+//! 2. Record the log end offset.
+//! 3. Call `check_fetch_offset`. A diverging fetch ends here and is not progress (T08).
+//! 4. Read up to `last_fetchable_offset`.
+//! 5. Call `on_follower_fetch` with the offset from step 2. It updates the follower's state, may
+//!    propose an ISR expansion and may advance the high watermark. Skip this step when re-reading a
+//!    delayed fetch (F02).
+//! 6. Respond with the high watermark from before step 5; followers learn it one round trip later
+//!    (H01).
+//!
+//! ## Handling a fetch response
+//!
+//! [`truncation::on_fetch_response`] chooses the step and discards stale responses (T10).
+//!
+//! - To truncate, truncate the log and the epoch cache, then call `on_truncated`. Ignore the
+//!   response's watermarks (T08).
+//! - To append, write the records, then call [`PartitionState::on_fetch_response`] with the log
+//!   state after the append, which caps the high watermark.
+//!
+//! ## Changing the ISR
+//!
+//! A proposal is part of the state as soon as it is returned, so the high watermark already waits
+//! for the maximal ISR (H03). Send it to the controller, and pass both the proposal and the
+//! response to `on_alter_partition_response`. Report a lost response as `REQUEST_TIMED_OUT`.
+//!
+//! # Panics
+//!
+//! Safety invariants are asserted in release builds too, so a node stops rather than acknowledge
+//! data it could lose. Invalid input from a peer never panics; it returns a [`PartitionError`].
 
 pub mod bugs;
+mod compat;
 pub mod delayed_fetch;
 pub mod delayed_produce;
 pub mod epoch_cache;
@@ -66,8 +100,11 @@ pub use isr::{
 };
 pub use log_offset::LogOffsetMetadata;
 pub use partition::{
-    AckStatus, BrokerDirectory, BrokerStatus, Effects, FetchIsolation, FetchReader, LogFacts,
+    AckStatus, BrokerMetadata, BrokerStatus, Effects, FetchIsolation, FetchReader, LogFacts,
     PartitionRegistration, PartitionSettings, PartitionState, RoleChange, Wake,
 };
 pub use replica_state::{FollowerFetch, ReplicaState};
 pub use time::{Instant, Now};
+
+#[doc(hidden)]
+pub use crate::compat::partition::*;

@@ -1,13 +1,13 @@
-//! A place in a log: the offset and, when it is known, the segment and the byte where it lies.
+//! An offset together with its physical position in the log, if known.
 //!
-//! The high watermark and every replica's log end are kept in this form, because a parked fetch is
-//! counted in bytes between two of them without reading the log (rules F02, F04).
+//! The high watermark and log end offsets use this form so that a delayed fetch can compute the
+//! bytes between two offsets without reading the log (F02, F04).
 
 use std::fmt;
 
 use protocol::Offset;
 
-/// An offset with the place of its first byte. Message-only when the place is not known.
+/// An offset with its segment and byte position. It is *message-only* if the position is unknown.
 ///
 /// Equality compares all three fields; to compare progress, compare `offset`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -21,7 +21,7 @@ pub struct LogOffsetMetadata {
 }
 
 impl LogOffsetMetadata {
-    /// No offset at all: what a leader knows of a follower that has not fetched yet.
+    /// An unknown offset, used for a follower that has not fetched yet.
     pub const UNKNOWN: LogOffsetMetadata = LogOffsetMetadata::message_only(Offset::NONE);
 
     /// An offset at byte `position` of the segment that starts at `segment_base_offset`.
@@ -29,7 +29,7 @@ impl LogOffsetMetadata {
         Self { offset, segment_base_offset, position }
     }
 
-    /// An offset whose place is not known.
+    /// An offset whose position is unknown.
     pub const fn message_only(offset: Offset) -> Self {
         Self { offset, segment_base_offset: Offset::NONE, position: 0 }
     }
@@ -39,14 +39,14 @@ impl LogOffsetMetadata {
         self.segment_base_offset == Offset::NONE
     }
 
-    /// Whether both places are known and lie in the same segment.
+    /// Whether both positions are known and in the same segment.
     pub fn is_on_same_segment(&self, other: &LogOffsetMetadata) -> bool {
         !self.is_message_only()
             && !other.is_message_only()
             && self.segment_base_offset == other.segment_base_offset
     }
 
-    /// Whether both places are known and this one lies in an older segment than `other`.
+    /// Whether both positions are known and this one is in an older segment than `other`.
     pub fn is_on_older_segment(&self, other: &LogOffsetMetadata) -> bool {
         !self.is_message_only()
             && !other.is_message_only()

@@ -1,13 +1,10 @@
-//! One partition on one node: its role, its epochs, its ISR and its high watermark.
+//! The replication state of one partition on one node: role, epochs, ISR and high watermark.
 //!
-//! The state owns no bytes. The log's facts ([`LogFacts`]) and its epoch cache come as arguments, and
-//! what must be done comes back as [`Effects`]; the host keeps one lock around state and log, so that
-//! the facts are those of the moment. Role changes obey I10: leader and partition epochs never
-//! decrease, and a record that would make them is ignored. See the head of the crate for the order in
-//! which effects are carried out.
+//! The state holds no log data. Callers pass in [`LogFacts`] and the epoch cache under the
+//! partition lock and apply the returned [`Effects`]; the crate docs give the required order.
+//! Metadata that would lower the leader epoch or partition epoch is ignored (INV-I10).
 //!
-//! `leader.rs` has what a leader decides, `isr_change.rs` the ISR's changes, `follower.rs` what a
-//! follower decides, `admission.rs` who may ask what.
+//! The submodules cover the leader role, the follower role, ISR changes and request validation.
 
 mod admission;
 mod effects;
@@ -23,6 +20,9 @@ use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPa
 pub use admission::{AckStatus, FetchIsolation, FetchReader};
 pub use effects::{Effects, HighWatermarkMove, Wake};
 
+#[doc(hidden)]
+pub use crate::compat::partition::*;
+
 use crate::high_watermark::{effective_min_isr, from_checkpoint};
 use crate::isr::{IsrState, LeaderRecoveryState};
 use crate::log_offset::LogOffsetMetadata;
@@ -30,18 +30,18 @@ use crate::replica_state::ReplicaState;
 use crate::time::Instant;
 use crate::trace::{Event, Why};
 
-/// What the rules need to know of the partition's log, read under the same lock.
+/// A snapshot of the log's offsets, read under the partition lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogFacts {
     /// Offset of the first record that may be read.
     pub log_start: Offset,
-    /// The log's end, exclusive, with its place.
+    /// The log end offset (exclusive) and its position.
     pub log_end: LogOffsetMetadata,
-    /// Where the oldest undecided transaction starts.
+    /// The first offset of the oldest transaction that is open or whose marker is not committed.
     pub first_unstable: Option<LogOffsetMetadata>,
 }
 
-/// What the metadata says of a registered broker.
+/// The state of a registered broker in the cluster metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerStatus {
     /// The epoch of its registration.
@@ -52,15 +52,15 @@ pub struct BrokerStatus {
     pub in_controlled_shutdown: bool,
 }
 
-/// The brokers as this node's metadata has them at the moment.
-pub trait BrokerDirectory {
+/// Broker lookups in this node's current metadata.
+pub trait BrokerMetadata {
     /// A broker's status; `None` when it is not registered.
     fn broker(&self, id: NodeId) -> Option<BrokerStatus>;
     /// The epoch of this node's own registration.
     fn local_epoch(&self) -> BrokerEpoch;
 }
 
-/// Configuration that the rules obey.
+/// The configuration that affects replication decisions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionSettings {
     /// `min.insync.replicas` of the topic.
@@ -81,7 +81,7 @@ impl Default for PartitionSettings {
 pub struct PartitionRegistration {
     /// The leader; [`NodeId::NONE`] when there is none.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition's epoch.
     pub partition_epoch: PartitionEpoch,
@@ -95,27 +95,28 @@ pub struct PartitionRegistration {
     pub leader_recovery_state: LeaderRecoveryState,
 }
 
-/// What a record about the partition did to this node's role.
+/// The effect of a metadata update on this node's role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RoleChange {
-    /// The record is older than what this node has: ignored.
+    /// The update is older than the local state and was ignored.
     Stale,
-    /// This node leads.
+    /// This node is the leader.
     Leader {
-        /// It did not lead before: fetching must stop.
+        /// The node was not the leader before, so its fetcher must stop.
         newly: bool,
-        /// The leader epoch grew: its start must be in the epoch cache before any answer.
+        /// The leader epoch increased. Its start offset must be in the epoch cache before any
+        /// request is served.
         new_epoch: bool,
     },
-    /// This node follows.
+    /// This node is a follower.
     Follower {
-        /// Fetching must be stopped and started anew under the new epoch, even when the leader is the
-        /// same node (T07). Without a leader it must only be stopped.
+        /// The fetcher must restart with the new epoch, even if the leader is unchanged (T07). If
+        /// there is no leader, it only stops.
         restart_fetcher: bool,
     },
-    /// This node is no replica any more; the host stops fetching and removes the log.
+    /// This node is no longer a replica. The host stops fetching and removes the log.
     NotReplica,
-    /// The log directory is offline: epochs are noted, nothing else happens.
+    /// The log directory is offline. The metadata is recorded but has no other effect.
     Offline,
 }
 
@@ -128,15 +129,15 @@ enum Role {
 
 #[derive(Clone, Debug)]
 struct LeaderState {
-    /// The log's end when this epoch began (H05, H02).
+    /// The log end offset when this epoch began (H05, H02).
     epoch_start: Offset,
-    /// The epoch since which this node has led without a break.
+    /// The first epoch of this node's uninterrupted leadership.
     leading_since: LeaderEpoch,
     isr: IsrState,
     followers: BTreeMap<NodeId, ReplicaState>,
 }
 
-/// One partition on one node.
+/// The replication state of one partition on one node.
 #[derive(Clone, Debug)]
 pub struct PartitionState {
     node: NodeId,
@@ -152,8 +153,8 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
-    /// A partition whose log was just opened, before any record about it: a follower of nobody. The
-    /// high watermark starts at `checkpoint`, or 0 without one, brought into the log (H12).
+    /// Creates the state for a newly opened log, as a follower with no leader. The high watermark
+    /// starts at `checkpoint` (0 if missing), clamped to the log's range (H12).
     pub fn new(
         node: NodeId,
         topic_partition: TopicPartition,
@@ -176,13 +177,13 @@ impl PartitionState {
         }
     }
 
-    /// Takes over a record about the partition, or ignores an older one (I10). The effects of a new
-    /// leader start with its epoch's entry; those of a follower wake whatever waits.
+    /// Applies a metadata update unless it is stale (INV-I10). A new leader's effects include its
+    /// epoch cache entry; a new follower's effects wake all delayed operations.
     pub fn on_metadata_change(
         &mut self,
         registration: &PartitionRegistration,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> (RoleChange, Effects) {
         if registration.partition_epoch < self.partition_epoch
@@ -191,7 +192,7 @@ impl PartitionState {
             return (RoleChange::Stale, Effects::default());
         }
         if matches!(self.role, Role::Offline) {
-            self.note(registration);
+            self.apply_registration(registration);
             return (RoleChange::Offline, Effects::default());
         }
         if !registration.replicas.contains(&self.node) {
@@ -205,7 +206,7 @@ impl PartitionState {
         }
     }
 
-    /// The log directory failed (C08): every request is refused with 56 from now on.
+    /// Handles a log directory failure (C08). All later requests fail with `KAFKA_STORAGE_ERROR`.
     pub fn mark_offline(&mut self) -> Effects {
         self.role = Role::Offline;
         Effects {
@@ -219,12 +220,12 @@ impl PartitionState {
         }
     }
 
-    /// Takes over changed configuration. The caller then evaluates the high watermark anew.
+    /// Applies a configuration change. The caller must then re-evaluate the high watermark.
     pub fn set_settings(&mut self, settings: PartitionSettings) {
         self.settings = settings;
     }
 
-    fn note(&mut self, registration: &PartitionRegistration) {
+    fn apply_registration(&mut self, registration: &PartitionRegistration) {
         self.leader = registration.leader;
         self.leader_epoch = registration.leader_epoch;
         self.partition_epoch = registration.partition_epoch;
@@ -242,12 +243,12 @@ impl PartitionState {
         &self.topic_partition
     }
 
-    /// The configuration in force.
+    /// The active configuration.
     pub fn settings(&self) -> PartitionSettings {
         self.settings
     }
 
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
@@ -262,12 +263,12 @@ impl PartitionState {
         self.leader
     }
 
-    /// The leader epoch; [`LeaderEpoch::NONE`] before the first record.
+    /// The leader epoch; [`LeaderEpoch::NONE`] before the first metadata update.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// The partition epoch; -1 before the first record.
+    /// The partition epoch; -1 before the first metadata update.
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
@@ -277,20 +278,20 @@ impl PartitionState {
         &self.replicas
     }
 
-    /// The high watermark: all below it is committed as far as this node knows.
+    /// The local high watermark. All records below it are committed.
     pub fn high_watermark(&self) -> LogOffsetMetadata {
         self.high_watermark
     }
 
-    /// Replaces a message-only high watermark by the same offset with its place, which only the log
-    /// can find. Ignored when the watermark has moved on meanwhile.
-    pub fn place_high_watermark(&mut self, place: LogOffsetMetadata) {
-        if place.offset == self.high_watermark.offset && self.high_watermark.is_message_only() {
-            self.high_watermark = place;
+    /// Adds the physical position, which only the log can look up, to a message-only high
+    /// watermark. Does nothing if the high watermark has moved in the meantime.
+    pub fn set_high_watermark_position(&mut self, position: LogOffsetMetadata) {
+        if position.offset == self.high_watermark.offset && self.high_watermark.is_message_only() {
+            self.high_watermark = position;
         }
     }
 
-    /// Where this leader's epoch started; `None` on a follower.
+    /// The start offset of the current leader epoch; `None` on a follower.
     pub fn leader_epoch_start(&self) -> Option<Offset> {
         self.leader_state().map(|leader| leader.epoch_start)
     }
@@ -300,19 +301,19 @@ impl PartitionState {
         self.leader_state().map(|leader| &leader.isr)
     }
 
-    /// What the leader knows of `replica`; `None` on a follower or for a stranger.
+    /// The leader's state for `replica`; `None` on a follower or for an unknown replica.
     pub fn follower(&self, replica: NodeId) -> Option<&ReplicaState> {
         self.leader_state().and_then(|leader| leader.followers.get(&replica))
     }
 
-    /// What the leader knows of every follower, by id; empty on a follower.
+    /// The leader's state for each follower, ordered by id; empty on a follower.
     pub fn followers(&self) -> impl Iterator<Item = (NodeId, &ReplicaState)> {
         self.leader_state()
             .into_iter()
             .flat_map(|leader| leader.followers.iter().map(|(id, state)| (*id, state)))
     }
 
-    /// min.insync.replicas, but never more than there are replicas (H06).
+    /// `min.insync.replicas`, capped at the number of replicas (H06).
     pub fn effective_min_isr(&self) -> usize {
         effective_min_isr(self.settings.min_insync_replicas, self.replicas.len())
     }
@@ -327,7 +328,8 @@ impl PartitionState {
         self.isr().is_some_and(|isr| isr.effective().len() == self.effective_min_isr())
     }
 
-    /// Whether the ISR lacks replicas; those being added do not count (C07). False on a follower.
+    /// Whether the ISR is smaller than the replica set, excluding replicas that a reassignment is
+    /// adding (C07). False on a follower.
     pub fn is_under_replicated(&self) -> bool {
         let wanted = self.replicas.iter().filter(|id| !self.adding_replicas.contains(id)).count();
         self.isr().is_some_and(|isr| isr.effective().len() < wanted)

@@ -1,5 +1,4 @@
-//! Which replica a consumer should read from (KIP-392, K01): one in its own rack that has the offset,
-//! the most caught up first. A pure choice among views.
+//! Rack-aware selection of a consumer's preferred read replica (K01, KIP-392).
 
 use std::time::Duration;
 
@@ -16,13 +15,13 @@ pub struct ReplicaView {
     pub log_start: Offset,
     /// Its log end, as the leader knows it.
     pub log_end: Offset,
-    /// How long ago it was caught up.
+    /// The time since it was last caught up.
     pub since_caught_up: Duration,
 }
 
-/// The replica to redirect to; `None` when the leader itself is the choice: no rack given, nobody in
-/// that rack has the offset, or the leader is in it. Ties of the log end go to the one caught up
-/// later, then to the greater id.
+/// Selects the replica in the client's rack that has `fetch_offset` and the highest log end offset.
+/// Ties go to the most recently caught up, then to the higher id. Returns `None` if the client
+/// should stay with the leader: it has no rack, no replica qualifies, or the leader qualifies.
 pub fn select_preferred_replica(
     candidates: &[ReplicaView],
     leader: NodeId,
@@ -65,7 +64,7 @@ mod tests {
         let choose =
             |rack, offset| select_preferred_replica(&views, NodeId(1), rack, Offset(offset));
         assert_eq!(choose("b", 10), Some(NodeId(3)));
-        assert_eq!(choose("b", 19), None, "nobody in the rack has the offset");
+        assert_eq!(choose("b", 19), None, "no replica in the rack has the offset");
         assert_eq!(choose("a", 10), None, "the leader is in the rack");
         assert_eq!(choose("c", 10), None);
         assert_eq!(choose("", 10), None);

@@ -1,36 +1,43 @@
-//! The idempotent and transactional producers of one partition: which batch may be appended, which
-//! one is a repeat, which transactions are open (rules X01, X02, X03, X05; KIP-98, KIP-360).
+//! Per-partition state of idempotent and transactional producers: sequence validation, duplicate
+//! detection and open transactions (X01, X02, X03, X05; KIP-98, KIP-360).
 //!
-//! The order is check, append, update: [`ProducerStateManager::check_append`] only reads, the log is
-//! written, then [`ProducerStateManager::update`] follows. Recovery and followers skip the check and
-//! only update, so that every replica derives the same state from the same log (X05).
+//! A leader calls the read-only [`ProducerStateManager::check_append`], writes the log and then
+//! calls [`ProducerStateManager::update`]. Followers and recovery only update, so every replica
+//! derives the same state from the same log (X05).
 //!
-//! Invariants: the state is a function of the log below [`ProducerStateManager::map_end_offset`];
-//! `ongoing` holds exactly the open transactions of the entries; a completed transaction stays in
-//! `unreplicated` until the high watermark has passed its marker, so the last stable offset never
-//! moves on a marker that only the leader has (X03).
+//! Invariants:
+//! - The state is a function of the log below [`ProducerStateManager::map_end_offset`].
+//! - `ongoing` contains exactly the open transactions of the entries.
+//! - A completed transaction stays in `unreplicated` until the high watermark passes its marker, so
+//!   an uncommitted marker never advances the last stable offset (X03).
 
 mod entry;
 pub mod sequence;
 pub mod snapshot;
+mod validation;
 
 pub use entry::{BatchMetadata, ProducerStateEntry, REMEMBERED_BATCHES};
 pub use snapshot::SnapshotError;
+pub use validation::ProducerStateError;
+
+#[doc(hidden)]
+pub use crate::compat::producer_state::*;
 
 use crate::bugs::{self, Bug};
 use protocol::types::{Offset, ProducerEpoch, ProducerId};
 use sequence::NO_SEQUENCE;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use validation::{check_coordinator, check_epoch, check_sequence, check_transaction};
 
-/// Who asks for the append; decides how strict the check is.
+/// The source of an append, which determines how it is validated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendOrigin {
-    /// A client's Produce: epoch and sequence are checked, repeats are recognised.
+    /// A Produce request: the epoch and sequence are checked, and duplicates are detected.
     Client,
     /// A group or transaction coordinator of this cluster: only the epoch is checked.
     Coordinator,
-    /// The leader's bytes on a follower, or recovery: nothing is refused (X05).
+    /// Replication or recovery: no batch is rejected (X05).
     Replication,
 }
 
@@ -43,7 +50,7 @@ pub struct EndTransactionMarker {
     pub is_abort: bool,
 }
 
-/// What a batch holds, as far as producer state cares.
+/// The contents of a batch that affect producer state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BatchKind {
     /// Records of a producer.
@@ -53,18 +60,18 @@ pub enum BatchKind {
         /// Whether the batch belongs to a transaction.
         is_transactional: bool,
     },
-    /// A control batch. `None` when compaction removed its marker: nothing to learn from it.
+    /// A control batch. `None` if compaction removed its marker, in which case it has no effect.
     Control(Option<EndTransactionMarker>),
 }
 
-/// A batch with a producer id, reduced to what this module decides on.
+/// The header fields of a batch that has a producer id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerBatch {
     /// The producer; must not be [`ProducerId::NONE`].
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
-    /// Offset of the first record. Not looked at by the check, which runs before offsets are assigned.
+    /// Offset of the first record. Validation ignores it, because offsets are assigned afterwards.
     pub base_offset: Offset,
     /// Offset of the last record minus that of the first.
     pub last_offset_delta: i32,
@@ -81,74 +88,14 @@ impl ProducerBatch {
     }
 }
 
-/// What to do with a batch that passed the check.
+/// The result of successful validation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendCheck {
-    /// Append it.
+    /// The batch is new and should be appended.
     Append,
-    /// It is one of the last five batches again: answer as for that one, append nothing (X01).
+    /// The batch duplicates one of the last five. Return the original result without appending
+    /// (X01).
     Duplicate(BatchMetadata),
-}
-
-/// Why a batch is refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ProducerStateError {
-    /// Error 45: a gap, an old repeat, or a new epoch that does not start at 0.
-    #[error(
-        "producer {producer_id} epoch {producer_epoch}: sequence {sequence} does not follow {last_sequence}"
-    )]
-    OutOfOrderSequence {
-        /// The producer.
-        producer_id: ProducerId,
-        /// The batch's epoch.
-        producer_epoch: ProducerEpoch,
-        /// The batch's first sequence.
-        sequence: i32,
-        /// The last sequence known, -1 for none.
-        last_sequence: i32,
-    },
-    /// Error 47: an epoch lower than the one known.
-    #[error("producer {producer_id}: epoch {producer_epoch} is fenced by {current_epoch}")]
-    InvalidProducerEpoch {
-        /// The producer.
-        producer_id: ProducerId,
-        /// The batch's epoch.
-        producer_epoch: ProducerEpoch,
-        /// The epoch known.
-        current_epoch: ProducerEpoch,
-    },
-    /// Error 48: a batch outside any transaction while the producer has one open.
-    #[error("producer {producer_id}: a plain batch inside the transaction begun at {first_offset}")]
-    InvalidTransactionState {
-        /// The producer.
-        producer_id: ProducerId,
-        /// Where its transaction began.
-        first_offset: Offset,
-    },
-    /// Error 52: a marker from a coordinator that has been replaced.
-    #[error(
-        "producer {producer_id}: coordinator epoch {coordinator_epoch} is fenced by {current_epoch}"
-    )]
-    TransactionCoordinatorFenced {
-        /// The producer.
-        producer_id: ProducerId,
-        /// The marker's coordinator epoch.
-        coordinator_epoch: i32,
-        /// The coordinator epoch known.
-        current_epoch: i32,
-    },
-}
-
-impl ProducerStateError {
-    /// Kafka's error code for the answer.
-    pub fn code(&self) -> i16 {
-        match self {
-            ProducerStateError::OutOfOrderSequence { .. } => 45,
-            ProducerStateError::InvalidProducerEpoch { .. } => 47,
-            ProducerStateError::InvalidTransactionState { .. } => 48,
-            ProducerStateError::TransactionCoordinatorFenced { .. } => 52,
-        }
-    }
 }
 
 /// A transaction that a marker has just ended.
@@ -160,7 +107,7 @@ pub struct CompletedTransaction {
     pub first_offset: Offset,
     /// Offset of the marker.
     pub last_offset: Offset,
-    /// Whether it was aborted: only then it goes to the transaction index.
+    /// Whether it was aborted. Only aborted transactions enter the transaction index.
     pub is_aborted: bool,
     /// The last stable offset once this marker is replicated; the index entry carries it.
     pub last_stable_offset: Offset,
@@ -171,7 +118,7 @@ pub struct CompletedTransaction {
 pub struct ActiveProducer {
     /// The producer.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
     /// Last sequence number, -1 for none.
     pub last_sequence: i32,
@@ -194,10 +141,10 @@ pub struct ProducerStateManager {
     producers: BTreeMap<ProducerId, ProducerStateEntry>,
     /// Open transactions by their first offset.
     ongoing: BTreeMap<Offset, OngoingTransaction>,
-    /// Ended transactions whose marker is not below the high watermark: first offset to marker offset.
+    /// Completed transactions whose marker is not committed, as first offset to marker offset.
     unreplicated: BTreeMap<Offset, Offset>,
     map_end_offset: Offset,
-    last_snapshot_offset: Offset,
+    pub(crate) last_snapshot_offset: Offset,
     expiration: Duration,
 }
 
@@ -214,10 +161,10 @@ impl ProducerStateManager {
         }
     }
 
-    /// Decides on a batch before it is appended.
+    /// Validates a batch before it is appended.
     ///
     /// # Errors
-    /// See [`ProducerStateError`]; never for [`AppendOrigin::Replication`].
+    /// See [`ProducerStateError`]. [`AppendOrigin::Replication`] never fails.
     pub fn check_append(
         &self,
         batch: &ProducerBatch,
@@ -254,12 +201,13 @@ impl ProducerStateManager {
         }
     }
 
-    /// Decides on a marker whose producer's epoch was raised for it (transaction version 2): in the epoch of
-    /// an open transaction it is a late one, of the transaction before (KIP-1228).
+    /// Validates a transaction version 2 marker, which must bump the producer epoch. One that does
+    /// not exceed the open transaction's epoch is a late marker of an earlier transaction
+    /// (KIP-1228).
     ///
     /// # Errors
-    /// InvalidProducerEpoch.
-    pub fn check_raised_marker(
+    /// Returns [`ProducerStateError::InvalidProducerEpoch`] for a late marker.
+    pub fn check_epoch_bump_marker(
         &self,
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
@@ -277,10 +225,11 @@ impl ProducerStateManager {
         Ok(())
     }
 
-    /// Learns an appended (or recovered, or replicated) batch, whatever it holds. Returns the
-    /// transaction that it ended, if it ended one; an aborted one belongs into the transaction index.
+    /// Applies an appended, recovered or replicated batch without validation, and advances
+    /// [`Self::map_end_offset`] past it.
     ///
-    /// Moves [`Self::map_end_offset`] behind the batch.
+    /// Returns the transaction that the batch completed, if any. The caller adds an aborted one to
+    /// the transaction index.
     pub fn update(&mut self, batch: &ProducerBatch) -> Option<CompletedTransaction> {
         self.map_end_offset = batch.last_offset().next();
         match batch.kind {
@@ -322,7 +271,7 @@ impl ProducerStateManager {
         entry.adopt_epoch(batch.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp_ms = batch.max_timestamp_ms;
-        // A marker without records before it moves nothing and is not worth an index entry.
+        // An empty transaction does not affect the last stable offset and needs no index entry.
         let first_offset = entry.current_transaction_first_offset.take()?;
         self.ongoing.remove(&first_offset);
         if !bugs::is_on(Bug::StableBeforeMarkerIsCommitted) {
@@ -339,8 +288,8 @@ impl ProducerStateManager {
         })
     }
 
-    /// The first offset that is not stable: of an open transaction, or of an ended one whose marker
-    /// may still be lost. Not bounded by the high watermark; see [`last_stable_offset`].
+    /// The first offset of the oldest transaction that is open or whose marker could still be lost.
+    /// It can exceed the high watermark; see [`crate::high_watermark::last_stable_offset`].
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let open = self.ongoing.keys().next().copied();
         let unreplicated = self.unreplicated.keys().next().copied();
@@ -350,44 +299,48 @@ impl ProducerStateManager {
         }
     }
 
-    /// The high watermark moved: markers below it are safe (X03).
+    /// Marks transactions as stable once their markers are below the high watermark (X03).
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// The log start moved (retention, DeleteRecords). Producers stay until they expire: their last
-    /// sequence is still true. Ended transactions below are of no interest any more.
+    /// Drops completed transactions below a new log start offset. Producers are kept until they
+    /// expire, because their last sequence numbers remain valid.
     pub fn on_log_start(&mut self, log_start_offset: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= log_start_offset);
         self.map_end_offset = self.map_end_offset.max(log_start_offset);
         self.last_snapshot_offset = self.last_snapshot_offset.max(log_start_offset);
     }
 
-    /// The log was cut at `log_end_offset`, below what is known: starts over from `snapshot`, the
-    /// newest one at or below the cut, or from nothing. The caller then feeds the log between the
-    /// returned offset and the cut to [`Self::update`] (X02).
+    /// Returns whether the state is still valid after a truncation or restart, which is the case if
+    /// it ends at `log_end_offset`. If so, the log start offset is applied; otherwise the caller
+    /// must [`reload`](Self::reload) it.
+    pub fn retain_if_current(&mut self, log_start_offset: Offset, log_end_offset: Offset) -> bool {
+        let is_current = self.map_end_offset == log_end_offset;
+        if is_current {
+            self.on_log_start(log_start_offset);
+        }
+        is_current
+    }
+
+    /// Resets the state to `snapshot`, or to an empty state at `start_offset`, so that truncated
+    /// batches are forgotten (X02). The snapshot must not be above the log end offset.
     ///
-    /// Nothing happens when the state already ends at `log_end_offset`; that offset is returned then.
-    pub fn truncate_and_reload(
+    /// Returns the offset from which the caller must replay the log through [`Self::update`].
+    pub fn reload(
         &mut self,
-        log_start_offset: Offset,
-        log_end_offset: Offset,
+        start_offset: Offset,
         snapshot: Option<(Offset, Vec<ProducerStateEntry>)>,
         wall_clock_ms: i64,
     ) -> Offset {
-        if self.map_end_offset == log_end_offset {
-            self.on_log_start(log_start_offset);
-            return log_end_offset;
-        }
-        self.clear(log_start_offset);
+        self.clear(start_offset);
         if let Some((offset, entries)) = snapshot {
-            debug_assert!(offset <= log_end_offset, "snapshot {offset} above {log_end_offset}");
             self.load(offset, entries, wall_clock_ms);
         }
         self.map_end_offset
     }
 
-    /// Forgets everything; the state then ends at `start_offset`. For a log that was emptied.
+    /// Resets to an empty state that ends at `start_offset`, as after a full truncation.
     pub fn clear(&mut self, start_offset: Offset) {
         self.producers.clear();
         self.ongoing.clear();
@@ -396,7 +349,7 @@ impl ProducerStateManager {
         self.last_snapshot_offset = start_offset;
     }
 
-    /// Takes the entries of a snapshot that was written at `offset`, but for those that expired.
+    /// Loads the unexpired entries of a snapshot taken at `offset`.
     pub fn load(&mut self, offset: Offset, entries: Vec<ProducerStateEntry>, wall_clock_ms: i64) {
         for entry in entries {
             if self.is_expired(&entry, wall_clock_ms) {
@@ -411,34 +364,28 @@ impl ProducerStateManager {
         self.last_snapshot_offset = offset;
     }
 
-    /// The offset up to which the log has been learnt, exclusive.
+    /// The exclusive offset up to which the log has been applied.
     pub fn map_end_offset(&self) -> Offset {
         self.map_end_offset
     }
 
-    /// The log grew by batches without a producer id up to `offset`, exclusive.
+    /// Advances the state to `offset`, past batches that have no producer id.
     pub fn set_map_end_offset(&mut self, offset: Offset) {
         self.map_end_offset = offset;
     }
 
-    /// Where a snapshot is worth writing now, if the state moved since the last one: its file is
-    /// named by this offset.
-    pub fn snapshot_due(&self) -> Option<Offset> {
-        (self.map_end_offset > self.last_snapshot_offset).then_some(self.map_end_offset)
-    }
-
-    /// The bytes of a snapshot file for the state as it is, producers in the order of their ids.
+    /// Encodes the current state as a snapshot file, ordered by producer id.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         snapshot::encode(self.producers.values())
     }
 
-    /// The snapshot named by `offset` is on disk.
+    /// Records that a snapshot was written at `offset`.
     pub fn on_snapshot_written(&mut self, offset: Offset) {
         self.last_snapshot_offset = offset;
     }
 
-    /// Forgets producers that were idle for `producer.id.expiration.ms` and have no open
-    /// transaction. Returns how many.
+    /// Removes producers that have no open transaction and have been idle for
+    /// `producer.id.expiration.ms`. Returns the number removed.
     pub fn remove_expired(&mut self, wall_clock_ms: i64) -> usize {
         let before = self.producers.len();
         let expiration = self.expiration;
@@ -455,12 +402,12 @@ impl ProducerStateManager {
         self.expiration = expiration;
     }
 
-    /// What is known of a producer.
+    /// The state of one producer.
     pub fn entry(&self, producer_id: ProducerId) -> Option<&ProducerStateEntry> {
         self.producers.get(&producer_id)
     }
 
-    /// How many producers are known.
+    /// The number of known producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
@@ -475,8 +422,8 @@ impl ProducerStateManager {
         self.ongoing.iter().map(|(first_offset, open)| (*first_offset, open.producer_id))
     }
 
-    /// Whether some transaction has been open without a write for longer than `limit`, by the wall
-    /// clock; such a one is hanging.
+    /// Whether any transaction appears to hang: it is open and has had no write for longer than
+    /// `limit` of wall-clock time.
     pub fn has_late_transaction(&self, limit: Duration, wall_clock_ms: i64) -> bool {
         let limit_ms = i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
         self.ongoing.values().any(|open| {
@@ -502,91 +449,8 @@ impl ProducerStateManager {
     }
 }
 
-/// The last stable offset (X03): the first unstable one, but never above the high watermark nor
-/// below the log start. Where DeleteRecords put the log start inside an open transaction's batch,
-/// the log start is the answer.
-pub fn last_stable_offset(
-    first_unstable_offset: Option<Offset>,
-    high_watermark: Offset,
-    log_start_offset: Offset,
-) -> Offset {
-    match first_unstable_offset {
-        Some(unstable) if unstable < high_watermark => unstable.max(log_start_offset),
-        _ => high_watermark,
-    }
-}
-
 fn has_expired(expiration: Duration, entry: &ProducerStateEntry, wall_clock_ms: i64) -> bool {
     let expiration_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
     entry.current_transaction_first_offset.is_none()
         && wall_clock_ms.saturating_sub(entry.last_timestamp_ms) >= expiration_ms
-}
-
-fn check_epoch(
-    entry: &ProducerStateEntry,
-    batch: &ProducerBatch,
-) -> Result<(), ProducerStateError> {
-    if batch.producer_epoch < entry.producer_epoch {
-        return Err(ProducerStateError::InvalidProducerEpoch {
-            producer_id: batch.producer_id,
-            producer_epoch: batch.producer_epoch,
-            current_epoch: entry.producer_epoch,
-        });
-    }
-    Ok(())
-}
-
-fn check_sequence(
-    entry: &ProducerStateEntry,
-    batch: &ProducerBatch,
-    base_sequence: i32,
-) -> Result<(), ProducerStateError> {
-    let (last_sequence, in_order) = if batch.producer_epoch == entry.producer_epoch {
-        let last = entry.last_sequence();
-        (last, sequence::follows(last, base_sequence))
-    } else {
-        // A new epoch starts over. Without an old epoch nothing is known: any sequence will do.
-        let fresh = entry.producer_epoch == ProducerEpoch::NONE;
-        (NO_SEQUENCE, fresh || base_sequence == 0)
-    };
-    if in_order {
-        return Ok(());
-    }
-    Err(ProducerStateError::OutOfOrderSequence {
-        producer_id: batch.producer_id,
-        producer_epoch: batch.producer_epoch,
-        sequence: base_sequence,
-        last_sequence,
-    })
-}
-
-fn check_transaction(
-    entry: &ProducerStateEntry,
-    batch: &ProducerBatch,
-    is_transactional: bool,
-) -> Result<AppendCheck, ProducerStateError> {
-    match entry.current_transaction_first_offset {
-        Some(first_offset) if !is_transactional => {
-            Err(ProducerStateError::InvalidTransactionState {
-                producer_id: batch.producer_id,
-                first_offset,
-            })
-        }
-        _ => Ok(AppendCheck::Append),
-    }
-}
-
-fn check_coordinator(
-    entry: &ProducerStateEntry,
-    batch: &ProducerBatch,
-    marker: &EndTransactionMarker,
-) -> Result<AppendCheck, ProducerStateError> {
-    if entry.coordinator_epoch > marker.coordinator_epoch {
-        return Err(ProducerStateError::TransactionCoordinatorFenced {
-            producer_id: batch.producer_id,
-            coordinator_epoch: marker.coordinator_epoch,
-            current_epoch: entry.coordinator_epoch,
-        });
-    }
-    Ok(AppendCheck::Append)
 }

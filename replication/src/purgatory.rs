@@ -1,27 +1,24 @@
-//! Requests that wait for a condition, a deadline or the end of their connection (rules F02, F04, P05).
+//! Delayed requests that wait for a condition, a deadline or cancellation (F02, F04, P05).
 //!
-//! An operation is watched under every key whose change may satisfy it. Whoever changes something
-//! under a key calls [`Purgatory::check`] afterwards, and gets back the operations that are now
-//! satisfied; completing them is the caller's business, outside every lock. So the path is:
-//! append, release the partition, check its key, complete what comes back.
+//! An operation is watched under every key that can satisfy it. After changing a partition, the
+//! host releases the partition lock, calls [`Purgatory::check`] with its key and completes the
+//! returned operations with no lock held.
 //!
 //! Invariants:
-//! - an operation leaves the purgatory exactly once: by check, deadline, cancel or drain, whichever
-//!   takes it first;
-//! - no change is missed: the condition is evaluated again after the operation is registered, so a
-//!   change between the first look and the registration is seen by one of the two sides;
-//! - no purgatory lock is held while a condition is evaluated, except the operation's own.
+//! - An operation leaves exactly once: by check, expiry, cancellation or drain.
+//! - No change is missed. The condition is evaluated again after registration, so either that
+//!   evaluation or the writer's check sees a concurrent change.
+//! - Only the operation's own lock is held while its condition is evaluated.
 //!
-//! The order of locks is: the operation's own, then whatever its condition locks (a partition).
-//! Therefore nobody may call in here while holding a partition's lock.
+//! The operation's lock is taken before any lock that its condition takes, so callers must not hold
+//! a partition lock.
 //!
-//! An operation may be watched standing: when its time is up, its place under its keys stays for the next one that
-//! waits for the same, until the [`StandingWatch`] that stands for it is dropped. What is kept there meanwhile is
-//! dropped by the first change under a key: whoever kept it may not outlive what it speaks of.
+//! A [`StandingWatch`] keeps an expired operation's registration so that the next operation on the
+//! same keys can reuse it. State cached in the watch is dropped on the first change under any of
+//! its keys, so it cannot outlive the partitions it describes.
 //!
-//! Completed operations stay listed under their other keys until those are checked, grow, or are swept;
-//! such a leftover is an empty shell. With one thread everything happens in one order that depends on the
-//! calls alone.
+//! A completed operation leaves empty entries under its other keys until those lists are checked,
+//! grow or are swept. On a single thread, behaviour depends only on the order of calls.
 
 use crate::time::Instant;
 use crate::timer::{Timer, TimerKey};
@@ -31,70 +28,73 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+#[doc(hidden)]
+pub use crate::compat::purgatory::*;
+
 const SHARDS: usize = 64;
 
-/// A list this short is not cleaned when it grows.
-const FIRST_CLEANING: usize = 16;
+/// The minimum list length at which adding a watcher purges completed entries.
+const MIN_PURGE_LEN: usize = 16;
 
-/// Sweep leftovers once so many operations were completed since the last sweep.
+/// The number of completions that triggers a sweep of all watch lists.
 const SWEEP_AFTER: usize = 1000;
 
-/// What made an operation's condition be looked at.
+/// The reason an operation's condition is being evaluated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trigger<'a, K> {
-    /// It is being registered: look at everything.
+    /// The operation is being registered and must check all its keys.
     Registration,
-    /// Something changed under this key. An operation that one key can satisfy may look at it alone.
+    /// This key changed. The operation may limit its check to that key.
     Key(&'a K),
 }
 
-/// A request that waits.
+/// A request that can wait in a [`Purgatory`].
 pub trait DelayedOperation: Send {
-    /// What changes are announced under; a partition, usually.
+    /// The key under which changes are reported, usually a partition.
     type Key: Ord + Hash + Clone + Send;
 
-    /// Whether the wait is over. May lock partitions. Must not call into the purgatory, nor change
-    /// anything that others see: it may be called again.
+    /// Whether the operation can complete. May lock partitions. It is called repeatedly, and must
+    /// not call into the purgatory or have externally visible effects.
     fn is_satisfied(&self, trigger: Trigger<'_, Self::Key>) -> bool;
 }
 
-/// A watched operation's shell: the operation until somebody takes it, its place in the timer.
+/// A registration shared by the watch lists and the timer. It is empty once its operation is taken.
 #[derive(Debug)]
 struct Watched<O> {
     operation: Mutex<Option<O>>,
     timer_key: Mutex<Option<TimerKey>>,
-    /// Its place is kept though it be empty.
-    stands: AtomicBool,
-    /// What is kept at an empty place for the next operation.
-    kept: Mutex<Option<Kept>>,
-    /// Grows with each operation at this place.
+    /// Whether the registration is kept even while empty.
+    is_standing: AtomicBool,
+    /// State cached for the next operation while the registration is empty.
+    cached_state: Mutex<Option<CachedState>>,
+    /// Incremented each time the registration is reused.
     generation: AtomicU64,
 }
 
-/// What may be kept at a place.
-pub type Kept = Box<dyn Any + Send>;
+/// Opaque host state cached in a [`StandingWatch`].
+pub type CachedState = Box<dyn Any + Send>;
 
 impl<O> Watched<O> {
     fn take(&self) -> Option<O> {
         lock(&self.operation).take()
     }
 
-    fn take_kept(&self) -> Option<Kept> {
-        lock(&self.kept).take()
+    fn take_cached_state(&self) -> Option<CachedState> {
+        lock(&self.cached_state).take()
     }
 
-    fn is_gone(&self) -> bool {
-        // Somebody evaluating it right now holds the lock: then it is not gone yet.
-        !self.stands.load(Ordering::Acquire)
+    fn is_purgeable(&self) -> bool {
+        // If the lock is held, the operation is being evaluated and may still be waiting.
+        !self.is_standing.load(Ordering::Acquire)
             && self.operation.try_lock().is_ok_and(|operation| operation.is_none())
     }
 }
 
-/// Names a parked operation, to cancel it. Keeps no more than the empty shell alive.
+/// A handle for cancelling a delayed operation. It does not keep a completed operation alive.
 #[derive(Debug)]
 pub struct WatchHandle<O> {
     watched: Arc<Watched<O>>,
-    /// The place may be another operation's by now.
+    /// Detects that another operation has reused the registration.
     generation: u64,
 }
 
@@ -104,83 +104,83 @@ impl<O> Clone for WatchHandle<O> {
     }
 }
 
-/// The place of an operation whose time was up, for the next one that waits for the same.
+/// The registration of an expired operation, reusable by the next operation on the same keys.
 #[derive(Debug)]
 pub struct StandingWatch<O>(Option<Arc<Watched<O>>>);
 
 impl<O> StandingWatch<O> {
-    /// Keeps something for the next operation, until something changes under a key.
-    pub fn keep(&self, kept: Kept) {
+    /// Caches state for the next operation until a watched key changes.
+    pub fn cache_state(&self, cached_state: CachedState) {
         if let Some(watched) = &self.0 {
-            *lock(&watched.kept) = Some(kept);
+            *lock(&watched.cached_state) = Some(cached_state);
         }
     }
 
-    /// Takes out what was kept, if nothing changed since.
-    pub fn take_kept(&self) -> Option<Kept> {
-        self.0.as_ref()?.take_kept()
+    /// Takes the cached state, if no watched key has changed.
+    pub fn take_cached_state(&self) -> Option<CachedState> {
+        self.0.as_ref()?.take_cached_state()
     }
 }
 
 impl<O> Drop for StandingWatch<O> {
     fn drop(&mut self) {
         if let Some(watched) = &self.0 {
-            watched.stands.store(false, Ordering::Release);
-            drop(watched.take_kept());
+            watched.is_standing.store(false, Ordering::Release);
+            drop(watched.take_cached_state());
         }
     }
 }
 
-/// An operation whose time was up.
+/// An operation that reached its deadline.
 #[derive(Debug)]
 pub struct Expired<O> {
     /// The operation.
     pub operation: O,
-    /// Its place, if it was watched standing.
+    /// Its registration, if it was made with [`Purgatory::watch_standing`].
     pub standing: Option<StandingWatch<O>>,
 }
 
 impl<O> WatchHandle<O> {
-    /// How many know the place, this handle among them; for tests of what is left behind.
+    /// The registration's reference count, including this handle. Used by leak tests.
     pub fn holders(&self) -> usize {
         Arc::strong_count(&self.watched)
     }
 }
 
-/// What became of an operation handed to [`Purgatory::watch`].
+/// The result of [`Purgatory::watch`].
 #[derive(Debug)]
 pub enum Watch<O> {
-    /// Its condition holds already: complete it now.
+    /// The condition already holds; the caller completes the operation.
     Satisfied(O),
-    /// It waits. (Or another thread has satisfied it meanwhile and completes it.)
+    /// The operation was registered. Another thread may already be completing it.
     Parked(WatchHandle<O>),
 }
 
-/// What waits under one key, in the order in which it came.
+/// The operations watching one key, in registration order.
 #[derive(Debug)]
 struct Watchers<O> {
     list: Vec<Arc<Watched<O>>>,
-    /// Leftovers are looked for once the list is so long, which costs nothing much for each that comes.
-    clean_at: usize,
+    /// The length that triggers the next purge. Doubling it keeps the amortized cost constant.
+    purge_at: usize,
 }
 
 impl<O> Watchers<O> {
     fn add(&mut self, watched: Arc<Watched<O>>) {
-        if self.list.len() >= self.clean_at {
-            self.clean();
+        if self.list.len() >= self.purge_at {
+            self.purge();
         }
         self.list.push(watched);
     }
 
-    fn clean(&mut self) {
-        self.list.retain(|watched| !watched.is_gone());
-        self.clean_at = (2 * self.list.len()).max(FIRST_CLEANING);
+    fn purge(&mut self) {
+        self.list.retain(|watched| !watched.is_purgeable());
+        self.purge_at = (2 * self.list.len()).max(MIN_PURGE_LEN);
     }
 }
 
 type WatchList<K, O> = BTreeMap<K, Watchers<O>>;
 
-/// Operations waiting under keys and for deadlines.
+/// Delayed operations, indexed by watch key and by deadline.
 #[derive(Debug)]
 pub struct Purgatory<O: DelayedOperation> {
     shards: Vec<Mutex<WatchList<O::Key, O>>>,
@@ -189,7 +189,7 @@ pub struct Purgatory<O: DelayedOperation> {
     counts: Counts,
 }
 
-/// How operations left, since the start.
+/// Cumulative completion counters.
 #[derive(Debug, Default)]
 struct Counts {
     by_event: AtomicU64,
@@ -197,14 +197,14 @@ struct Counts {
     cancelled: AtomicU64,
 }
 
-/// How many operations left a purgatory, and by which door.
+/// The number of operations that have left a purgatory, by cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Completed {
-    /// Because their condition came to hold after they were parked.
+    /// Operations satisfied after registration.
     pub by_event: u64,
-    /// Because their time was up.
+    /// Operations that expired.
     pub by_deadline: u64,
-    /// Because nobody waits for them any more.
+    /// Operations that were cancelled.
     pub cancelled: u64,
 }
 
@@ -225,7 +225,7 @@ impl<O: DelayedOperation> Purgatory<O> {
         }
     }
 
-    /// Parks an operation under its keys until `deadline`, unless it is satisfied already.
+    /// Watches an operation under `keys` until `deadline`, unless it is already satisfied.
     pub fn watch<'k>(
         &self,
         operation: O,
@@ -241,8 +241,7 @@ impl<O: DelayedOperation> Purgatory<O> {
         self.register(operation, keys, deadline, false)
     }
 
-    /// Like [`Self::watch`], for an operation whose condition the caller has just found not to hold:
-    /// saves the first of the two evaluations.
+    /// Like [`Self::watch`], but skips the first evaluation because the caller has just done it.
     pub fn watch_checked<'k>(
         &self,
         operation: O,
@@ -255,7 +254,8 @@ impl<O: DelayedOperation> Purgatory<O> {
         self.register(operation, keys, deadline, false)
     }
 
-    /// Like [`Self::watch_checked`], but when its time is up, its place is kept: see [`Self::expire_standing`].
+    /// Like [`Self::watch_checked`], but keeps the registration on expiry; see
+    /// [`Self::expire_standing`].
     pub fn watch_standing<'k>(
         &self,
         operation: O,
@@ -268,23 +268,24 @@ impl<O: DelayedOperation> Purgatory<O> {
         self.register(operation, keys, deadline, true)
     }
 
-    /// Parks an operation at the place of one that waited for the same before it, under the same keys.
+    /// Watches an operation by reusing an expired operation's registration and keys.
     pub fn watch_again(
         &self,
-        mut place: StandingWatch<O>,
+        mut standing: StandingWatch<O>,
         operation: O,
         deadline: Instant,
     ) -> Watch<O> {
-        let Some(watched) = place.0.take() else { return Watch::Satisfied(operation) };
+        let Some(watched) = standing.0.take() else { return Watch::Satisfied(operation) };
         {
-            // Whoever takes the operation finds its deadline: both are there once the lock is released.
+            // Set both under the lock, so a thread that takes the operation also finds its timer
+            // key.
             let mut empty = lock(&watched.operation);
             let timer_key = lock(&self.timer).schedule(deadline, watched.clone());
             *lock(&watched.timer_key) = Some(timer_key);
             watched.generation.fetch_add(1, Ordering::Relaxed);
             *empty = Some(operation);
         }
-        self.look_once_more(watched)
+        self.recheck(watched)
     }
 
     fn register<'k>(
@@ -292,7 +293,7 @@ impl<O: DelayedOperation> Purgatory<O> {
         operation: O,
         keys: impl IntoIterator<Item = &'k O::Key>,
         deadline: Instant,
-        stands: bool,
+        is_standing: bool,
     ) -> Watch<O>
     where
         O::Key: 'k,
@@ -300,11 +301,11 @@ impl<O: DelayedOperation> Purgatory<O> {
         let watched = Arc::new(Watched {
             operation: Mutex::new(Some(operation)),
             timer_key: Mutex::new(None),
-            stands: AtomicBool::new(stands),
-            kept: Mutex::new(None),
+            is_standing: AtomicBool::new(is_standing),
+            cached_state: Mutex::new(None),
             generation: AtomicU64::new(0),
         });
-        // The deadline comes first: who completes the operation from here on finds it to cancel.
+        // Schedule the deadline first, so any thread that completes the operation can cancel it.
         *lock(&watched.timer_key) = Some(lock(&self.timer).schedule(deadline, watched.clone()));
         for key in keys {
             let mut shard = lock(self.shard(key));
@@ -312,25 +313,24 @@ impl<O: DelayedOperation> Purgatory<O> {
                 Some(watchers) => watchers.add(watched.clone()),
                 None => {
                     let list = vec![watched.clone()];
-                    shard.insert(key.clone(), Watchers { list, clean_at: FIRST_CLEANING });
+                    shard.insert(key.clone(), Watchers { list, purge_at: MIN_PURGE_LEN });
                 }
             }
         }
-        self.look_once_more(watched)
+        self.recheck(watched)
     }
 
-    fn look_once_more(&self, watched: Arc<Watched<O>>) -> Watch<O> {
+    fn recheck(&self, watched: Arc<Watched<O>>) -> Watch<O> {
         let generation = watched.generation.load(Ordering::Relaxed);
-        // A change before the registration was announced to nobody: look once more (F04).
+        // A change just before registration found no watcher, so evaluate again (F04).
         match self.take_if_satisfied(&watched, Trigger::Registration) {
             Some(operation) => Watch::Satisfied(operation),
             None => Watch::Parked(WatchHandle { watched, generation }),
         }
     }
 
-    /// Something changed under `key`: takes out the operations that are satisfied by it, in the
-    /// order in which they were parked. The caller completes them. Must not be called with a lock
-    /// held that a condition takes.
+    /// Removes and returns the satisfied operations that watch `key`, in registration order. The
+    /// caller completes them, and must not hold any lock that a condition takes.
     pub fn check(&self, key: &O::Key) -> Vec<O> {
         let watching: Vec<Arc<Watched<O>>> = match lock(self.shard(key)).get(key) {
             Some(watchers) => watchers.list.clone(),
@@ -340,17 +340,17 @@ impl<O: DelayedOperation> Purgatory<O> {
         for watched in &watching {
             satisfied.extend(self.take_if_satisfied(watched, Trigger::Key(key)));
         }
-        self.drop_leftovers(key);
+        self.purge_key(key);
         self.maybe_sweep();
         satisfied
     }
 
-    /// Takes out every operation whose deadline is not after `now`, earliest first.
+    /// Removes and returns the operations whose deadline is at or before `now`, earliest first.
     pub fn expire(&self, now: Instant) -> Vec<O> {
         self.expire_standing(now).into_iter().map(|expired| expired.operation).collect()
     }
 
-    /// Like [`Self::expire`], with the places of those that were watched standing.
+    /// Like [`Self::expire`], but also returns standing registrations.
     pub fn expire_standing(&self, now: Instant) -> Vec<Expired<O>> {
         let mut expired = Vec::new();
         loop {
@@ -360,8 +360,8 @@ impl<O: DelayedOperation> Purgatory<O> {
             if let Some(operation) = watched.take() {
                 self.completed_since_sweep.fetch_add(1, Ordering::Relaxed);
                 self.counts.by_deadline.fetch_add(1, Ordering::Relaxed);
-                let stands = watched.stands.load(Ordering::Acquire);
-                let standing = stands.then(|| StandingWatch(Some(watched)));
+                let is_standing = watched.is_standing.load(Ordering::Acquire);
+                let standing = is_standing.then(|| StandingWatch(Some(watched)));
                 expired.push(Expired { operation, standing });
             }
         }
@@ -369,13 +369,13 @@ impl<O: DelayedOperation> Purgatory<O> {
         expired
     }
 
-    /// When the earliest deadline is, if anything waits.
+    /// The next time to call [`Self::expire`], if any operation is waiting.
     pub fn next_deadline(&self) -> Option<Instant> {
         lock(&self.timer).next_deadline()
     }
 
-    /// Takes an operation out whatever its condition: its connection is gone, or its owner wants to
-    /// complete it now. `None` when it was completed before.
+    /// Removes an operation regardless of its condition, for example because its connection closed.
+    /// Returns `None` if it has already completed.
     pub fn cancel(&self, handle: &WatchHandle<O>) -> Option<O> {
         let WatchHandle { watched, generation } = handle;
         let mut waiting = lock(&watched.operation);
@@ -390,19 +390,19 @@ impl<O: DelayedOperation> Purgatory<O> {
         Some(operation)
     }
 
-    /// Takes everything out, in the order of the deadlines; for a shutdown.
+    /// Removes all operations in deadline order, for shutdown.
     pub fn drain(&self) -> Vec<O> {
         let all = self.expire(Instant(std::time::Duration::MAX));
         self.sweep();
         all
     }
 
-    /// How many operations wait (`NumDelayedOperations`).
+    /// The number of waiting operations (`NumDelayedOperations`).
     pub fn delayed(&self) -> usize {
         lock(&self.timer).len()
     }
 
-    /// How many places under keys are taken, leftovers included (`PurgatorySize`).
+    /// The number of watch list entries, including completed ones not yet purged (`PurgatorySize`).
     pub fn watched(&self) -> usize {
         self.shards
             .iter()
@@ -410,7 +410,7 @@ impl<O: DelayedOperation> Purgatory<O> {
             .sum()
     }
 
-    /// How many operations have left so far.
+    /// The cumulative completion counts.
     pub fn completed(&self) -> Completed {
         Completed {
             by_event: self.counts.by_event.load(Ordering::Relaxed),
@@ -419,18 +419,18 @@ impl<O: DelayedOperation> Purgatory<O> {
         }
     }
 
-    /// How many operations wait under this key.
+    /// The number of operations watching `key`.
     pub fn waiting_under(&self, key: &O::Key) -> usize {
         lock(self.shard(key))
             .get(key)
-            .map_or(0, |own| own.list.iter().filter(|watched| !watched.is_gone()).count())
+            .map_or(0, |own| own.list.iter().filter(|watched| !watched.is_purgeable()).count())
     }
 
     fn take_if_satisfied(&self, watched: &Watched<O>, trigger: Trigger<'_, O::Key>) -> Option<O> {
         let mut guard = lock(&watched.operation);
         if guard.is_none() {
             drop(guard);
-            drop(watched.take_kept());
+            drop(watched.take_cached_state());
             return None;
         }
         let satisfied = guard.as_ref().is_some_and(|operation| operation.is_satisfied(trigger));
@@ -444,7 +444,7 @@ impl<O: DelayedOperation> Purgatory<O> {
     }
 
     fn on_taken(&self, watched: &Watched<O>) {
-        watched.stands.store(false, Ordering::Release);
+        watched.is_standing.store(false, Ordering::Release);
         self.completed_since_sweep.fetch_add(1, Ordering::Relaxed);
         let key = lock(&watched.timer_key).take();
         if let Some(key) = key {
@@ -452,10 +452,10 @@ impl<O: DelayedOperation> Purgatory<O> {
         }
     }
 
-    fn drop_leftovers(&self, key: &O::Key) {
+    fn purge_key(&self, key: &O::Key) {
         let mut shard = lock(self.shard(key));
         if let Some(watchers) = shard.get_mut(key) {
-            watchers.clean();
+            watchers.purge();
             if watchers.list.is_empty() {
                 shard.remove(key);
             }
@@ -472,7 +472,7 @@ impl<O: DelayedOperation> Purgatory<O> {
         self.completed_since_sweep.store(0, Ordering::Relaxed);
         for shard in &self.shards {
             lock(shard).retain(|_, watchers| {
-                watchers.clean();
+                watchers.purge();
                 !watchers.list.is_empty()
             });
         }
@@ -486,7 +486,7 @@ impl<O: DelayedOperation> Purgatory<O> {
     }
 }
 
-/// A thread that panicked inside a condition has changed nothing here: the data stays good.
+/// Ignores poisoning, because a condition that panics has not modified the purgatory.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

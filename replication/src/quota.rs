@@ -1,9 +1,9 @@
-//! How fast a client uses what a quota limits, and for how long it is to be held back.
+//! Rate measurement and throttle time calculation for quotas.
 //!
-//! The rate is Kafka's sampled one: sums over windows of a fixed length, of which the last few count. The time it is
-//! divided by is that since the oldest of them began, but never less than all of them but one, so that the
-//! first request of a quiet client does not look like a flood. A client above its quota is held back for as long as
-//! the quota takes for what it used too much: `(rate - quota) / quota` times that time.
+//! As in Kafka, a rate is the sum of the last few fixed-length samples divided by the time since
+//! the oldest began. That time is padded to at least all but one sample, so the first request of an
+//! idle client is not measured as a spike. A client over its quota is throttled for `(rate - quota)
+//! / quota` times that time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use protocol::NodeId;
 
 use crate::time::Instant;
 
-/// Which samples make a rate: `quota.window.num` and `quota.window.size.seconds`.
+/// The sampling window: `quota.window.num` and `quota.window.size.seconds`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaWindow {
-    /// How many samples count.
+    /// The number of samples.
     pub samples: u32,
-    /// How long one lasts.
+    /// The duration of one sample.
     pub length: Duration,
 }
 
 impl Default for QuotaWindow {
-    /// Kafka's.
+    /// Kafka's defaults.
     fn default() -> Self {
         QuotaWindow { samples: 11, length: Duration::from_secs(1) }
     }
@@ -33,20 +33,20 @@ impl QuotaWindow {
         (self.length.as_millis() as u64).max(1)
     }
 
-    /// How long a sample counts.
+    /// The time after which a sample expires.
     fn lifetime_ms(&self) -> u64 {
         u64::from(self.samples) * self.length_ms()
     }
 
-    /// The most that may be used at once without being held back, after a time of nothing: one that
-    /// takes more at a time would never come through.
-    pub fn most_at_once(&self, quota: f64) -> f64 {
+    /// The largest amount that an idle client can use at once without being throttled. A larger
+    /// request would be throttled on every attempt.
+    pub fn max_burst(&self, quota: f64) -> f64 {
         quota * f64::from(self.samples.saturating_sub(1)) * self.length.as_secs_f64()
     }
 }
 
-/// Tokens that come back at the rate of a quota, up to as many as it gives in all windows together (KIP-599). Who
-/// has any left may take more than there are, and owes the rest.
+/// A token bucket that refills at the quota's rate and holds one full window's worth (KIP-599). A
+/// request may overdraw it, leaving a negative balance.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TokenBucket {
     tokens: f64,
@@ -54,42 +54,42 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// A full one.
+    /// Creates a full bucket.
     pub fn full(window: &QuotaWindow, quota: f64, now: Instant) -> Self {
-        TokenBucket { tokens: Self::most(window, quota), filled_at: now }
+        TokenBucket { tokens: Self::capacity(window, quota), filled_at: now }
     }
 
-    fn most(window: &QuotaWindow, quota: f64) -> f64 {
+    fn capacity(window: &QuotaWindow, quota: f64) -> f64 {
         quota * f64::from(window.samples) * window.length.as_secs_f64()
     }
 
     fn fill(&mut self, window: &QuotaWindow, quota: f64, now: Instant) {
-        let came = quota * now.since(self.filled_at).as_secs_f64();
-        self.tokens = (self.tokens + came).min(Self::most(window, quota));
+        let refill = quota * now.since(self.filled_at).as_secs_f64();
+        self.tokens = (self.tokens + refill).min(Self::capacity(window, quota));
         self.filled_at = self.filled_at.max(now);
     }
 
-    /// Takes `amount` tokens, whether they are there or not.
+    /// Takes `amount` tokens, even if the balance becomes negative.
     pub fn take(&mut self, window: &QuotaWindow, quota: f64, amount: f64, now: Instant) {
         self.fill(window, quota, now);
         self.tokens -= amount;
     }
 
-    /// How long it takes until nothing is owed any more, in whole milliseconds; zero when nothing is.
+    /// The time until the balance is no longer negative, rounded to milliseconds.
     pub fn owed(&mut self, window: &QuotaWindow, quota: f64, now: Instant) -> Duration {
         self.fill(window, quota, now);
         if self.tokens >= 0.0 {
             return Duration::ZERO;
         }
-        // A quota of next to nothing takes longer than any client waits.
+        // Cap the result, which a tiny quota could push beyond any client's timeout.
         let millis = (-self.tokens / quota * 1000.0).round().min(f64::from(i32::MAX));
         Duration::from_millis(millis as u64)
     }
 
-    /// Whether it is full, and so as good as a new one.
+    /// Whether the bucket is full and therefore equivalent to a new one.
     pub fn is_full(&mut self, window: &QuotaWindow, quota: f64, now: Instant) -> bool {
         self.fill(window, quota, now);
-        self.tokens >= Self::most(window, quota)
+        self.tokens >= Self::capacity(window, quota)
     }
 }
 
@@ -106,24 +106,24 @@ impl Sample {
     }
 }
 
-/// What one client used lately.
+/// The recent usage samples of one client.
 #[derive(Clone, Debug, Default)]
 pub struct Rate {
     samples: Vec<Sample>,
     current: usize,
 }
 
-/// A rate, and what it was averaged over.
+/// A measured rate and its averaging period.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Measured {
-    /// Per second.
+    /// Units per second.
     pub rate: f64,
-    /// The time it is an average of.
+    /// The averaging period.
     pub over: Duration,
 }
 
 impl Measured {
-    /// For how long a client with this rate is held back; zero within its quota.
+    /// The throttle time for this rate; zero if it is within `quota`.
     pub fn excess(&self, quota: f64) -> Duration {
         if self.rate <= quota {
             return Duration::ZERO;
@@ -138,14 +138,14 @@ fn millis(now: Instant) -> u64 {
 }
 
 impl Rate {
-    /// Something was used; a negative amount takes back what was counted and did not happen.
+    /// Records usage. A negative amount reverses usage that was recorded but did not happen.
     pub fn record(&mut self, window: &QuotaWindow, amount: f64, now: Instant) {
         let now_ms = millis(now);
         if self.samples.is_empty() {
             self.samples.push(Sample::at(now_ms));
         } else if now_ms.saturating_sub(self.samples[self.current].started_ms) >= window.length_ms()
         {
-            // One more than count, as the oldest counts while it reaches into their time.
+            // Keep one extra sample, because the oldest counts while it overlaps the window.
             self.current = (self.current + 1) % (window.samples as usize + 1);
             match self.samples.get_mut(self.current) {
                 Some(sample) => *sample = Sample::at(now_ms),
@@ -157,7 +157,7 @@ impl Rate {
         sample.last_ms = now_ms;
     }
 
-    /// The rate at this moment.
+    /// Measures the current rate.
     pub fn measure(&mut self, window: &QuotaWindow, now: Instant) -> Measured {
         let elapsed = self.elapsed_ms(window, now);
         let whole = elapsed / window.length_ms();
@@ -165,9 +165,9 @@ impl Rate {
         self.over((elapsed + missing * window.length_ms()).max(1))
     }
 
-    /// The rate as the throttles of replication take it (KIP-73): over the time since the oldest sample began, however
-    /// few there are, so that a copy does not begin with ten seconds' worth at once.
-    pub fn measure_begun(&mut self, window: &QuotaWindow, now: Instant) -> Measured {
+    /// Measures the rate for replication throttles (KIP-73). The period is not padded to the full
+    /// window, so a reassignment cannot start with a ten-second burst.
+    pub fn measure_since_start(&mut self, window: &QuotaWindow, now: Instant) -> Measured {
         let elapsed = self.elapsed_ms(window, now);
         self.over(elapsed.max(window.length_ms()))
     }
@@ -177,7 +177,7 @@ impl Rate {
         Measured { rate: sum / (over_ms as f64 / 1000.0), over: Duration::from_millis(over_ms) }
     }
 
-    /// Forgets what counts no more, and tells the time since the oldest sample left began.
+    /// Resets expired samples and returns the time since the oldest remaining one began.
     fn elapsed_ms(&mut self, window: &QuotaWindow, now: Instant) -> u64 {
         let now_ms = millis(now);
         for sample in &mut self.samples {
@@ -189,43 +189,44 @@ impl Rate {
         now_ms.saturating_sub(oldest)
     }
 
-    /// Whether nothing of it counts any more: it is as good as a new one.
-    pub fn is_over(&self, window: &QuotaWindow, now: Instant) -> bool {
+    /// Whether all samples have expired, making this equivalent to a new rate.
+    pub fn is_expired(&self, window: &QuotaWindow, now: Instant) -> bool {
         let now_ms = millis(now);
         let counts = |sample: &Sample| now_ms.saturating_sub(sample.last_ms) < window.lifetime_ms();
         !self.samples.iter().any(counts)
     }
 }
 
-/// Which partitions of a topic are throttled on one side, as `leader.replication.throttled.replicas` and the
-/// follower's say for one broker (KIP-73).
+/// A topic's throttled partitions on one broker, from `leader.replication.throttled.replicas` or
+/// `follower.replication.throttled.replicas` (KIP-73).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ThrottledReplicas {
-    /// None.
+    /// No partitions.
     #[default]
     None,
-    /// `*`.
+    /// All partitions (`*`).
     All,
-    /// Those of `partition:broker` with this broker.
+    /// The partitions of the `partition:broker` entries for this broker.
     These(BTreeSet<i32>),
 }
 
 impl ThrottledReplicas {
-    /// Reads the elements of the list for `node`.
+    /// Parses the config's list elements, keeping those for `node`.
     pub fn of(elements: &[String], node: NodeId) -> Self {
         if elements.iter().any(|element| element == "*") {
             return ThrottledReplicas::All;
         }
-        let here = elements.iter().filter_map(|element| {
+        let listed = elements.iter().filter_map(|element| {
             let (partition, broker) = element.split_once(':')?;
             let is_here = broker.trim().parse() == Ok(node.get());
-            partition.trim().parse().ok().filter(|_| is_here)
+            partition.trim().parse::<i32>().ok().filter(|_| is_here)
         });
-        let here: BTreeSet<i32> = here.collect();
+        let mut here = BTreeSet::new();
+        here.extend(listed);
         if here.is_empty() { ThrottledReplicas::None } else { ThrottledReplicas::These(here) }
     }
 
-    /// Whether the partition is one of them.
+    /// Whether the partition is throttled.
     pub fn contains(&self, partition: i32) -> bool {
         match self {
             ThrottledReplicas::None => false,
@@ -239,9 +240,10 @@ impl ThrottledReplicas {
 mod tests {
     use super::*;
 
-    /// Milliseconds since the row before, what was used then, the rate and the time it is over: as
-    /// `Rate` of Kafka 4.4.0's client library gave them.
-    const KAFKAS: [(u64, f64, f64, u64); 60] = [
+    /// Reference results from the `Rate` class of Kafka 4.4.0's client library. Columns:
+    /// milliseconds since the previous row, amount recorded, rate, averaging period in
+    /// milliseconds.
+    const KAFKA_RATES: [(u64, f64, f64, u64); 60] = [
         (1664, 0.0, 0.0, 10000),
         (254, 968.0, 94.40218451336064, 10254),
         (334, 200.0, 110.31356252361165, 10588),
@@ -305,11 +307,11 @@ mod tests {
     ];
 
     #[test]
-    fn rates_are_those_that_kafka_measures() {
+    fn rates_match_kafka() {
         let window = QuotaWindow::default();
         let mut rate = Rate::default();
         let mut now = Instant(Duration::from_secs(1000));
-        for (row, (step_ms, used, expected, over_ms)) in KAFKAS.into_iter().enumerate() {
+        for (row, (step_ms, used, expected, over_ms)) in KAFKA_RATES.into_iter().enumerate() {
             now = now + Duration::from_millis(step_ms);
             rate.record(&window, used, now);
             let measured = rate.measure(&window, now);
@@ -320,8 +322,8 @@ mod tests {
         }
     }
 
-    /// 100 used every half second: the number of the use, the rate and the time it is over, as Kafka gave
-    /// them. The oldest sample counts while it reaches into the window.
+    /// Kafka's results when 100 is recorded every 500 ms. Columns: step, rate, averaging period in
+    /// milliseconds. The oldest sample counts while it overlaps the window.
     const STEADY: [(usize, f64, u64); 7] = [
         (19, 190.476_190_476_190_48, 10_500),
         (20, 210.0, 10_000),
@@ -333,7 +335,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_sample_that_reaches_into_the_window_counts_whole_as_in_kafka() {
+    fn a_sample_overlapping_the_window_counts_in_full() {
         let window = QuotaWindow::default();
         let mut rate = Rate::default();
         let mut now = Instant(Duration::from_secs(1000));
@@ -343,20 +345,20 @@ mod tests {
             rate.record(&window, 100.0, now);
             measured.push(rate.measure(&window, now));
         }
-        for (use_number, expected, over_ms) in STEADY {
-            let Measured { rate, over } = measured[use_number];
-            assert_eq!(over, Duration::from_millis(over_ms), "use {use_number}");
-            assert!((rate - expected).abs() < 1e-9, "use {use_number}: {rate}");
+        for (step, expected, over_ms) in STEADY {
+            let Measured { rate, over } = measured[step];
+            assert_eq!(over, Duration::from_millis(over_ms), "step {step}");
+            assert!((rate - expected).abs() < 1e-9, "step {step}: {rate}");
         }
     }
 
     #[test]
-    fn who_is_above_its_quota_waits_for_as_long_as_the_quota_takes_for_its_excess() {
+    fn throttle_time_is_proportional_to_the_excess() {
         let window = QuotaWindow::default();
         let now = Instant(Duration::from_secs(1000));
         let mut rate = Rate::default();
-        assert_eq!(window.most_at_once(100.0), 1000.0);
-        rate.record(&window, window.most_at_once(100.0), now);
+        assert_eq!(window.max_burst(100.0), 1000.0);
+        rate.record(&window, window.max_burst(100.0), now);
         assert_eq!(rate.measure(&window, now).excess(100.0), Duration::ZERO);
         rate.record(&window, 500.0, now);
         let measured = rate.measure(&window, now);
@@ -366,16 +368,16 @@ mod tests {
         assert_eq!(
             rate.clone().measure(&window, later).excess(100.0),
             hold,
-            "it counts for longer"
+            "the sample has not expired yet"
         );
         let over = now + Duration::from_secs(11);
         assert_eq!(rate.clone().measure(&window, over).excess(100.0), Duration::ZERO);
         rate.record(&window, -500.0, now);
-        assert_eq!(rate.measure(&window, now).excess(100.0), Duration::ZERO, "taken back");
+        assert_eq!(rate.measure(&window, now).excess(100.0), Duration::ZERO, "usage reversed");
     }
 
     #[test]
-    fn who_has_a_token_left_may_take_more_than_there_are_and_owes_the_rest() {
+    fn a_token_bucket_can_be_overdrawn() {
         let (window, start) = (QuotaWindow::default(), Instant(Duration::from_secs(1000)));
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut bucket = TokenBucket::full(&window, 2.0, start);
@@ -387,26 +389,29 @@ mod tests {
         assert_eq!(bucket.owed(&window, 2.0, after(4)), Duration::from_millis(500));
         assert_eq!(bucket.owed(&window, 2.0, after(5)), Duration::ZERO);
         assert!(!bucket.is_full(&window, 2.0, after(15)));
-        assert!(bucket.is_full(&window, 2.0, after(16)), "9 owed and 22 to have take 15.5 s");
+        assert!(bucket.is_full(&window, 2.0, after(16)), "refilling from -9 to 22 takes 15.5 s");
         bucket.take(&window, 2.0, 23.0, after(100));
         assert_eq!(bucket.owed(&window, 2.0, after(100)), Duration::from_millis(500));
     }
 
     #[test]
-    fn a_copy_is_measured_from_its_beginning_and_pauses_until_it_is_within_its_rate() {
+    fn replication_rates_are_measured_without_padding() {
         let (window, start) = (QuotaWindow::default(), Instant(Duration::from_secs(1000)));
         let after = |ms| start + Duration::from_millis(ms);
         let mut rate = Rate::default();
         rate.record(&window, 300.0, start);
-        assert_eq!(rate.measure_begun(&window, start).excess(100.0), Duration::from_secs(2));
-        assert!(rate.measure_begun(&window, after(2_999)).rate > 100.0);
-        assert_eq!(rate.measure_begun(&window, after(3_000)).excess(100.0), Duration::ZERO);
+        assert_eq!(rate.measure_since_start(&window, start).excess(100.0), Duration::from_secs(2));
+        assert!(rate.measure_since_start(&window, after(2_999)).rate > 100.0);
+        assert_eq!(rate.measure_since_start(&window, after(3_000)).excess(100.0), Duration::ZERO);
         rate.record(&window, 100.0, after(3_000));
-        assert_eq!(rate.measure_begun(&window, after(3_000)).excess(100.0), Duration::from_secs(1));
+        assert_eq!(
+            rate.measure_since_start(&window, after(3_000)).excess(100.0),
+            Duration::from_secs(1)
+        );
     }
 
     #[test]
-    fn throttled_replicas_are_those_of_the_broker_or_all() {
+    fn throttled_replicas_match_the_broker_or_a_wildcard() {
         let of = |text: &str| {
             let elements: Vec<String> = text.split(',').map(str::to_owned).collect();
             ThrottledReplicas::of(&elements, NodeId(2))
@@ -418,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_nothing_counts_of_is_as_good_as_a_new_one() {
+    fn an_expired_rate_behaves_like_a_new_one() {
         let window = QuotaWindow { samples: 3, length: Duration::from_millis(100) };
         let start = Instant(Duration::from_secs(1));
         let at = |ms| start + Duration::from_millis(ms);
@@ -426,7 +431,7 @@ mod tests {
         for ms in [0, 50, 150, 260] {
             old.record(&window, 7.0, at(ms));
         }
-        assert!(!old.is_over(&window, at(559)) && old.is_over(&window, at(560)));
+        assert!(!old.is_expired(&window, at(559)) && old.is_expired(&window, at(560)));
         for ms in [560, 600, 700, 950] {
             old.record(&window, 5.0, at(ms));
             new.record(&window, 5.0, at(ms));

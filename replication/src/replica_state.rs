@@ -1,7 +1,7 @@
-//! What a leader knows of one follower, and the one rule that says when it was last caught up (H09).
+//! The leader's state for one follower, and the rule for when it was last caught up (H09).
 //!
-//! Pure: [`ReplicaState::on_fetch`] takes the old state and a fetch and gives the new state. The state
-//! that was judged for the ISR is the value that is proposed to the controller (H11).
+//! [`ReplicaState::on_fetch`] returns a new value instead of mutating, so the state checked for ISR
+//! eligibility is exactly the state proposed to the controller (H11).
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use protocol::{BrokerEpoch, Offset};
 use crate::log_offset::LogOffsetMetadata;
 use crate::time::Instant;
 
-/// A follower as its leader sees it. Small and `Copy`: a snapshot is an ordinary copy.
+/// The leader's view of a follower. Copy it to take a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaState {
     /// The follower's log end: the offset it fetched last. Unknown until it has fetched.
@@ -21,19 +21,20 @@ pub struct ReplicaState {
     pub last_fetch_leader_log_end: Offset,
     /// When the follower last fetched; `None` before it has.
     pub last_fetch_time: Option<Instant>,
-    /// The last moment at which the follower is known to have had everything; `None` for "never".
-    /// Not a time of zero: a node that has just started would take that for a moment ago.
+    /// The last time the follower is known to have been caught up, or `None` for never. Zero cannot
+    /// stand for never, because it is recent on a node that has just started.
     pub last_caught_up_time: Option<Instant>,
     /// The broker epoch of the last fetch; `None` before it has fetched (KIP-903).
     pub broker_epoch: Option<BrokerEpoch>,
 }
 
-/// A follower's fetch, as far as the leader's picture of the follower is concerned.
+/// The parts of a follower's fetch that update its [`ReplicaState`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerFetch {
-    /// The offset fetched, with its place in the leader's log: the follower has all below it.
+    /// The fetch offset and its position in the leader's log. The follower has all records below
+    /// it.
     pub fetch_offset: LogOffsetMetadata,
-    /// The follower's log start, as the request says.
+    /// The follower's log start offset, from the request.
     pub log_start_offset: Offset,
     /// The leader's log end *before* the records for this fetch were read.
     pub leader_log_end: Offset,
@@ -54,9 +55,9 @@ impl ReplicaState {
         broker_epoch: None,
     };
 
-    /// The state after `fetch` (H09). A fetch at or past the leader's end is caught up now; one at or
-    /// past the end that the leader had at the fetch before was caught up then; any other leaves the
-    /// time alone. The time never goes back.
+    /// Returns the state after `fetch` (H09). A follower that reaches the leader's current log end
+    /// is caught up as of this fetch. One that reaches the log end as of its previous fetch was
+    /// caught up at that time. The caught-up time never decreases.
     #[must_use]
     pub fn on_fetch(&self, fetch: &FollowerFetch) -> ReplicaState {
         let offset = fetch.fetch_offset.offset;
@@ -77,9 +78,9 @@ impl ReplicaState {
         }
     }
 
-    /// The state at the start of a new leader epoch (H09). ISR members count as caught up now, others
-    /// as never, lest they hold the high watermark back. When this node led the epoch before as well,
-    /// what it knows of the follower's log stays; otherwise (`is_new_leader`) it is forgotten.
+    /// Returns the state at the start of a leader epoch (H09). ISR members count as caught up at
+    /// `now`, and other replicas as never, so that they do not delay the high watermark. The
+    /// follower's offsets are cleared if `is_new_leader`, and kept otherwise.
     #[must_use]
     pub fn reset(
         &self,
@@ -100,7 +101,7 @@ impl ReplicaState {
         }
     }
 
-    /// Whether the follower is in sync by time: at the leader's end, or there within `lag_time_max`.
+    /// Whether the follower is at the leader's log end, or was caught up within `lag_time_max`.
     pub fn is_caught_up(
         &self,
         leader_log_end: Offset,
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_re_elected_leader_keeps_what_it_knows_of_the_follower() {
+    fn a_re_elected_leader_keeps_follower_state() {
         let known = ReplicaState::UNKNOWN.on_fetch(&fetch(8, 10, 1));
         let reset = known.reset(at(9), Offset(12), false, true);
         assert_eq!(reset.log_end, known.log_end);

@@ -34,7 +34,7 @@ impl Sub<Duration> for Instant {
 /// The two clocks an input may need, read once by the host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
-    /// For timeouts and lags; never goes back.
+    /// The monotonic clock, for timeouts and lag.
     pub monotonic: Instant,
     /// Wall clock in milliseconds since 1970, for record timestamps and retention.
     pub wall_clock_ms: i64,

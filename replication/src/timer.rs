@@ -1,11 +1,10 @@
-//! Deadlines in a hierarchy of timing wheels, driven by [`Instant`] values: setting one and taking it back
-//! costs the same however many wait (F02).
+//! A hierarchical timing wheel with constant-time scheduling and cancellation, driven by
+//! [`Instant`] values. It holds the deadlines of delayed requests (F02).
 //!
-//! A tick is about a millisecond. The wheel of level 0 has a slot for each of the next ticks, a slot of
-//! the next level stands for a whole turn of the level below, and so on; when the time reaches a slot of
-//! a higher level, its entries move down. Entries whose tick has begun are few and kept in order, so
-//! that expiry is exact to the instant, and two deadlines at one instant fire in the order in which they
-//! were set.
+//! A tick is about a millisecond. Level 0 has one slot per tick, and each slot of a higher level
+//! spans a full rotation of the level below. Entries cascade down when their slot is reached. The
+//! few entries of the current tick are kept sorted, so expiry is exact and equal deadlines fire in
+//! scheduling order.
 
 use crate::time::Instant;
 use std::collections::BTreeMap;
@@ -13,14 +12,14 @@ use std::time::Duration;
 
 const SLOT_BITS: u32 = 6;
 const SLOTS: usize = 1 << SLOT_BITS;
-/// Enough for every tick that an [`Instant`] can have.
+/// Enough levels to cover every tick of an [`Instant`].
 const LEVELS: usize = 8;
-/// A tick is so many bits of nanoseconds: 1.05 ms.
+/// The base-2 logarithm of a tick in nanoseconds, giving 1.05 ms.
 const TICK_BITS: u32 = 20;
-/// No entry: the end of a list.
+/// The end-of-list sentinel.
 const NONE: u32 = u32::MAX;
 
-/// Names one scheduled entry; needed to cancel it.
+/// Identifies a scheduled entry for cancellation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TimerKey {
     deadline: Instant,
@@ -35,21 +34,21 @@ impl TimerKey {
     }
 }
 
-/// Entries waiting for their instant.
+/// A set of entries ordered by deadline.
 #[derive(Clone, Debug)]
 pub struct Timer<T> {
     wheels: [Wheel; LEVELS],
     nodes: Vec<Option<Node<T>>>,
     free: Vec<u32>,
-    /// What is due in the ticks up to `elapsed`, in order.
-    soon: BTreeMap<(Instant, u64), u32>,
+    /// The entries due in ticks up to `elapsed`, sorted.
+    current_tick: BTreeMap<(Instant, u64), u32>,
     /// The tick up to which the wheels are empty.
     elapsed: u64,
     next_sequence: u64,
     len: usize,
 }
 
-/// One turn of 64 slots. Within a turn that has begun, slots before the current one are empty.
+/// One level of 64 slots. Slots before the current one are empty.
 #[derive(Clone, Copy, Debug)]
 struct Wheel {
     /// A bit for each slot that is not empty.
@@ -63,14 +62,14 @@ struct Node<T> {
     deadline: Instant,
     sequence: u64,
     entry: T,
-    place: Place,
+    location: Location,
     previous: u32,
     next: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Place {
-    Soon,
+enum Location {
+    CurrentTick,
     Slot { level: usize, slot: usize },
 }
 
@@ -80,7 +79,7 @@ impl<T> Default for Timer<T> {
             wheels: [Wheel { occupied: 0, first: [NONE; SLOTS] }; LEVELS],
             nodes: Vec::new(),
             free: Vec::new(),
-            soon: BTreeMap::new(),
+            current_tick: BTreeMap::new(),
             elapsed: 0,
             next_sequence: 0,
             len: 0,
@@ -94,13 +93,13 @@ impl<T> Timer<T> {
         Self::default()
     }
 
-    /// Has `entry` come due at `deadline`.
+    /// Schedules `entry` for `deadline`.
     pub fn schedule(&mut self, deadline: Instant, entry: T) -> TimerKey {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.len += 1;
-        let place = Place::Soon;
-        let node = Node { deadline, sequence, entry, place, previous: NONE, next: NONE };
+        let location = Location::CurrentTick;
+        let node = Node { deadline, sequence, entry, location, previous: NONE, next: NONE };
         let index = match self.free.pop() {
             Some(index) => {
                 self.nodes[index as usize] = Some(node);
@@ -115,16 +114,16 @@ impl<T> Timer<T> {
         TimerKey { deadline, sequence, index }
     }
 
-    /// Takes an entry back; `None` when it came due or was cancelled before.
+    /// Cancels an entry. Returns `None` if it has already fired or been cancelled.
     pub fn cancel(&mut self, key: TimerKey) -> Option<T> {
         let node = self.nodes.get(key.index as usize)?.as_ref()?;
         (node.sequence == key.sequence).then(|| self.take(key.index))
     }
 
-    /// No entry is due before this. Exact when the earliest is due within a turn of the lowest wheel; else
-    /// the instant at which it is worth looking again.
+    /// A lower bound on the earliest deadline. It is exact if that entry is in the lowest wheel;
+    /// otherwise it is the time of the next cascade.
     pub fn next_deadline(&self) -> Option<Instant> {
-        if let Some(((deadline, _), _)) = self.soon.first_key_value() {
+        if let Some(((deadline, _), _)) = self.current_tick.first_key_value() {
             return Some(*deadline);
         }
         let (level, slot) = self.next_slot()?;
@@ -137,22 +136,22 @@ impl<T> Timer<T> {
     /// Takes the earliest entry that is due at `now`.
     pub fn pop_due(&mut self, now: Instant) -> Option<T> {
         self.advance(tick_of(now));
-        let ((deadline, _), index) = self.soon.first_key_value()?;
+        let ((deadline, _), index) = self.current_tick.first_key_value()?;
         let index = *index;
         (*deadline <= now).then(|| self.take(index))
     }
 
-    /// How many entries wait.
+    /// The number of scheduled entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether none waits.
+    /// Whether no entry is scheduled.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Empties every slot that the time has reached, from the earliest on.
+    /// Cascades every slot that starts at or before `tick`, earliest first.
     fn advance(&mut self, tick: u64) {
         while let Some((level, slot)) = self.next_slot() {
             let start = self.start_of(level, slot);
@@ -172,17 +171,17 @@ impl<T> Timer<T> {
         self.elapsed = self.elapsed.max(tick);
     }
 
-    /// The slot that the time reaches first. Slots of a lower level come before those of a higher one.
+    /// The earliest occupied slot. Lower levels always precede higher ones.
     fn next_slot(&self) -> Option<(usize, usize)> {
         let level = self.wheels.iter().position(|wheel| wheel.occupied != 0)?;
         Some((level, self.wheels[level].occupied.trailing_zeros() as usize))
     }
 
-    /// The first tick of a slot in the turn that has begun.
+    /// The first tick of a slot in the current rotation.
     fn start_of(&self, level: usize, slot: usize) -> u64 {
         let below = level as u32 * SLOT_BITS;
-        let turn = self.elapsed >> (below + SLOT_BITS) << (below + SLOT_BITS);
-        turn | (slot as u64) << below
+        let rotation = self.elapsed >> (below + SLOT_BITS) << (below + SLOT_BITS);
+        rotation | (slot as u64) << below
     }
 
     fn slot_entries(&self, level: usize, slot: usize) -> impl Iterator<Item = &Node<T>> {
@@ -191,42 +190,42 @@ impl<T> Timer<T> {
         std::iter::successors(first, move |last| node(last.next))
     }
 
-    /// Puts a node that is in no list where it belongs at the present tick.
+    /// Inserts an unlinked node at the right location for the current tick.
     fn put(&mut self, index: u32) {
         let elapsed = self.elapsed;
         let Some(node) = self.nodes[index as usize].as_mut() else { return };
         let tick = tick_of(node.deadline);
         if tick <= elapsed {
-            (node.place, node.previous, node.next) = (Place::Soon, NONE, NONE);
+            (node.location, node.previous, node.next) = (Location::CurrentTick, NONE, NONE);
             let key = (node.deadline, node.sequence);
-            self.soon.insert(key, index);
+            self.current_tick.insert(key, index);
             return;
         }
-        // The highest digit in which the two ticks differ says how far away the entry is.
+        // The highest digit in which the two ticks differ selects the level.
         let level = (elapsed ^ tick).ilog2() / SLOT_BITS;
         let slot = (tick >> (level * SLOT_BITS)) as usize % SLOTS;
         let level = level as usize;
         let wheel = &mut self.wheels[level];
         let first = std::mem::replace(&mut wheel.first[slot], index);
         wheel.occupied |= 1 << slot;
-        (node.place, node.previous, node.next) = (Place::Slot { level, slot }, NONE, first);
+        (node.location, node.previous, node.next) = (Location::Slot { level, slot }, NONE, first);
         if let Some(second) = self.nodes.get_mut(first as usize).and_then(Option::as_mut) {
             second.previous = index;
         }
     }
 
-    /// Takes a node out of its list and out of the timer.
+    /// Unlinks and frees a node.
     fn take(&mut self, index: u32) -> T {
         let Some(node) = self.nodes[index as usize].take() else {
-            panic!("a timer's list names an entry that is gone");
+            panic!("a timer list refers to a freed entry");
         };
         self.free.push(index);
         self.len -= 1;
-        match node.place {
-            Place::Soon => {
-                self.soon.remove(&(node.deadline, node.sequence));
+        match node.location {
+            Location::CurrentTick => {
+                self.current_tick.remove(&(node.deadline, node.sequence));
             }
-            Place::Slot { level, slot } => {
+            Location::Slot { level, slot } => {
                 if let Some(next) = self.nodes.get_mut(node.next as usize).and_then(Option::as_mut)
                 {
                     next.previous = node.previous;
@@ -266,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_come_due_by_deadline_and_then_by_the_order_they_were_set() {
+    fn entries_fire_by_deadline_then_scheduling_order() {
         let mut timer = Timer::new();
         timer.schedule(at(5), "later");
         timer.schedule(at(3), "first");
@@ -280,18 +279,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_entry_never_comes_due_and_its_key_is_good_for_no_other() {
+    fn a_cancelled_entry_never_fires_and_its_key_is_invalidated() {
         let mut timer = Timer::new();
         let key = timer.schedule(at(1), 1);
         assert_eq!(timer.cancel(key), Some(1));
         timer.schedule(at(1), 2);
-        assert_eq!(timer.cancel(key), None, "its place belongs to another");
+        assert_eq!(timer.cancel(key), None, "the slot was reused");
         assert_eq!(timer.pop_due(at(10)), Some(2));
         assert_eq!(timer.pop_due(at(10)), None);
     }
 
     #[test]
-    fn the_last_instant_there_is_can_be_waited_for() {
+    fn the_maximum_instant_can_be_scheduled() {
         let mut timer = Timer::new();
         timer.schedule(Instant(Duration::MAX), "never");
         assert_eq!(timer.pop_due(at(u64::MAX / 2)), None);
@@ -319,7 +318,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_does_what_a_sorted_list_of_deadlines_would(steps in steps()) {
+        fn matches_a_sorted_list_model(steps in steps()) {
             let mut timer = Timer::new();
             let mut model: BTreeMap<(Instant, usize), TimerKey> = BTreeMap::new();
             let mut now = Instant::ZERO;
@@ -338,7 +337,7 @@ mod tests {
                     Step::Pass { time } => {
                         now = now + time;
                         while let Some(popped) = timer.pop_due(now) {
-                            let (key, _) = model.pop_first().expect("one that waits");
+                            let (key, _) = model.pop_first().expect("a scheduled entry");
                             prop_assert_eq!(popped, key.1);
                             prop_assert!(key.0 <= now);
                         }

@@ -1,9 +1,11 @@
-//! Every decision worth watching as one typed event: what happened, where, before and after, and why.
+//! Typed trace events that record what changed, where, and which rule caused it.
 //!
-//! The real and the simulated host emit the same events; the lab page, the terminal view, the JSON
-//! Lines export, the stories and the invariant checker read this one stream. The rules do not emit:
-//! they return events among their effects, and the host passes them to its [`TraceSink`] after it has
-//! carried the effects out.
+//! The real and simulated hosts emit the same events. Trace viewers, the JSON Lines export,
+//! scenarios and the invariant checker all read this stream. The rules return events in their
+//! effects, and the host passes them to its [`TraceSink`] after applying those effects.
+//!
+//! Variant and field names, including those of [`Why`], are part of the trace file format. The
+//! display texts are not.
 
 mod json_line;
 mod why;
@@ -11,7 +13,9 @@ mod wire;
 
 use std::fmt;
 
-use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicId, TopicPartition};
+use protocol::{
+    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicId, TopicPartition,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::time::Now;
@@ -19,12 +23,12 @@ use crate::time::Now;
 pub use json_line::JsonLine;
 pub use why::Why;
 
-/// Where events go. Called while a partition's lock may be held: it must neither block nor call back.
+/// Receives trace events. A partition lock may be held, so it must not block or call back.
 pub trait TraceSink: Send + Sync {
-    /// Takes an event that `node` decided at `at`.
+    /// Records an event that occurred on `node` at `at`.
     fn emit(&self, at: Now, node: NodeId, event: Event);
 
-    /// Whether anybody listens: what costs something to find out need not be found out otherwise.
+    /// Whether events are consumed. If not, callers can skip building expensive ones.
     fn is_enabled(&self) -> bool {
         true
     }
@@ -42,7 +46,7 @@ impl TraceSink for NoTrace {
     }
 }
 
-/// A list of node ids that shows as `[1,2,3]`.
+/// A list of node ids, displayed as `[1,2,3]`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Nodes(pub Vec<NodeId>);
 
@@ -62,33 +66,35 @@ impl fmt::Display for Nodes {
     }
 }
 
-/// Writes the enum, its accessors and its one-line form from one table, so that they cannot differ.
+/// Generates the enum, its accessors and its display text from one table. `naming field` displays
+/// that field as a Kafka error name.
 macro_rules! events {
     (
-        partition { $($(#[$pdoc:meta])* $pname:ident { $($(#[$pfdoc:meta])* $pfield:ident: $pty:ty),* $(,)? } => $ptext:literal,)* }
+        partition { $($(#[$pdoc:meta])* $pname:ident { $($(#[$pfdoc:meta])* $pfield:ident: $pty:ty),* $(,)? } => $ptext:literal $(naming $pcode:ident)?,)* }
         cluster { $($(#[$cdoc:meta])* $cname:ident { $($(#[$cfdoc:meta])* $cfield:ident: $cty:ty),* $(,)? } => $ctext:literal,)* }
     ) => {
-        /// A decision, with the rule behind it. As JSON: an object whose `event` is the variant's name.
+        /// A state change and its reason. Serialized as a JSON object whose `event` is the variant
+        /// name.
         #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
         #[serde(tag = "event")]
         pub enum Event {
             $($(#[$pdoc])* $pname {
-                /// The partition it happened to.
+                /// The affected partition.
                 #[serde(with = "wire")]
                 partition: TopicPartition,
                 $($(#[$pfdoc])* #[serde(with = "wire")] $pfield: $pty,)*
-                /// The rule behind it.
+                /// The reason for the event.
                 why: Why,
             },)*
             $($(#[$cdoc])* $cname {
                 $($(#[$cfdoc])* #[serde(with = "wire")] $cfield: $cty,)*
-                /// The rule behind it.
+                /// The reason for the event.
                 why: Why,
             },)*
         }
 
         impl Event {
-            /// The partition it happened to, unless it concerns a node or the cluster.
+            /// The affected partition; `None` for node and cluster events.
             pub fn partition(&self) -> Option<&TopicPartition> {
                 match self {
                     $(Event::$pname { partition, .. })|* => Some(partition),
@@ -96,7 +102,7 @@ macro_rules! events {
                 }
             }
 
-            /// The rule behind it.
+            /// The reason for the event.
             pub fn why(&self) -> Why {
                 match self {
                     $(Event::$pname { why, .. })|* => *why,
@@ -114,7 +120,10 @@ macro_rules! events {
 
             fn fmt_what(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 match self {
-                    $(Event::$pname { $($pfield,)* .. } => write!(f, $ptext),)*
+                    $(Event::$pname { $($pfield,)* .. } => {
+                        $(let $pcode = ErrorCode::from_code(*$pcode);)?
+                        write!(f, $ptext)
+                    })*
                     $(Event::$cname { $($cfield,)* .. } => write!(f, $ctext),)*
                 }
             }
@@ -124,189 +133,189 @@ macro_rules! events {
 
 events! {
     partition {
-        /// A leader appended a batch from a producer or for itself.
+        /// A leader appended a batch from a producer or a coordinator.
         AppendedAsLeader {
             /// First offset written.
             base_offset: Offset,
-            /// The log's end after it.
+            /// The log end offset after the append.
             log_end: Offset,
             /// The epoch it was written in.
             leader_epoch: LeaderEpoch,
         } => "leader appended [{base_offset}, {log_end}) at epoch {leader_epoch}",
-        /// A follower appended what it fetched.
+        /// A follower appended fetched records.
         AppendedAsFollower {
             /// First offset written.
             base_offset: Offset,
-            /// The log's end after it.
+            /// The log end offset after the append.
             log_end: Offset,
             /// The leader epoch it was fetched under.
             leader_epoch: LeaderEpoch,
-        } => "follower appended [{base_offset}, {log_end}) under epoch {leader_epoch}",
-        /// A produce request was refused for this partition.
+        } => "follower appended [{base_offset}, {log_end}) at epoch {leader_epoch}",
+        /// A produce request was rejected for this partition.
         ProduceRefused {
             /// Kafka's error code.
             error_code: i16,
-        } => "produce refused with error {error_code}",
-        /// A produce request was answered.
+        } => "produce rejected with {error_code}" naming error_code,
+        /// A produce request completed.
         ProduceAnswered {
             /// First offset of its batch.
             base_offset: Offset,
-            /// What it asked for: -1, 0 or 1.
+            /// The request's `acks`: -1, 0 or 1.
             acks: i16,
             /// Kafka's error code; 0 for success.
             error_code: i16,
-        } => "produce at {base_offset} with acks {acks} answered with error {error_code}",
+        } => "produce at offset {base_offset} with acks={acks} completed, error {error_code}" naming error_code,
         /// A fetch was served.
         FetchServed {
             /// The fetching replica; -1 for a consumer.
             reader: NodeId,
-            /// Where it reads from.
+            /// The requested offset.
             fetch_offset: Offset,
-            /// End of what it was given; equal to `fetch_offset` when nothing.
+            /// The exclusive end of the returned records; `fetch_offset` if there were none.
             end_offset: Offset,
-            /// The high watermark it was told.
+            /// The high watermark in the response.
             high_watermark: Offset,
-        } => "served reader {reader} [{fetch_offset}, {end_offset}) with high watermark {high_watermark}",
-        /// A fetch was answered with the place where the logs part.
+        } => "returned [{fetch_offset}, {end_offset}) to reader {reader} with high watermark {high_watermark}",
+        /// A fetch returned a diverging epoch.
         FetchDiverged {
             /// The fetching replica; -1 for a consumer.
             reader: NodeId,
-            /// Where it wanted to read.
+            /// The requested offset.
             fetch_offset: Offset,
-            /// Its epoch below that offset.
+            /// The epoch of the reader's last record.
             last_fetched_epoch: LeaderEpoch,
-            /// The epoch in the answer.
+            /// The diverging epoch in the response.
             epoch: LeaderEpoch,
-            /// That epoch's end in the answer.
+            /// The end offset of that epoch.
             end_offset: Offset,
-        } => "reader {reader} at ({fetch_offset}, epoch {last_fetched_epoch}) diverges after epoch {epoch} end {end_offset}",
-        /// A request was refused: wrong epoch, wrong role, out of range.
+        } => "reader {reader} at offset {fetch_offset}, epoch {last_fetched_epoch} diverges: epoch {epoch} ends at {end_offset}",
+        /// A request was rejected because of its epoch, its offset or this node's role.
         RequestRefused {
-            /// The asking replica; -1 for a client.
+            /// The requesting replica; -1 for a client.
             requester: NodeId,
             /// Kafka's error code.
             error_code: i16,
-        } => "refused {requester} with error {error_code}",
+        } => "request from {requester} rejected with {error_code}" naming error_code,
         /// The leader learned of a follower's progress.
         FollowerProgressed {
             /// The follower.
             replica: NodeId,
-            /// Its log end before.
+            /// Its previous log end offset.
             from: Offset,
-            /// Its log end now.
+            /// Its new log end offset.
             to: Offset,
-        } => "follower {replica} at {from} -> {to}",
+        } => "follower {replica} log end {from} -> {to}",
         /// The high watermark moved.
         HighWatermarkMoved {
-            /// Before.
+            /// The previous value.
             from: Offset,
-            /// After.
+            /// The new value.
             to: Offset,
         } => "high watermark {from} -> {to}",
         /// The log start offset moved.
         LogStartMoved {
-            /// Before.
+            /// The previous value.
             from: Offset,
-            /// After.
+            /// The new value.
             to: Offset,
         } => "log start {from} -> {to}",
-        /// The leader asks for another ISR.
+        /// The leader proposed an ISR change.
         IsrProposed {
             /// The partition epoch it is based on.
             partition_epoch: PartitionEpoch,
             /// The confirmed ISR.
             from: Nodes,
-            /// The one proposed.
+            /// The proposed ISR.
             to: Nodes,
         } => "ISR proposed {from} -> {to} at partition epoch {partition_epoch}",
-        /// Another ISR was confirmed.
+        /// An ISR change was confirmed.
         IsrChanged {
-            /// The partition epoch after it.
+            /// The resulting partition epoch.
             partition_epoch: PartitionEpoch,
-            /// Before.
+            /// The previous value.
             from: Nodes,
-            /// After.
+            /// The new value.
             to: Nodes,
         } => "ISR {from} -> {to} at partition epoch {partition_epoch}",
-        /// A proposal was not taken.
+        /// An ISR proposal failed.
         IsrRejected {
             /// Kafka's error code.
             error_code: i16,
-            /// The one proposed.
+            /// The proposed ISR.
             proposed: Nodes,
-            /// All who may be in the controller's ISR after this.
+            /// The resulting maximal ISR.
             maximal: Nodes,
-        } => "ISR proposal {proposed} answered with error {error_code}, maximal ISR now {maximal}",
-        /// This node leads the partition from now on.
+        } => "ISR proposal {proposed} failed with {error_code}, maximal ISR {maximal}" naming error_code,
+        /// This node became the leader.
         BecameLeader {
             /// The epoch.
             leader_epoch: LeaderEpoch,
-            /// Where it starts: the log's end at election.
+            /// The epoch start offset, which is the log end offset at election.
             epoch_start: Offset,
             /// The ISR.
             isr: Nodes,
         } => "leads at epoch {leader_epoch} from offset {epoch_start}, ISR {isr}",
-        /// This node follows from now on.
+        /// This node became a follower.
         BecameFollower {
-            /// Whom; -1 when nobody leads.
+            /// The leader; -1 for none.
             leader: NodeId,
             /// The leader's epoch.
             leader_epoch: LeaderEpoch,
         } => "follows {leader} at epoch {leader_epoch}",
-        /// The partition lost its log directory, or was opened on it.
+        /// The replica went offline because its log directory failed.
         ReplicaOffline {
-            /// The leader epoch it had.
+            /// Its last known leader epoch.
             leader_epoch: LeaderEpoch,
         } => "replica offline at epoch {leader_epoch}",
-        /// The log was cut.
+        /// The log was truncated.
         Truncated {
-            /// The log's end before.
+            /// The previous log end offset.
             from: Offset,
-            /// The log's end after.
+            /// The new log end offset.
             to: Offset,
-            /// Whether the place where the logs part is reached with this cut.
+            /// Whether this truncation reached the divergence point.
             complete: bool,
-        } => "log cut {from} -> {to}, complete {complete}",
-        /// The log was emptied and starts elsewhere.
+        } => "log truncated {from} -> {to}, complete {complete}",
+        /// The log was fully truncated and restarts at a new offset.
         TruncatedFully {
-            /// The log's end before.
+            /// The previous log end offset.
             from: Offset,
             /// The log's new start and end.
             to: Offset,
-        } => "log emptied at {from}, starts at {to}",
-        /// A fetch answer was dropped: it belongs to an earlier state of the fetcher.
+        } => "log fully truncated from {from}, restarts at {to}",
+        /// A fetch response was discarded because the fetcher's state had changed.
         FetchAnswerDropped {
-            /// The offset it was asked for.
+            /// The offset in the request.
             request_offset: Offset,
-            /// Where the fetcher is now.
+            /// The fetcher's current offset.
             fetch_offset: Offset,
-        } => "dropped an answer for {request_offset}, fetching at {fetch_offset}",
+        } => "discarded a stale response for offset {request_offset}, fetching at {fetch_offset}",
         /// The fetcher stopped until new metadata arrives.
         FetchStopped {
             /// Kafka's error code.
             error_code: i16,
-        } => "fetching stopped by error {error_code}",
-        /// The fetcher leaves a partition alone for a while.
+        } => "fetching stopped after {error_code}" naming error_code,
+        /// The fetcher is backing off from one partition.
         FetchDelayed {
-            /// Kafka's error code; 0 when the replica itself could not go on.
+            /// Kafka's error code; 0 for a local cause, such as throttling or a failed append.
             error_code: i16,
-            /// For how long, in milliseconds.
+            /// The backoff in milliseconds.
             pause_ms: i64,
-        } => "fetching waits {pause_ms} ms after error {error_code}",
+        } => "fetch delayed by {pause_ms} ms, error {error_code}" naming error_code,
         /// The log was opened and recovered.
         LogRecovered {
-            /// Its start.
+            /// The log start offset.
             log_start: Offset,
-            /// Its end.
+            /// The log end offset.
             log_end: Offset,
-            /// The high watermark it starts with.
+            /// The initial high watermark.
             high_watermark: Offset,
         } => "log recovered [{log_start}, {log_end}) with high watermark {high_watermark}",
         /// The controller chose a leader, or found none.
         LeaderElected {
-            /// The leader before; -1 for none.
+            /// The previous leader; -1 for none.
             from: NodeId,
-            /// The leader now; -1 for none.
+            /// The new leader; -1 for none.
             to: NodeId,
             /// The leader epoch.
             leader_epoch: LeaderEpoch,
@@ -317,24 +326,24 @@ events! {
             /// Whether the leader is clean, that is from the ISR.
             clean: bool,
         } => "leader {from} -> {to} at epoch {leader_epoch}, partition epoch {partition_epoch}, ISR {isr}, clean {clean}",
-        /// The controller changed or refused an ISR.
+        /// The controller accepted or rejected an ISR change.
         AlterPartitionAnswered {
-            /// Who asked.
+            /// The broker that sent the request.
             sender: NodeId,
-            /// The ISR asked for.
+            /// The proposed ISR.
             proposed: Nodes,
             /// Kafka's error code; 0 for success.
             error_code: i16,
-            /// The partition epoch after it.
+            /// The resulting partition epoch.
             partition_epoch: PartitionEpoch,
-        } => "AlterPartition {proposed} of {sender} answered with error {error_code}, partition epoch {partition_epoch}",
+        } => "AlterPartition {proposed} from {sender} completed, error {error_code}, partition epoch {partition_epoch}" naming error_code,
         /// The controller changed the replica set.
         ReplicasChanged {
-            /// Before.
+            /// The previous value.
             from: Nodes,
-            /// After.
+            /// The new value.
             to: Nodes,
-            /// The partition epoch after it.
+            /// The resulting partition epoch.
             partition_epoch: PartitionEpoch,
         } => "replicas {from} -> {to} at partition epoch {partition_epoch}",
     }
@@ -344,7 +353,7 @@ events! {
             /// The node.
             started: NodeId,
         } => "node {started} started",
-        /// A node stopped by itself.
+        /// A node shut down.
         NodeStopped {
             /// The node.
             stopped: NodeId,
@@ -353,97 +362,97 @@ events! {
         NodeCrashed {
             /// The node.
             crashed: NodeId,
-            /// Whether what it had not synced to disk is lost as well.
+            /// Whether its unsynced writes were lost.
             loses_unsynced: bool,
         } => "node {crashed} crashed, loses unsynced writes: {loses_unsynced}",
-        /// A link between two nodes was cut or healed.
+        /// A network link between two nodes went down or was restored.
         LinkChanged {
-            /// From here.
+            /// The sending node.
             from: NodeId,
-            /// To there.
+            /// The receiving node.
             to: NodeId,
-            /// Whether messages pass now.
+            /// Whether the link is up.
             up: bool,
         } => "link {from} -> {to} up: {up}",
-        /// A controller leads the metadata quorum.
+        /// A controller became the leader of the metadata quorum.
         ControllerElected {
             /// The controller.
             controller: NodeId,
             /// Its term.
             term: i64,
-        } => "controller {controller} leads term {term}",
-        /// Others vote in the metadata quorum from now on.
+        } => "controller {controller} elected in term {term}",
+        /// The voter set of the metadata quorum changed.
         VotersChanged {
-            /// Before; nobody where the log names the first ones.
+            /// The previous voters; empty for the first voter set in the log.
             from: Nodes,
-            /// After.
+            /// The new value.
             to: Nodes,
-            /// Who gets the log and has no vote yet.
+            /// Observers that replicate the log but cannot vote yet.
             catching_up: Nodes,
         } => "voters {from} -> {to}, catching up {catching_up}",
         /// A broker registered.
         BrokerRegistered {
             /// The broker.
             broker: NodeId,
-            /// The epoch it was given.
+            /// The assigned broker epoch.
             broker_epoch: BrokerEpoch,
         } => "broker {broker} registered with epoch {broker_epoch}",
         /// A log directory of a broker failed.
         DirectoryLost {
             /// The broker.
             broker: NodeId,
-            /// Its epoch.
+            /// The broker epoch.
             broker_epoch: BrokerEpoch,
-            /// How many directories of it still work.
+            /// The number of directories still online.
             directories: i32,
         } => "broker {broker} lost a log directory at epoch {broker_epoch}, {directories} left",
-        /// A fetcher leaves its leader alone for a while.
+        /// A fetcher is backing off from all its partitions.
         FetcherBackedOff {
-            /// The leader that it pulls from.
+            /// The leader it fetches from.
             leader: NodeId,
-            /// For how long, in milliseconds.
+            /// The backoff in milliseconds.
             pause_ms: i64,
-        } => "fetching from {leader} waits {pause_ms} ms",
+        } => "fetcher for leader {leader} backs off for {pause_ms} ms",
         /// A broker was fenced.
         BrokerFenced {
             /// The broker.
             broker: NodeId,
-            /// Its epoch.
+            /// The broker epoch.
             broker_epoch: BrokerEpoch,
         } => "broker {broker} fenced at epoch {broker_epoch}",
         /// A broker was unfenced.
         BrokerUnfenced {
             /// The broker.
             broker: NodeId,
-            /// Its epoch.
+            /// The broker epoch.
             broker_epoch: BrokerEpoch,
         } => "broker {broker} unfenced at epoch {broker_epoch}",
-        /// A broker asked to stop.
+        /// A broker requested controlled shutdown.
         BrokerShuttingDown {
             /// The broker.
             broker: NodeId,
-            /// Its epoch.
+            /// The broker epoch.
             broker_epoch: BrokerEpoch,
-        } => "broker {broker} shuts down at epoch {broker_epoch}",
+        } => "broker {broker} began controlled shutdown at epoch {broker_epoch}",
         /// A topic was created.
         TopicCreated {
-            /// Its name.
+            /// The topic name.
             topic: String,
-            /// Its id.
+            /// The topic id.
             topic_id: TopicId,
-            /// How many partitions it has.
+            /// The partition count.
             partitions: i32,
         } => "topic {topic} created with id {topic_id}, {partitions} partitions",
         /// A topic was deleted.
         TopicDeleted {
-            /// Its name.
+            /// The topic name.
             topic: String,
-            /// Its id.
+            /// The topic id.
             topic_id: TopicId,
         } => "topic {topic} with id {topic_id} deleted",
         /// A configuration value changed.
         ConfigChanged {
-            /// Whose, as `topic:name`, `broker:id` or `broker:default`.
+            /// The resource, as `topic:name`, `broker:id` or `broker:default`.
             resource: String,
             /// The key.
             key: String,
@@ -464,7 +473,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// An event as one line of a story: seconds since the host's start, the node, the event.
+/// Formats an event as a transcript line: seconds since host start, node id and event.
 pub fn line(at: Now, node: NodeId, event: &Event) -> String {
     let since_start = at.monotonic.0;
     format!("{:>5}.{:03} n{node} {event}", since_start.as_secs(), since_start.subsec_millis())

@@ -1,23 +1,26 @@
-//! What a follower does with an answer to its fetch, before it touches its log: apply it, cut the
-//! log, ask where the leader's log lies, wait, or drop the answer.
+//! A follower's decisions on a fetch response, including where to truncate.
 //!
-//! | answer | step | rule |
+//! | response | step | rule |
 //! |---|---|---|
-//! | for another offset or epochs than the fetcher has now | drop it whole | T10 |
-//! | error 1 | ask the leader's latest, then its earliest offset | T11 |
-//! | error 74 | stop until new metadata, if our epoch is still the one fenced | T09 |
-//! | error 75, 6, 3 and others | back off, try again | T09 |
-//! | diverging epoch | cut by our own epoch cache; no watermark moves | T03, T04, T08 |
-//! | none of these | append, then the watermarks | H01 |
+//! | the fetcher's offset or epochs have changed | discard it | T10 |
+//! | `OFFSET_OUT_OF_RANGE` | request the leader's latest, then earliest offset | T11 |
+//! | `FENCED_LEADER_EPOCH` | stop until new metadata arrives | T09 |
+//! | any other error | back off and retry | T09 |
+//! | diverging epoch without an end offset | back off and retry | T05 |
+//! | diverging epoch | truncate using the local epoch cache; ignore the watermarks | T03, T04, T08 |
+//! | otherwise | append, then update the watermarks | H01 |
 //!
-//! Pure functions over the follower's epoch cache and position. Nothing here cuts: it says where to.
+//! These are pure functions. The caller modifies the log.
 
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 
 use crate::bugs::{self, Bug};
 use crate::epoch_cache::{EpochEndOffset, LeaderEpochCache};
 
-/// Where a fetcher is in one partition.
+#[doc(hidden)]
+pub use crate::compat::truncation::*;
+
+/// A fetcher's position in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchPoint {
     /// The offset to fetch next: the follower's log end.
@@ -28,100 +31,108 @@ pub struct FetchPoint {
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// Where to cut the log, and whether the place where the logs part is reached with it.
+/// A truncation decision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Truncation {
-    /// The log's end after the cut; the present end when nothing is cut. The epoch cache must be cut
-    /// to it all the same (KAFKA-10706).
+    /// The log end offset after truncation. The epoch cache must be truncated to it even if no
+    /// records are removed (KAFKA-10706).
     pub to: Offset,
-    /// False when the leader named an epoch that this log lacks: the next fetch will diverge again or
-    /// show that the logs agree (T03).
+    /// False if the diverging epoch is unknown locally. The next fetch then either diverges again
+    /// or confirms that the logs match (T03).
     pub complete: bool,
-    /// The cut goes below the high watermark: legal only after an unclean election (T02), so the host
-    /// warns.
+    /// Whether committed records are removed. This is valid only after an unclean election (T02),
+    /// so the host logs it.
     pub below_high_watermark: bool,
 }
 
-/// What an answer asks of the follower.
+/// The follower's next step after a fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FetchAnswerStep {
-    /// Drop the answer whole.
+pub enum FetchResponseStep {
+    /// Discard the stale response.
     Drop,
-    /// Cut the log; move no watermark; fetch from the cut.
+    /// Truncate, ignore the response's watermarks and fetch from the new log end.
     Truncate(Truncation),
-    /// Append the records, then take the watermarks.
+    /// Append the records, then update the watermarks.
     Append,
-    /// The offset is outside the leader's log: ask the leader, starting with
-    /// [`OutOfRangeStep::AskLatest`].
+    /// Query the leader's offsets, starting with [`OutOfRangeStep::AskLatest`].
     ResolveOutOfRange,
-    /// Stop fetching this partition until metadata brings another epoch.
+    /// Stop fetching this partition until metadata with a new epoch arrives.
     StopUntilMetadata,
     /// Try again after the fetch backoff.
     BackOff,
 }
 
-/// The parts of an answer that decide.
+/// The fields of a partition's fetch response that determine the next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FetchAnswer {
+pub struct FetchOutcome {
     /// The partition's error.
     pub error: ErrorCode,
-    /// The diverging epoch, when the answer has one.
+    /// The diverging epoch, if present.
     pub diverging: Option<EpochEndOffset>,
 }
 
-/// The follower's log, as far as the decision needs it.
+/// The follower's log state needed for a truncation decision.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerLog<'a> {
-    /// Its epochs.
+    /// The epoch cache.
     pub epochs: &'a LeaderEpochCache,
-    /// Its end, exclusive.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Its high watermark.
+    /// The high watermark.
     pub high_watermark: Offset,
 }
 
-/// Whether an answer belongs to the fetcher's present state (T10): it was asked for the very offset
-/// that is to be fetched next, under the same leader epoch, above a record of the same epoch. The last
-/// matters when the log was cut and grew back to the same offset meanwhile: equal offset and epoch
-/// below it mean an equal log (I1), so the answer then fits, whatever happened in between. `current` is `None` when the partition is
-/// not fetched any more, or not yet.
-pub fn is_answer_current(requested: FetchPoint, current: Option<FetchPoint>) -> bool {
+/// Whether a response still matches the fetcher's offset, leader epoch and last fetched epoch
+/// (T10). `current` is `None` if the partition is not being fetched.
+///
+/// The last fetched epoch matters if the log was truncated and grew back to the same offset. An
+/// equal offset and epoch imply an identical log (INV-I1), whatever happened in between.
+pub fn is_response_current(requested: FetchPoint, current: Option<FetchPoint>) -> bool {
     current == Some(requested)
 }
 
-/// What to do with an answer; the table at the head of this file.
-pub fn on_fetch_answer(
+/// Chooses the follower's next step for one partition of a fetch response; see the module docs.
+///
+/// `truncation` applies [`decide_truncation`] to the follower's log. It is called only for a
+/// diverging response, so other responses do not need the partition lock.
+///
+/// # Errors
+/// Returns the error of `truncation`.
+pub fn on_fetch_response<E>(
     requested: FetchPoint,
     current: Option<FetchPoint>,
-    answer: &FetchAnswer,
-    log: &FollowerLog<'_>,
-) -> FetchAnswerStep {
-    if !is_answer_current(requested, current) {
-        return FetchAnswerStep::Drop;
+    outcome: &FetchOutcome,
+    truncation: impl FnOnce(EpochEndOffset) -> Result<Truncation, E>,
+) -> Result<FetchResponseStep, E> {
+    if !is_response_current(requested, current) {
+        return Ok(FetchResponseStep::Drop);
     }
-    match (answer.error, answer.diverging) {
-        (ErrorCode::None, Some(diverging)) => {
-            FetchAnswerStep::Truncate(decide_truncation(diverging, log))
+    Ok(match (outcome.error, outcome.diverging) {
+        (ErrorCode::None, Some(diverging)) if diverging.end_offset < Offset::ZERO => {
+            FetchResponseStep::BackOff
         }
-        (ErrorCode::None, None) => FetchAnswerStep::Append,
-        (ErrorCode::OffsetOutOfRange, _) => FetchAnswerStep::ResolveOutOfRange,
-        (ErrorCode::FencedLeaderEpoch, _) => FetchAnswerStep::StopUntilMetadata,
-        _ => FetchAnswerStep::BackOff,
-    }
+        (ErrorCode::None, Some(diverging)) => FetchResponseStep::Truncate(truncation(diverging)?),
+        (ErrorCode::None, None) => FetchResponseStep::Append,
+        (ErrorCode::OffsetOutOfRange, _) => FetchResponseStep::ResolveOutOfRange,
+        (ErrorCode::FencedLeaderEpoch, _) => FetchResponseStep::StopUntilMetadata,
+        _ => FetchResponseStep::BackOff,
+    })
 }
 
-/// Where a follower cuts its log on a diverging answer, or on an OffsetForLeaderEpoch answer (T03, T04,
-/// KIP-279). When it knows the leader's epoch, both ends of it are bounds, and the cut is final.
-/// When it does not, it goes to the end of the greatest epoch below, and asks again from there.
-/// Never beyond the log's end; below the high watermark only when the logs truly part there.
+/// Computes the truncation offset for a diverging epoch or an OffsetForLeaderEpoch result (T03,
+/// T04, KIP-279).
+///
+/// If the follower knows the epoch, it truncates to the lower of the two end offsets and is done.
+/// Otherwise it truncates to the end of its closest earlier epoch and fetches again. The result
+/// never exceeds the log end, and is below the high watermark only if the logs diverge there.
 pub fn decide_truncation(diverging: EpochEndOffset, log: &FollowerLog<'_>) -> Truncation {
     let (to, complete) = if diverging.end_offset == Offset::NONE {
-        // The leader knows nothing at all of the epoch: only what is committed is sure.
+        // The leader does not know the epoch, so only committed records are safe to keep.
         (log.high_watermark, true)
     } else {
         let own = log.epochs.end_offset_for(diverging.epoch, log.log_end);
         if own.is_undefined() || bugs::is_on(Bug::OneStepEpochLookup) {
-            // With the bug on wrong (KIP-279): our log may part from the leader's below this.
+            // Bug (KIP-279): if the epoch is known, the logs may diverge below this offset.
             (diverging.end_offset, true)
         } else if own.epoch != diverging.epoch {
             (own.end_offset, false)
@@ -133,21 +144,20 @@ pub fn decide_truncation(diverging: EpochEndOffset, log: &FollowerLog<'_>) -> Tr
     Truncation { to, complete, below_high_watermark: to < log.high_watermark }
 }
 
-/// What a follower does whose offset is outside the leader's log (T11): first ask for the leader's
-/// latest offset, then, unless that lies below our end, for its earliest one. Each question carries
-/// the follower's leader epoch.
+/// The steps by which a follower recovers from `OFFSET_OUT_OF_RANGE` (T11). It requests the
+/// leader's latest offset and then, unless that is below its own log end, the earliest. Both
+/// requests carry the follower's leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OutOfRangeStep {
-    /// Ask ListOffsets(-1) of the leader; its answer goes to [`on_leader_latest`](Self::on_leader_latest).
+    /// Request the latest offset and pass it to [`on_leader_latest`](Self::on_leader_latest).
     AskLatest,
-    /// Ask ListOffsets(-2) of the leader; its answer goes to
-    /// [`on_leader_earliest`](Self::on_leader_earliest).
+    /// Request the earliest offset and pass it to [`on_leader_earliest`](Self::on_leader_earliest).
     AskEarliest,
-    /// Cut the log to this offset and fetch from it.
+    /// Truncate to this offset and fetch from it.
     TruncateTo(Offset),
-    /// Empty the log, start it at this offset, forget its epochs, fetch from it.
+    /// Truncate fully, clear the epoch cache and restart the log at this offset.
     StartAt(Offset),
-    /// Leave the log alone and fetch from its end.
+    /// Keep the log and fetch from its end.
     FetchFrom(Offset),
 }
 
@@ -155,7 +165,7 @@ impl OutOfRangeStep {
     /// The first step.
     pub const FIRST: OutOfRangeStep = OutOfRangeStep::AskLatest;
 
-    /// The step after the leader said its log's end. One below ours means that ours is cut to it.
+    /// The next step given the leader's log end offset. A longer local log is truncated to it.
     pub fn on_leader_latest(leader_log_end: Offset, log_end: Offset) -> OutOfRangeStep {
         if leader_log_end < log_end {
             OutOfRangeStep::TruncateTo(leader_log_end)
@@ -164,8 +174,8 @@ impl OutOfRangeStep {
         }
     }
 
-    /// The step after the leader said its log's start. One beyond our end means that nothing of ours
-    /// is of use; else the leader's log has moved meanwhile, and ours goes on where it is.
+    /// The next step given the leader's log start offset. A local log that ends before it is
+    /// discarded. Otherwise the leader's log has changed since the error, and fetching resumes.
     pub fn on_leader_earliest(leader_log_start: Offset, log_end: Offset) -> OutOfRangeStep {
         if leader_log_start > log_end {
             OutOfRangeStep::StartAt(leader_log_start)

@@ -1,65 +1,65 @@
-//! The server's fetch sessions: opened, continued, closed and evicted (rules S01 and S02).
+//! The server-side session cache: session lifecycle (S01) and eviction (S02).
 //!
-//! Ids are dealt in ranges, one per shard, so the id alone finds the shard. Each shard holds at most
-//! its share of `max.incremental.fetch.session.cache.slots`.
+//! Each shard owns a range of session ids, so an id identifies its shard, and an equal share of
+//! `max.incremental.fetch.session.cache.slots`. A full shard evicts the first of:
 //!
-//! On a full shard, in this order: a session idle for longer than the eviction age goes, privileged
-//! or not; else a privileged newcomer drives out the smallest unprivileged session; else a newcomer
-//! with strictly more partitions drives out the smallest session that is past the eviction age and
-//! no more privileged. Otherwise the newcomer gets no session, which is no error.
+//! 1. the least recently used session, if idle for longer than the eviction age;
+//! 2. the smallest unprivileged session, if the new session is privileged;
+//! 3. the smallest session that is older than the eviction age and no more privileged, if the new
+//!    session has strictly more partitions.
 //!
-//! Invariant: `by_last_use` and the evictable orders hold exactly the keys stored in `sessions`.
+//! If none applies, the request is served without a session.
+//!
+//! Invariant: `by_last_use` and the eviction indexes refer only to current entries of `sessions`.
 
 use super::context::{
-    FETCH_SESSION_ID_NOT_FOUND, FETCH_SESSION_TOPIC_ID_ERROR, FetchContext,
-    INVALID_FETCH_SESSION_EPOCH, Keepsake, SessionRequest, lock,
+    CachedState, FETCH_SESSION_ID_NOT_FOUND, FETCH_SESSION_TOPIC_ID_ERROR, FetchContext,
+    INVALID_FETCH_SESSION_EPOCH, SessionRequest, lock,
 };
 use super::partitions::PartitionSet;
 use crate::time::Instant;
 use protocol::types::{SessionEpoch, SessionId};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Where new session ids come from. Injected, so that a simulation repeats itself.
+/// A source of session ids. It is injected to keep simulations deterministic.
 pub trait SessionIdSource: Send {
-    /// Some id in `low..high`; any will do, the cache asks again when it is taken.
+    /// Returns any id in `low..high`. The cache retries if the id is in use.
     fn next_id(&mut self, low: i32, high: i32) -> i32;
 }
 
-/// Session ids from a seed (splitmix64). Ids need not be secret, only spread.
+/// Session ids from a seeded SplitMix64. Ids need to be well distributed, but not secret.
 #[derive(Clone, Debug)]
-pub struct SeededSessionIds(u64);
+pub struct SeededSessionIds(SplitMix64);
 
 impl SeededSessionIds {
-    /// The sequence of ids that belongs to `seed`.
+    /// Creates the id sequence for `seed`.
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::seed_from_u64(seed))
     }
 }
 
 impl SessionIdSource for SeededSessionIds {
     fn next_id(&mut self, low: i32, high: i32) -> i32 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^= bits >> 31;
+        let bits = self.0.next_u64();
         let width = i64::from(high) - i64::from(low);
         let step = (bits >> 1) as i64 % width.max(1);
         low.saturating_add(step as i32)
     }
 }
 
-/// Bounds of the cache.
+/// Session cache limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionCacheConfig {
     /// `max.incremental.fetch.session.cache.slots`, shared evenly by the shards. 0 turns sessions off.
     pub slots: usize,
-    /// How many shards, each with a lock of its own; at least 1.
+    /// The number of independently locked shards; at least 1.
     pub shards: usize,
-    /// Idle for longer than this a session may go for any newcomer.
+    /// The idle time after which any new session can evict a session.
     pub eviction_age: Duration,
 }
 
@@ -69,14 +69,14 @@ impl Default for SessionCacheConfig {
     }
 }
 
-/// A session's own state, behind its own lock.
+/// The state of one session, locked separately from its shard.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) partitions: PartitionSet,
     pub(super) epoch: SessionEpoch,
     uses_topic_ids: bool,
-    /// What the host left here, as long as the partitions and what is wanted of them stay.
-    pub(super) keepsake: Option<Keepsake>,
+    /// Host state, valid until a request changes the session's partitions or their parameters.
+    pub(super) cached_state: Option<CachedState>,
 }
 
 /// Order of eviction: unprivileged first, then smaller, then by id.
@@ -88,16 +88,16 @@ struct EvictionKey {
 }
 
 #[derive(Debug)]
-struct Held {
+struct CacheEntry {
     session: Arc<Mutex<Session>>,
     privileged: bool,
     created: Instant,
     last_used: Instant,
-    /// Partitions when last touched: a session that grows meanwhile keeps its rank.
+    /// The partition count at last use, which determines the eviction rank.
     size: usize,
 }
 
-impl Held {
+impl CacheEntry {
     fn eviction_key(&self, id: i32) -> EvictionKey {
         EvictionKey { privileged: self.privileged, size: self.size, id }
     }
@@ -105,7 +105,7 @@ impl Held {
 
 #[derive(Debug, Default)]
 struct Shard {
-    sessions: BTreeMap<i32, Held>,
+    sessions: BTreeMap<i32, CacheEntry>,
     by_last_use: BTreeSet<(Instant, i32)>,
     evictable_by_privileged: BTreeSet<EvictionKey>,
     evictable_by_all: BTreeSet<EvictionKey>,
@@ -147,10 +147,10 @@ impl FetchSessionCache {
         }
     }
 
-    /// Puts a request into its session: table S01.
+    /// Applies a request to the session state machine (S01) and returns its context.
     pub fn new_context(&self, request: SessionRequest, now: Instant) -> FetchContext {
         if request.is_full() {
-            // A session named by a full request is closed, whatever becomes of the request.
+            // A full request always closes the session it refers to.
             if request.session_id != SessionId::NONE
                 && let Some(shard) = self.shard_of(request.session_id)
             {
@@ -167,8 +167,7 @@ impl FetchSessionCache {
         }
     }
 
-    /// Opens a session with these partitions, evicting another by rule S02 if it must. Answers 0
-    /// when there is no room.
+    /// Creates a session, evicting another if necessary (S02). Returns id 0 if there is no room.
     pub(super) fn maybe_create_session(
         &self,
         partitions: PartitionSet,
@@ -179,8 +178,8 @@ impl FetchSessionCache {
         let number = self.next_shard.fetch_add(1, Ordering::Relaxed) % self.shards.len();
         let mut shard = lock(&self.shards[number]);
         if shard.sessions.len() >= self.slots_per_shard {
-            let newcomer = EvictionKey { privileged, size: partitions.len(), id: 0 };
-            let Some(evicted) = shard.evictable_for(newcomer, now, self.eviction_age) else {
+            let incoming = EvictionKey { privileged, size: partitions.len(), id: 0 };
+            let Some(evicted) = shard.evictable_for(incoming, now, self.eviction_age) else {
                 return SessionId::NONE;
             };
             shard.remove(evicted);
@@ -191,7 +190,7 @@ impl FetchSessionCache {
             partitions,
             epoch: SessionEpoch::INITIAL.next(),
             uses_topic_ids,
-            keepsake: None,
+            cached_state: None,
         };
         shard.insert(id, session, privileged, now, self.eviction_age);
         SessionId(id)
@@ -209,23 +208,23 @@ impl FetchSessionCache {
         }
     }
 
-    /// The shard whose range holds the id; `None` for ids that no shard deals out.
+    /// The shard that owns `id`, or `None` if the id is outside every shard's range.
     fn shard_of(&self, id: SessionId) -> Option<&Mutex<Shard>> {
         let number = usize::try_from(id.get()).ok()? / self.ids_per_shard as usize;
         self.shards.get(number)
     }
 
-    /// How many sessions are open (`NumIncrementalFetchSessions`).
+    /// The number of sessions (`NumIncrementalFetchSessions`).
     pub fn session_count(&self) -> usize {
         self.shards.iter().map(|shard| lock(shard).sessions.len()).sum()
     }
 
-    /// How many partitions they hold (`NumIncrementalFetchPartitionsCached`).
+    /// The number of partitions in all sessions (`NumIncrementalFetchPartitionsCached`).
     pub fn partition_count(&self) -> usize {
         self.shards.iter().map(|shard| lock(shard).partitions).sum()
     }
 
-    /// How many sessions were evicted so far (`IncrementalFetchSessionEvictionsPerSec`).
+    /// The total number of evictions (`IncrementalFetchSessionEvictionsPerSec`).
     pub fn eviction_count(&self) -> u64 {
         self.evictions.load(Ordering::Relaxed)
     }
@@ -239,10 +238,10 @@ impl Shard {
         eviction_age: Duration,
     ) -> FetchContext {
         let id = request.session_id;
-        let Some(held) = self.sessions.get(&id.get()) else {
+        let Some(entry) = self.sessions.get(&id.get()) else {
             return FetchContext::error(FETCH_SESSION_ID_NOT_FOUND);
         };
-        let shared = held.session.clone();
+        let shared = entry.session.clone();
         let mut session = lock(&shared);
         if session.epoch != request.session_epoch {
             return FetchContext::error(INVALID_FETCH_SESSION_EPOCH);
@@ -251,12 +250,12 @@ impl Shard {
             return FetchContext::error(FETCH_SESSION_TOPIC_ID_ERROR);
         }
         if !request.partitions.is_empty() || !request.forgotten.is_empty() {
-            session.keepsake = None;
+            session.cached_state = None;
         }
         for (key, fetch) in &request.partitions {
             session.partitions.upsert(key.clone(), *fetch);
         }
-        // After the additions: a partition in both lists ends up forgotten (S06).
+        // Removals run last, so a partition in both lists is removed (S06).
         for key in &request.forgotten {
             session.partitions.remove(key);
         }
@@ -283,37 +282,37 @@ impl Shard {
     ) {
         let size = session.partitions.len();
         let session = Arc::new(Mutex::new(session));
-        let held = Held { session, privileged, created: now, last_used: now, size };
+        let entry = CacheEntry { session, privileged, created: now, last_used: now, size };
         self.partitions += size;
-        self.sessions.insert(id, held);
+        self.sessions.insert(id, entry);
         self.rank(id, eviction_age, now);
     }
 
     fn touch(&mut self, id: i32, size: usize, now: Instant, eviction_age: Duration) {
         self.unrank(id);
-        if let Some(held) = self.sessions.get_mut(&id) {
-            self.partitions = self.partitions - held.size + size;
-            held.last_used = now;
-            held.size = size;
+        if let Some(entry) = self.sessions.get_mut(&id) {
+            self.partitions = self.partitions - entry.size + size;
+            entry.last_used = now;
+            entry.size = size;
         }
         self.rank(id, eviction_age, now);
     }
 
     fn remove(&mut self, id: i32) {
         self.unrank(id);
-        if let Some(held) = self.sessions.remove(&id) {
-            self.partitions -= held.size;
+        if let Some(entry) = self.sessions.remove(&id) {
+            self.partitions -= entry.size;
         }
     }
 
     fn rank(&mut self, id: i32, eviction_age: Duration, now: Instant) {
-        let Some(held) = self.sessions.get(&id) else {
+        let Some(entry) = self.sessions.get(&id) else {
             return;
         };
-        let key = held.eviction_key(id);
-        let is_old = now.since(held.created) > eviction_age;
-        self.by_last_use.insert((held.last_used, id));
-        if is_old || !held.privileged {
+        let key = entry.eviction_key(id);
+        let is_old = now.since(entry.created) > eviction_age;
+        self.by_last_use.insert((entry.last_used, id));
+        if is_old || !entry.privileged {
             self.evictable_by_privileged.insert(key);
         }
         if is_old {
@@ -322,31 +321,31 @@ impl Shard {
     }
 
     fn unrank(&mut self, id: i32) {
-        let Some(held) = self.sessions.get(&id) else {
+        let Some(entry) = self.sessions.get(&id) else {
             return;
         };
-        let key = held.eviction_key(id);
-        self.by_last_use.remove(&(held.last_used, id));
+        let key = entry.eviction_key(id);
+        self.by_last_use.remove(&(entry.last_used, id));
         self.evictable_by_privileged.remove(&key);
         self.evictable_by_all.remove(&key);
     }
 
-    /// The session that has to go for the newcomer, if one has to (S02).
+    /// Chooses the session to evict in favour of a new one, if any qualifies (S02).
     fn evictable_for(
         &self,
-        newcomer: EvictionKey,
+        incoming: EvictionKey,
         now: Instant,
         eviction_age: Duration,
     ) -> Option<i32> {
-        let (last_used, idlest) = self.by_last_use.first()?;
+        let (last_used, least_recent) = self.by_last_use.first()?;
         if now.since(*last_used) > eviction_age {
-            return Some(*idlest);
+            return Some(*least_recent);
         }
-        let candidates = if newcomer.privileged {
+        let candidates = if incoming.privileged {
             &self.evictable_by_privileged
         } else {
             &self.evictable_by_all
         };
-        candidates.first().filter(|least| newcomer > **least).map(|least| least.id)
+        candidates.first().filter(|least| incoming > **least).map(|least| least.id)
     }
 }

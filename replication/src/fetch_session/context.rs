@@ -1,11 +1,11 @@
-//! One request's view of its session: which partitions to read, and which results to answer with.
+//! One request's view of its session: the partitions to read and the results to return.
 //!
-//! | context | opened by (session id, epoch) | answers with |
+//! | context | request's (session id, epoch) | response |
 //! |---|---|---|
-//! | sessionless | (any, -1), versions below 7, or a session that lost its last partition | everything |
-//! | full | (any, 0) | everything, and a new session if the cache has room |
-//! | incremental | (id, the epoch expected) | what changed (S04) |
-//! | error | (id, anything else) | a top-level error and no partition |
+//! | sessionless | (any, -1), versions below 7, or the last partition was removed | all partitions |
+//! | full | (any, 0) | all partitions, and a new session if the cache has room |
+//! | incremental | (id, expected epoch) | changed partitions (S04) |
+//! | error | (id, any other epoch) | a top-level error and no partitions |
 
 use super::cache::{FetchSessionCache, Session};
 use super::partitions::{PartitionSet, PartitionSlot, SessionPartition};
@@ -21,7 +21,7 @@ pub(super) const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 pub(super) const INVALID_FETCH_SESSION_EPOCH: i16 = 71;
 pub(super) const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
 
-/// Names of the topics known here, by id.
+/// Resolves topic ids to names.
 pub trait TopicNames {
     /// The name of a topic, if the metadata has it.
     fn name_of(&self, topic_id: Uuid) -> Option<Arc<str>>;
@@ -33,26 +33,27 @@ impl<F: Fn(Uuid) -> Option<Arc<str>>> TopicNames for F {
     }
 }
 
-/// The parts of a Fetch request that sessions look at.
+/// The session-related fields of a Fetch request.
 #[derive(Clone, Debug)]
 pub struct SessionRequest {
-    /// The session it claims to continue; 0 for none. Below version 7 always 0.
+    /// The session id, or 0 for none. Always 0 below version 7.
     pub session_id: SessionId,
-    /// The epoch it claims; 0 opens, -1 asks for no session. Below version 7 always -1.
+    /// The session epoch: 0 creates a session and -1 fetches without one. Always -1 below version
+    /// 7.
     pub session_epoch: SessionEpoch,
     /// The request's version.
     pub version: i16,
-    /// Whether a follower asks; its session is privileged (S02).
+    /// Whether the sender is a follower. Follower sessions are privileged in eviction (S02).
     pub is_follower: bool,
-    /// Partitions named, in the request's order. A partition twice counts once, the later fetch
-    /// winning at the earlier place (F02).
+    /// The partitions in request order. A duplicate keeps the position of the first entry and the
+    /// parameters of the last (F02).
     pub partitions: Vec<(PartitionKey, PartitionFetch)>,
-    /// Partitions the session is to forget.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<PartitionKey>,
 }
 
 impl SessionRequest {
-    /// The session's view of a Fetch request of this version. Below version 7 there are no sessions.
+    /// Extracts the session fields from a Fetch request. Versions below 7 have no sessions.
     pub fn from_fetch(request: &FetchRequest, version: i16, is_follower: bool) -> Self {
         let uses_topic_ids = version >= FIRST_TOPIC_ID_VERSION;
         let topic_key = |id: Uuid, name: &str| {
@@ -83,7 +84,7 @@ impl SessionRequest {
         }
     }
 
-    /// Whether the request lists all that it wants, rather than what changed.
+    /// Whether the request lists all its partitions rather than only the changes.
     pub fn is_full(&self) -> bool {
         self.session_epoch == SessionEpoch::INITIAL || self.session_epoch == SessionEpoch::FINAL
     }
@@ -93,14 +94,14 @@ impl SessionRequest {
     }
 }
 
-/// What of a partition's result decides whether an incremental answer must carry it (S04).
+/// The fields of a read result that determine whether an incremental response includes it (S04).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ResultFacts {
-    /// Bytes of records.
+    /// The size of the returned records.
     pub records_bytes: usize,
-    /// The high watermark as answered.
+    /// The high watermark in the result.
     pub high_watermark: Offset,
-    /// The log start as answered.
+    /// The log start offset in the result.
     pub log_start_offset: Offset,
     /// The partition's error code, 0 for none.
     pub error_code: i16,
@@ -110,20 +111,20 @@ pub struct ResultFacts {
     pub has_diverging_epoch: bool,
 }
 
-/// A partition's result as the host holds it.
+/// The host's read result for one partition.
 pub trait PartitionResult {
-    /// The slot that [`FetchContext::for_each`] gave for it.
+    /// The slot that [`FetchContext::for_each`] passed for this partition.
     fn slot(&self) -> PartitionSlot;
-    /// What decides on its place in the answer.
+    /// The fields that determine whether the response includes this partition.
     fn facts(&self) -> ResultFacts;
 }
 
-/// The session's part of a response.
+/// The session-related fields of a Fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionReply {
-    /// The top-level error code, 0 for none. Otherwise no partition is answered.
+    /// The top-level error code. If it is not 0, the response has no partitions.
     pub error_code: i16,
-    /// The session id to answer with.
+    /// The session id, or 0 for none.
     pub session_id: SessionId,
 }
 
@@ -135,7 +136,7 @@ enum Kind {
     Incremental { session: Arc<Mutex<Session>>, id: SessionId, expected_epoch: SessionEpoch },
 }
 
-/// A request in the light of its session. Keep it with the request while that is parked.
+/// A request resolved against its session. The host keeps it while the request is delayed.
 #[derive(Debug)]
 pub struct FetchContext {
     kind: Kind,
@@ -168,7 +169,7 @@ impl FetchContext {
         Self { kind: Kind::Incremental { session, id, expected_epoch } }
     }
 
-    /// The top-level error to answer at once, if the request has one; there is nothing to read then.
+    /// The session error to return immediately, if any. There is nothing to read in that case.
     pub fn error_reply(&self) -> Option<SessionReply> {
         match self.kind {
             Kind::Error(error_code) => {
@@ -178,50 +179,51 @@ impl FetchContext {
         }
     }
 
-    /// Whether only changed partitions will be answered.
+    /// Whether the response includes only changed partitions.
     pub fn is_incremental(&self) -> bool {
         matches!(self.kind, Kind::Incremental { .. })
     }
 
-    /// What the host left with the session after the last fetch, if the session is still what it was.
-    pub fn take_keepsake(&self) -> Option<Keepsake> {
+    /// Takes the state cached by the previous fetch, if the session has not changed since.
+    pub fn take_cached_state(&self) -> Option<CachedState> {
         match &self.kind {
-            Kind::Incremental { session, .. } => lock(session).keepsake.take(),
+            Kind::Incremental { session, .. } => lock(session).cached_state.take(),
             _ => None,
         }
     }
 
-    /// Leaves something with the session for its next fetch. It is dropped when the session ends or is
-    /// changed by a request, and at once when there is no session or it moved on.
-    pub fn keep(&self, keepsake: Keepsake) {
+    /// Caches host state for the session's next fetch. The state is dropped when the session
+    /// changes or ends, and immediately if there is no session or its epoch has advanced.
+    pub fn cache_state(&self, cached_state: CachedState) {
         if let Kind::Incremental { session, expected_epoch, .. } = &self.kind {
             let mut session = lock(session);
             if session.epoch == *expected_epoch {
-                session.keepsake = Some(keepsake);
+                session.cached_state = Some(cached_state);
             }
         }
     }
 
-    /// Whether an answer with these results would carry any partition.
-    pub fn would_tell<R: PartitionResult>(&self, results: &[R]) -> bool {
+    /// Whether the response would include any of these results.
+    pub fn includes_any<R: PartitionResult>(&self, results: &[R]) -> bool {
         let Kind::Incremental { session, .. } = &self.kind else { return !results.is_empty() };
         let session = lock(session);
         results.iter().any(|result| {
             let known = session.partitions.get(result.slot());
-            known.is_none_or(|partition| is_news(partition, &result.facts()))
+            known.is_none_or(|partition| must_include(partition, &result.facts()))
         })
     }
 
-    /// Whether an answer would carry this result; nothing is carried once the session moved on.
-    pub fn tells<R: PartitionResult>(&self, result: &R) -> bool {
+    /// Whether the response would include this result. Always false once the session epoch has
+    /// advanced.
+    pub fn includes<R: PartitionResult>(&self, result: &R) -> bool {
         let Kind::Incremental { session, expected_epoch, .. } = &self.kind else { return true };
         let session = lock(session);
         let known = session.partitions.get(result.slot());
         session.epoch == *expected_epoch
-            && known.is_none_or(|partition| is_news(partition, &result.facts()))
+            && known.is_none_or(|partition| must_include(partition, &result.facts()))
     }
 
-    /// How many partitions there are to read.
+    /// The number of partitions to read.
     pub fn len(&self) -> usize {
         match &self.kind {
             Kind::Error(_) => 0,
@@ -235,9 +237,8 @@ impl FetchContext {
         self.len() == 0
     }
 
-    /// Visits the partitions in the order in which they are to be read, resolving topic names that
-    /// were unknown so far (S07). Holds the session's lock meanwhile: the visitor must not call
-    /// into the cache or into a context.
+    /// Visits the partitions in read order, resolving any topic ids that are still unknown (S07).
+    /// The session lock is held, so the visitor must not call into the cache or a context.
     pub fn for_each(
         &mut self,
         names: &dyn TopicNames,
@@ -262,11 +263,12 @@ impl FetchContext {
         }
     }
 
-    /// Turns results, in the order they were read, into the answer: removes those that an
-    /// incremental answer leaves out (S04), rotates partitions that gave records to the end (S05),
-    /// and opens a session for a full request if the cache has room (S02).
+    /// Finalizes `results`, which must be in read order. An incremental fetch drops unchanged
+    /// partitions (S04) and rotates those that returned records to the end (S05). A full fetch
+    /// creates a session if the cache has room (S02).
     ///
-    /// Answers 71 and drops all results when the session moved on while the request was parked (S01).
+    /// If the session epoch advanced while the request was delayed, clears the results and returns
+    /// `INVALID_FETCH_SESSION_EPOCH` (S01).
     pub fn finish<R: PartitionResult>(
         &mut self,
         cache: &FetchSessionCache,
@@ -305,8 +307,8 @@ impl FetchContext {
         }
     }
 
-    /// The answer to a request that a quota holds back: no partition, the session's epoch consumed
-    /// all the same (S08).
+    /// Builds the reply to a throttled request. It has no partitions but still consumes the session
+    /// epoch (S08).
     pub fn finish_throttled(&self) -> SessionReply {
         match &self.kind {
             Kind::Error(error_code) => {
@@ -334,30 +336,30 @@ fn collect(requested: Vec<(PartitionKey, PartitionFetch)>) -> PartitionSet {
     partitions
 }
 
-/// Remembers what the first, full answer told.
+/// Records the offsets sent in the initial full response.
 fn seed(partitions: &mut PartitionSet, slot: PartitionSlot, facts: &ResultFacts) {
     if let Some(partition) = partitions.get_mut(slot) {
         partition.sent_high_watermark = facts.high_watermark;
         partition.sent_log_start_offset = facts.log_start_offset;
-        if !facts.marks_are_taken() {
+        if !facts.reader_adopts_offsets() {
             partition.sent_high_watermark = Offset::NONE;
         }
     }
 }
 
 impl ResultFacts {
-    /// Whether the reader takes the marks of the answer over: not with an error, and not beside a
-    /// diverging epoch (T08). Then the next answer must carry them, even if they did not move.
-    fn marks_are_taken(&self) -> bool {
+    /// Whether the reader adopts the returned offsets. It ignores them after an error or a
+    /// diverging epoch (T08), so the next response must repeat them even if they are unchanged.
+    fn reader_adopts_offsets(&self) -> bool {
         self.error_code == ERROR_NONE && !self.has_diverging_epoch
     }
 }
 
-/// What a host leaves with a session.
-pub type Keepsake = Box<dyn Any + Send>;
+/// Opaque host state cached in a session between fetches.
+pub type CachedState = Box<dyn Any + Send>;
 
-/// Whether an incremental answer must carry a partition (S04).
-fn is_news(partition: &SessionPartition, facts: &ResultFacts) -> bool {
+/// Whether an incremental response must include the partition (S04).
+fn must_include(partition: &SessionPartition, facts: &ResultFacts) -> bool {
     facts.records_bytes > 0
         || facts.has_preferred_read_replica
         || facts.has_diverging_epoch
@@ -366,15 +368,16 @@ fn is_news(partition: &SessionPartition, facts: &ResultFacts) -> bool {
         || partition.sent_log_start_offset != facts.log_start_offset
 }
 
-/// Rule S04, and the rotation of S05. Returns whether the answer must carry the partition.
+/// Records the offsets sent and rotates the partition (S05). Returns whether the response must
+/// include it (S04).
 fn select(partitions: &mut PartitionSet, slot: PartitionSlot, facts: &ResultFacts) -> bool {
     let Some(partition) = partitions.get_mut(slot) else {
         return true;
     };
-    let changed = is_news(partition, facts);
+    let changed = must_include(partition, facts);
     partition.sent_high_watermark = facts.high_watermark;
     partition.sent_log_start_offset = facts.log_start_offset;
-    if !facts.marks_are_taken() {
+    if !facts.reader_adopts_offsets() {
         partition.sent_high_watermark = Offset::NONE;
     }
     if facts.records_bytes > 0 {

@@ -1,12 +1,11 @@
-//! The client end of a fetch session: what the next request names, and what a response means.
+//! The client side of a fetch session: builds requests and validates responses.
 //!
-//! The owner states what it wants with [`FetchSessionHandler::set`] and
-//! [`FetchSessionHandler::remove`] as it changes; a request then costs what changed since the last
-//! one, whatever the session holds. Any failure throws the session away and the next request is full
-//! again, which is always right and only costs bytes.
+//! The owner reports changes through [`FetchSessionHandler::set`] and
+//! [`FetchSessionHandler::remove`], so building a request costs time proportional to the changes.
+//! Any failure discards the session and makes the next request a full fetch, which is always safe.
 //!
-//! Invariant: between a request and its response, `wanted[k].sent` is what the server holds for `k`
-//! if the request arrives.
+//! Invariant: while a request is in flight, `desired[k].sent` is the state that the server has for
+//! `k` if the request arrives.
 
 use super::context::{ERROR_NONE, FETCH_SESSION_ID_NOT_FOUND};
 use super::{PartitionFetch, PartitionKey};
@@ -16,66 +15,66 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The session fields of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionMetadata {
-    /// The session; 0 for none.
+    /// The session id, or 0 for none.
     pub id: SessionId,
-    /// Its epoch.
+    /// The session epoch.
     pub epoch: SessionEpoch,
 }
 
 impl SessionMetadata {
-    /// Asks for a new session.
+    /// Requests a new session.
     pub const INITIAL: SessionMetadata =
         SessionMetadata { id: SessionId::NONE, epoch: SessionEpoch::INITIAL };
 
-    /// Whether a request with these fields names every partition.
+    /// Whether these fields denote a full fetch.
     pub fn is_full(&self) -> bool {
         self.epoch == SessionEpoch::INITIAL || self.epoch == SessionEpoch::FINAL
     }
 
-    /// Closes this session and asks for a new one.
+    /// Closes this session and requests a new one.
     fn close_and_reopen(self) -> SessionMetadata {
         SessionMetadata { id: self.id, epoch: SessionEpoch::INITIAL }
     }
 }
 
-/// What the next Fetch request carries.
+/// The session-dependent contents of the next Fetch request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionFetch {
     /// Session id and epoch.
     pub metadata: SessionMetadata,
-    /// Partitions to name: all of them in a full request, otherwise those new or changed.
+    /// All partitions in a full request; new or changed partitions in an incremental one.
     pub to_send: Vec<(PartitionKey, PartitionFetch)>,
     /// Partitions to forget; empty in a full request.
     pub to_forget: Vec<PartitionKey>,
 }
 
-/// What a response means.
+/// The result of validating a response against the session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResponseVerdict {
-    /// Use the partitions it carries.
+    /// Process the response's partitions.
     Accept,
-    /// Use nothing of it; the next request is full.
+    /// Discard the response. The next request is a full fetch.
     Reset,
 }
 
 #[derive(Clone, Debug)]
-struct Wanted {
+struct DesiredFetch {
     fetch: PartitionFetch,
-    /// What the last request, or an earlier one of the session, told the server.
+    /// The parameters last sent to the server in this session.
     sent: Option<PartitionFetch>,
-    /// Place in a full request: lower first.
-    turn: u64,
+    /// The sort key in a full request; lower values come first.
+    order: u64,
 }
 
-/// The client end of one session with one broker.
+/// The client side of a session with one broker.
 #[derive(Clone, Debug)]
 pub struct FetchSessionHandler {
-    wanted: BTreeMap<PartitionKey, Wanted>,
+    desired: BTreeMap<PartitionKey, DesiredFetch>,
     changed: BTreeSet<PartitionKey>,
-    /// Partitions the server was told of and that are not wanted any more, with what it was told.
-    unwanted: BTreeMap<PartitionKey, PartitionFetch>,
+    /// Removed partitions that the server still has, with the parameters last sent.
+    pending_removals: BTreeMap<PartitionKey, PartitionFetch>,
     next: SessionMetadata,
-    next_turn: u64,
+    next_order: u64,
 }
 
 impl Default for FetchSessionHandler {
@@ -85,77 +84,76 @@ impl Default for FetchSessionHandler {
 }
 
 impl FetchSessionHandler {
-    /// No session yet, nothing wanted.
+    /// Creates a handler with no session and no partitions.
     pub fn new() -> Self {
         Self {
-            wanted: BTreeMap::new(),
+            desired: BTreeMap::new(),
             changed: BTreeSet::new(),
-            unwanted: BTreeMap::new(),
+            pending_removals: BTreeMap::new(),
             next: SessionMetadata::INITIAL,
-            next_turn: 0,
+            next_order: 0,
         }
     }
 
-    /// Wants `fetch` of a partition from the next request on.
+    /// Adds a partition or updates its parameters, starting with the next request.
     pub fn set(&mut self, key: PartitionKey, fetch: PartitionFetch) {
-        if let Some(wanted) = self.wanted.get_mut(&key) {
-            if wanted.fetch != fetch {
-                wanted.fetch = fetch;
+        if let Some(desired) = self.desired.get_mut(&key) {
+            if desired.fetch != fetch {
+                desired.fetch = fetch;
                 self.changed.insert(key);
             }
             return;
         }
-        let turn = self.take_turn();
-        // Taken back before the server was told of the removal: it still holds what it held.
-        let sent = self.unwanted.remove(&key);
-        self.wanted.insert(key.clone(), Wanted { fetch, sent, turn });
+        let order = self.take_order();
+        // If a removal has not been sent yet, the server still has the previous parameters.
+        let sent = self.pending_removals.remove(&key);
+        self.desired.insert(key.clone(), DesiredFetch { fetch, sent, order });
         self.changed.insert(key);
     }
 
-    /// Wants nothing of a partition from the next request on.
+    /// Removes a partition, starting with the next request.
     pub fn remove(&mut self, key: &PartitionKey) {
-        if let Some(wanted) = self.wanted.remove(key) {
+        if let Some(desired) = self.desired.remove(key) {
             self.changed.remove(key);
-            if let Some(sent) = wanted.sent {
-                self.unwanted.insert(key.clone(), sent);
+            if let Some(sent) = desired.sent {
+                self.pending_removals.insert(key.clone(), sent);
             }
         }
     }
 
-    /// Puts a partition behind the others in full requests, as the server does within a session
-    /// (S05): without a session nobody else would rotate.
+    /// Moves a partition to the end of full requests. The server rotates partitions only within a
+    /// session (S05), so a sessionless client must do it itself.
     pub fn move_to_end(&mut self, key: &PartitionKey) {
-        let turn = self.next_turn;
-        if let Some(wanted) = self.wanted.get_mut(key) {
-            wanted.turn = turn;
-            self.next_turn += 1;
+        let order = self.next_order;
+        if let Some(desired) = self.desired.get_mut(key) {
+            desired.order = order;
+            self.next_order += 1;
         }
     }
 
-    fn take_turn(&mut self) -> u64 {
-        self.next_turn += 1;
-        self.next_turn - 1
+    fn take_order(&mut self) -> u64 {
+        self.next_order += 1;
+        self.next_order - 1
     }
 
-    /// What the last request, or an earlier one of this session, asked of a partition: an answer for
-    /// the partition is an answer to this.
+    /// The parameters last sent for a partition in this session, to which a response corresponds.
     pub fn sent(&self, key: &PartitionKey) -> Option<&PartitionFetch> {
-        self.wanted.get(key)?.sent.as_ref()
+        self.desired.get(key)?.sent.as_ref()
     }
 
     /// Whether the server is known to hold the partition in this session.
     fn server_holds(&self, key: &PartitionKey) -> bool {
-        self.unwanted.contains_key(key) || self.sent(key).is_some()
+        self.pending_removals.contains_key(key) || self.sent(key).is_some()
     }
 
-    /// How many partitions are wanted.
+    /// The number of partitions to fetch.
     pub fn len(&self) -> usize {
-        self.wanted.len()
+        self.desired.len()
     }
 
-    /// Whether no partition is wanted.
+    /// Whether there are no partitions to fetch.
     pub fn is_empty(&self) -> bool {
-        self.wanted.is_empty()
+        self.desired.is_empty()
     }
 
     /// Whether the next request is full.
@@ -163,14 +161,14 @@ impl FetchSessionHandler {
         self.next.is_full()
     }
 
-    /// The next request. Must be followed by [`Self::on_response`] or [`Self::on_failure`].
+    /// Builds the next request. Must be followed by [`Self::on_response`] or [`Self::on_failure`].
     pub fn build(&mut self) -> SessionFetch {
         if self.next.is_full() { self.build_full() } else { self.build_incremental() }
     }
 
     fn build_full(&mut self) -> SessionFetch {
         self.changed.clear();
-        self.unwanted.clear();
+        self.pending_removals.clear();
         if self.next.epoch == SessionEpoch::FINAL {
             return SessionFetch {
                 metadata: self.next,
@@ -178,31 +176,31 @@ impl FetchSessionHandler {
                 to_forget: Vec::new(),
             };
         }
-        let mut in_turn: Vec<(u64, &PartitionKey, PartitionFetch)> = Vec::new();
-        for (key, wanted) in &mut self.wanted {
-            wanted.sent = Some(wanted.fetch);
-            in_turn.push((wanted.turn, key, wanted.fetch));
+        let mut ordered: Vec<(u64, &PartitionKey, PartitionFetch)> = Vec::new();
+        for (key, desired) in &mut self.desired {
+            desired.sent = Some(desired.fetch);
+            ordered.push((desired.order, key, desired.fetch));
         }
-        in_turn.sort_unstable_by_key(|(turn, _, _)| *turn);
-        let to_send = in_turn.into_iter().map(|(_, key, fetch)| (key.clone(), fetch)).collect();
+        ordered.sort_unstable_by_key(|(order, _, _)| *order);
+        let to_send = ordered.into_iter().map(|(_, key, fetch)| (key.clone(), fetch)).collect();
         SessionFetch { metadata: self.next, to_send, to_forget: Vec::new() }
     }
 
     fn build_incremental(&mut self) -> SessionFetch {
         let mut to_send = Vec::with_capacity(self.changed.len());
         for key in std::mem::take(&mut self.changed) {
-            if let Some(wanted) = self.wanted.get_mut(&key)
-                && wanted.sent != Some(wanted.fetch)
+            if let Some(desired) = self.desired.get_mut(&key)
+                && desired.sent != Some(desired.fetch)
             {
-                wanted.sent = Some(wanted.fetch);
-                to_send.push((key, wanted.fetch));
+                desired.sent = Some(desired.fetch);
+                to_send.push((key, desired.fetch));
             }
         }
-        let to_forget = std::mem::take(&mut self.unwanted).into_keys().collect();
+        let to_forget = std::mem::take(&mut self.pending_removals).into_keys().collect();
         SessionFetch { metadata: self.next, to_send, to_forget }
     }
 
-    /// Judges the response to the last request. `partitions` are those it answers.
+    /// Validates the response to the last request. `partitions` are those in the response.
     pub fn on_response<'a>(
         &mut self,
         error_code: i16,
@@ -218,14 +216,14 @@ impl FetchSessionHandler {
             };
             return ResponseVerdict::Reset;
         }
-        let mut answered = 0;
+        let mut returned = 0;
         let mut all_known = true;
         for key in partitions {
-            answered += 1;
+            returned += 1;
             all_known &= self.server_holds(key);
         }
         if self.next.is_full() {
-            self.on_full_response(session_id, throttled, answered, all_known)
+            self.on_full_response(session_id, throttled, returned, all_known)
         } else if !all_known {
             self.next = self.next.close_and_reopen();
             ResponseVerdict::Reset
@@ -243,13 +241,13 @@ impl FetchSessionHandler {
         &mut self,
         session_id: SessionId,
         throttled: bool,
-        answered: usize,
+        returned: usize,
         all_known: bool,
     ) -> ResponseVerdict {
-        let expected = self.wanted.values().filter(|wanted| wanted.sent.is_some()).count()
-            + self.unwanted.len();
-        // A quota answers a full request with nothing (KIP-219); otherwise every partition is due.
-        if (answered == 0 && throttled && expected > 0) || !all_known || answered != expected {
+        let expected = self.desired.values().filter(|desired| desired.sent.is_some()).count()
+            + self.pending_removals.len();
+        // A throttled full response is empty (KIP-219). Any other must contain every partition.
+        if (returned == 0 && throttled && expected > 0) || !all_known || returned != expected {
             self.next = SessionMetadata::INITIAL;
             return ResponseVerdict::Reset;
         }
@@ -261,12 +259,12 @@ impl FetchSessionHandler {
         ResponseVerdict::Accept
     }
 
-    /// The request failed or its answer was lost: whether the server took it is unknown.
+    /// Handles a failed request or lost response, after which the server's state is unknown.
     pub fn on_failure(&mut self) {
         self.next = self.next.close_and_reopen();
     }
 
-    /// The next request closes the session and opens none.
+    /// Makes the next request close the session without creating a new one.
     pub fn close(&mut self) {
         self.next = SessionMetadata { id: self.next.id, epoch: SessionEpoch::FINAL };
     }

@@ -1,9 +1,9 @@
-//! The partitions of one session, or of one full request, in the order in which they are read.
+//! The partitions of a session or full request, in read order.
 //!
-//! An arena with a linked list through it and an index beside it: find, append, remove and "move to
-//! the end" (rule S05) cost at most a tree lookup, and walking the list allocates nothing.
+//! The set is an arena-backed linked list with an index. Find, append, remove and rotation (S05)
+//! cost at most one tree lookup, and iteration does not allocate.
 //!
-//! Invariant: the list visits exactly the occupied places of the arena, and the index knows each.
+//! Invariant: the list and the index both contain exactly the occupied arena slots.
 
 use super::{PartitionFetch, PartitionKey, TopicKey};
 use protocol::types::Offset;
@@ -12,23 +12,23 @@ use std::sync::Arc;
 
 const NONE: u32 = u32::MAX;
 
-/// A partition's place in its set; good until the set is changed by the session's next request.
+/// A handle to a partition in its set, valid until the session's next request changes the set.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PartitionSlot(pub(super) u32);
 
-/// A partition as the session remembers it.
+/// The session's state for one partition.
 #[derive(Clone, Debug)]
 pub struct SessionPartition {
-    /// How requests and answers name it.
+    /// The partition's identity in requests and responses.
     pub key: PartitionKey,
-    /// The topic's name; `None` while the id is not known here (S07). Once resolved it stays, so a
-    /// topic created anew under this name is told apart by its id (error 103).
+    /// The topic name, or `None` while the id is unresolved (S07). A resolved name is kept, so
+    /// recreating the topic results in `INCONSISTENT_TOPIC_ID`.
     pub topic: Option<Arc<str>>,
-    /// What is wanted of it.
+    /// The latest fetch parameters.
     pub fetch: PartitionFetch,
-    /// The high watermark last sent; -1 when the next answer must be sent (S04).
+    /// The high watermark last sent; -1 forces inclusion in the next response (S04).
     pub(super) sent_high_watermark: Offset,
-    /// The log start last sent; -1 before the first answer.
+    /// The log start offset last sent; -1 before the first response.
     pub(super) sent_log_start_offset: Offset,
 }
 
@@ -39,7 +39,7 @@ struct Node {
     next: u32,
 }
 
-/// Partitions in reading order.
+/// Partitions in read order.
 #[derive(Clone, Debug)]
 pub struct PartitionSet {
     nodes: Vec<Node>,
@@ -56,12 +56,12 @@ impl Default for PartitionSet {
 }
 
 impl PartitionSet {
-    /// How many partitions.
+    /// The number of partitions.
     pub fn len(&self) -> usize {
         self.index.len()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.index.is_empty()
     }
@@ -71,7 +71,7 @@ impl PartitionSet {
         self.index.get(key).copied().map(PartitionSlot)
     }
 
-    /// The partition at a slot; `None` when it was removed since.
+    /// The partition in `slot`, or `None` if it has been removed.
     pub fn get(&self, slot: PartitionSlot) -> Option<&SessionPartition> {
         self.nodes.get(slot.0 as usize)?.partition.as_ref()
     }
@@ -80,7 +80,7 @@ impl PartitionSet {
         self.nodes.get_mut(slot.0 as usize)?.partition.as_mut()
     }
 
-    /// Adds a partition at the end, or overwrites what is wanted of one that is here already (S06).
+    /// Appends a partition, or updates its parameters if it is already present (S06).
     pub(super) fn upsert(&mut self, key: PartitionKey, fetch: PartitionFetch) {
         if let Some(slot) = self.find(&key)
             && let Some(known) = self.get_mut(slot)
@@ -100,30 +100,30 @@ impl PartitionSet {
             sent_log_start_offset: Offset::NONE,
         };
         let node = Node { partition: Some(partition), previous: NONE, next: NONE };
-        let place = match self.free.pop() {
-            Some(place) => {
-                self.nodes[place as usize] = node;
-                place
+        let index = match self.free.pop() {
+            Some(index) => {
+                self.nodes[index as usize] = node;
+                index
             }
             None => {
                 self.nodes.push(node);
                 (self.nodes.len() - 1) as u32
             }
         };
-        self.index.insert(key, place);
-        self.link_last(place);
+        self.index.insert(key, index);
+        self.link_last(index);
     }
 
-    /// Removes a partition; one that is not here is ignored (S06).
+    /// Removes a partition if it is present (S06).
     pub(super) fn remove(&mut self, key: &PartitionKey) {
-        if let Some(place) = self.index.remove(key) {
-            self.unlink(place);
-            self.nodes[place as usize].partition = None;
-            self.free.push(place);
+        if let Some(index) = self.index.remove(key) {
+            self.unlink(index);
+            self.nodes[index as usize].partition = None;
+            self.free.push(index);
         }
     }
 
-    /// Puts a partition behind all others (S05).
+    /// Rotates a partition to the end of the read order (S05).
     pub(super) fn move_to_end(&mut self, slot: PartitionSlot) {
         if self.get(slot).is_some() && self.tail != slot.0 {
             self.unlink(slot.0);
@@ -131,46 +131,46 @@ impl PartitionSet {
         }
     }
 
-    /// Visits every partition in reading order; the visitor may change it.
+    /// Visits every partition mutably, in read order.
     pub(super) fn for_each_mut(
         &mut self,
         mut visit: impl FnMut(PartitionSlot, &mut SessionPartition),
     ) {
-        let mut place = self.head;
-        while place != NONE {
-            let node = &mut self.nodes[place as usize];
+        let mut index = self.head;
+        while index != NONE {
+            let node = &mut self.nodes[index as usize];
             let next = node.next;
             if let Some(partition) = node.partition.as_mut() {
-                visit(PartitionSlot(place), partition);
+                visit(PartitionSlot(index), partition);
             }
-            place = next;
+            index = next;
         }
     }
 
-    /// The partitions in reading order.
+    /// Iterates over the partitions in read order.
     pub fn iter(&self) -> impl Iterator<Item = &SessionPartition> {
-        let mut place = self.head;
+        let mut index = self.head;
         std::iter::from_fn(move || {
-            let node = self.nodes.get(place as usize)?;
-            place = node.next;
+            let node = self.nodes.get(index as usize)?;
+            index = node.next;
             node.partition.as_ref()
         })
     }
 
-    fn link_last(&mut self, place: u32) {
+    fn link_last(&mut self, index: u32) {
         let tail = self.tail;
-        let node = &mut self.nodes[place as usize];
+        let node = &mut self.nodes[index as usize];
         node.previous = tail;
         node.next = NONE;
         match tail {
-            NONE => self.head = place,
-            tail => self.nodes[tail as usize].next = place,
+            NONE => self.head = index,
+            tail => self.nodes[tail as usize].next = index,
         }
-        self.tail = place;
+        self.tail = index;
     }
 
-    fn unlink(&mut self, place: u32) {
-        let Node { previous, next, .. } = self.nodes[place as usize];
+    fn unlink(&mut self, index: u32) {
+        let Node { previous, next, .. } = self.nodes[index as usize];
         match previous {
             NONE => self.head = next,
             previous => self.nodes[previous as usize].next = next,

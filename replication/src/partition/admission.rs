@@ -1,20 +1,22 @@
-//! Who may ask what of a partition, and how far it may see: the epoch matrix (E01), isolation (F03),
-//! the latest offset after a failover (H02), enough replicas for a write (H07), the nearest replica
-//! to read from (K01) and deleting records (I02). Nothing here changes state.
+//! Read-only request validation for a partition: leader epoch checks (E01), isolation (F03), offset
+//! availability after a failover (H02), acks=all (H07), preferred read replicas (K01) and
+//! DeleteRecords (I02).
 
 use protocol::{LeaderEpoch, NodeId, Offset};
 
 use super::{LeaderState, LogFacts, PartitionState, Role};
 use crate::bugs::{self, Bug};
+use crate::delayed_produce::ack_status;
 use crate::epoch_cache::{
     EpochEndOffset, FetchPosition, LeaderEpochCache, validate_fetch_position,
 };
 use crate::error::PartitionError;
+use crate::high_watermark::last_stable_offset;
 use crate::log_offset::LogOffsetMetadata;
 use crate::preferred_replica::{ReplicaView, select_preferred_replica};
 use crate::time::Instant;
 
-/// Who fetches.
+/// The sender of a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FetchReader {
     /// A follower: only the leader serves it.
@@ -25,35 +27,35 @@ pub enum FetchReader {
     OldConsumer,
 }
 
-/// How far a reader may see (F03).
+/// The upper bound of a read (F03).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FetchIsolation {
-    /// To the log's end: replicas.
+    /// The log end offset, for replicas.
     LogEnd,
-    /// To the high watermark: read_uncommitted.
+    /// The high watermark, for `read_uncommitted`.
     HighWatermark,
-    /// To the last stable offset: read_committed.
+    /// The last stable offset, for `read_committed`.
     TransactionCommitted,
 }
 
-/// How an acks=all write stands (H07).
+/// The status of an acks=all write (H07).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AckStatus {
-    /// Not committed yet; the request's timeout decides.
+    /// Not committed yet. The request waits until its timeout.
     Waiting,
     /// Committed, with enough replicas.
     Acknowledged,
-    /// Over, with an error.
+    /// Failed with a final error.
     Failed(PartitionError),
 }
 
 impl PartitionState {
-    /// Compares the requester's leader epoch with ours (E01): an older one is fenced (74), a newer one
-    /// unknown (75), an absent one (-1) passes. This check comes before that of leadership.
+    /// Validates a request's leader epoch (E01). An older epoch is `FENCED_LEADER_EPOCH`, a newer
+    /// one is `UNKNOWN_LEADER_EPOCH`, and -1 always passes. This precedes the leadership check.
     pub fn check_leader_epoch(&self, requested: LeaderEpoch) -> Result<(), PartitionError> {
         let current = self.leader_epoch;
         if bugs::is_on(Bug::NoEpochFencing) {
-            return Ok(()); // wrong (KIP-320): the other side may be in another leader's time
+            return Ok(()); // Bug (KIP-320): the peer may be in a different leader epoch.
         }
         match requested {
             LeaderEpoch::NONE => Ok(()),
@@ -67,8 +69,8 @@ impl PartitionState {
         }
     }
 
-    /// The E01 matrix for ListOffsets, OffsetForLeaderEpoch, Produce and DeleteRecords
-    /// (`leader_only`), and for debugging requests that any replica answers.
+    /// Validates the leader epoch and, if `leader_only`, leadership (E01). ListOffsets,
+    /// OffsetForLeaderEpoch, Produce and DeleteRecords are leader-only; debugging requests are not.
     pub fn check_current_leader_epoch(
         &self,
         requested: LeaderEpoch,
@@ -81,8 +83,9 @@ impl PartitionState {
         if leader_only { self.require_leader().map(|_| ()) } else { Ok(()) }
     }
 
-    /// The E01 matrix for Fetch. A broker that is no replica by our metadata gets 75 when it named our
-    /// epoch, so that it tries again: our metadata may be behind a reassignment (C07).
+    /// Validates the epoch, role and sender of a Fetch (E01). An unknown replica with the current
+    /// epoch gets `UNKNOWN_LEADER_EPOCH` so that it retries, because local metadata may not reflect
+    /// a reassignment yet (C07).
     pub fn check_fetch(
         &self,
         reader: FetchReader,
@@ -101,8 +104,8 @@ impl PartitionState {
         }
     }
 
-    /// The answer to OffsetForLeaderEpoch (E02): only the leader answers, after the epoch check (E01).
-    /// An epoch that is not known is an undefined end, not an error.
+    /// Serves OffsetForLeaderEpoch (E02) after checking the epoch and leadership (E01). An unknown
+    /// `requested` epoch returns an undefined end offset, not an error.
     pub fn end_offset_for_leader_epoch(
         &self,
         current_leader_epoch: LeaderEpoch,
@@ -114,9 +117,9 @@ impl PartitionState {
         Ok(epochs.end_offset_for(requested, log.log_end.offset))
     }
 
-    /// Where a fetch may start: the divergence table (T05) when the reader says its last epoch, then
-    /// the range [log start, log end]. `Some` is the diverging answer: no records, no watermark is
-    /// counted (T08).
+    /// Checks the fetch offset for divergence (T05), if the reader sent its last fetched epoch, and
+    /// then against the log's range. `Some` is the diverging epoch: return no records and do not
+    /// count the fetch as progress (T08).
     pub fn check_fetch_offset(
         &self,
         epochs: &LeaderEpochCache,
@@ -148,7 +151,7 @@ impl PartitionState {
         Ok(None)
     }
 
-    /// The end of what `isolation` may see, exclusive (F03).
+    /// The exclusive upper bound of a read at this isolation level (F03).
     pub fn last_fetchable_offset(
         &self,
         isolation: FetchIsolation,
@@ -161,23 +164,15 @@ impl PartitionState {
         }
     }
 
-    /// The end of what read_committed may see: the high watermark, or where the oldest undecided
-    /// transaction starts, but never below the log's start (X03).
+    /// The upper bound for `read_committed`: the lower of the high watermark and the first unstable
+    /// offset, but at least the log start offset (X03).
     pub fn last_stable_offset(&self, log: &LogFacts) -> LogOffsetMetadata {
-        match log.first_unstable {
-            Some(unstable) if unstable.offset < self.high_watermark.offset => {
-                if unstable.offset < log.log_start {
-                    LogOffsetMetadata::message_only(log.log_start)
-                } else {
-                    unstable
-                }
-            }
-            _ => self.high_watermark,
-        }
+        last_stable_offset(log.first_unstable, self.high_watermark, log.log_start)
     }
 
-    /// The answer to ListOffsets(-1) (F07). A client (`isolation` other than the log's end) of a new
-    /// leader gets 78 until the high watermark has reached the epoch's start (H02).
+    /// The latest offset for ListOffsets (F07). Clients, unlike replicas, get
+    /// `OFFSET_NOT_AVAILABLE` until a new leader's high watermark reaches its epoch start offset
+    /// (H02).
     pub fn latest_offset(
         &self,
         isolation: FetchIsolation,
@@ -189,8 +184,9 @@ impl PartitionState {
         Ok(self.last_fetchable_offset(isolation, log).offset)
     }
 
-    /// Whether an offset found by time may be told (H02): `Some` when it is below what the reader may
-    /// see. Otherwise nothing was found, or 78 while a new leader cannot know.
+    /// Filters the result of a timestamp lookup by the isolation level. If no visible offset was
+    /// found, returns `None`, or `OFFSET_NOT_AVAILABLE` while a new leader's high watermark may be
+    /// stale (H02).
     pub fn admit_found_offset(
         &self,
         found: Option<Offset>,
@@ -210,7 +206,7 @@ impl PartitionState {
     fn check_offset_available(&self) -> Result<(), PartitionError> {
         let high_watermark = self.high_watermark.offset;
         if bugs::is_on(Bug::LatestOffsetGoesBack) {
-            return Ok(()); // wrong (KIP-207): the leader before us may have told more
+            return Ok(()); // Bug (KIP-207): the previous leader may have returned more.
         }
         match self.leader_epoch_start() {
             Some(epoch_start) if high_watermark < epoch_start => {
@@ -220,8 +216,8 @@ impl PartitionState {
         }
     }
 
-    /// Whether a produce request may be appended (H06, H07): only by the leader, acks one of -1, 0
-    /// and 1, and for acks=all not under the effective min.insync.replicas.
+    /// Validates a produce before the append (H06, H07). This node must be the leader, `acks` must
+    /// be -1, 0 or 1, and acks=all needs the effective `min.insync.replicas`.
     pub fn check_produce(&self, acks: i16) -> Result<(), PartitionError> {
         if !matches!(acks, -1..=1) {
             return Err(PartitionError::InvalidRequiredAcks { acks });
@@ -234,12 +230,11 @@ impl PartitionState {
         Ok(())
     }
 
-    /// How an acks=all write stands that was appended under `appended_epoch` and ends before
-    /// `required` (H07). Committed means that the high watermark has reached `required`; it then fails
-    /// with code 20 when even the maximal ISR is under the effective min.insync.replicas.
+    /// The status of an acks=all write that was appended in `appended_epoch` and ends at
+    /// `required`, exclusive (H07). See [`crate::delayed_produce`] for the outcomes.
     ///
-    /// Leadership lost since the append fails the write at once (6), even when it was won back:
-    /// other records may be at its offsets by now.
+    /// Losing leadership after the append fails the write even if this node is re-elected, because
+    /// other records may occupy its offsets.
     pub fn check_enough_replicas(
         &self,
         appended_epoch: LeaderEpoch,
@@ -251,22 +246,19 @@ impl PartitionState {
             Err(error) => return AckStatus::Failed(error),
         };
         if bugs::is_on(Bug::AckedByAppendAlone) {
-            return AckStatus::Acknowledged; // wrong (H07): nobody else may have it
+            return AckStatus::Acknowledged; // Bug (H07): only the leader may have the records.
         }
-        if self.high_watermark.offset < required {
-            return AckStatus::Waiting;
-        }
-        let (in_sync, min) = (leader.isr.maximal_len(), self.effective_min_isr());
-        if in_sync < min {
-            AckStatus::Failed(PartitionError::NotEnoughReplicasAfterAppend { in_sync, min })
-        } else {
-            AckStatus::Acknowledged
-        }
+        ack_status(
+            required,
+            self.high_watermark.offset,
+            leader.isr.maximal_len(),
+            self.effective_min_isr(),
+        )
     }
 
-    /// Which replica a consumer in `client_rack` should read from instead of this leader (K01); `None`
-    /// to read here. `racks` gives the rack of a broker that is alive on the client's listener;
-    /// `None` for one that is not, or has no rack.
+    /// The replica to which a consumer in `client_rack` is redirected (K01), or `None` to read
+    /// here. `racks` returns a broker's rack, or `None` if it has none or is unavailable on the
+    /// client's listener.
     pub fn preferred_read_replica(
         &self,
         client_rack: &str,
@@ -292,8 +284,9 @@ impl PartitionState {
         select_preferred_replica(&views, self.node, client_rack, fetch_offset)
     }
 
-    /// Where DeleteRecords(`requested`) puts the log's start: -1 means the high watermark; below -1 or
-    /// beyond the high watermark is out of range (I02). A start below the present one is a no-op.
+    /// The new log start offset for a DeleteRecords request (I02). -1 means the high watermark;
+    /// other negative offsets and offsets above the high watermark are out of range. A target below
+    /// the current log start offset has no effect.
     pub fn delete_records_target(
         &self,
         requested: Offset,

@@ -1,5 +1,4 @@
-//! What the rules ask of their host: values, carried out by the host after the call, in the order of
-//! the fields.
+//! Side effects that the rules return as values and the host applies in field order.
 
 use protocol::Offset;
 
@@ -8,33 +7,33 @@ use crate::isr::IsrProposal;
 use crate::log_offset::LogOffsetMetadata;
 use crate::trace::Event;
 
-/// A high watermark that moved.
+/// A change of the high watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HighWatermarkMove {
-    /// Before.
+    /// The previous value.
     pub from: LogOffsetMetadata,
-    /// After.
+    /// The new value.
     pub to: LogOffsetMetadata,
 }
 
-/// Which delayed operations of the partition may have become complete.
+/// The kinds of delayed operation on the partition that may be ready to complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Wake {
     /// Produce requests with acks=all.
     pub produce: bool,
-    /// Fetches, of consumers and of followers.
+    /// Consumer and follower fetches.
     pub fetch: bool,
     /// DeleteRecords waiting for the low watermark.
     pub delete_records: bool,
 }
 
 impl Wake {
-    /// All of them.
+    /// Wakes every kind.
     pub const ALL: Wake = Wake { produce: true, fetch: true, delete_records: true };
-    /// None of them.
+    /// Wakes nothing.
     pub const NONE: Wake = Wake { produce: false, fetch: false, delete_records: false };
 
-    /// Those of either.
+    /// The union of both sets.
     #[must_use]
     pub fn or(self, other: Wake) -> Wake {
         Wake {
@@ -45,29 +44,29 @@ impl Wake {
     }
 }
 
-/// What to do after a decision. Dropping it loses decisions, so it must be used.
+/// The actions that the host must perform after a state transition.
 #[must_use]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Effects {
-    /// An entry for the log's epoch cache, to be durable before anything is appended or answered
-    /// under this epoch (I9, T12).
+    /// An epoch cache entry to persist before any append or response in this epoch (INV-I9, T12).
     pub assign_epoch: Option<EpochEntry>,
-    /// Raise the log's start to here (I02).
+    /// The new log start offset (I02).
     pub raise_log_start: Option<Offset>,
-    /// The high watermark moved: already in force, told for retention, metrics and checkpoints.
+    /// A high watermark change, already applied to the state. Reported for retention, metrics and
+    /// checkpoints.
     pub high_watermark: Option<HighWatermarkMove>,
-    /// Send this AlterPartition now.
+    /// An AlterPartition request to send immediately.
     pub propose: Option<IsrProposal>,
-    /// Send this AlterPartition again after a pause: its outcome is not known.
+    /// An AlterPartition request with an unknown outcome, to resend after a backoff.
     pub propose_again: Option<IsrProposal>,
-    /// Check these delayed operations, after the partition's lock is released.
+    /// The delayed operations to check after releasing the partition lock.
     pub wake: Wake,
-    /// What to tell the trace, in order.
+    /// The trace events to emit, in order.
     pub events: Vec<Event>,
 }
 
 impl Effects {
-    /// Both, `later` after `self`.
+    /// Merges in the effects of a later transition.
     pub fn then(mut self, later: Effects) -> Effects {
         self.assign_epoch = later.assign_epoch.or(self.assign_epoch);
         self.raise_log_start = later.raise_log_start.max(self.raise_log_start);

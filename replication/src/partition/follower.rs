@@ -1,5 +1,5 @@
-//! What a follower decides: whom to follow (T07), what a fetch answer does to its watermarks (H01,
-//! T08, I02), and what a cut of its log does to them (I8, T11).
+//! The follower role: leader changes (T07), and watermark updates after a fetch response (H01, T08,
+//! I02) or a truncation (INV-I8, T11).
 
 use super::{
     Effects, HighWatermarkMove, LogFacts, PartitionRegistration, PartitionState, Role, RoleChange,
@@ -12,9 +12,9 @@ use crate::trace::{Event, Why};
 use protocol::{LeaderEpoch, Offset};
 
 impl PartitionState {
-    /// Follows under `registration`. Every increase of the leader epoch restarts the fetcher, even
-    /// under the same leader: epochs in between may have written what this log lacks (T07). All
-    /// that waits is woken, since it waited for a leader or an epoch that is gone (F04, H07c).
+    /// Transitions to follower. Any leader epoch increase restarts the fetcher, even with the same
+    /// leader, because the logs may have diverged in a skipped epoch (T07). It also wakes all
+    /// delayed operations, which depend on the previous leader or epoch (F04, H07c).
     pub fn become_follower(
         &mut self,
         registration: &PartitionRegistration,
@@ -22,10 +22,10 @@ impl PartitionState {
         let led_before = self.is_leader();
         let mut restart_fetcher = led_before || registration.leader_epoch > self.leader_epoch;
         if bugs::is_on(Bug::SameLeaderNotFollowedAnew) {
-            // Wrong (KAFKA-7164): another leader may have been between the two epochs.
+            // Bug (KAFKA-7164): another broker may have led between the two epochs.
             restart_fetcher = led_before || registration.leader != self.leader;
         }
-        self.note(registration);
+        self.apply_registration(registration);
         self.role = Role::Follower;
         let mut effects = Effects::default();
         if restart_fetcher {
@@ -40,16 +40,19 @@ impl PartitionState {
         (RoleChange::Follower { restart_fetcher }, effects)
     }
 
-    /// The watermarks of a fetch answer that did **not** diverge, after its records (if any) were
-    /// appended; `log` is the log after that. The high watermark becomes the leader's, bounded by
-    /// our log end; it may go down under a new leader, which is legal (I8). The log start follows
-    /// the leader's, bounded by the high watermark (I02).
+    /// Applies the watermarks of a fetch response; `log` is the state after appending its records.
+    /// The high watermark becomes the leader's, capped at the log end, and may legitimately
+    /// decrease under a new leader (INV-I8). The log start offset follows the leader's, capped at
+    /// the high watermark (I02).
     ///
-    /// A diverging answer must not come here: it moves nothing (T08). `answered_epoch` is the epoch
-    /// the fetch was made under; another than ours is refused, since metadata has overtaken it (T10).
+    /// Must **not** be called for a diverging response (T08).
+    ///
+    /// # Errors
+    /// Fails if this node is not a follower in `request_epoch`, which means the response is stale
+    /// (T10).
     pub fn on_fetch_response(
         &mut self,
-        answered_epoch: LeaderEpoch,
+        request_epoch: LeaderEpoch,
         leader_high_watermark: Offset,
         leader_log_start: Offset,
         log: &LogFacts,
@@ -59,7 +62,7 @@ impl PartitionState {
             Role::Leader(_) => return Err(PartitionError::NotLeaderOrFollower),
             Role::Offline => return Err(PartitionError::StorageOffline),
         }
-        self.check_leader_epoch(answered_epoch)?;
+        self.check_leader_epoch(request_epoch)?;
         let mut effects = self.set_follower_high_watermark(leader_high_watermark, log);
         let log_start = leader_log_start.min(self.high_watermark.offset);
         if log_start > log.log_start {
@@ -103,13 +106,14 @@ impl PartitionState {
         }
     }
 
-    /// The log was cut, or emptied and started elsewhere; `log` is the log after that. The high
-    /// watermark is brought into what is left (T04, T11), and parked fetches are checked (F04).
+    /// Handles a partial or full truncation; `log` is the state after it. Clamps the high watermark
+    /// to the remaining log (T04, T11) and wakes delayed fetches (F04).
     ///
-    /// Panics on a leader: a leader never cuts its log.
+    /// # Panics
+    /// On a leader, which never truncates its log.
     pub fn on_truncated(&mut self, log: &LogFacts, why: Why) -> Effects {
-        assert!(!self.is_leader(), "{}: a leader's log was cut", self.topic_partition);
-        let moved = self.keep_high_watermark_in_log(log);
+        assert!(!self.is_leader(), "{}: the leader's log was truncated", self.topic_partition);
+        let moved = self.clamp_high_watermark(log);
         let mut effects = Effects {
             high_watermark: moved,
             wake: Wake { fetch: true, ..Wake::NONE },
@@ -126,11 +130,8 @@ impl PartitionState {
         effects
     }
 
-    /// Brings the high watermark into [log start, log end].
-    pub(super) fn keep_high_watermark_in_log(
-        &mut self,
-        log: &LogFacts,
-    ) -> Option<HighWatermarkMove> {
+    /// Clamps the high watermark to the log's range.
+    pub(super) fn clamp_high_watermark(&mut self, log: &LogFacts) -> Option<HighWatermarkMove> {
         let from = self.high_watermark;
         let offset = from.offset.clamp(log.log_start, log.log_end.offset);
         if offset == from.offset {

@@ -1,30 +1,30 @@
-//! The ISR's changes: who may join (H05, H10, H11), who must leave (H09), and what the controller's
-//! answer does (H03, H04, H13). At most one change is in flight; the enum in `isr.rs` sees to it.
+//! ISR expansion (H05, H10, H11), shrinking (H09) and AlterPartition responses (H03, H04, H13).
+//! [`IsrState`] limits a partition to one change in flight.
 
 use std::collections::BTreeSet;
 
 use protocol::{BrokerEpoch, NodeId};
 
 use super::leader::is_isr_eligible;
-use super::{BrokerDirectory, Effects, LeaderState, LogFacts, PartitionState, Role};
+use super::{BrokerMetadata, Effects, LeaderState, LogFacts, PartitionState, Role};
 use crate::bugs::{self, Bug};
 use crate::isr::{
     AlterPartitionErrorKind, AlterPartitionResponse, ConfirmedPartition, IsrProposal, IsrState,
-    LeaderRecoveryState, ProposedMember,
+    LeaderRecoveryState, ProposedMember, node_set,
 };
 use crate::replica_state::ReplicaState;
 use crate::time::Instant;
 use crate::trace::{Event, Nodes, Why};
 
 impl PartitionState {
-    /// Proposes that `replica` join when it may: no change in flight, not a member, eligible by the
-    /// metadata (H10, H11), and its log end has reached both the high watermark and the start of
-    /// this leader's epoch (H05). The proposal carries the very states that were judged (H11d).
+    /// Proposes adding `replica` to the ISR if no change is in flight, the replica is eligible
+    /// (H10, H11), and its log has reached both the high watermark and the epoch start offset
+    /// (H05). The proposal carries the same replica states that were checked (H11d).
     pub fn maybe_expand_isr(
         &mut self,
         replica: NodeId,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
     ) -> Effects {
         let Some(leader) = self.leader_state() else {
             return Effects::default();
@@ -39,7 +39,7 @@ impl PartitionState {
         let may_join = !isr.contains(&replica)
             && is_isr_eligible(replica, state, brokers)
             && log_end >= self.high_watermark.offset
-            // Without this wrong (KIP-320): our high watermark may be behind what was committed.
+            // A new leader's high watermark may be below the committed offset (KIP-320).
             && (log_end >= leader.epoch_start || bugs::is_on(Bug::JoinsBelowEpochStart));
         if !may_join {
             return Effects::default();
@@ -51,12 +51,12 @@ impl PartitionState {
         self.propose(pending, proposal, Why::CaughtUpToEpochStart)
     }
 
-    /// Proposes that ISR members leave which are behind the leader's end and have not been caught up
-    /// within the lag limit (H09). Called by the host's timer, at half that limit.
+    /// Proposes removing ISR members that are behind the leader and have not caught up within the
+    /// lag limit (H09). The host calls this at intervals of half that limit.
     pub fn maybe_shrink_isr(
         &mut self,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> Effects {
         let Some(leader) = self.leader_state() else {
@@ -66,20 +66,15 @@ impl PartitionState {
             return Effects::default();
         };
         let lag_time_max = self.settings.replica_lag_time_max;
-        let leaving: BTreeSet<NodeId> =
-            isr.iter()
-                .copied()
-                .filter(|id| *id != self.node)
-                .filter(|id| {
-                    leader.followers.get(id).is_none_or(|state| {
-                        !state.is_caught_up(log.log_end.offset, now, lag_time_max)
-                    })
-                })
-                .collect();
+        let is_lagging = |id: &NodeId| {
+            let state = leader.followers.get(id);
+            state.is_none_or(|state| !state.is_caught_up(log.log_end.offset, now, lag_time_max))
+        };
+        let leaving = node_set(isr.iter().copied().filter(|id| *id != self.node && is_lagging(id)));
         if leaving.is_empty() {
             return Effects::default();
         }
-        let members = isr - &leaving;
+        let members = node_set(isr.difference(&leaving).copied());
         let proposal = self.proposal(leader, &members, log, brokers);
         let pending = leader.isr.propose_shrink(leaving, proposal.clone());
         self.propose(pending, proposal, Why::LaggingTooLong)
@@ -90,7 +85,7 @@ impl PartitionState {
         leader: &LeaderState,
         members: &BTreeSet<NodeId>,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
     ) -> IsrProposal {
         let new_isr = members
             .iter()
@@ -134,15 +129,15 @@ impl PartitionState {
         }
     }
 
-    /// Takes the answer to the proposal that was `sent` (H03, H13). An answer to anything but the
-    /// proposal now in flight is ignored: metadata has overtaken it. On success, and on a refusal
-    /// that is certain, the high watermark is evaluated at once (H04).
+    /// Handles the response to the proposal `sent` (H03, H13). It is ignored if a metadata update
+    /// has superseded the proposal. Success or a definite rejection re-evaluates the high watermark
+    /// immediately (H04).
     pub fn on_alter_partition_response(
         &mut self,
         sent: &IsrProposal,
         response: &AlterPartitionResponse,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> Effects {
         let Some(isr) = self.isr().filter(|isr| isr.in_flight() == Some(sent)) else {
@@ -186,7 +181,7 @@ impl PartitionState {
         &mut self,
         confirmed: &ConfirmedPartition,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> Effects {
         if confirmed.leader_epoch != self.leader_epoch
@@ -216,7 +211,7 @@ impl PartitionState {
             ..Effects::default()
         };
         if bugs::is_on(Bug::WatermarkWaitsForNextFetch) {
-            return effects; // wrong (KAFKA-13091): there may be no other fetch
+            return effects; // Bug (KAFKA-13091): another fetch may never arrive.
         }
         effects.then(self.maybe_increment_high_watermark(log, brokers, now, Why::IsrConfirmed))
     }

@@ -1,12 +1,12 @@
-//! What a leader decides: taking over (I9, H05, H09), counting a follower's fetch (H09, H11), and
-//! moving the high watermark (H01, H03, H04, H06).
+//! The leader role: starting an epoch (INV-I9, H05, H09), tracking follower fetches (H09, H11) and
+//! advancing the high watermark (H01, H03, H04, H06).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use protocol::{NodeId, Offset};
 
 use super::{
-    BrokerDirectory, Effects, HighWatermarkMove, LeaderState, LogFacts, PartitionRegistration,
+    BrokerMetadata, Effects, HighWatermarkMove, LeaderState, LogFacts, PartitionRegistration,
     PartitionState, Role, RoleChange, Wake,
 };
 use crate::bugs::{self, Bug};
@@ -19,20 +19,20 @@ use crate::time::Instant;
 use crate::trace::{Event, Why};
 
 impl PartitionState {
-    /// Leads under `registration`. A new epoch starts at the log's end, resets what is known of the
-    /// followers, and must be in the epoch cache before anything is answered (I9). Under the same
-    /// epoch only a newer partition epoch replaces the ISR: a record of the same partition epoch
-    /// tells nothing new, and must not forget a change in flight (H03).
+    /// Transitions to leader. A new epoch starts at the log end offset, resets follower state and
+    /// must be in the epoch cache before any request is served (INV-I9). Within an epoch, only a
+    /// newer partition epoch replaces the ISR; a repeated update must not discard a change in
+    /// flight (H03).
     ///
-    /// What is known of the followers survives only an epoch that follows ours directly. When epochs
-    /// were skipped another node led in between, and the followers may have truncated to its log
-    /// since: counting their old log ends would commit what they no longer have. This is T07 seen
-    /// from the leader; Apache Kafka keeps the old log ends here.
+    /// Follower log end offsets are kept only if the new epoch directly follows this leader's
+    /// previous one. In a skipped epoch the followers may have truncated to another leader's log,
+    /// and their old offsets would commit records they no longer have. This is the leader's side of
+    /// T07, and differs from Apache Kafka, which keeps the offsets.
     pub fn become_leader(
         &mut self,
         registration: &PartitionRegistration,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> (RoleChange, Effects) {
         let led_before = self.leader_state().map(|leader| leader.leading_since);
@@ -48,7 +48,7 @@ impl PartitionState {
         let skipped_epochs = registration.leader_epoch.get() - 1 > self.leader_epoch.get();
         let forget = newly || skipped_epochs;
         let isr = IsrState::committed(registration.isr.iter().copied());
-        let followers = self.followers_under(registration, epoch_start, new_epoch, forget, now);
+        let followers = self.follower_states(registration, epoch_start, new_epoch, forget, now);
         let mut effects = Effects::default();
         if new_epoch || newly {
             effects.assign_epoch =
@@ -64,19 +64,19 @@ impl PartitionState {
         } else {
             effects.events.extend(self.isr_event(&isr, registration.partition_epoch));
         }
-        self.note(registration);
+        self.apply_registration(registration);
         self.role = Role::Leader(LeaderState {
             epoch_start,
             leading_since: led_before.unwrap_or(registration.leader_epoch),
             isr,
             followers,
         });
-        self.keep_high_watermark_in_log(log);
+        self.clamp_high_watermark(log);
         let moved = self.maybe_increment_high_watermark(log, brokers, now, Why::MaximalIsrHasIt);
         (RoleChange::Leader { newly, new_epoch }, effects.then(moved))
     }
 
-    fn followers_under(
+    fn follower_states(
         &self,
         registration: &PartitionRegistration,
         epoch_start: Offset,
@@ -85,25 +85,19 @@ impl PartitionState {
         now: Instant,
     ) -> BTreeMap<NodeId, ReplicaState> {
         let known = self.leader_state().map(|leader| &leader.followers);
-        // Members of the ISR are tracked whatever the replica set says: one that is not tracked
-        // would not be waited for.
-        let tracked: BTreeSet<&NodeId> =
-            registration.replicas.iter().chain(&registration.isr).collect();
-        tracked
-            .into_iter()
-            .filter(|id| **id != self.node)
-            .map(|id| {
-                let before = known.and_then(|known| known.get(id)).copied();
-                let state = before.unwrap_or(ReplicaState::UNKNOWN);
-                let in_isr = registration.isr.contains(id);
-                let state = if new_epoch || forget {
-                    state.reset(now, epoch_start, forget, in_isr)
-                } else {
-                    state
-                };
-                (*id, state)
-            })
-            .collect()
+        // Track ISR members even if they are missing from the replica set, or the high watermark
+        // would not wait for them.
+        let tracked = registration.replicas.iter().chain(&registration.isr);
+        let mut followers = BTreeMap::new();
+        for id in tracked.filter(|id| **id != self.node) {
+            let before = known.and_then(|known| known.get(id)).copied();
+            let mut state = before.unwrap_or(ReplicaState::UNKNOWN);
+            if new_epoch || forget {
+                state = state.reset(now, epoch_start, forget, registration.isr.contains(id));
+            }
+            followers.insert(*id, state);
+        }
+        followers
     }
 
     fn isr_event(&self, isr: &IsrState, epoch: protocol::PartitionEpoch) -> Option<Event> {
@@ -117,12 +111,12 @@ impl PartitionState {
         })
     }
 
-    /// The leader appended: parked fetches may have data, and the high watermark moves at once when
-    /// nobody else is waited for.
+    /// Handles a local append. Wakes delayed fetches, and advances the high watermark if it depends
+    /// on no other replica.
     pub fn on_leader_append(
         &mut self,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> Effects {
         let mut effects =
@@ -131,18 +125,19 @@ impl PartitionState {
         effects
     }
 
-    /// Counts a follower's fetch that was read without error and without diverging (T08: a diverging
-    /// fetch must not come here; F02: nor a parked fetch's second read). In order: the follower's
-    /// state, a proposal that it join, the high watermark.
+    /// Records a successful follower fetch: updates the follower's state, then tries to expand the
+    /// ISR, then to advance the high watermark. Must not be called for a diverging fetch (T08) or
+    /// when a delayed fetch is re-read (F02).
     ///
-    /// Errors: not the leader; a stranger (75); a fetch from before the broker registered again
-    /// (H11a, 6); an offset beyond the leader's end, which must never be counted.
+    /// # Errors
+    /// Fails if this node is not the leader, the replica is unknown, its broker epoch is stale
+    /// (H11a) or the offset is beyond the leader's log end.
     pub fn on_follower_fetch(
         &mut self,
         replica: NodeId,
         fetch: &FollowerFetch,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
     ) -> Result<Effects, PartitionError> {
         let Role::Leader(leader) = &mut self.role else {
             return Err(PartitionError::NotLeaderOrFollower);
@@ -152,7 +147,7 @@ impl PartitionState {
         };
         let is_stale = fetch.broker_epoch != protocol::BrokerEpoch::NONE
             && brokers.broker(replica).is_some_and(|status| status.epoch > fetch.broker_epoch);
-        // With the bug on wrong (KIP-903): the broker may have lost since what it had then.
+        // Bug (KIP-903): the broker may have lost data since it sent this fetch.
         if is_stale && !bugs::is_on(Bug::StaleBrokerEpochJoins) {
             return Err(PartitionError::StaleBrokerEpoch { replica });
         }
@@ -183,13 +178,13 @@ impl PartitionState {
         Ok(effects.then(proposed).then(moved))
     }
 
-    /// Moves the high watermark as far as the rule of [`crate::high_watermark`] allows. Does nothing
-    /// on a follower. Called by all that could let it move; also for the host after a change of
-    /// configuration.
+    /// Advances the high watermark as far as [`crate::high_watermark`] allows; does nothing on a
+    /// follower. State transitions call this themselves. The host calls it after a configuration
+    /// change.
     pub fn maybe_increment_high_watermark(
         &mut self,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
         now: Instant,
         why: Why,
     ) -> Effects {
@@ -234,12 +229,12 @@ impl PartitionState {
         }
     }
 
-    /// The least log start among this leader and its live followers: how far DeleteRecords is done
-    /// (I02). A live follower that has not fetched yet counts as -1.
+    /// The lowest log start offset of the leader and its live followers, which measures the
+    /// progress of DeleteRecords (I02). A live follower that has not fetched yet counts as -1.
     pub fn low_watermark(
         &self,
         log: &LogFacts,
-        brokers: &dyn BrokerDirectory,
+        brokers: &dyn BrokerMetadata,
     ) -> Result<Offset, PartitionError> {
         let leader = self.require_leader()?;
         let live = leader
@@ -250,22 +245,22 @@ impl PartitionState {
     }
 }
 
-/// Whether the controller would take `replica` into an ISR: registered, neither fenced nor stopping
-/// (H10), and the judged fetch is of that very registration (H11). A fetch without a broker epoch
-/// passes the last check: only old versions send none.
+/// Whether the controller would admit `replica` to the ISR. It must be registered, unfenced and not
+/// shutting down (H10), and its last fetch must carry its current broker epoch (H11). Old Fetch
+/// versions carry no broker epoch and skip that check.
 pub(super) fn is_isr_eligible(
     replica: NodeId,
     state: &ReplicaState,
-    brokers: &dyn BrokerDirectory,
+    brokers: &dyn BrokerMetadata,
 ) -> bool {
     let (Some(status), Some(fetched)) = (brokers.broker(replica), state.broker_epoch) else {
         return false;
     };
-    let is_of_this_start = fetched == protocol::BrokerEpoch::NONE
+    let broker_epoch_matches = fetched == protocol::BrokerEpoch::NONE
         || fetched == status.epoch
-        || bugs::is_on(Bug::StaleBrokerEpochJoins); // wrong (KIP-903)
+        || bugs::is_on(Bug::StaleBrokerEpochJoins); // Bug (KIP-903).
     if bugs::is_on(Bug::FencedReplicaJoins) {
-        return is_of_this_start; // wrong (KIP-841): it may be gone, or about to go
+        return broker_epoch_matches; // Bug (KIP-841): the broker may be down or stopping.
     }
-    is_of_this_start && !status.fenced && !status.in_controlled_shutdown
+    broker_epoch_matches && !status.fenced && !status.in_controlled_shutdown
 }

@@ -1,18 +1,17 @@
-//! What a partition remembers of one producer: its epoch, its last five batches and its open
-//! transaction (rules X01 and X03).
+//! A partition's state for one producer: epoch, last five batches (X01) and open transaction (X03).
 //!
-//! Invariant: the remembered batches are all of the entry's epoch, oldest first; a new epoch forgets
-//! them, since its sequence numbers start over.
+//! Invariant: the retained batches all belong to the entry's epoch, oldest first. A new epoch
+//! clears them, because sequence numbers restart.
 
 use super::sequence::{self, NO_SEQUENCE};
 use protocol::types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::VecDeque;
 
-/// How many batches of a producer are kept to recognise a repeated one. Clients keep no more than
-/// this many requests in flight, so an older repeat is a client's error.
+/// The number of batches retained per producer for duplicate detection. Clients have at most this
+/// many requests in flight, so an older duplicate is a client error.
 pub const REMEMBERED_BATCHES: usize = 5;
 
-/// One appended batch as a later repeat of it must match it.
+/// The metadata of an appended batch, retained for duplicate detection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchMetadata {
     /// Sequence number of the batch's last record.
@@ -28,33 +27,33 @@ pub struct BatchMetadata {
 impl BatchMetadata {
     /// Sequence number of the batch's first record.
     pub fn first_sequence(&self) -> i32 {
-        sequence::go_back(self.last_sequence, self.offset_delta)
+        sequence::decrement(self.last_sequence, self.offset_delta)
     }
 
-    /// Offset of the batch's first record: what a repeat of the batch is answered with.
+    /// Offset of the batch's first record, which is returned for a duplicate.
     pub fn first_offset(&self) -> Offset {
         self.last_offset - i64::from(self.offset_delta)
     }
 }
 
-/// A producer as one partition knows it.
+/// A partition's state for one producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerStateEntry {
-    /// Whose state this is.
+    /// The producer id.
     pub producer_id: ProducerId,
-    /// The epoch last written with.
+    /// The epoch of the producer's last write.
     pub producer_epoch: ProducerEpoch,
     /// Epoch of the transaction coordinator that wrote the last marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// Timestamp of the last batch or marker, in milliseconds since 1970; -1 when nothing was written.
     pub last_timestamp_ms: i64,
-    /// First offset of the transaction that is open, if one is.
+    /// First offset of the open transaction, if any.
     pub current_transaction_first_offset: Option<Offset>,
     pub(super) batches: VecDeque<BatchMetadata>,
 }
 
 impl ProducerStateEntry {
-    /// The state of a producer that wrote nothing yet.
+    /// The state of a producer that has not written yet.
     pub fn empty(producer_id: ProducerId) -> Self {
         Self {
             producer_id,
@@ -66,7 +65,7 @@ impl ProducerStateEntry {
         }
     }
 
-    /// The remembered batches, oldest first; at most [`REMEMBERED_BATCHES`].
+    /// The retained batches, oldest first; at most [`REMEMBERED_BATCHES`].
     pub fn batches(&self) -> impl Iterator<Item = &BatchMetadata> {
         self.batches.iter()
     }
@@ -86,7 +85,7 @@ impl ProducerStateEntry {
         self.batches.back().map_or(Offset::NONE, |batch| batch.last_offset)
     }
 
-    /// The remembered batch that holds exactly these sequence numbers in this epoch (X01).
+    /// Finds the retained batch with exactly this epoch and sequence range (X01).
     pub fn find_duplicate(
         &self,
         producer_epoch: ProducerEpoch,

@@ -1,9 +1,10 @@
-//! The bytes of a `.snapshot` file: version 1 of Kafka's producer snapshot.
+//! The `.snapshot` file format: version 1 of Kafka's producer snapshot.
 //!
 //! Layout, big endian: version (i16 = 1), CRC32C (u32) over everything after it, count (i32), then
 //! per producer: id (i64), epoch (i16), last sequence (i32), last offset (i64), offset delta (i32),
-//! timestamp (i64), coordinator epoch (i32), first offset of the open transaction (i64, -1 for none).
-//! Only a producer's last batch is kept: after a reload older repeats are no longer recognised.
+//! timestamp (i64), coordinator epoch (i32), first offset of the open transaction (i64, -1 for
+//! none). Only each producer's last batch is stored, so older duplicates are not detected after a
+//! reload.
 
 use super::entry::{BatchMetadata, ProducerStateEntry};
 use super::sequence::NO_SEQUENCE;
@@ -15,22 +16,22 @@ const VERSION: i16 = 1;
 const HEADER_BYTES: usize = 2 + 4 + 4;
 const ENTRY_BYTES: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
-/// Why the bytes of a snapshot cannot be used. The caller removes the file and falls back to an older one.
+/// The reason a snapshot is invalid. The caller deletes the file and falls back to an older one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// The file ends before its entries do.
-    #[error("producer snapshot of {len} bytes is shorter than its {entries} entries need")]
+    /// The file is too short for its entry count.
+    #[error("producer snapshot of {len} bytes is too short for {entries} entries")]
     Truncated {
         /// Length of the file in bytes.
         len: usize,
-        /// Entries it claims to hold.
+        /// The entry count in the header.
         entries: i64,
     },
     /// A version other than 1.
-    #[error("producer snapshot has version {0}, only 1 is known")]
+    #[error("unsupported producer snapshot version {0}; expected 1")]
     UnknownVersion(i16),
     /// The checksum does not match the entries.
-    #[error("producer snapshot carries CRC {stored:#010x}, its bytes give {computed:#010x}")]
+    #[error("producer snapshot CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Corrupt {
         /// As written in the file.
         stored: u32,
@@ -39,7 +40,7 @@ pub enum SnapshotError {
     },
 }
 
-/// Writes the entries in the order given.
+/// Encodes the entries in iteration order.
 pub fn encode<'a>(entries: impl ExactSizeIterator<Item = &'a ProducerStateEntry>) -> Vec<u8> {
     let count = entries.len();
     let mut out = Vec::with_capacity(HEADER_BYTES + count * ENTRY_BYTES);
@@ -62,11 +63,11 @@ pub fn encode<'a>(entries: impl ExactSizeIterator<Item = &'a ProducerStateEntry>
     out
 }
 
-/// Reads the entries back.
+/// Decodes a snapshot file.
 ///
 /// # Errors
-/// When the version is not 1, the checksum does not match, or the bytes end early. Bytes after the
-/// last entry make the checksum fail, as it covers the whole rest of the file.
+/// Fails if the version is not 1, the checksum does not match or the file is truncated. The
+/// checksum covers the rest of the file, so trailing garbage also fails.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     let truncated = |entries: i64| SnapshotError::Truncated { len: bytes.len(), entries };
     if bytes.len() < HEADER_BYTES {
@@ -90,7 +91,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     Ok((0..count).map(|_| decode_entry(&mut input)).collect())
 }
 
-/// Reads one entry; the caller has checked that its bytes are there.
+/// Decodes one entry. The caller has checked the input length.
 fn decode_entry(input: &mut &[u8]) -> ProducerStateEntry {
     let producer_id = ProducerId(input.get_i64());
     let producer_epoch = ProducerEpoch(input.get_i16());

@@ -1,4 +1,4 @@
-//! What a line of a trace file says of an event, whichever host writes it.
+//! The JSON Lines format of trace files, shared by all hosts.
 
 use protocol::NodeId;
 use serde::Serialize;
@@ -6,16 +6,16 @@ use serde::Serialize;
 use super::Event;
 use crate::time::Now;
 
-/// When, where, what and why.
+/// One line of a trace file.
 #[derive(Debug, Serialize)]
 pub struct JsonLine<'a> {
-    /// By a clock that all nodes of the trace share.
+    /// The time on a clock shared by all nodes in the trace.
     at_us: u64,
-    /// What the node's wall clock showed, since 1970.
+    /// The node's wall clock, since the Unix epoch.
     wall_clock_ms: i64,
-    /// The node that decided.
+    /// The node that emitted the event.
     node: i32,
-    /// The event's name and fields, `why` the last.
+    /// The event's name and fields, ending with `why`.
     #[serde(flatten)]
     event: &'a Event,
     /// The id of the rule behind `why`.
@@ -25,7 +25,7 @@ pub struct JsonLine<'a> {
 }
 
 impl<'a> JsonLine<'a> {
-    /// The line of an event that `node` decided at `at`.
+    /// Creates the line for an event that occurred on `node` at `at`.
     pub fn new(at: Now, node: NodeId, event: &'a Event) -> Self {
         Self {
             at_us: u64::try_from(at.monotonic.0.as_micros()).unwrap_or(u64::MAX),

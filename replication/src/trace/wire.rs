@@ -1,5 +1,5 @@
-//! How the fields of events are written as JSON: every newtype as its wire integer, a partition as
-//! `topic-partition`, an id as base64. One `with` module serves every field.
+//! JSON encoding of event fields: newtypes as integers, partitions as `topic-partition` and ids as
+//! base64. This one serde `with` module handles every field.
 
 use protocol::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicId, TopicPartition, Uuid,
@@ -9,12 +9,12 @@ use serde::{Deserializer, Serialize, Serializer};
 
 use super::Nodes;
 
-/// A field that is written as something plainer.
+/// A field that is serialized through a simpler type.
 pub(super) trait WireField: Sized {
-    /// What is written.
+    /// The serialized type.
     type Form: Serialize + DeserializeOwned;
     fn to_form(&self) -> Self::Form;
-    /// `None` when the form cannot be read back.
+    /// Returns `None` if the value is malformed.
     fn from_form(form: Self::Form) -> Option<Self>;
 }
 

@@ -1,4 +1,4 @@
-//! Isolation, deleting records, and a failed log directory. F03, X03, I02, C08.
+//! Isolation (F03, X03), DeleteRecords (I02) and log directory failure (C08).
 
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 use replication::partition::FetchReader;
@@ -7,7 +7,7 @@ use replication::{AckStatus, FetchIsolation, LogFacts, PartitionError};
 use crate::support::Cluster;
 
 #[test]
-fn f03_each_isolation_has_its_end() {
+fn f03_each_isolation_level_has_its_own_limit() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &(0..10).collect::<Vec<_>>());
     cluster.catch_up(2);
@@ -48,8 +48,8 @@ fn i02_delete_records_is_bounded_by_the_high_watermark() {
     assert_eq!(target(95), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(target(-2), Err(ErrorCode::OffsetOutOfRange));
     let follower = cluster.node(2);
-    let refused = follower.state.delete_records_target(Offset(5), &follower.log.facts());
-    assert_eq!(refused, Err(PartitionError::NotLeaderOrFollower));
+    let rejected = follower.state.delete_records_target(Offset(5), &follower.log.facts());
+    assert_eq!(rejected, Err(PartitionError::NotLeaderOrFollower));
 }
 
 #[test]
@@ -61,11 +61,11 @@ fn i02_the_low_watermark_waits_for_every_live_replica() {
     cluster.node_mut(1).log.raise_start(50);
     let low = |cluster: &Cluster| {
         let node = cluster.node(1);
-        node.state.low_watermark(&node.log.facts(), &node.directory).map(Offset::get)
+        node.state.low_watermark(&node.log.facts(), &node.metadata).map(Offset::get)
     };
     assert_eq!(low(&cluster), Ok(0));
     cluster.fetch(2);
-    assert_eq!(cluster.node(2).log.start, 50, "the follower learned it from the answer");
+    assert_eq!(cluster.node(2).log.start, 50, "the follower adopts it from the response");
     assert_eq!(low(&cluster), Ok(0), "the leader learns it from the next request");
     let request = cluster.request(2);
     cluster.serve(&request);
@@ -74,8 +74,8 @@ fn i02_the_low_watermark_waits_for_every_live_replica() {
     cluster.publish(1);
     assert_eq!(low(&cluster), Ok(50), "a dead replica is not waited for");
     let follower = cluster.node(2);
-    let refused = follower.state.low_watermark(&follower.log.facts(), &follower.directory);
-    assert_eq!(refused, Err(PartitionError::NotLeaderOrFollower));
+    let rejected = follower.state.low_watermark(&follower.log.facts(), &follower.metadata);
+    assert_eq!(rejected, Err(PartitionError::NotLeaderOrFollower));
 }
 
 #[test]
@@ -97,13 +97,13 @@ fn i02_a_followers_new_log_start_wakes_delayed_deletes() {
     };
     let effects = node
         .state
-        .on_follower_fetch(2.into(), &fetch, &facts, &node.directory)
+        .on_follower_fetch(2.into(), &fetch, &facts, &node.metadata)
         .expect("an ordinary fetch");
     assert!(effects.wake.delete_records && !effects.wake.produce);
 }
 
 #[test]
-fn c08_a_failed_log_directory_refuses_everything_with_56() {
+fn c08_a_failed_log_directory_returns_kafka_storage_error() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1]);
     let effects = cluster.node_mut(1).state.mark_offline();

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use replication::truncation::FetchAnswerStep;
+use replication::truncation::FetchResponseStep;
 use replication::{EpochEndOffset, EpochEntry, LeaderEpochCache, RoleChange};
 
 use crate::support::{Cluster, TestLog};
@@ -20,14 +20,14 @@ fn end(epoch: i32, offset: i64) -> EpochEndOffset {
 }
 
 #[test]
-fn t01_a_follower_that_restarts_and_leads_keeps_what_was_acknowledged() {
+fn t01_a_restarted_follower_keeps_acknowledged_records_as_leader() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[10, 11]);
     cluster.fetch(2);
     cluster.fetch(2);
     assert_eq!((cluster.high_watermark(1), cluster.high_watermark(2)), (2, 0));
     cluster.restart(2, 0);
-    assert_eq!(cluster.log_end(2), 2, "a restart cuts nothing");
+    assert_eq!(cluster.log_end(2), 2, "a restart does not truncate");
     cluster.controller.elect(2);
     cluster.publish(2);
     assert_eq!(cluster.node(2).state.leader_epoch_start(), Some(Offset(2)));
@@ -36,20 +36,20 @@ fn t01_a_follower_that_restarts_and_leads_keeps_what_was_acknowledged() {
 
     cluster.restart(1, 2);
     cluster.publish(1);
-    assert_eq!(cluster.fetch(1), FetchAnswerStep::Append, "nothing diverges");
+    assert_eq!(cluster.fetch(1), FetchResponseStep::Append, "nothing diverges");
     assert_eq!(cluster.node(1).log.runs(), [(1, 2)]);
     assert_eq!(cluster.high_watermark(2), 2);
 }
 
 #[test]
-fn t02_after_an_unclean_election_the_old_leader_cuts_below_its_watermark_and_the_logs_agree() {
+fn t02_the_old_leader_truncates_below_its_watermark_after_an_unclean_election() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[10]);
     cluster.catch_up(2);
     cluster.controller.isr = vec![1];
     cluster.controller.partition_epoch += 1;
     cluster.publish(1);
-    cluster.pass(std::time::Duration::from_secs(31));
+    cluster.advance_time(std::time::Duration::from_secs(31));
     cluster.produce(1, &[11]);
     assert_eq!(cluster.high_watermark(1), 2, "the ISR is the leader alone");
     cluster.restart(2, 1);
@@ -60,8 +60,8 @@ fn t02_after_an_unclean_election_the_old_leader_cuts_below_its_watermark_and_the
     cluster.produce(2, &[12]);
     cluster.restart(1, 2);
     cluster.publish(1);
-    let FetchAnswerStep::Truncate(truncation) = cluster.fetch(1) else {
-        panic!("the logs part");
+    let FetchResponseStep::Truncate(truncation) = cluster.fetch(1) else {
+        panic!("expected divergence");
     };
     assert_eq!(truncation.to, Offset(1));
     assert!(truncation.complete && truncation.below_high_watermark);
@@ -72,12 +72,12 @@ fn t02_after_an_unclean_election_the_old_leader_cuts_below_its_watermark_and_the
     assert_eq!(
         cluster.controller.recovery,
         replication::LeaderRecoveryState::Recovered,
-        "the leader's first ISR change says that it has recovered"
+        "the leader's first ISR change reports its recovery"
     );
 }
 
 #[test]
-fn t07_a_new_epoch_under_the_same_leader_restarts_the_fetcher_and_cuts_what_was_skipped() {
+fn t07_a_new_epoch_with_the_same_leader_restarts_the_fetcher_and_truncates() {
     let mut cluster = Cluster::new(3, 1);
     for _ in 0..4 {
         cluster.controller.elect(1);
@@ -102,21 +102,21 @@ fn t07_a_new_epoch_under_the_same_leader_restarts_the_fetcher_and_cuts_what_was_
         RoleChange::Follower { restart_fetcher: true },
         "the leader is the same node, the epoch is not"
     );
-    assert!(matches!(cluster.fetch(2), FetchAnswerStep::Truncate(_)));
+    assert!(matches!(cluster.fetch(2), FetchResponseStep::Truncate(_)));
     cluster.catch_up(2);
     assert_eq!(cluster.node(2).log.records, cluster.node(1).log.records);
     assert_eq!(cluster.node(2).log.runs(), [(5, 2), (6, 2)]);
     assert_eq!(
         cluster.publish(2),
         RoleChange::Follower { restart_fetcher: false },
-        "the same record again restarts nothing"
+        "a repeated update does not restart the fetcher"
     );
 }
 
 #[test]
-fn t07_a_leader_that_skipped_epochs_forgets_how_far_its_followers_were() {
-    // Node 1 writes at epoch 1 and never learns of epoch 2, in which node 2 led without the record
-    // and node 3 cut it away. At epoch 3 node 1 leads again.
+fn t07_a_leader_that_skipped_epochs_resets_follower_offsets() {
+    // Node 1 writes in epoch 1 and misses epoch 2, in which node 2 leads without the record and
+    // node 3 truncates it. Node 1 leads again in epoch 3.
     let mut cluster = Cluster::new(3, 1);
     cluster.produce(1, &[7]);
     cluster.fetch(3);
@@ -134,14 +134,14 @@ fn t07_a_leader_that_skipped_epochs_forgets_how_far_its_followers_were() {
     assert_eq!((cluster.controller.leader, cluster.controller.leader_epoch), (1, 3));
     cluster.publish(1);
     assert_eq!(known(&cluster), Some(Offset::NONE));
-    assert_eq!(cluster.high_watermark(1), 0, "node 3, in the ISR, does not have it any more");
+    assert_eq!(cluster.high_watermark(1), 0, "ISR member 3 no longer has the record");
     cluster.publish(3);
     cluster.catch_up(3);
     assert_eq!(cluster.high_watermark(1), 1);
 }
 
 #[test]
-fn t07_a_leader_that_is_elected_again_keeps_what_it_knows() {
+fn t07_a_re_elected_leader_keeps_follower_offsets() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[7, 8]);
     cluster.catch_up(2);
@@ -166,9 +166,9 @@ fn h01_a_followers_high_watermark_is_one_round_trip_behind() {
 }
 
 #[test]
-fn e02_the_end_of_an_epoch_by_the_table() {
+fn e02_epoch_end_offset_table() {
     let mut epochs = cache(&[(2, 0), (4, 10), (7, 25)]);
-    let ask =
+    let query =
         |epochs: &LeaderEpochCache, epoch| epochs.end_offset_for(LeaderEpoch(epoch), Offset(40));
     for (requested, expected) in [
         (-1, end(-1, -1)),
@@ -178,16 +178,16 @@ fn e02_the_end_of_an_epoch_by_the_table() {
         (1, end(1, 0)),
         (9, end(-1, -1)),
     ] {
-        assert_eq!(ask(&epochs, requested), expected, "epoch {requested}");
+        assert_eq!(query(&epochs, requested), expected, "epoch {requested}");
     }
-    assert_eq!(ask(&LeaderEpochCache::new(), 0), EpochEndOffset::UNDEFINED);
+    assert_eq!(query(&LeaderEpochCache::new(), 0), EpochEndOffset::UNDEFINED);
     assert!(epochs.truncate_from_start(Offset(12)));
     assert_eq!(epochs.entries(), [entry(4, 12), entry(7, 25)]);
-    assert_eq!(ask(&epochs, 2), end(2, 12));
+    assert_eq!(query(&epochs, 2), end(2, 12));
 }
 
 #[test]
-fn i09_an_assigned_epoch_replaces_what_it_contradicts() {
+fn inv_i9_an_assigned_epoch_replaces_conflicting_entries() {
     let mut epochs = cache(&[(1, 0), (2, 10)]);
     assert!(!epochs.assign(LeaderEpoch(2), Offset(12)), "a later batch of the epoch");
     assert!(epochs.assign(LeaderEpoch(3), Offset(10)), "epoch 2 was never written to");
@@ -201,7 +201,7 @@ fn i09_an_assigned_epoch_replaces_what_it_contradicts() {
 }
 
 #[test]
-fn t12_a_cut_at_the_logs_end_drops_an_epoch_that_was_never_written_to() {
+fn t12_truncating_at_the_log_end_drops_an_empty_epoch() {
     let mut epochs = cache(&[(1, 0), (3, 10)]);
     assert!(epochs.truncate_from_end(Offset(10)), "KAFKA-10706");
     assert_eq!(epochs.entries(), [entry(1, 0)]);
@@ -226,30 +226,30 @@ fn t12_a_loaded_cache_is_trimmed_to_the_recovered_log() {
     assert!(nothing_left.trim_to(Offset(0), Offset(0)));
     assert!(nothing_left.is_empty());
 
-    let mut sound = cache(&[(1, 0), (2, 10)]);
-    assert!(!sound.trim_to(Offset(0), Offset(20)));
+    let mut valid = cache(&[(1, 0), (2, 10)]);
+    assert!(!valid.trim_to(Offset(0), Offset(20)));
 }
 
 #[test]
-fn t12_a_damaged_file_becomes_a_sound_cache() {
+fn t12_a_corrupt_checkpoint_yields_a_valid_cache() {
     let damaged = cache(&[(4, 10), (-3, 5), (2, 0), (3, 12), (2, 4), (6, -1)]);
     assert_eq!(damaged.entries(), [entry(2, 0), entry(4, 10)]);
 }
 
 #[test]
-fn t01_a_leader_knows_its_epochs_start_before_it_answers_anything() {
+fn t01_a_leader_records_its_epoch_start_before_serving_requests() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1, 2, 3]);
     cluster.catch_up(2);
     cluster.controller.elect(2);
     cluster.publish(2);
     assert_eq!(cluster.node(2).log.epochs.latest(), Some(entry(2, 3)));
-    let answer = cluster.node(2).log.epochs.end_offset_for(LeaderEpoch(1), Offset(3));
-    assert_eq!(answer, end(1, 3));
+    let result = cluster.node(2).log.epochs.end_offset_for(LeaderEpoch(1), Offset(3));
+    assert_eq!(result, end(1, 3));
 }
 
 #[test]
-fn i10_an_older_record_about_the_partition_is_ignored() {
+fn inv_i10_stale_metadata_is_ignored() {
     let mut cluster = Cluster::new(2, 1);
     let old = cluster.controller.clone();
     cluster.controller.elect(2);
@@ -262,7 +262,7 @@ fn i10_an_older_record_about_the_partition_is_ignored() {
 }
 
 #[test]
-fn t12_the_fetch_table_holds_straight_after_a_restart() {
+fn t12_divergence_is_detected_immediately_after_a_restart() {
     let mut cluster = Cluster::new(2, 1);
     cluster.open(1, TestLog::of(&[(1, 10), (2, 2)]), Some(0));
     cluster.controller.leader_epoch = 2;
@@ -274,7 +274,7 @@ fn t12_the_fetch_table_holds_straight_after_a_restart() {
     assert_eq!(reply.diverging, Some(end(2, 12)), "the leader lost the tail of epoch 2");
 }
 
-/// E02 from the records themselves: the last epoch not above `requested`, and where it ends.
+/// Computes the end of an epoch (E02) from the records, without the cache.
 fn end_by_definition(log: &TestLog, requested: i32) -> EpochEndOffset {
     let records =
         || (log.start..log.end()).filter_map(|offset| Some((offset, log.at(offset)?.epoch)));
@@ -289,9 +289,9 @@ fn end_by_definition(log: &TestLog, requested: i32) -> EpochEndOffset {
 
 proptest! {
     #[test]
-    fn e02_the_cache_says_what_the_records_say(
+    fn e02_the_cache_agrees_with_the_records(
         runs in prop::collection::vec((1..4i32, 1..5i64), 1..8),
-        cut in 0..30i64,
+        truncation in 0..30i64,
         start in 0..30i64,
         requested in -1..30i32,
     ) {
@@ -304,17 +304,17 @@ proptest! {
             })
             .collect();
         let mut log = TestLog::of(&runs);
-        log.truncate_to(cut.max(1));
+        log.truncate_to(truncation.max(1));
         log.raise_start(start.min(log.end() - 1));
         let found = log.epochs.end_offset_for(LeaderEpoch(requested), Offset(log.end()));
         prop_assert_eq!(found, end_by_definition(&log, requested));
         let before = log.epochs.clone();
         log.recover();
-        prop_assert_eq!(log.epochs, before, "a sound cache is left alone (T12)");
+        prop_assert_eq!(log.epochs, before, "recovery does not change a valid cache (T12)");
     }
 
     #[test]
-    fn i09_epochs_and_starts_grow_strictly_whatever_is_done(
+    fn inv_i9_epochs_and_start_offsets_are_strictly_increasing(
         steps in prop::collection::vec((0..4u8, 0..12i32, 0..30i64), 0..40),
     ) {
         let mut epochs = LeaderEpochCache::new();
@@ -336,10 +336,10 @@ proptest! {
 }
 
 #[test]
-fn e02_only_the_leader_answers_and_only_under_its_epoch() {
+fn e02_requires_leadership_and_a_matching_epoch() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1, 2]);
-    let ask = |id, current| {
+    let query = |id, current| {
         let node = cluster.node(id);
         node.state
             .end_offset_for_leader_epoch(
@@ -350,9 +350,9 @@ fn e02_only_the_leader_answers_and_only_under_its_epoch() {
             )
             .map_err(|error| error.code())
     };
-    assert_eq!(ask(1, 1), Ok(end(1, 2)));
-    assert_eq!(ask(1, -1), Ok(end(1, 2)));
-    assert_eq!(ask(1, 0), Err(ErrorCode::FencedLeaderEpoch));
-    assert_eq!(ask(1, 2), Err(ErrorCode::UnknownLeaderEpoch));
-    assert_eq!(ask(2, 1), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(query(1, 1), Ok(end(1, 2)));
+    assert_eq!(query(1, -1), Ok(end(1, 2)));
+    assert_eq!(query(1, 0), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(query(1, 2), Err(ErrorCode::UnknownLeaderEpoch));
+    assert_eq!(query(2, 1), Err(ErrorCode::NotLeaderOrFollower));
 }

@@ -1,4 +1,4 @@
-//! KIP-207: the latest offset told to clients never goes backwards. H02.
+//! KIP-207: the latest offset returned to clients never goes backwards (H02).
 
 use protocol::{ErrorCode, Offset};
 use replication::FetchIsolation;
@@ -43,7 +43,7 @@ fn h02_the_latest_offset_waits_for_the_epochs_start() {
 }
 
 #[test]
-fn h02_a_lookup_by_time_answers_only_what_is_surely_committed() {
+fn h02_a_timestamp_lookup_returns_only_committed_offsets() {
     let cluster = failed_over();
     let node = cluster.node(2);
     let facts = node.log.facts();

@@ -1,10 +1,10 @@
-//! KIP-279: truncation over several rounds when the leader names an epoch that the follower lacks.
-//! T03, T04, and the property that any two logs end up the same.
+//! KIP-279: multi-round truncation when the follower lacks the diverging epoch (T03, T04), and the
+//! property that any two logs converge.
 
 use proptest::prelude::*;
 use protocol::{LeaderEpoch, Offset};
 use replication::EpochEndOffset;
-use replication::truncation::{FetchAnswerStep, FollowerLog, Truncation, decide_truncation};
+use replication::truncation::{FetchResponseStep, FollowerLog, Truncation, decide_truncation};
 
 use crate::kip_101::cache;
 use crate::support::{Cluster, TestLog};
@@ -25,7 +25,8 @@ pub fn two_logs(leader: &[(i32, i64)], follower: &[(i32, i64)], epoch: i32) -> C
     cluster
 }
 
-/// Plays the rounds until one is not diverging; gives (diverging answer, cut, complete) of each.
+/// Fetches until the logs no longer diverge. Returns (diverging epoch, truncation offset, complete)
+/// for each round.
 fn rounds(cluster: &mut Cluster) -> Vec<(EpochEndOffset, i64, bool)> {
     let mut rounds = Vec::new();
     loop {
@@ -33,22 +34,22 @@ fn rounds(cluster: &mut Cluster) -> Vec<(EpochEndOffset, i64, bool)> {
         let before = cluster.node(1).state.follower(2.into()).copied();
         let reply = cluster.serve(&request);
         match cluster.apply(&request, &reply) {
-            FetchAnswerStep::Truncate(truncation) => {
-                let answer = reply.diverging.expect("the answer that was applied");
-                rounds.push((answer, truncation.to.get(), truncation.complete));
+            FetchResponseStep::Truncate(truncation) => {
+                let result = reply.diverging.expect("a diverging epoch");
+                rounds.push((result, truncation.to.get(), truncation.complete));
                 let after = cluster.node(1).state.follower(2.into()).copied();
-                assert_eq!(before, after, "a diverging fetch counts for nothing (T08)");
+                assert_eq!(before, after, "a diverging fetch is not follower progress (T08)");
                 assert!(cluster.high_watermark(2) <= cluster.log_end(2));
             }
-            FetchAnswerStep::Append => return rounds,
+            FetchResponseStep::Append => return rounds,
             other => panic!("{other:?}"),
         }
-        assert!(rounds.len() < 50, "truncation does not end: {rounds:?}");
+        assert!(rounds.len() < 50, "truncation does not terminate: {rounds:?}");
     }
 }
 
 #[test]
-fn t03_an_epoch_the_follower_lacks_sends_it_below_and_asks_again() {
+fn t03_an_unknown_epoch_truncates_to_the_previous_epochs_end() {
     let mut cluster = two_logs(&[(1, 10), (2, 10)], &[(1, 10), (3, 5)], 4);
     assert_eq!(rounds(&mut cluster), [(end(2, 20), 10, false)]);
     assert_eq!(cluster.node(2).log.records, cluster.node(1).log.records);
@@ -66,7 +67,7 @@ fn t04_a_chain_of_epochs_is_walked_one_by_one() {
 }
 
 #[test]
-fn t05_the_other_ways_two_logs_part() {
+fn t05_other_divergence_cases() {
     let mut longer = two_logs(&[(1, 5)], &[(1, 9)], 2);
     assert_eq!(rounds(&mut longer), [(end(1, 5), 5, true)]);
 
@@ -79,25 +80,25 @@ fn t05_the_other_ways_two_logs_part() {
 }
 
 #[test]
-fn t04_a_cut_is_bounded_by_both_ends_of_a_common_epoch() {
+fn t04_truncation_uses_the_lower_end_of_a_common_epoch() {
     let epochs = cache(&[(1, 0), (2, 10)]);
     let log = FollowerLog { epochs: &epochs, log_end: Offset(15), high_watermark: Offset(8) };
-    let cut = |epoch, offset| decide_truncation(end(epoch, offset), &log);
+    let truncation = |epoch, offset| decide_truncation(end(epoch, offset), &log);
     let to = |to, complete| Truncation { to: Offset(to), complete, below_high_watermark: to < 8 };
-    assert_eq!(cut(2, 12), to(12, true));
-    assert_eq!(cut(1, 12), to(10, true));
-    assert_eq!(cut(1, 6), to(6, true));
-    assert_eq!(cut(2, 40), to(15, true));
-    assert_eq!(cut(-1, -1), to(8, true), "the leader knows nothing: only the committed part stays");
+    assert_eq!(truncation(2, 12), to(12, true));
+    assert_eq!(truncation(1, 12), to(10, true));
+    assert_eq!(truncation(1, 6), to(6, true));
+    assert_eq!(truncation(2, 40), to(15, true));
+    assert_eq!(truncation(-1, -1), to(8, true), "an undefined epoch keeps only committed records");
     let empty = cache(&[]);
     let log = FollowerLog { epochs: &empty, log_end: Offset(15), high_watermark: Offset(8) };
     assert_eq!(decide_truncation(end(1, 12), &log), to(12, true));
 }
 
 #[test]
-fn t12_back_to_back_elections_without_writes_end_in_truncation_that_ends() {
-    // KAFKA-10706: the follower led at epoch 5 and wrote nothing; its cache names an epoch that the
-    // leader never had, at the very end of its log.
+fn t12_truncation_terminates_after_elections_without_writes() {
+    // KAFKA-10706: the follower led epoch 5 without writing, so its cache ends with an empty epoch
+    // that the leader never had.
     let mut cluster = two_logs(&[(1, 10), (4, 2)], &[(1, 10)], 6);
     cluster.node_mut(2).log.epochs.assign(LeaderEpoch(5), Offset(10));
     assert_eq!(rounds(&mut cluster).len(), 1);
@@ -115,8 +116,8 @@ fn any_pair() -> impl Strategy<Value = (Runs, Runs)> {
         if common > 0 {
             logs.iter_mut().for_each(|log| log.push((1, common)));
         }
-        for (epoch, (whose, count)) in (2..).zip(runs) {
-            logs[usize::from(whose)].push((epoch, count));
+        for (epoch, (owner, count)) in (2..).zip(runs) {
+            logs[usize::from(owner)].push((epoch, count));
         }
         let [leader, follower] = logs;
         (leader, follower)
@@ -133,9 +134,9 @@ proptest! {
             .zip(&cluster.node(2).log.records)
             .take_while(|(a, b)| a == b)
             .count() as i64;
-        let cuts = rounds(&mut cluster);
-        let last = cuts.last().map(|(_, to, _)| *to);
-        prop_assert!(last.is_none_or(|to| to == common), "cut to {last:?}, common {common}");
+        let truncations = rounds(&mut cluster);
+        let last = truncations.last().map(|(_, to, _)| *to);
+        prop_assert!(last.is_none_or(|to| to == common), "truncated to {last:?}, common {common}");
         prop_assert_eq!(&cluster.node(2).log.records, &cluster.node(1).log.records);
     }
 }

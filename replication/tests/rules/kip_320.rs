@@ -1,8 +1,9 @@
-//! KIP-320: epochs fence fetches, and a fetch itself tells where logs part. T05, T08, T09, E01, H05.
+//! KIP-320: leader epoch fencing (T09, E01), divergence detection (T05, T08) and ISR admission
+//! (H05).
 
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use replication::partition::FetchReader;
-use replication::truncation::FetchAnswerStep;
+use replication::truncation::FetchResponseStep;
 use replication::{FetchPosition, PartitionError, PartitionState, validate_fetch_position};
 
 use crate::kip_279::two_logs;
@@ -64,13 +65,13 @@ fn t05_the_divergence_table_after_the_log_start_moved() {
 }
 
 #[test]
-fn t08_a_diverging_answer_moves_no_watermark_on_either_side() {
+fn t08_a_diverging_response_moves_no_watermark_on_either_side() {
     let mut cluster = Cluster::new(3, 1);
     cluster.produce(1, &(0..10).collect::<Vec<_>>());
     cluster.catch_up(2);
     cluster.catch_up(3);
     cluster.fetch(3);
-    // Node 1 has five records of epoch 1 that nobody else has; node 2 leads and commits up to 18.
+    // Node 1 has five unreplicated records of epoch 1; node 2 leads and commits up to 18.
     cluster.produce(1, &[900, 901, 902, 903, 904]);
     assert_eq!(cluster.high_watermark(1), 10);
     cluster.controller.elect(2);
@@ -83,12 +84,12 @@ fn t08_a_diverging_answer_moves_no_watermark_on_either_side() {
     cluster.publish(1);
     let request = cluster.request(1);
     let reply = cluster.serve(&request);
-    assert_eq!(reply.high_watermark, Offset(18), "the answer carries the leader's watermark");
+    assert_eq!(reply.high_watermark, Offset(18), "the response carries the leader's watermark");
     assert!(reply.diverging.is_some());
     let follower = cluster.node(2).state.follower(NodeId(1)).expect("a replica");
     assert_eq!(follower.log_end.offset, Offset::NONE, "offset 15 is not counted");
     cluster.apply(&request, &reply);
-    assert_eq!(cluster.high_watermark(1), 10, "it would show 10..14, which are not committed");
+    assert_eq!(cluster.high_watermark(1), 10, "uncommitted offsets 10..14 must stay invisible");
     assert_eq!(cluster.log_end(1), 10);
     cluster.fetch(1);
     assert_eq!(cluster.high_watermark(1), 18);
@@ -110,7 +111,7 @@ fn t09_epochs_that_differ_neither_truncate_nor_append() {
     let before = cluster.node(2).log.clone();
     let reply = cluster.serve(&request);
     assert_eq!(reply.error, ErrorCode::UnknownLeaderEpoch);
-    assert_eq!(cluster.apply(&request, &reply), FetchAnswerStep::BackOff);
+    assert_eq!(cluster.apply(&request, &reply), FetchResponseStep::BackOff);
     assert!(cluster.node(2).fetching);
     assert_eq!(cluster.node(2).log, before);
 
@@ -120,7 +121,7 @@ fn t09_epochs_that_differ_neither_truncate_nor_append() {
     let request = cluster.request(2);
     let reply = cluster.serve(&request);
     assert_eq!(reply.error, ErrorCode::FencedLeaderEpoch);
-    assert_eq!(cluster.apply(&request, &reply), FetchAnswerStep::StopUntilMetadata);
+    assert_eq!(cluster.apply(&request, &reply), FetchResponseStep::StopUntilMetadata);
     assert!(!cluster.node(2).fetching);
     cluster.publish(2);
     assert!(cluster.node(2).fetching);
@@ -130,10 +131,10 @@ fn code(result: Result<(), PartitionError>) -> i16 {
     result.err().map_or(0, |error| error.code().code())
 }
 
-/// The answers to an absent epoch, n, n-1 and n+1.
-fn row(state: &PartitionState, ask: impl Fn(&PartitionState, LeaderEpoch) -> i16) -> [i16; 4] {
+/// The error codes for an absent epoch, n, n-1 and n+1.
+fn row(state: &PartitionState, query: impl Fn(&PartitionState, LeaderEpoch) -> i16) -> [i16; 4] {
     let n = state.leader_epoch().get();
-    [-1, n, n - 1, n + 1].map(|epoch| ask(state, LeaderEpoch(epoch)))
+    [-1, n, n - 1, n + 1].map(|epoch| query(state, LeaderEpoch(epoch)))
 }
 
 #[test]
@@ -154,12 +155,12 @@ fn e01_the_matrix_of_leader_epochs() {
     assert_eq!(row(leader, fetch(FetchReader::OldConsumer)), serves);
     assert_eq!(row(leader, fetch(replica)), serves);
     assert_eq!(row(follower, fetch(FetchReader::Consumer)), serves);
-    let refuses = [6, 6, 74, 75];
-    assert_eq!(row(follower, leader_only), refuses);
-    assert_eq!(row(follower, fetch(FetchReader::OldConsumer)), refuses);
-    assert_eq!(row(follower, fetch(replica)), refuses);
-    let stranger = FetchReader::Replica(NodeId(9));
-    assert_eq!(row(leader, fetch(stranger)), [6, 75, 74, 75]);
+    let rejects = [6, 6, 74, 75];
+    assert_eq!(row(follower, leader_only), rejects);
+    assert_eq!(row(follower, fetch(FetchReader::OldConsumer)), rejects);
+    assert_eq!(row(follower, fetch(replica)), rejects);
+    let non_replica = FetchReader::Replica(NodeId(9));
+    assert_eq!(row(leader, fetch(non_replica)), [6, 75, 74, 75]);
 }
 
 #[test]

@@ -39,9 +39,14 @@ fn k01_a_replica_that_is_not_alive_is_not_chosen() {
     cluster.produce(1, &[1]);
     cluster.catch_up(2);
     let node = cluster.node(1);
-    let nobody = |_: NodeId| None;
-    let chosen =
-        node.state.preferred_read_replica("b", Offset(0), &node.log.facts(), &nobody, cluster.now);
+    let no_racks = |_: NodeId| None;
+    let chosen = node.state.preferred_read_replica(
+        "b",
+        Offset(0),
+        &node.log.facts(),
+        &no_racks,
+        cluster.now,
+    );
     assert_eq!(chosen, None);
 }
 

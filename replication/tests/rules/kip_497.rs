@@ -1,5 +1,5 @@
-//! KIP-497: the ISR changes through AlterPartition, and the maximal ISR holds the watermark while one is
-//! in flight. H03, H04, H13.
+//! KIP-497: ISR changes through AlterPartition (H04, H13), and the maximal ISR while one is in
+//! flight (H03).
 
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ fn take_proposal(cluster: &mut Cluster) -> IsrProposal {
     outbox.pop().expect("one proposal")
 }
 
-/// Leader 1 with ISR {1,2}; node 3 has caught up at 10, its proposal is held; then five more records
-/// reached node 2 only.
-fn held_expansion() -> (Cluster, IsrProposal) {
+/// Leader 1 has ISR {1,2}. Node 3 caught up at offset 10 and its expansion is in flight. Five more
+/// records have reached only node 2.
+fn pending_expansion() -> (Cluster, IsrProposal) {
     let mut cluster = Cluster::new(3, 1);
     cluster.controller.isr = vec![1, 2];
     cluster.controller.partition_epoch += 1;
@@ -46,10 +46,10 @@ fn respond(cluster: &mut Cluster, sent: &IsrProposal, error: ErrorCode) {
 
 #[test]
 fn h03_a_pending_member_holds_the_watermark() {
-    let (mut cluster, proposal) = held_expansion();
+    let (mut cluster, proposal) = pending_expansion();
     assert_eq!(cluster.high_watermark(1), 10, "node 3 may be in the ISR already");
-    // Not even when node 3 has lagged too long to be waited for on its own account.
-    cluster.pass(Duration::from_secs(60));
+    // The pending member still counts after it exceeds the lag limit.
+    cluster.advance_time(Duration::from_secs(60));
     cluster.fetch(2);
     assert_eq!(cluster.high_watermark(1), 10);
     assert_eq!(maximal(&cluster), [1, 2, 3]);
@@ -61,10 +61,10 @@ fn h03_a_pending_member_holds_the_watermark() {
 }
 
 #[test]
-fn h03_a_certain_refusal_reverts_and_frees_the_watermark() {
+fn h03_a_definite_rejection_reverts_the_isr_and_advances_the_watermark() {
     for error in [ErrorCode::IneligibleReplica, ErrorCode::OperationNotAttempted] {
-        let (mut cluster, proposal) = held_expansion();
-        cluster.pass(Duration::from_secs(60));
+        let (mut cluster, proposal) = pending_expansion();
+        cluster.advance_time(Duration::from_secs(60));
         let epoch = cluster.node(1).state.partition_epoch();
         respond(&mut cluster, &proposal, error);
         assert_eq!(isr(&cluster), IsrState::committed([1, 2].map(NodeId)));
@@ -74,7 +74,7 @@ fn h03_a_certain_refusal_reverts_and_frees_the_watermark() {
 }
 
 #[test]
-fn h03_an_answer_that_knows_better_keeps_the_maximal_isr_until_metadata() {
+fn h03_a_stale_state_error_keeps_the_maximal_isr_until_metadata_arrives() {
     for error in [
         ErrorCode::FencedLeaderEpoch,
         ErrorCode::InvalidUpdateVersion,
@@ -84,15 +84,15 @@ fn h03_an_answer_that_knows_better_keeps_the_maximal_isr_until_metadata() {
         ErrorCode::NewLeaderElected,
     ] {
         assert_eq!(AlterPartitionErrorKind::of(error), AlterPartitionErrorKind::AwaitMetadata);
-        let (mut cluster, proposal) = held_expansion();
-        cluster.pass(Duration::from_secs(60));
+        let (mut cluster, proposal) = pending_expansion();
+        cluster.advance_time(Duration::from_secs(60));
         respond(&mut cluster, &proposal, error);
         cluster.fetch(2);
         cluster.check_lag(1);
         assert!(cluster.node(1).outbox.is_empty(), "{error}: one in flight per partition");
         assert_eq!(maximal(&cluster), [1, 2, 3], "{error}");
         assert_eq!(cluster.high_watermark(1), 10, "{error}");
-        // The same partition epoch again tells nothing new.
+        // An update with the same partition epoch has no effect.
         cluster.publish(1);
         assert_eq!(maximal(&cluster), [1, 2, 3], "{error}");
         cluster.controller.partition_epoch += 1;
@@ -103,10 +103,10 @@ fn h03_an_answer_that_knows_better_keeps_the_maximal_isr_until_metadata() {
 }
 
 #[test]
-fn h13_an_uncertain_answer_is_asked_again_unchanged() {
+fn h13_a_proposal_with_an_unknown_outcome_is_retried_unchanged() {
     for error in [ErrorCode::NotController, ErrorCode::RequestTimedOut, ErrorCode::StaleBrokerEpoch]
     {
-        let (mut cluster, proposal) = held_expansion();
+        let (mut cluster, proposal) = pending_expansion();
         respond(&mut cluster, &proposal, error);
         assert_eq!(take_proposal(&mut cluster), proposal, "{error}");
         assert_eq!(maximal(&cluster), [1, 2, 3]);
@@ -114,8 +114,8 @@ fn h13_an_uncertain_answer_is_asked_again_unchanged() {
 }
 
 #[test]
-fn h13_a_retry_of_a_change_that_did_happen_ends_with_the_metadata() {
-    let (mut cluster, proposal) = held_expansion();
+fn h13_retrying_an_applied_change_is_resolved_by_metadata() {
+    let (mut cluster, proposal) = pending_expansion();
     let _lost = cluster.controller.alter_partition(1, &proposal);
     respond(&mut cluster, &proposal, ErrorCode::RequestTimedOut);
     let again = take_proposal(&mut cluster);
@@ -128,19 +128,19 @@ fn h13_a_retry_of_a_change_that_did_happen_ends_with_the_metadata() {
 }
 
 #[test]
-fn h03_an_answer_overtaken_by_metadata_is_ignored() {
-    let (mut cluster, proposal) = held_expansion();
+fn h03_a_response_superseded_by_metadata_is_ignored() {
+    let (mut cluster, proposal) = pending_expansion();
     let response = cluster.controller.alter_partition(1, &proposal);
     cluster.controller.leave_isr(2);
     cluster.publish(1);
     assert_eq!(isr(&cluster), IsrState::committed([1, 3].map(NodeId)));
     cluster.respond(1, &proposal, &response);
-    assert_eq!(isr(&cluster), IsrState::committed([1, 3].map(NodeId)), "the answer is older");
+    assert_eq!(isr(&cluster), IsrState::committed([1, 3].map(NodeId)), "stale response");
 }
 
 #[test]
 fn h13_a_change_without_effect_confirms_under_the_same_partition_epoch() {
-    let (mut cluster, proposal) = held_expansion();
+    let (mut cluster, proposal) = pending_expansion();
     let mut confirmed = cluster.controller.confirmed();
     confirmed.isr = [1, 2, 3].map(NodeId).to_vec();
     assert_eq!(confirmed.partition_epoch, cluster.node(1).state.partition_epoch());
@@ -149,13 +149,13 @@ fn h13_a_change_without_effect_confirms_under_the_same_partition_epoch() {
 }
 
 #[test]
-fn h03_a_pending_shrink_does_not_let_the_watermark_pass_who_is_to_leave() {
+fn h03_the_watermark_waits_for_replicas_pending_removal() {
     let mut cluster = Cluster::new(3, 2);
     cluster.produce(1, &(0..10).collect::<Vec<_>>());
     cluster.catch_up(2);
     cluster.catch_up(3);
     cluster.produce(1, &[10, 11]);
-    cluster.pass(Duration::from_secs(31));
+    cluster.advance_time(Duration::from_secs(31));
     cluster.catch_up(3);
     cluster.check_lag(1);
     let proposal = take_proposal(&mut cluster);
@@ -176,7 +176,7 @@ fn h03_a_pending_shrink_does_not_let_the_watermark_pass_who_is_to_leave() {
 fn h04_a_confirmed_shrink_moves_the_watermark_without_another_fetch() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1, 2, 3]);
-    cluster.pass(Duration::from_secs(31));
+    cluster.advance_time(Duration::from_secs(31));
     cluster.check_lag(1);
     assert_eq!(cluster.high_watermark(1), 0);
     let proposal = take_proposal(&mut cluster);
@@ -185,7 +185,7 @@ fn h04_a_confirmed_shrink_moves_the_watermark_without_another_fetch() {
     let node = cluster.node_mut(1);
     let facts = node.log.facts();
     let effects =
-        node.state.on_alter_partition_response(&proposal, &response, &facts, &node.directory, now);
+        node.state.on_alter_partition_response(&proposal, &response, &facts, &node.metadata, now);
     assert_eq!(effects.high_watermark.map(|moved| moved.to.offset), Some(Offset(3)));
     assert!(effects.wake.produce && effects.wake.fetch);
     assert_eq!(cluster.high_watermark(1), 3);
@@ -195,7 +195,7 @@ fn h04_a_confirmed_shrink_moves_the_watermark_without_another_fetch() {
 fn h04_metadata_that_shrinks_the_isr_moves_the_watermark_as_well() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1, 2, 3]);
-    cluster.pass(Duration::from_secs(31));
+    cluster.advance_time(Duration::from_secs(31));
     cluster.controller.fence(2);
     cluster.publish(1);
     assert_eq!(cluster.high_watermark(1), 3);

@@ -13,7 +13,7 @@ fn outside_and_caught_up(prepare: impl Fn(&mut Cluster)) -> Cluster {
     cluster.produce(1, &[1, 2]);
     cluster.catch_up(2);
     prepare(&mut cluster);
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance_time(Duration::from_secs(1));
     cluster
 }
 
@@ -31,20 +31,20 @@ fn h10_a_leader_does_not_propose_a_stopping_or_fenced_broker() {
     let unregistered = |cluster: &mut Cluster| {
         cluster.controller.leave_isr(2);
         cluster.publish_all();
-        cluster.node_mut(1).directory.brokers.remove(&2);
+        cluster.node_mut(1).metadata.brokers.remove(&2);
     };
     for prepare in [stopping as fn(&mut Cluster), fenced, unregistered] {
         let mut cluster = outside_and_caught_up(prepare);
         cluster.catch_up(2);
         assert!(cluster.node(1).outbox.is_empty());
-        // Nor is it waited for.
+        // The high watermark does not wait for it either.
         cluster.produce(1, &[3]);
         assert_eq!(cluster.high_watermark(1), 3);
     }
 }
 
 #[test]
-fn h10_with_stale_metadata_the_controller_refuses_and_the_leader_reverts() {
+fn h10_the_controller_rejects_a_proposal_based_on_stale_metadata() {
     let mut cluster = outside_and_caught_up(|cluster| {
         cluster.controller.leave_isr(2);
         cluster.publish_all();
@@ -60,7 +60,7 @@ fn h10_with_stale_metadata_the_controller_refuses_and_the_leader_reverts() {
 }
 
 #[test]
-fn h10_a_broker_that_came_back_joins() {
+fn h10_an_unfenced_broker_rejoins() {
     let mut cluster = outside_and_caught_up(|cluster| {
         cluster.controller.fence(2);
         cluster.publish_all();

@@ -1,11 +1,11 @@
-//! KIP-903: a broker that lost its disk is another broker. H11.
+//! KIP-903: broker epochs keep a replica that lost its disk out of the ISR (H11).
 
 use protocol::{BrokerEpoch, ErrorCode, NodeId};
 use replication::IsrState;
 
 use crate::support::{Cluster, TestLog};
 
-/// Leader 1, ISR {1,2}; node 3 is outside with all ten records, its last fetch is held.
+/// Leader 1 has ISR {1,2}. Node 3 has all ten records, but has not sent the fetch that proves it.
 fn outside() -> Cluster {
     let mut cluster = Cluster::new(3, 1);
     cluster.controller.isr = vec![1, 2];
@@ -25,7 +25,7 @@ fn lose_disk(cluster: &mut Cluster) {
 }
 
 #[test]
-fn h11a_a_fetch_from_before_the_new_registration_is_refused() {
+fn h11a_a_fetch_with_a_stale_broker_epoch_is_rejected() {
     let mut cluster = outside();
     let held = cluster.request(3);
     lose_disk(&mut cluster);
@@ -37,7 +37,7 @@ fn h11a_a_fetch_from_before_the_new_registration_is_refused() {
 }
 
 #[test]
-fn h11b_a_leader_with_old_metadata_is_refused_by_the_controller() {
+fn h11b_the_controller_rejects_a_stale_broker_epoch() {
     let mut cluster = outside();
     let held = cluster.request(3);
     lose_disk(&mut cluster);
@@ -50,7 +50,7 @@ fn h11b_a_leader_with_old_metadata_is_refused_by_the_controller() {
 }
 
 #[test]
-fn h11c_a_fetch_without_a_broker_epoch_is_judged_without_it() {
+fn h11c_a_fetch_without_a_broker_epoch_skips_the_check() {
     let mut cluster = outside();
     let mut held = cluster.request(3);
     held.broker_epoch = BrokerEpoch::NONE;
@@ -63,7 +63,7 @@ fn h11c_a_fetch_without_a_broker_epoch_is_judged_without_it() {
 }
 
 #[test]
-fn h11d_the_proposal_carries_the_state_that_was_judged() {
+fn h11d_the_proposal_carries_the_state_that_was_checked() {
     let mut cluster = outside();
     let held = cluster.request(3);
     lose_disk(&mut cluster);

@@ -29,14 +29,14 @@ fn under_min_isr() -> Cluster {
 }
 
 #[test]
-fn h06_under_min_isr_the_watermark_stands_still() {
+fn h06_the_watermark_does_not_advance_under_min_isr() {
     let mut cluster = under_min_isr();
     assert!(cluster.node(1).state.is_under_min_isr());
     assert_eq!(admitted(&cluster, 1), ErrorCode::None);
     cluster.produce(1, &(10..15).collect::<Vec<_>>());
-    cluster.pass(Duration::from_secs(60));
+    cluster.advance_time(Duration::from_secs(60));
     cluster.produce(1, &[]);
-    assert_eq!(cluster.high_watermark(1), 10, "acks=1 records are there, and nobody sees them");
+    assert_eq!(cluster.high_watermark(1), 10, "acks=1 records are appended but not visible");
     assert_eq!(admitted(&cluster, -1), ErrorCode::NotEnoughReplicas);
     assert_eq!(cluster.log_end(1), 15);
     cluster.fetch(2);
@@ -47,7 +47,7 @@ fn h06_under_min_isr_the_watermark_stands_still() {
 }
 
 #[test]
-fn h06_one_replica_commits_whatever_min_isr_says() {
+fn h06_min_isr_is_capped_at_the_replication_factor() {
     let mut cluster = Cluster::new(1, 2);
     assert_eq!(admitted(&cluster, -1), ErrorCode::None);
     cluster.produce(1, &[1, 2]);
@@ -77,16 +77,16 @@ fn h07_a_write_caught_by_a_shrinking_isr_waits_and_does_not_fail() {
     let mut cluster = Cluster::new(2, 2);
     cluster.produce(1, &[1]);
     assert_eq!(status(&cluster, 1, 1), AckStatus::Waiting);
-    cluster.pass(Duration::from_secs(31));
+    cluster.advance_time(Duration::from_secs(31));
     cluster.check_lag(1);
     cluster.settle(1);
     assert_eq!(cluster.controller.isr, [1]);
-    assert_eq!(status(&cluster, 1, 1), AckStatus::Waiting, "the request's timeout decides");
+    assert_eq!(status(&cluster, 1, 1), AckStatus::Waiting, "waits until the request times out");
     assert_eq!(cluster.high_watermark(1), 0);
 }
 
 #[test]
-fn h07_code_20_needs_a_committed_write_and_a_maximal_isr_that_is_too_small() {
+fn h07_not_enough_replicas_after_append_requires_a_commit_and_a_small_maximal_isr() {
     let mut cluster = Cluster::new(2, 2);
     cluster.produce(1, &[1]);
     cluster.catch_up(2);
@@ -96,7 +96,7 @@ fn h07_code_20_needs_a_committed_write_and_a_maximal_isr_that_is_too_small() {
     let expected = PartitionError::NotEnoughReplicasAfterAppend { in_sync: 1, min: 2 };
     assert_eq!(status(&cluster, 1, 1), AckStatus::Failed(expected));
     assert_eq!(expected.code(), ErrorCode::NotEnoughReplicasAfterAppend);
-    // A pending member counts here: the set that may be in the ISR is large enough.
+    // A pending member counts here, because this check uses the maximal ISR.
     cluster.fetch(2);
     assert_eq!(cluster.node(1).outbox.len(), 1);
     assert_eq!(status(&cluster, 1, 1), AckStatus::Acknowledged);
@@ -104,7 +104,7 @@ fn h07_code_20_needs_a_committed_write_and_a_maximal_isr_that_is_too_small() {
 }
 
 #[test]
-fn h07_lost_leadership_fails_a_waiting_write_even_when_it_is_won_back() {
+fn h07_lost_leadership_fails_a_pending_write_even_after_re_election() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1]);
     cluster.controller.elect(2);
@@ -122,7 +122,7 @@ fn h07_lost_leadership_fails_a_waiting_write_even_when_it_is_won_back() {
 }
 
 #[test]
-fn h07_a_new_epoch_without_a_break_keeps_waiting_writes() {
+fn h07_uninterrupted_leadership_keeps_pending_writes_across_epochs() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1]);
     cluster.controller.elect(1);
@@ -142,10 +142,10 @@ fn h06_replicas_being_added_do_not_make_a_partition_under_replicated() {
     let now = cluster.now;
     let node = cluster.node_mut(1);
     let facts = node.log.facts();
-    let _ = node.state.on_metadata_change(&registration, &facts, &node.directory, now);
+    let _ = node.state.on_metadata_change(&registration, &facts, &node.metadata, now);
     assert!(!node.state.is_under_replicated());
     registration.partition_epoch = 10.into();
     registration.adding_replicas.clear();
-    let _ = node.state.on_metadata_change(&registration, &facts, &node.directory, now);
+    let _ = node.state.on_metadata_change(&registration, &facts, &node.metadata, now);
     assert!(node.state.is_under_replicated());
 }

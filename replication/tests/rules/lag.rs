@@ -1,4 +1,4 @@
-//! When a follower is out of sync. H09.
+//! Follower lag and ISR shrinking (H09).
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn h09_a_follower_always_one_batch_behind_stays_in_the_isr() {
         assert!(cluster.log_end(2) < cluster.log_end(1));
         cluster.fetch(2);
         cluster.produce(1, &[value]);
-        cluster.pass(Duration::from_secs(10));
+        cluster.advance_time(Duration::from_secs(10));
         assert!(!is_proposed_to_leave(&mut cluster), "after {value} records");
     }
 }
@@ -28,7 +28,7 @@ fn h09_a_stopped_follower_of_an_idle_partition_stays() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1]);
     cluster.catch_up(2);
-    cluster.pass(Duration::from_secs(3600));
+    cluster.advance_time(Duration::from_secs(3600));
     assert!(!is_proposed_to_leave(&mut cluster));
 }
 
@@ -38,9 +38,9 @@ fn h09_a_stopped_follower_leaves_after_the_lag_limit() {
     cluster.produce(1, &[1]);
     cluster.catch_up(2);
     cluster.produce(1, &[2]);
-    cluster.pass(Duration::from_secs(30));
+    cluster.advance_time(Duration::from_secs(30));
     assert!(!is_proposed_to_leave(&mut cluster), "not at the limit");
-    cluster.pass(Duration::from_millis(1));
+    cluster.advance_time(Duration::from_millis(1));
     assert!(is_proposed_to_leave(&mut cluster));
 }
 
@@ -54,9 +54,9 @@ fn h09_a_slow_follower_that_never_reaches_an_earlier_end_leaves() {
         reply.records.truncate(1);
         cluster.apply(&request, &reply);
         cluster.produce(1, &(0..10).collect::<Vec<_>>());
-        cluster.pass(Duration::from_secs(5));
+        cluster.advance_time(Duration::from_secs(5));
     }
-    assert!(is_proposed_to_leave(&mut cluster), "it fetches all the time, and falls behind");
+    assert!(is_proposed_to_leave(&mut cluster), "it keeps fetching but falls behind");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn h09_a_new_leader_counts_isr_members_as_caught_up_and_others_as_never() {
     };
     assert_eq!(state(&cluster, 1).last_caught_up_time, Some(cluster.now));
     assert_eq!(state(&cluster, 3).last_caught_up_time, None);
-    // Node 3 has never fetched, so it holds nothing back.
+    // Node 3 has never fetched, so the high watermark does not wait for it.
     cluster.produce(2, &[3]);
     cluster.catch_up(1);
     assert_eq!(cluster.high_watermark(2), 3);
@@ -91,7 +91,7 @@ fn h09_a_replica_outside_the_isr_is_waited_for_while_it_is_caught_up() {
     cluster.produce(1, &[3, 4]);
     cluster.catch_up(2);
     assert_eq!(cluster.high_watermark(1), 2, "node 3 was caught up a moment ago and may join");
-    cluster.pass(Duration::from_secs(31));
+    cluster.advance_time(Duration::from_secs(31));
     cluster.fetch(2);
     assert_eq!(cluster.high_watermark(1), 4);
 }

@@ -1,11 +1,13 @@
-//! The rules of replication as tests, one module per KIP or subject. Names of rules (T01, H05, ...)
-//! are those of the list of replication rules. Whole-cluster rules are played by hand: a few partition
-//! states, small logs in memory and a controller of one partition ([`support`]).
+//! Tests of the replication rules, one module per KIP or subject. Test names start with ids from
+//! `docs/replication-rules.md`. Multi-node rules run step by step on the in-memory cluster in
+//! [`support`].
 
 mod support;
 
 mod admission;
-mod fetch_answers;
+mod compat;
+mod delayed;
+mod fetch_responses;
 mod kip_101;
 mod kip_207;
 mod kip_279;
@@ -16,6 +18,12 @@ mod kip_841;
 mod kip_903;
 mod kip_966;
 mod lag;
+mod producer;
+mod producer_model;
+mod purgatory;
 mod random_histories;
+mod session_client;
+mod session_model;
+mod sessions;
 mod trace;
 mod watermark;

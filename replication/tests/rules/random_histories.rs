@@ -1,13 +1,13 @@
-//! Random histories of three nodes and a controller: fetches, proposals and metadata are held and
-//! delivered late or never, brokers are fenced and restarted, and one outside the ISR may lose its disk.
-//! After every step the invariants hold: I1, I2, I3, I4, I7, I8, I9. Elections are clean.
+//! Random histories of three nodes and a controller, with clean elections only. Fetches, proposals
+//! and metadata are delayed or lost, brokers are fenced and restarted, and a broker outside the ISR
+//! may lose its disk. INV-I1 to INV-I4 and INV-I7 to INV-I9 are checked after every step.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use protocol::{BrokerEpoch, ErrorCode};
-use replication::truncation::FetchAnswerStep;
+use replication::truncation::FetchResponseStep;
 use replication::{AlterPartitionResponse, IsrProposal};
 
 use crate::support::{Cluster, FetchReply, FetchRequest, Record, TestLog};
@@ -18,11 +18,11 @@ enum Step {
     Fetch(i32),
     HoldFetch(i32),
     ServeHeld(usize),
-    AnswerHeld(usize),
+    DeliverHeld(usize),
     Publish(i32),
     SendProposal(i32),
-    AnswerProposal(usize, bool),
-    Pass(u64),
+    DeliverProposalResponse(usize, bool),
+    AdvanceTime(u64),
     Fence(i32),
     Unfence(i32),
     Restart(i32),
@@ -37,11 +37,11 @@ fn step() -> impl Strategy<Value = Step> {
         12 => node().prop_map(Step::Fetch),
         4 => node().prop_map(Step::HoldFetch),
         4 => (0..6usize).prop_map(Step::ServeHeld),
-        4 => (0..6usize).prop_map(Step::AnswerHeld),
+        4 => (0..6usize).prop_map(Step::DeliverHeld),
         8 => node().prop_map(Step::Publish),
         5 => node().prop_map(Step::SendProposal),
-        5 => ((0..4usize), prop::bool::weighted(0.8)).prop_map(|(i, ok)| Step::AnswerProposal(i, ok)),
-        2 => (1..40u64).prop_map(Step::Pass),
+        5 => ((0..4usize), prop::bool::weighted(0.8)).prop_map(|(i, ok)| Step::DeliverProposalResponse(i, ok)),
+        2 => (1..40u64).prop_map(Step::AdvanceTime),
         2 => node().prop_map(Step::Fence),
         4 => node().prop_map(Step::Unfence),
         1 => node().prop_map(Step::Restart),
@@ -54,10 +54,10 @@ struct History {
     cluster: Cluster,
     held_fetches: Vec<(FetchRequest, Option<FetchReply>)>,
     held_proposals: Vec<(i32, IsrProposal, AlterPartitionResponse)>,
-    /// Everything that any leader ever showed as committed, from offset 0.
+    /// Every record that any leader has committed, from offset 0.
     committed: Vec<Record>,
-    /// Each leader's epoch and the watermark it had in it last.
-    shown: BTreeMap<i32, (i32, i64)>,
+    /// Each leader's last observed epoch and high watermark.
+    observed: BTreeMap<i32, (i32, i64)>,
     next_value: u32,
 }
 
@@ -68,12 +68,12 @@ impl History {
             held_fetches: Vec::new(),
             held_proposals: Vec::new(),
             committed: Vec::new(),
-            shown: BTreeMap::new(),
+            observed: BTreeMap::new(),
             next_value: 0,
         }
     }
 
-    fn play(&mut self, step: &Step) {
+    fn run_step(&mut self, step: &Step) {
         match *step {
             Step::Produce(id) => {
                 if self.cluster.node(id).state.is_leader() {
@@ -100,12 +100,14 @@ impl History {
                     *reply = Some(self.cluster.serve(request));
                 }
             }
-            Step::AnswerHeld(index) => self.answer_held(index),
+            Step::DeliverHeld(index) => self.deliver_held(index),
             Step::Publish(id) => drop(self.cluster.publish(id)),
             Step::SendProposal(id) => self.send_proposal(id),
-            Step::AnswerProposal(index, arrives) => self.answer_proposal(index, arrives),
-            Step::Pass(seconds) => {
-                self.cluster.pass(Duration::from_secs(seconds));
+            Step::DeliverProposalResponse(index, arrives) => {
+                self.deliver_proposal_response(index, arrives)
+            }
+            Step::AdvanceTime(seconds) => {
+                self.cluster.advance_time(Duration::from_secs(seconds));
                 (1..=3).for_each(|id| self.cluster.check_lag(id));
             }
             Step::Fence(id) => self.cluster.controller.fence(id),
@@ -132,17 +134,17 @@ impl History {
 
     fn apply(&mut self, request: &FetchRequest, reply: &FetchReply) {
         let step = self.cluster.apply(request, reply);
-        if let FetchAnswerStep::Truncate(truncation) = step {
-            assert!(!truncation.below_high_watermark, "a clean history cut committed records");
+        if let FetchResponseStep::Truncate(truncation) = step {
+            assert!(!truncation.below_high_watermark, "committed records were truncated");
         }
     }
 
-    fn answer_held(&mut self, index: usize) {
+    fn deliver_held(&mut self, index: usize) {
         if self.held_fetches.get(index).is_none_or(|(_, reply)| reply.is_none()) {
             return;
         }
         let (request, reply) = self.held_fetches.remove(index);
-        let incarnation = BrokerEpoch(self.cluster.node(request.replica).directory.local_epoch);
+        let incarnation = BrokerEpoch(self.cluster.node(request.replica).metadata.local_epoch);
         // A connection does not survive the process.
         if incarnation == request.broker_epoch {
             self.apply(&request, &reply.expect("served above"));
@@ -158,7 +160,7 @@ impl History {
         self.held_proposals.push((id, proposal, response));
     }
 
-    fn answer_proposal(&mut self, index: usize, arrives: bool) {
+    fn deliver_proposal_response(&mut self, index: usize, arrives: bool) {
         if index >= self.held_proposals.len() {
             return;
         }
@@ -171,25 +173,25 @@ impl History {
         self.note_committed();
         for (id, node) in &self.cluster.nodes {
             let high_watermark = node.state.high_watermark().offset.get();
-            assert!(node.log.start <= high_watermark, "I7: node {id}");
-            assert!(high_watermark <= node.log.end(), "I7: node {id}");
+            assert!(node.log.start <= high_watermark, "INV-I7: node {id}");
+            assert!(high_watermark <= node.log.end(), "INV-I7: node {id}");
             assert!(
                 high_watermark <= self.committed.len() as i64,
-                "I8: node {id} shows {high_watermark} of {} committed",
+                "INV-I8: node {id} has high watermark {high_watermark} but {} are committed",
                 self.committed.len()
             );
             for offset in 0..high_watermark {
                 assert_eq!(
                     node.log.at(offset),
                     Some(self.committed[offset as usize]),
-                    "I1: node {id} at {offset}"
+                    "INV-I1: node {id} at {offset}"
                 );
             }
             let entries = node.log.epochs.entries();
             assert!(
                 entries.windows(2).all(|pair| pair[0].epoch < pair[1].epoch
                     && pair[0].start_offset < pair[1].start_offset),
-                "I9: {entries:?}"
+                "INV-I9: {entries:?}"
             );
             assert!(entries.last().is_none_or(|last| last.start_offset.get() <= node.log.end()));
         }
@@ -204,7 +206,7 @@ impl History {
                 assert_eq!(
                     log.at(offset as i64).as_ref(),
                     Some(record),
-                    "I2, I3: ISR member {id} lacks committed offset {offset}"
+                    "INV-I2, INV-I3: ISR member {id} lacks committed offset {offset}"
                 );
             }
         }
@@ -213,10 +215,10 @@ impl History {
         }
         let leader = &self.cluster.node(controller.leader).state;
         if leader.is_leader() && leader.leader_epoch().get() == controller.leader_epoch {
-            let isr = leader.isr().expect("it leads");
+            let isr = leader.isr().expect("a leader has an ISR");
             assert!(
                 controller.isr.iter().all(|id| isr.is_maximal_member((*id).into())),
-                "I4: controller {:?}, leader {isr:?}",
+                "INV-I4: controller {:?}, leader {isr:?}",
                 controller.isr
             );
         }
@@ -225,15 +227,19 @@ impl History {
     fn note_committed(&mut self) {
         for (id, node) in &self.cluster.nodes {
             if !node.state.is_leader() {
-                self.shown.remove(id);
+                self.observed.remove(id);
                 continue;
             }
             let (epoch, high_watermark) =
                 (node.state.leader_epoch().get(), node.state.high_watermark().offset.get());
-            if let Some((shown_epoch, shown)) = self.shown.insert(*id, (epoch, high_watermark))
-                && shown_epoch == epoch
+            if let Some((observed_epoch, observed)) =
+                self.observed.insert(*id, (epoch, high_watermark))
+                && observed_epoch == epoch
             {
-                assert!(shown <= high_watermark, "I8: leader {id} went back from {shown}");
+                assert!(
+                    observed <= high_watermark,
+                    "INV-I8: leader {id} regressed from {observed}"
+                );
             }
             for offset in self.committed.len() as i64..high_watermark {
                 self.committed.push(node.log.at(offset).expect("below the log's end"));
@@ -246,25 +252,25 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, max_shrink_iters: 20_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn i01_to_i09_hold_after_every_step_of_every_history(
+    fn safety_invariants_hold_after_every_step(
         min_isr in 1..=2usize,
         steps in prop::collection::vec(step(), 1..120),
     ) {
         let mut history = History::new(min_isr);
         for step in &steps {
-            history.play(step);
+            history.run_step(step);
             history.check();
         }
     }
 
     #[test]
-    fn l1_a_healed_cluster_commits_everything_its_leader_has(
+    fn inv_l1_a_healed_cluster_commits_the_leaders_whole_log(
         min_isr in 1..=2usize,
         steps in prop::collection::vec(step(), 1..80),
     ) {
         let mut history = History::new(min_isr);
         for step in &steps {
-            history.play(step);
+            history.run_step(step);
         }
         let leader = heal(&mut history);
         history.check();
@@ -277,7 +283,7 @@ proptest! {
     }
 }
 
-/// Ends all faults and lets messages flow until nothing changes; gives the leader.
+/// Clears all faults and delivers messages until the cluster converges. Returns the leader.
 fn heal(history: &mut History) -> i32 {
     (1..=3).for_each(|id| history.cluster.controller.unfence(id));
     if history.cluster.controller.leader == -1 {
@@ -293,8 +299,8 @@ fn heal(history: &mut History) -> i32 {
         }
         for id in 1..=3 {
             history.cluster.settle(id);
-            history.play(&Step::Fetch(id));
-            history.play(&Step::Fetch(id));
+            history.run_step(&Step::Fetch(id));
+            history.run_step(&Step::Fetch(id));
         }
     }
     let mut isr = history.cluster.controller.isr.clone();

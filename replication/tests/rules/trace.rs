@@ -1,4 +1,4 @@
-//! The trace: one line per event, the same every time, and JSON that reads back.
+//! Trace events: display format, determinism and JSON round trips.
 
 use std::time::Duration;
 
@@ -19,15 +19,14 @@ fn an_event_is_one_line_with_its_rule() {
     let at = Now { monotonic: Instant(Duration::from_millis(12_345)), wall_clock_ms: 0 };
     assert_eq!(
         line(at, NodeId(2), &event),
-        "   12.345 n2 t-0: high watermark 3 -> 5; every replica that may be in the ISR has it \
-         (H03, KIP-497)"
+        "   12.345 n2 t-0: high watermark 3 -> 5; replicated to the maximal ISR (H03, KIP-497)"
     );
     assert_eq!(event.name(), "HighWatermarkMoved");
     assert_eq!(event.partition(), Some(&partition()));
 }
 
 #[test]
-fn events_read_back_from_json() {
+fn events_round_trip_through_json() {
     let events = [
         Event::BecameLeader {
             partition: partition(),
@@ -75,8 +74,8 @@ fn every_reason_names_a_rule() {
 }
 
 #[test]
-fn the_same_history_tells_the_same_story() {
-    let story = || {
+fn the_same_history_produces_the_same_trace() {
+    let transcript = || {
         let mut cluster = Cluster::new(3, 1);
         cluster.produce(1, &[1, 2]);
         cluster.catch_up(2);
@@ -89,6 +88,6 @@ fn the_same_history_tells_the_same_story() {
         }
         lines
     };
-    assert_eq!(story(), story());
-    assert!(story().iter().any(|line| line.contains("leads at epoch 2")));
+    assert_eq!(transcript(), transcript());
+    assert!(transcript().iter().any(|line| line.contains("leads at epoch 2")));
 }

@@ -1,4 +1,4 @@
-//! The high watermark: the free function against its plain definition, and restarts. H06, H12, I8.
+//! The high watermark calculation against a reference definition (H06, INV-I8), and restarts (H12).
 
 use proptest::prelude::*;
 use protocol::Offset;
@@ -21,7 +21,7 @@ fn follower() -> impl Strategy<Value = FollowerProgress> {
     )
 }
 
-/// The definition, from the other end: the greatest offset that everybody who matters has reached.
+/// The reference definition: the highest offset that every relevant replica has reached.
 fn by_definition(leader_end: i64, followers: &[FollowerProgress]) -> i64 {
     let has = |follower: &FollowerProgress, offset| follower.log_end.offset.get() >= offset;
     (-1..=leader_end)
@@ -42,7 +42,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
     #[test]
-    fn h03_the_candidate_is_what_the_definition_says(
+    fn h03_the_candidate_matches_the_definition(
         leader_end in 0..20i64,
         followers in prop::collection::vec(follower(), 0..6),
         confirmed in 1..6usize,
@@ -60,7 +60,7 @@ proptest! {
     }
 
     #[test]
-    fn i08_advancing_never_goes_back(
+    fn inv_i8_the_watermark_never_decreases(
         current in 0..20i64,
         candidate in -1..20i64,
     ) {
@@ -70,7 +70,7 @@ proptest! {
 }
 
 #[test]
-fn f04_a_roll_at_the_watermark_moves_its_place_and_not_its_offset() {
+fn f04_a_roll_at_the_watermark_changes_only_its_position() {
     let old = LogOffsetMetadata::new(Offset(10), Offset(0), 700);
     let rolled = LogOffsetMetadata::new(Offset(10), Offset(10), 0);
     assert_eq!(advance(old, rolled, Offset(10)), Some(rolled));
@@ -79,12 +79,12 @@ fn f04_a_roll_at_the_watermark_moves_its_place_and_not_its_offset() {
 
 #[test]
 #[should_panic(expected = "beyond the log end")]
-fn i08_a_watermark_beyond_the_log_stops_the_node() {
+fn inv_i8_a_watermark_beyond_the_log_end_panics() {
     let _ = advance(Offset(1).into(), Offset(21).into(), Offset(20));
 }
 
 #[test]
-fn h12_a_checkpoint_is_brought_into_the_log() {
+fn h12_a_checkpoint_is_clamped_to_the_log() {
     for (checkpoint, start, end, expected) in [
         (Some(60), 0, 100, 60),
         (Some(160), 0, 100, 100),
@@ -108,7 +108,7 @@ fn h12_a_sole_replica_commits_all_it_has_when_it_leads_again() {
 }
 
 #[test]
-fn h12_a_new_leader_climbs_with_its_followers_fetches() {
+fn h12_a_new_leaders_watermark_advances_as_followers_fetch() {
     let mut cluster = Cluster::new(3, 1);
     for id in 1..=3 {
         cluster.open(id, TestLog::of(&[(1, 100)]), Some(60));
@@ -123,7 +123,7 @@ fn h12_a_new_leader_climbs_with_its_followers_fetches() {
 }
 
 #[test]
-fn every_move_of_the_watermark_is_told_with_its_reason() {
+fn every_watermark_change_is_traced_with_its_reason() {
     let mut cluster = Cluster::new(2, 1);
     cluster.produce(1, &[1]);
     cluster.fetch(2);

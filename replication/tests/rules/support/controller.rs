@@ -1,4 +1,4 @@
-//! A controller of one partition: elections, fencing, and AlterPartition with the checks of H13.
+//! A single-partition controller model: elections, fencing and AlterPartition validation (H13).
 
 use std::collections::BTreeMap;
 
@@ -66,8 +66,8 @@ impl Controller {
         self.partition_epoch += 1;
     }
 
-    /// Takes a broker out of service: out of the ISR unless it is the last there; when it led, the
-    /// first ISR member that is in service leads, or nobody.
+    /// Fences a broker and removes it from the ISR unless it is the last member. If it was the
+    /// leader, elects the first unfenced ISR member, if any.
     pub fn fence(&mut self, id: i32) {
         self.status(id).fenced = true;
         self.leave_isr(id);
@@ -91,7 +91,7 @@ impl Controller {
         }
     }
 
-    /// A new registration of the broker, fenced at first.
+    /// Registers the broker with a new epoch, initially fenced.
     pub fn register(&mut self, id: i32) {
         self.fence(id);
         self.next_broker_epoch += 1;
@@ -109,7 +109,7 @@ impl Controller {
             && (epoch == BrokerEpoch::NONE || epoch == status.epoch)
     }
 
-    /// The checks of H13, in their order.
+    /// Validates and applies a proposal, in the controller's order of checks (H13).
     pub fn alter_partition(
         &mut self,
         sender: i32,

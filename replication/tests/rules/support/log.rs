@@ -1,4 +1,4 @@
-//! A log in memory: records with their epochs, a start, and an epoch cache kept as storage keeps it.
+//! An in-memory log that maintains its epoch cache the way the `storage` crate does.
 
 use protocol::{LeaderEpoch, Offset};
 use replication::{LeaderEpochCache, LogFacts};
@@ -48,7 +48,7 @@ impl TestLog {
         self.records.get(index).copied()
     }
 
-    /// (epoch, count) runs of what is kept.
+    /// The retained records as (epoch, count) runs.
     pub fn runs(&self) -> Vec<(i32, i64)> {
         let mut runs: Vec<(i32, i64)> = Vec::new();
         for record in &self.records {
@@ -69,7 +69,7 @@ impl TestLog {
         (from..to).filter_map(|offset| self.at(offset)).collect()
     }
 
-    /// Cuts the log; the epoch cache is cut even when the log needs no cut (KAFKA-10706).
+    /// Truncates the log, and the epoch cache even if no records are removed (KAFKA-10706).
     pub fn truncate_to(&mut self, to: i64) {
         let to = to.min(self.end());
         self.records.truncate(usize::try_from(to - self.base).unwrap_or(0));
@@ -87,7 +87,7 @@ impl TestLog {
         self.epochs.truncate_from_start(Offset(self.start));
     }
 
-    /// What recovery does to the cache after a crash (T12).
+    /// Trims the epoch cache as crash recovery does (T12).
     pub fn recover(&mut self) {
         self.epochs.trim_to(Offset(self.start), Offset(self.end()));
     }

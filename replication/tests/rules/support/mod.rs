@@ -1,20 +1,22 @@
-//! A cluster of one partition, driven step by step: every message is a value that a test may hold,
-//! drop or deliver late. It plays the host's part as the head of the crate says it.
+//! A single-partition cluster driven step by step. Every message is a value that a test can delay
+//! or drop. The harness follows the host contract in the crate docs.
 
 mod controller;
 mod log;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use replication::partition::FetchReader;
 use replication::trace::{Event, Why};
 use replication::truncation::{
-    FetchAnswer, FetchAnswerStep, FetchPoint, FollowerLog, OutOfRangeStep, on_fetch_answer,
+    FetchOutcome, FetchPoint, FetchResponseStep, FollowerLog, OutOfRangeStep, decide_truncation,
+    on_fetch_response,
 };
 use replication::{
-    AlterPartitionResponse, BrokerDirectory, BrokerStatus, Effects, EpochEndOffset, FetchIsolation,
+    AlterPartitionResponse, BrokerMetadata, BrokerStatus, Effects, EpochEndOffset, FetchIsolation,
     FollowerFetch, Instant, IsrProposal, PartitionSettings, PartitionState, RoleChange,
 };
 
@@ -29,14 +31,14 @@ pub fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
-/// The brokers as one node has them.
+/// One node's copy of the broker metadata.
 #[derive(Clone, Debug, Default)]
-pub struct Directory {
+pub struct MetadataCache {
     pub local_epoch: i64,
     pub brokers: BTreeMap<i32, BrokerStatus>,
 }
 
-impl BrokerDirectory for Directory {
+impl BrokerMetadata for MetadataCache {
     fn broker(&self, id: NodeId) -> Option<BrokerStatus> {
         self.brokers.get(&id.get()).copied()
     }
@@ -49,11 +51,11 @@ impl BrokerDirectory for Directory {
 pub struct Node {
     pub state: PartitionState,
     pub log: TestLog,
-    pub directory: Directory,
-    /// Proposals to the controller that are to be sent.
+    pub metadata: MetadataCache,
+    /// Proposals not yet sent to the controller.
     pub outbox: Vec<IsrProposal>,
     pub events: Vec<Event>,
-    /// Whether the fetcher runs, and under which epoch.
+    /// Whether the fetcher is running.
     pub fetching: bool,
 }
 
@@ -111,7 +113,7 @@ impl Cluster {
         cluster
     }
 
-    /// Opens node `id` on a log: the state of a process that has just started.
+    /// Starts node `id` with the given log and high watermark checkpoint.
     pub fn open(&mut self, id: i32, mut log: TestLog, checkpoint: Option<i64>) {
         log.recover();
         let state = PartitionState::new(
@@ -124,7 +126,7 @@ impl Cluster {
         let node = Node {
             state,
             log,
-            directory: Directory::default(),
+            metadata: MetadataCache::default(),
             outbox: Vec::new(),
             events: Vec::new(),
             fetching: false,
@@ -132,7 +134,7 @@ impl Cluster {
         self.nodes.insert(id, node);
     }
 
-    /// Kills node `id` and opens it again on what it had, with its high watermark at the checkpoint.
+    /// Restarts node `id` with its existing log and the given high watermark checkpoint.
     pub fn restart(&mut self, id: i32, checkpoint: i64) {
         let log = self.node(id).log.clone();
         self.open(id, log, Some(checkpoint));
@@ -154,17 +156,17 @@ impl Cluster {
         self.node(id).log.end()
     }
 
-    /// Delivers the controller's present state to node `id`.
+    /// Delivers the controller's current metadata to node `id`.
     pub fn publish(&mut self, id: i32) -> RoleChange {
         let registration = self.controller.registration();
         let brokers = self.controller.brokers.clone();
         let now = self.now;
         let node = self.node_mut(id);
-        node.directory.local_epoch = brokers[&id].epoch.get();
-        node.directory.brokers = brokers;
+        node.metadata.local_epoch = brokers[&id].epoch.get();
+        node.metadata.brokers = brokers;
         let facts = node.log.facts();
         let (change, effects) =
-            node.state.on_metadata_change(&registration, &facts, &node.directory, now);
+            node.state.on_metadata_change(&registration, &facts, &node.metadata, now);
         match change {
             RoleChange::Leader { .. } | RoleChange::NotReplica => node.fetching = false,
             RoleChange::Follower { restart_fetcher: true } => {
@@ -206,11 +208,11 @@ impl Cluster {
             node.log.append(Record { epoch, value: *value });
         }
         let facts = node.log.facts();
-        let effects = node.state.on_leader_append(&facts, &node.directory, now);
+        let effects = node.state.on_leader_append(&facts, &node.metadata, now);
         self.perform(id, effects);
     }
 
-    /// What follower `id` would send now.
+    /// Builds the next fetch request of follower `id`.
     pub fn request(&self, id: i32) -> FetchRequest {
         let node = self.node(id);
         FetchRequest {
@@ -218,15 +220,15 @@ impl Cluster {
             to: node.state.leader().get(),
             point: node.fetch_point(),
             log_start: Offset(node.log.start),
-            broker_epoch: BrokerEpoch(node.directory.local_epoch),
+            broker_epoch: BrokerEpoch(node.metadata.local_epoch),
         }
     }
 
-    /// The leader's side of a fetch, in the order that the head of the crate gives.
+    /// Serves a fetch on the leader, in the order required by the crate docs.
     pub fn serve(&mut self, request: &FetchRequest) -> FetchReply {
         let at = self.now;
         let node = self.node_mut(request.to);
-        let refused = |error: replication::PartitionError| FetchReply {
+        let rejected = |error: replication::PartitionError| FetchReply {
             error: error.code(),
             diverging: None,
             records: Vec::new(),
@@ -235,7 +237,7 @@ impl Cluster {
         };
         let reader = FetchReader::Replica(NodeId(request.replica));
         if let Err(error) = node.state.check_fetch(reader, request.point.leader_epoch) {
-            return refused(error);
+            return rejected(error);
         }
         let facts = node.log.facts();
         let offset = request.point.fetch_offset;
@@ -253,7 +255,7 @@ impl Cluster {
             Some(request.point.last_fetched_epoch),
             offset,
         ) {
-            Err(error) => return refused(error),
+            Err(error) => return rejected(error),
             Ok(Some(diverging)) => return reply(Some(diverging), Vec::new()),
             Ok(None) => {}
         }
@@ -267,9 +269,9 @@ impl Cluster {
             at,
         };
         let result =
-            node.state.on_follower_fetch(NodeId(request.replica), &fetch, &facts, &node.directory);
+            node.state.on_follower_fetch(NodeId(request.replica), &fetch, &facts, &node.metadata);
         match result {
-            Err(error) => refused(error),
+            Err(error) => rejected(error),
             Ok(effects) => {
                 self.perform(request.to, effects);
                 reply(None, records)
@@ -277,8 +279,8 @@ impl Cluster {
         }
     }
 
-    /// The follower's side of an answer.
-    pub fn apply(&mut self, request: &FetchRequest, reply: &FetchReply) -> FetchAnswerStep {
+    /// Applies a fetch response on the follower.
+    pub fn apply(&mut self, request: &FetchRequest, reply: &FetchReply) -> FetchResponseStep {
         let id = request.replica;
         let node = self.node_mut(id);
         let current = node.fetching.then(|| node.fetch_point());
@@ -287,21 +289,22 @@ impl Cluster {
             log_end: Offset(node.log.end()),
             high_watermark: node.state.high_watermark().offset,
         };
-        let answer = FetchAnswer { error: reply.error, diverging: reply.diverging };
-        let step = on_fetch_answer(request.point, current, &answer, &log);
+        let result = FetchOutcome { error: reply.error, diverging: reply.diverging };
+        let truncation = |diverging| Ok::<_, Infallible>(decide_truncation(diverging, &log));
+        let Ok(step) = on_fetch_response(request.point, current, &result, truncation);
         let mut effects = Effects::default();
         match step {
-            FetchAnswerStep::Drop | FetchAnswerStep::BackOff => {}
-            FetchAnswerStep::StopUntilMetadata => node.fetching = false,
-            FetchAnswerStep::Truncate(truncation) => {
+            FetchResponseStep::Drop | FetchResponseStep::BackOff => {}
+            FetchResponseStep::StopUntilMetadata => node.fetching = false,
+            FetchResponseStep::Truncate(truncation) => {
                 node.log.truncate_to(truncation.to.get());
                 effects = node.state.on_truncated(&node.log.facts(), Why::CommonEpochEnd);
             }
-            FetchAnswerStep::ResolveOutOfRange => {
+            FetchResponseStep::ResolveOutOfRange => {
                 let leader = request.to;
                 self.resolve_out_of_range(id, leader);
             }
-            FetchAnswerStep::Append => {
+            FetchResponseStep::Append => {
                 for record in &reply.records {
                     node.log.append(*record);
                 }
@@ -313,7 +316,7 @@ impl Cluster {
                         reply.log_start,
                         &node.log.facts(),
                     )
-                    .expect("a current answer");
+                    .expect("a current response");
             }
         }
         self.perform(id, effects);
@@ -348,14 +351,14 @@ impl Cluster {
         self.perform(id, effects);
     }
 
-    /// One whole round trip of follower `id` with the leader it knows.
-    pub fn fetch(&mut self, id: i32) -> FetchAnswerStep {
+    /// Runs one fetch round trip between follower `id` and the leader in its metadata.
+    pub fn fetch(&mut self, id: i32) -> FetchResponseStep {
         let request = self.request(id);
         let reply = self.serve(&request);
         self.apply(&request, &reply)
     }
 
-    /// Fetches until nothing changes any more.
+    /// Fetches often enough for the follower to catch up.
     pub fn catch_up(&mut self, id: i32) {
         for _ in 0..20 {
             self.fetch(id);
@@ -368,11 +371,11 @@ impl Cluster {
         let node = self.node_mut(id);
         let facts = node.log.facts();
         let effects =
-            node.state.on_alter_partition_response(sent, response, &facts, &node.directory, now);
+            node.state.on_alter_partition_response(sent, response, &facts, &node.metadata, now);
         self.perform(id, effects);
     }
 
-    /// Lets the controller answer every proposal of `id`, and delivers the answers.
+    /// Sends all proposals of node `id` to the controller and delivers the responses.
     pub fn settle(&mut self, id: i32) {
         for proposal in std::mem::take(&mut self.node_mut(id).outbox) {
             let response = self.controller.alter_partition(id, &proposal);
@@ -385,11 +388,11 @@ impl Cluster {
         let now = self.now;
         let node = self.node_mut(id);
         let facts = node.log.facts();
-        let effects = node.state.maybe_shrink_isr(&facts, &node.directory, now);
+        let effects = node.state.maybe_shrink_isr(&facts, &node.metadata, now);
         self.perform(id, effects);
     }
 
-    /// Takes `id` out of the ISR by lag, with the controller's consent.
+    /// Makes `id` lag until the leader removes it from the ISR.
     pub fn shrink_away(&mut self, leader: i32, id: i32) {
         let value = 90_000 + id as u32;
         self.produce(leader, &[value]);
@@ -403,8 +406,8 @@ impl Cluster {
         self.settle(leader);
     }
 
-    /// Moves time on.
-    pub fn pass(&mut self, duration: Duration) {
+    /// Advances the clock.
+    pub fn advance_time(&mut self, duration: Duration) {
         self.now = self.now + duration;
     }
 }

@@ -1,4 +1,5 @@
-//! The purgatory: exactly once, nothing missed, one order (rules F02, F04, P05).
+//! The purgatory completes operations exactly once, in order, with no missed wakeups (F02, F04,
+//! P05).
 
 use replication::purgatory::{
     DelayedOperation, Purgatory, StandingWatch, Trigger, Watch, WatchHandle,
@@ -19,7 +20,7 @@ struct Wait {
     counter: Arc<AtomicUsize>,
     wants: usize,
     evaluations: Arc<AtomicUsize>,
-    /// Raises the counter when evaluated for this time: a change that slips in.
+    /// Increments the counter after this evaluation, to simulate a concurrent change.
     bump_at: Option<usize>,
 }
 
@@ -60,18 +61,18 @@ fn an_operation_completes_at_once_when_it_is_satisfied() {
 }
 
 #[test]
-fn f04_a_change_between_the_first_look_and_the_registration_is_not_missed() {
+fn f04_a_change_just_before_registration_is_not_missed() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
-    let slips_in = Wait { bump_at: Some(0), ..wait(1, &counter, 1) };
-    let watch = purgatory.watch(slips_in, &[1], at(10));
+    let racing = Wait { bump_at: Some(0), ..wait(1, &counter, 1) };
+    let watch = purgatory.watch(racing, &[1], at(10));
     assert!(matches!(watch, Watch::Satisfied(_)));
     assert_eq!(purgatory.delayed(), 0);
     assert!(purgatory.check(&1).is_empty());
 }
 
 #[test]
-fn a_check_takes_the_satisfied_in_the_order_they_came_and_only_once() {
+fn check_returns_satisfied_operations_once_in_registration_order() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     parked(purgatory.watch(wait(1, &counter, 2), &[1, 2], at(10)));
@@ -79,7 +80,7 @@ fn a_check_takes_the_satisfied_in_the_order_they_came_and_only_once() {
     parked(purgatory.watch(wait(3, &counter, 1), &[1], at(7)));
     assert!(purgatory.check(&1).is_empty());
     counter.store(1, Ordering::SeqCst);
-    assert!(purgatory.check(&3).is_empty(), "nobody waits there");
+    assert!(purgatory.check(&3).is_empty(), "the key has no watchers");
     assert_eq!(names(purgatory.check(&1)), [2, 3]);
     assert!(purgatory.check(&2).is_empty(), "2 is gone from its other key too");
     assert_eq!((purgatory.delayed(), purgatory.waiting_under(&1)), (1, 1));
@@ -90,7 +91,7 @@ fn a_check_takes_the_satisfied_in_the_order_they_came_and_only_once() {
 }
 
 #[test]
-fn deadlines_are_kept_to_the_instant_and_in_order() {
+fn operations_expire_exactly_on_time_and_in_order() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     for (name, deadline) in [(1, 10), (2, 5), (3, 5)] {
@@ -100,13 +101,13 @@ fn deadlines_are_kept_to_the_instant_and_in_order() {
     assert!(purgatory.expire(at(4)).is_empty());
     assert_eq!(names(purgatory.expire(at(5))), [2, 3]);
     counter.store(1, Ordering::SeqCst);
-    assert!(purgatory.check(&2).is_empty(), "expired is completed");
+    assert!(purgatory.check(&2).is_empty(), "already expired");
     assert_eq!(names(purgatory.expire(at(10))), [1]);
     assert_eq!(purgatory.next_deadline(), None);
 }
 
 #[test]
-fn p05_a_cancelled_operation_is_handed_back_once_and_never_completes() {
+fn p05_a_cancelled_operation_is_returned_once_and_never_completes() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     let handle = parked(purgatory.watch(wait(1, &counter, 1), &[1], at(10)));
@@ -119,16 +120,16 @@ fn p05_a_cancelled_operation_is_handed_back_once_and_never_completes() {
 }
 
 #[test]
-fn leftovers_under_other_keys_go_when_those_are_used_or_swept() {
-    // A list this long is cleaned before it grows.
-    const MOST_UNDER_A_KEY: usize = 17;
+fn completed_entries_under_other_keys_are_purged() {
+    // A list of this length is purged before it grows.
+    const MAX_ENTRIES_PER_KEY: usize = 17;
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     let keys: Vec<u32> = (0..100).collect();
     for round in 0..1100 {
         counter.store(0, Ordering::SeqCst);
         parked(purgatory.watch(wait(round, &counter, 1), &keys, at(10)));
-        assert!(purgatory.watched() <= 100 * MOST_UNDER_A_KEY, "leftovers pile up");
+        assert!(purgatory.watched() <= 100 * MAX_ENTRIES_PER_KEY, "completed entries leak");
         counter.store(1, Ordering::SeqCst);
         assert_eq!(purgatory.check(&7).len(), 1);
     }
@@ -170,7 +171,7 @@ fn with_many_threads_every_operation_completes_exactly_once() {
     for checker in checkers {
         checker.join().unwrap();
     }
-    // The last change was announced after it was made: nothing satisfied can still be parked.
+    // Every change was followed by a check, so no satisfied operation can remain.
     assert_eq!(purgatory.delayed(), 0);
     let mut completed = completed.lock().unwrap().clone();
     completed.sort_unstable();
@@ -178,28 +179,29 @@ fn with_many_threads_every_operation_completes_exactly_once() {
 }
 
 #[test]
-fn a_place_that_stands_serves_the_next_operation_until_it_is_given_up() {
+fn a_standing_watch_is_reused_by_the_next_operation() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     parked(purgatory.watch_standing(wait(1, &counter, 1), &[1, 2], at(10)));
     let mut expired = purgatory.expire_standing(at(10));
-    let place = expired.pop().and_then(|expired| expired.standing).expect("a place");
+    let standing_watch =
+        expired.pop().and_then(|expired| expired.standing).expect("a standing watch");
     for key in [1, 2] {
-        assert!(purgatory.check(&key).is_empty(), "nobody waits");
+        assert!(purgatory.check(&key).is_empty(), "no operation is waiting");
     }
-    assert_eq!((purgatory.delayed(), purgatory.watched()), (0, 2), "the place stays");
-    parked(purgatory.watch_again(place, wait(2, &counter, 1), at(20)));
+    assert_eq!((purgatory.delayed(), purgatory.watched()), (0, 2), "still registered");
+    parked(purgatory.watch_again(standing_watch, wait(2, &counter, 1), at(20)));
     assert_eq!((purgatory.delayed(), purgatory.watched()), (1, 2));
     assert_eq!(purgatory.next_deadline(), Some(at(20)));
     counter.store(1, Ordering::SeqCst);
     assert_eq!(names(purgatory.check(&2)), [2], "woken under its second key");
     assert!(purgatory.check(&1).is_empty());
-    assert_eq!((purgatory.delayed(), purgatory.watched()), (0, 0), "once woken the place is gone");
-    assert!(purgatory.expire(at(30)).is_empty(), "its deadline went with it");
+    assert_eq!((purgatory.delayed(), purgatory.watched()), (0, 0), "completion ends the watch");
+    assert!(purgatory.expire(at(30)).is_empty(), "the deadline was cancelled");
 }
 
 #[test]
-fn a_place_that_is_dropped_or_whose_operation_is_cancelled_is_given_up() {
+fn a_standing_watch_ends_on_drop_or_cancellation() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     parked(purgatory.watch_standing(wait(1, &counter, 1), &[1], at(10)));
@@ -212,70 +214,75 @@ fn a_place_that_is_dropped_or_whose_operation_is_cancelled_is_given_up() {
     assert_eq!(purgatory.watched(), 0, "cancelled");
     parked(purgatory.watch_checked(wait(3, &counter, 1), &[1], at(10)));
     let expired = purgatory.expire_standing(at(10));
-    assert!(expired[0].standing.is_none(), "not asked for");
+    assert!(expired[0].standing.is_none(), "not a standing watch");
 }
 
 #[test]
-fn a_change_between_two_operations_at_a_place_is_seen_when_the_second_comes() {
+fn reusing_a_standing_watch_detects_an_intervening_change() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     parked(purgatory.watch_standing(wait(1, &counter, 1), &[1], at(10)));
-    let place = purgatory.expire_standing(at(10)).remove(0).standing.expect("a place");
+    let standing_watch =
+        purgatory.expire_standing(at(10)).remove(0).standing.expect("a standing watch");
     counter.store(1, Ordering::SeqCst);
-    assert!(purgatory.check(&1).is_empty(), "nobody waits");
-    let watch = purgatory.watch_again(place, wait(2, &counter, 1), at(20));
+    assert!(purgatory.check(&1).is_empty(), "no operation is waiting");
+    let watch = purgatory.watch_again(standing_watch, wait(2, &counter, 1), at(20));
     assert!(matches!(watch, Watch::Satisfied(_)));
     assert_eq!(purgatory.delayed(), 0);
 }
 
-/// The one place of an operation whose time is up.
-fn place(purgatory: &Purgatory<Wait>, at_ms: u64) -> StandingWatch<Wait> {
-    purgatory.expire_standing(at(at_ms)).remove(0).standing.expect("a place")
+/// Expires the only operation and returns its standing watch.
+fn standing_watch(purgatory: &Purgatory<Wait>, at_ms: u64) -> StandingWatch<Wait> {
+    purgatory.expire_standing(at(at_ms)).remove(0).standing.expect("a standing watch")
 }
 
 #[test]
-fn what_is_kept_at_a_place_is_dropped_by_a_change_under_a_key_or_with_the_place() {
+fn cached_state_is_dropped_on_a_key_change_or_with_the_watch() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
-    let kept = Arc::new(());
+    let cached = Arc::new(());
     parked(purgatory.watch_standing(wait(1, &counter, 1), &[1, 2], at(10)));
-    let first = place(&purgatory, 10);
-    first.keep(Box::new(kept.clone()));
+    let first = standing_watch(&purgatory, 10);
+    first.cache_state(Box::new(cached.clone()));
     assert!(purgatory.check(&3).is_empty());
-    assert_eq!(Arc::strong_count(&kept), 2, "nothing of its own changed");
+    assert_eq!(Arc::strong_count(&cached), 2, "an unrelated key changed");
     assert!(purgatory.check(&2).is_empty());
-    assert_eq!(Arc::strong_count(&kept), 1, "a change");
-    assert!(first.take_kept().is_none());
-    first.keep(Box::new(kept.clone()));
-    assert!(first.take_kept().is_some(), "no change since");
-    first.keep(Box::new(kept.clone()));
+    assert_eq!(Arc::strong_count(&cached), 1, "a watched key changed");
+    assert!(first.take_cached_state().is_none());
+    first.cache_state(Box::new(cached.clone()));
+    assert!(first.take_cached_state().is_some(), "no change since");
+    first.cache_state(Box::new(cached.clone()));
     drop(first);
-    assert_eq!(Arc::strong_count(&kept), 1, "given up");
+    assert_eq!(Arc::strong_count(&cached), 1, "the watch was dropped");
 }
 
 #[test]
-fn a_place_that_served_many_operations_leaves_nothing_behind() {
+fn a_reused_standing_watch_does_not_leak() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     let handle = parked(purgatory.watch_standing(wait(0, &counter, 9), &[1], at(10)));
     for turn in 1..5 {
-        let place = place(&purgatory, 10 * turn);
-        parked(purgatory.watch_again(place, wait(turn as u32, &counter, 9), at(10 * turn + 10)));
+        let standing_watch = standing_watch(&purgatory, 10 * turn);
+        parked(purgatory.watch_again(
+            standing_watch,
+            wait(turn as u32, &counter, 9),
+            at(10 * turn + 10),
+        ));
     }
-    drop(place(&purgatory, 50));
+    drop(standing_watch(&purgatory, 50));
     assert!(purgatory.check(&1).is_empty());
-    assert_eq!(handle.holders(), 1, "nobody else knows the place");
+    assert_eq!(handle.holders(), 1, "no other references remain");
     assert_eq!((purgatory.watched(), Arc::strong_count(&counter)), (0, 1));
 }
 
 #[test]
-fn who_takes_an_operation_back_does_not_take_the_next_one_at_its_place() {
+fn a_stale_handle_does_not_cancel_the_next_operation() {
     let purgatory = Purgatory::new();
     let counter = Arc::new(AtomicUsize::new(0));
     let first = parked(purgatory.watch_standing(wait(1, &counter, 9), &[1], at(10)));
-    let place = place(&purgatory, 10);
-    let second = parked(purgatory.watch_again(place, wait(2, &counter, 9), at(20)));
-    assert!(purgatory.cancel(&first).is_none(), "its time was up");
+    let standing_watch = standing_watch(&purgatory, 10);
+    let second = parked(purgatory.watch_again(standing_watch, wait(2, &counter, 9), at(20)));
+    assert!(purgatory.cancel(&first).is_none(), "already expired");
     assert_eq!(purgatory.delayed(), 1);
     assert_eq!(purgatory.cancel(&second).map(|wait| wait.name), Some(2));
 }

@@ -1,9 +1,10 @@
-//! Rules X01, X02, X03 and X05, and the snapshot's bytes.
+//! Idempotence (X01, X02, X05), the last stable offset (X03) and the producer snapshot format.
 
 use protocol::types::{Offset, ProducerEpoch, ProducerId};
+use replication::high_watermark::last_stable_offset;
 use replication::producer_state::{
     AppendCheck, AppendOrigin, BatchKind, EndTransactionMarker, ProducerBatch, ProducerStateError,
-    ProducerStateManager, SnapshotError, last_stable_offset, snapshot,
+    ProducerStateManager, SnapshotError, snapshot,
 };
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,15 +50,15 @@ fn check(state: &ProducerStateManager, batch: &ProducerBatch) -> Result<AppendCh
 
 /// Appends as a leader does: check, then update.
 fn append(state: &mut ProducerStateManager, batch: &ProducerBatch) -> Result<AppendCheck, i16> {
-    let answer = check(state, batch)?;
-    if answer == AppendCheck::Append {
+    let result = check(state, batch)?;
+    if result == AppendCheck::Append {
         state.update(batch);
     }
-    Ok(answer)
+    Ok(result)
 }
 
 #[test]
-fn x01_a_repeat_of_any_of_the_last_five_batches_answers_its_original_offset() {
+fn x01_a_duplicate_of_the_last_five_batches_returns_its_original_offset() {
     let mut state = manager();
     for batch in 0..6 {
         append(&mut state, &data(1, 0, batch * 3, i64::from(batch) * 3, 3)).unwrap();
@@ -73,12 +74,16 @@ fn x01_a_repeat_of_any_of_the_last_five_batches_answers_its_original_offset() {
         }
     }
     assert_eq!(check(&state, &data(1, 0, 0, 999, 3)), Err(45), "the sixth last is too old");
-    assert_eq!(check(&state, &data(1, 0, 15, 999, 2)), Err(45), "a part of a batch is no repeat");
+    assert_eq!(
+        check(&state, &data(1, 0, 15, 999, 2)),
+        Err(45),
+        "a partial batch is not a duplicate"
+    );
     assert_eq!(check(&state, &data(1, 0, 18, 18, 1)), Ok(AppendCheck::Append));
 }
 
 #[test]
-fn x01_a_gap_an_old_epoch_and_a_new_epoch_that_starts_late_are_refused() {
+fn x01_gaps_old_epochs_and_new_epochs_not_starting_at_zero_are_rejected() {
     let mut state = manager();
     append(&mut state, &data(1, 3, 0, 0, 2)).unwrap();
     assert_eq!(check(&state, &data(1, 3, 3, 2, 1)), Err(45));
@@ -87,9 +92,9 @@ fn x01_a_gap_an_old_epoch_and_a_new_epoch_that_starts_late_are_refused() {
     assert_eq!(append(&mut state, &data(1, 4, 0, 2, 1)), Ok(AppendCheck::Append));
     assert_eq!(check(&state, &data(1, 3, 2, 3, 1)), Err(47));
     assert_eq!(
-        check(&state, &data(1, 4, 0, 3, 1)).map(|answer| answer != AppendCheck::Append),
+        check(&state, &data(1, 4, 0, 3, 1)).map(|result| result != AppendCheck::Append),
         Ok(true),
-        "the new epoch's own first batch is a repeat, not the old epoch's"
+        "the batch duplicates the first batch of the new epoch"
     );
 }
 
@@ -117,19 +122,17 @@ fn x01_sequences_wrap_to_zero_inside_and_between_batches() {
 }
 
 #[test]
-fn x02_after_a_cut_the_snapshot_and_the_log_below_it_are_all_that_is_known() {
+fn x02_reloading_a_snapshot_forgets_truncated_batches() {
     let mut state = manager();
     append(&mut state, &data(1, 0, 0, 0, 1)).unwrap();
     append(&mut state, &data(1, 0, 1, 1, 1)).unwrap();
     let bytes = state.encode_snapshot();
-    assert_eq!(state.snapshot_due(), Some(Offset(2)));
     state.on_snapshot_written(Offset(2));
     append(&mut state, &data(1, 0, 2, 2, 1)).unwrap();
     append(&mut state, &data(2, 0, 0, 3, 1)).unwrap();
 
     let entries = snapshot::decode(&bytes).unwrap();
-    let replay_from =
-        state.truncate_and_reload(Offset(0), Offset(2), Some((Offset(2), entries)), 0);
+    let replay_from = state.reload(Offset(0), Some((Offset(2), entries)), 0);
     assert_eq!(replay_from, Offset(2));
     assert_eq!(state.entry(ProducerId(1)).unwrap().last_sequence(), 1, "no phantom sequence 2");
     assert!(state.entry(ProducerId(2)).is_none());
@@ -141,9 +144,10 @@ fn x02_after_a_cut_the_snapshot_and_the_log_below_it_are_all_that_is_known() {
 fn x02_reloading_at_the_known_end_keeps_the_state() {
     let mut state = manager();
     append(&mut state, &data(1, 0, 0, 0, 5)).unwrap();
-    assert_eq!(state.truncate_and_reload(Offset(0), Offset(5), None, 0), Offset(5));
+    assert!(state.retain_if_current(Offset(0), Offset(5)));
     assert_eq!(state.len(), 1);
-    assert_eq!(state.truncate_and_reload(Offset(0), Offset(3), None, 0), Offset(0));
+    assert!(!state.retain_if_current(Offset(0), Offset(3)));
+    assert_eq!(state.reload(Offset(0), None, 0), Offset(0));
     assert!(state.is_empty());
 }
 
@@ -151,7 +155,8 @@ fn x02_reloading_at_the_known_end_keeps_the_state() {
 fn x03_the_last_stable_offset_waits_for_the_marker_to_be_replicated() {
     let mut state = manager();
     let lso = |state: &ProducerStateManager, hw: i64, start: i64| {
-        last_stable_offset(state.first_unstable_offset(), Offset(hw), Offset(start)).get()
+        let unstable = state.first_unstable_offset().map(Into::into);
+        last_stable_offset(unstable, Offset(hw).into(), Offset(start)).offset.get()
     };
     state.update(&transactional(1, 0, 0, 10, 20));
     assert_eq!(lso(&state, 50, 0), 10);
@@ -183,22 +188,22 @@ fn x03_a_marker_without_records_ends_nothing_but_raises_the_epoch() {
     assert_eq!(check(&state, &data(1, 2, 1, 1, 1)), Err(45), "the epoch is known, it starts at 0");
     assert_eq!(check(&state, &data(1, 2, 0, 1, 1)), Ok(AppendCheck::Append));
     let old = marker(1, 2, 1, 3, false);
-    let refused = state.check_append(&old, AppendOrigin::Coordinator).unwrap_err();
-    assert_eq!(refused.code(), 52);
+    let rejected = state.check_append(&old, AppendOrigin::Coordinator).unwrap_err();
+    assert_eq!(rejected.code(), 52);
 }
 
 #[test]
-fn a_plain_batch_inside_a_transaction_is_refused() {
+fn a_non_transactional_batch_inside_a_transaction_is_rejected() {
     let mut state = manager();
     state.update(&transactional(1, 0, 0, 0, 1));
     assert_eq!(check(&state, &data(1, 0, 1, 1, 1)), Err(48));
     assert_eq!(check(&state, &transactional(1, 0, 1, 1, 1)), Ok(AppendCheck::Append));
-    let refused = state.check_append(&data(1, 0, 1, 1, 1), AppendOrigin::Client);
-    assert!(matches!(refused, Err(ProducerStateError::InvalidTransactionState { .. })));
+    let rejected = state.check_append(&data(1, 0, 1, 1, 1), AppendOrigin::Client);
+    assert!(matches!(rejected, Err(ProducerStateError::InvalidTransactionState { .. })));
 }
 
 #[test]
-fn x05_a_follower_takes_every_batch_and_learns_it() {
+fn x05_a_follower_applies_every_batch_without_validation() {
     let mut state = manager();
     state.update(&data(1, 5, 0, 0, 1));
     for odd in [data(1, 5, 9, 1, 1), data(1, 4, 7, 2, 1), data(1, 6, 3, 3, 1)] {
@@ -248,14 +253,11 @@ fn describe_producers_lists_them_by_id() {
 }
 
 fn golden_snapshots() -> Vec<PathBuf> {
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden/logdir");
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../testdata/golden/logdir");
     let mut found = Vec::new();
     for partition in ["orders-0", "transfers-0"] {
-        let Ok(folder) = std::fs::read_dir(root.join(partition)) else {
-            println!("SKIPPED: no golden log folder {partition}");
-            continue;
-        };
-        found.extend(folder.map(|file| file.unwrap().path()));
+        let directory = std::fs::read_dir(root.join(partition)).expect("golden log directory");
+        found.extend(directory.map(|file| file.unwrap().path()));
     }
     found.retain(|path| path.extension().is_some_and(|extension| extension == "snapshot"));
     found.sort();
@@ -263,7 +265,7 @@ fn golden_snapshots() -> Vec<PathBuf> {
 }
 
 #[test]
-fn snapshots_written_by_kafka_read_and_write_back_to_the_same_bytes() {
+fn kafka_snapshots_round_trip_byte_for_byte() {
     let mut read = 0;
     for path in golden_snapshots() {
         let bytes = std::fs::read(&path).unwrap();
@@ -279,7 +281,7 @@ fn snapshots_written_by_kafka_read_and_write_back_to_the_same_bytes() {
         }
         read += 1;
     }
-    println!("{read} snapshots compared");
+    assert_eq!(read, 6, "number of golden snapshots");
 }
 
 #[test]
@@ -290,11 +292,11 @@ fn a_damaged_snapshot_is_an_error_and_never_a_panic() {
     let good = state.encode_snapshot();
     assert_eq!(snapshot::decode(&good).unwrap().len(), 2);
     for length in 0..good.len() {
-        assert!(snapshot::decode(&good[..length]).is_err(), "cut to {length}");
+        assert!(snapshot::decode(&good[..length]).is_err(), "truncated to {length}");
     }
-    for place in 6..good.len() {
+    for position in 6..good.len() {
         let mut bad = good.clone();
-        bad[place] ^= 1;
+        bad[position] ^= 1;
         assert!(matches!(snapshot::decode(&bad), Err(SnapshotError::Corrupt { .. })));
     }
     let mut version = good.clone();

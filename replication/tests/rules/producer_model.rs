@@ -1,5 +1,4 @@
-//! Random batches against the plainest reading of X01: keep every batch ever appended, and look
-//! through them.
+//! Sequence validation (X01) on random batches, compared with a model that retains every batch.
 
 use super::producer::{data, manager};
 use proptest::prelude::*;
@@ -20,8 +19,8 @@ struct Model {
 }
 
 impl Model {
-    /// Error code, or the offset of the batch repeated, or -1 for an append.
-    fn judge(&self, epoch: i16, sequence: i64, count: i64) -> Result<i64, i16> {
+    /// Returns an error code, the original offset of a duplicate, or -1 for a new batch.
+    fn validate(&self, epoch: i16, sequence: i64, count: i64) -> Result<i64, i16> {
         let sequences: Vec<i64> = (0..count).map(|i| (sequence + i) % MODULUS).collect();
         let Some(last) = self.batches.last() else {
             return Ok(-1);
@@ -56,13 +55,13 @@ proptest! {
         let (mut epoch, mut next, mut offset) = (0i16, start, 0i64);
         for (kind, back, count) in steps {
             let (batch_epoch, sequence, count) = match kind {
-                // An earlier batch again, exactly.
+                // An exact duplicate of an earlier batch.
                 0 | 1 if !model.batches.is_empty() => {
                     let index = model.batches.len().saturating_sub(1 + back as usize);
                     let known = &model.batches[index];
                     (known.epoch, known.sequences[0], known.sequences.len() as i64)
                 }
-                // Somewhere near.
+                // A sequence close to the expected one.
                 2 => (epoch, (next + back + MODULUS - 5) % MODULUS, count),
                 3 => (epoch + 1, if back < 5 { 0 } else { back }, count),
                 4 => (epoch - 1, back, count),
@@ -72,14 +71,14 @@ proptest! {
                 continue;
             }
             let batch = data(1, batch_epoch, sequence as i32, offset, count as i32);
-            let answer = match state.check_append(&batch, AppendOrigin::Client) {
+            let result = match state.check_append(&batch, AppendOrigin::Client) {
                 Ok(AppendCheck::Append) => Ok(-1),
                 Ok(AppendCheck::Duplicate(known)) => Ok(known.first_offset().get()),
                 Err(error) => Err(error.code()),
             };
-            // A fenced epoch that repeats a batch is answered as fenced, there as here.
-            prop_assert_eq!(&answer, &model.judge(batch_epoch, sequence, count));
-            if answer == Ok(-1) {
+            // In both, a duplicate from a fenced epoch is reported as fenced.
+            prop_assert_eq!(&result, &model.validate(batch_epoch, sequence, count));
+            if result == Ok(-1) {
                 state.update(&batch);
                 let sequences = (0..count).map(|i| (sequence + i) % MODULUS).collect();
                 model.batches.push(Appended { epoch: batch_epoch, sequences, offset });

@@ -1,5 +1,4 @@
-//! Random requests against the plainest session there can be: a list, searched from the front, and a
-//! copy of everything ever answered.
+//! Random session requests, compared with a model that keeps partitions and sent offsets in a list.
 
 use super::sessions::{Row, at, cache, fetch, key, read, request};
 use proptest::prelude::*;
@@ -10,8 +9,8 @@ use replication::fetch_session::ResultFacts;
 struct Step {
     add: Vec<i32>,
     forget: Vec<i32>,
-    /// Facts of partition p are `worlds[p]`.
-    worlds: Vec<(u8, i64, i64)>,
+    /// The read result of each partition, by index.
+    results: Vec<(u8, i64, i64)>,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -20,11 +19,11 @@ fn step() -> impl Strategy<Value = Step> {
         prop::collection::vec(0..6i32, 0..3),
         prop::collection::vec((0..8u8, 0..3i64, 0..2i64), 6),
     )
-        .prop_map(|(add, forget, worlds)| Step { add, forget, worlds })
+        .prop_map(|(add, forget, results)| Step { add, forget, results })
 }
 
-fn facts(world: (u8, i64, i64)) -> ResultFacts {
-    let (kind, high_watermark, log_start) = world;
+fn facts(result: (u8, i64, i64)) -> ResultFacts {
+    let (kind, high_watermark, log_start) = result;
     let error_code = if kind == 0 { 6 } else { 0 };
     ResultFacts {
         records_bytes: if kind == 1 { 10 } else { 0 },
@@ -62,11 +61,11 @@ impl Model {
         self.0.retain(|cached| !forget.contains(&cached.partition));
     }
 
-    fn answer(&mut self, worlds: &[(u8, i64, i64)]) -> Vec<i32> {
+    fn result(&mut self, results: &[(u8, i64, i64)]) -> Vec<i32> {
         let order: Vec<i32> = self.0.iter().map(|cached| cached.partition).collect();
-        let mut answered = Vec::new();
+        let mut returned = Vec::new();
         for partition in order {
-            let facts = facts(worlds[partition as usize]);
+            let facts = facts(results[partition as usize]);
             let index = self.0.iter().position(|cached| cached.partition == partition).unwrap();
             let cached = &mut self.0[index];
             let include = facts.records_bytes > 0
@@ -83,10 +82,10 @@ impl Model {
                 self.0.push(moved);
             }
             if include {
-                answered.push(partition);
+                returned.push(partition);
             }
         }
-        answered
+        returned
     }
 }
 
@@ -121,14 +120,14 @@ proptest! {
                 prop_assert_eq!(cache.session_count(), 0);
                 return Ok(());
             }
-            let mut rows = read(&mut context, |p| facts(step.worlds[p as usize]));
+            let mut rows = read(&mut context, |p| facts(step.results[p as usize]));
             let seen: Vec<_> = rows.iter().map(|row| (row.partition, row.offset)).collect();
             let expected: Vec<_> =
                 model.0.iter().map(|cached| (cached.partition, cached.offset)).collect();
             prop_assert_eq!(seen, expected);
             context.finish(&cache, &mut rows, at(0));
-            let answered: Vec<i32> = rows.iter().map(|row| row.partition).collect();
-            prop_assert_eq!(answered, model.answer(&step.worlds));
+            let returned: Vec<i32> = rows.iter().map(|row| row.partition).collect();
+            prop_assert_eq!(returned, model.result(&step.results));
             prop_assert_eq!(cache.partition_count(), model.0.len());
         }
     }

@@ -1,6 +1,6 @@
-//! The client end of fetch sessions, alone and against the server's end.
+//! The client side of fetch sessions, alone and against the server side.
 
-use super::sessions::{Row, at, cache, fetch, key, no_names, quiet, read};
+use super::sessions::{Row, at, cache, fetch, idle, key, no_names, read};
 use proptest::prelude::*;
 use protocol::types::{Offset, SessionEpoch, SessionId};
 use replication::fetch_session::{
@@ -13,8 +13,8 @@ fn partitions(fetch: &SessionFetch) -> Vec<(i32, i64)> {
     fetch.to_send.iter().map(|(key, fetch)| (key.partition, fetch.fetch_offset.get())).collect()
 }
 
-fn accept(handler: &mut FetchSessionHandler, id: i32, answered: &[PartitionKey]) {
-    let verdict = handler.on_response(0, SessionId(id), false, answered.iter());
+fn accept(handler: &mut FetchSessionHandler, id: i32, returned: &[PartitionKey]) {
+    let verdict = handler.on_response(0, SessionId(id), false, returned.iter());
     assert_eq!(verdict, ResponseVerdict::Accept);
 }
 
@@ -30,7 +30,7 @@ fn opened() -> FetchSessionHandler {
 }
 
 #[test]
-fn an_incremental_request_names_what_changed_only() {
+fn an_incremental_request_contains_only_changes() {
     let mut handler = opened();
     let idle = handler.build();
     assert_eq!((idle.metadata.id, idle.metadata.epoch), (SessionId(9), SessionEpoch(1)));
@@ -47,7 +47,7 @@ fn an_incremental_request_names_what_changed_only() {
 }
 
 #[test]
-fn a_change_taken_back_before_the_request_is_not_sent() {
+fn a_change_reverted_before_the_request_is_not_sent() {
     let mut handler = opened();
     handler.set(key(0), fetch(5));
     handler.set(key(0), fetch(0));
@@ -60,7 +60,7 @@ fn a_change_taken_back_before_the_request_is_not_sent() {
 }
 
 #[test]
-fn errors_and_failures_start_over_with_everything() {
+fn errors_and_failures_cause_a_full_fetch() {
     for (error, id) in [(70, 0), (71, 9), (106, 9), (1, 9)] {
         let mut handler = opened();
         handler.build();
@@ -96,7 +96,7 @@ fn a_server_without_room_gets_full_requests_in_rotation() {
 }
 
 #[test]
-fn an_incomplete_full_answer_or_a_foreign_partition_is_not_used() {
+fn a_response_with_missing_or_unexpected_partitions_is_discarded() {
     let mut handler = FetchSessionHandler::new();
     handler.set(key(0), fetch(0));
     handler.set(key(1), fetch(0));
@@ -113,7 +113,7 @@ fn an_incomplete_full_answer_or_a_foreign_partition_is_not_used() {
 }
 
 #[test]
-fn a_throttled_full_answer_is_empty_and_no_session() {
+fn a_throttled_full_response_creates_no_session() {
     let mut handler = FetchSessionHandler::new();
     handler.set(key(0), fetch(0));
     handler.build();
@@ -123,7 +123,7 @@ fn a_throttled_full_answer_is_empty_and_no_session() {
 }
 
 #[test]
-fn changes_during_a_request_do_not_spoil_its_answer() {
+fn changes_during_a_request_do_not_invalidate_its_response() {
     let mut handler = FetchSessionHandler::new();
     handler.set(key(0), fetch(0));
     handler.set(key(1), fetch(0));
@@ -132,7 +132,7 @@ fn changes_during_a_request_do_not_spoil_its_answer() {
     handler.set(key(2), fetch(0));
     handler.remove(&key(1));
     handler.set(key(1), fetch(8));
-    assert_eq!(handler.sent(&key(1)).unwrap().fetch_offset, Offset(0), "as it was asked");
+    assert_eq!(handler.sent(&key(1)).unwrap().fetch_offset, Offset(0), "the offset that was sent");
     assert_eq!(handler.sent(&key(2)), None);
     accept(&mut handler, 9, &[key(0), key(1)]);
     let next = handler.build();
@@ -140,7 +140,7 @@ fn changes_during_a_request_do_not_spoil_its_answer() {
     assert_eq!(next.to_forget, [key(0)]);
 }
 
-/// Sends what the handler builds to a server; answers what the server then holds.
+/// Sends the handler's next request to the server and returns the server's fetch offsets.
 fn exchange(
     cache: &FetchSessionCache,
     handler: &mut FetchSessionHandler,
@@ -157,7 +157,7 @@ fn exchange(
     };
     let mut context = cache.new_context(request, at(0));
     let mut held = BTreeMap::new();
-    let mut answered = Vec::new();
+    let mut returned = Vec::new();
     if let Some(reply) = context.error_reply() {
         handler.on_response(reply.error_code, reply.session_id, false, std::iter::empty());
         return held;
@@ -165,13 +165,13 @@ fn exchange(
     context.for_each(&no_names, |_, partition| {
         held.insert(partition.key.partition, partition.fetch.fetch_offset.get());
     });
-    let mut rows: Vec<Row> = read(&mut context, quiet);
+    let mut rows: Vec<Row> = read(&mut context, idle);
     let reply = context.finish(cache, &mut rows, at(0));
-    answered.extend(rows.iter().map(|row| key(row.partition)));
+    returned.extend(rows.iter().map(|row| key(row.partition)));
     if is_lost {
         handler.on_failure();
     } else {
-        handler.on_response(reply.error_code, reply.session_id, false, answered.iter());
+        handler.on_response(reply.error_code, reply.session_id, false, returned.iter());
     }
     held
 }
@@ -180,7 +180,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn the_server_reads_exactly_what_the_client_wants_whatever_is_lost(
+    fn server_and_client_state_match_despite_lost_responses(
         rounds in prop::collection::vec(
             (prop::collection::vec((0..6i32, prop::option::of(0..4i64)), 0..5), 0..6u8),
             1..30,
@@ -189,7 +189,7 @@ proptest! {
         let cache = cache(3, 1000);
         let mut handler = FetchSessionHandler::new();
         let mut wanted: BTreeMap<i32, i64> = BTreeMap::new();
-        for (changes, luck) in rounds {
+        for (changes, loss_roll) in rounds {
             for (partition, offset) in changes {
                 match offset {
                     Some(offset) => {
@@ -205,7 +205,7 @@ proptest! {
             if wanted.is_empty() {
                 continue;
             }
-            let held = exchange(&cache, &mut handler, luck == 0);
+            let held = exchange(&cache, &mut handler, loss_roll == 0);
             prop_assert_eq!(&held, &wanted);
         }
     }
