@@ -1,6 +1,6 @@
-//! The load client: one thread, many connections, so many requests in flight on each. A request's bytes
-//! are built once; only its correlation id is written anew. So what it costs is mostly the system calls,
-//! and is the same for every system.
+//! The load generator: one thread that pipelines requests over many connections. Requests are
+//! encoded once and only their correlation id is patched, so the generator's cost is mostly system
+//! calls and is the same for every server.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -13,93 +13,92 @@ use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::{RequestBody, ResponseBody};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// Where the correlation id stands in a frame with its size: after key and version.
+/// Position of the correlation id in a frame, after the size, API key and version.
 const CORRELATION_AT: usize = 4 + 2 + 2;
-/// Room for one read.
+/// Initial size of the receive buffer.
 const READ_BYTES: usize = 256 * 1024;
-/// No answer may take longer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Looks at an answer and gives the next request's bytes, if they change; bytes that count.
-pub type OnAnswer = Box<dyn FnMut(ResponseBody, &mut Vec<u8>) -> Result<usize>>;
+/// Checks a response, optionally replaces the next request, and returns the payload size in bytes.
+pub type OnResponse = Box<dyn FnMut(ResponseBody, &mut Vec<u8>) -> Result<usize>>;
 
-/// One connection and what it asks again and again.
-pub struct Lane {
+/// A connection that repeats one request.
+pub struct Connection {
     stream: TcpStream,
     request: Vec<u8>,
     api_key: protocol::ApiKey,
     version: i16,
     depth: usize,
-    on_answer: OnAnswer,
-    /// The request being sent, if its bytes are not all out: how many are.
+    on_response: OnResponse,
+    /// Bytes already written of a partially sent request.
     sending: Option<usize>,
     in_flight: VecDeque<(i32, Instant)>,
     correlation_id: i32,
     inbound: BytesMut,
 }
 
-/// What a load did.
+/// The result of one load run.
 #[derive(Default)]
 pub struct Outcome {
-    /// How long it ran.
+    /// Duration of the measurement.
     pub took: Duration,
-    /// Answers within that time.
-    pub answers: u64,
-    /// Bytes that counted.
+    /// Responses received.
+    pub responses: u64,
+    /// Payload bytes transferred.
     pub bytes: u64,
-    /// Time from sending to the answer, each.
+    /// Round-trip time of each request.
     latencies: Vec<Duration>,
 }
 
 impl Outcome {
-    /// The latency that so large a part of the answers did not exceed.
-    pub fn quantile(&mut self, part: f64) -> Duration {
-        quantile(&mut self.latencies, part)
+    /// Returns a latency quantile; `fraction` is between 0 and 1.
+    pub fn quantile(&mut self, fraction: f64) -> Duration {
+        quantile(&mut self.latencies, fraction)
     }
 
-    /// Megabytes (10^6) a second.
+    /// Throughput in units of 10^6 bytes per second.
     pub fn megabytes_per_second(&self) -> f64 {
         self.bytes as f64 / 1e6 / self.took.as_secs_f64()
     }
 
-    /// Answers a second.
+    /// Responses per second.
     pub fn per_second(&self) -> f64 {
-        self.answers as f64 / self.took.as_secs_f64()
+        self.responses as f64 / self.took.as_secs_f64()
     }
 }
 
-/// The value that so large a part does not exceed.
-pub fn quantile(values: &mut [Duration], part: f64) -> Duration {
+/// Sorts `values` and returns a quantile; `fraction` is between 0 and 1.
+pub fn quantile(values: &mut [Duration], fraction: f64) -> Duration {
     values.sort_unstable();
-    let at = (values.len() as f64 * part) as usize;
+    let at = (values.len() as f64 * fraction) as usize;
     values.get(at.min(values.len().saturating_sub(1))).copied().unwrap_or_default()
 }
 
-/// The bytes of a request with its size; the correlation id is zero.
+/// Encodes a request with its size prefix and correlation id 0.
 pub fn frame(version: i16, body: &RequestBody) -> Result<Vec<u8>> {
     let header = request_header(body.api_key(), version, 0, Some("benchmark"));
     Ok(protocol::join_parts(encode_request(header, body)?)?.to_vec())
 }
 
-impl Lane {
-    /// Connects a lane that keeps `depth` requests in flight.
+impl Connection {
+    /// Opens a connection that keeps `depth` requests in flight.
     pub fn connect(
         address: &str,
         version: i16,
         body: &RequestBody,
         depth: usize,
-        on_answer: OnAnswer,
-    ) -> Result<Lane> {
+        on_response: OnResponse,
+    ) -> Result<Connection> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
-        Ok(Lane {
+        Ok(Connection {
             stream,
             request: frame(version, body)?,
             api_key: body.api_key(),
             version,
             depth,
-            on_answer,
+            on_response,
             sending: None,
             in_flight: VecDeque::with_capacity(depth),
             correlation_id: 0,
@@ -107,7 +106,7 @@ impl Lane {
         })
     }
 
-    /// Sends as much as is allowed and the socket takes.
+    /// Writes until the pipeline or the socket buffer is full.
     fn send(&mut self) -> Result<()> {
         loop {
             let done = match self.sending {
@@ -131,12 +130,12 @@ impl Lane {
         }
     }
 
-    /// Reads once and takes the answers that are whole.
+    /// Reads once and processes every complete response.
     fn receive(&mut self, outcome: &mut Outcome) -> Result<()> {
         let held = self.inbound.len();
         let missing = self.frame_bytes().map_or(0, |whole| whole.saturating_sub(held));
         let room = missing.clamp(64 * 1024, 4 * 1024 * 1024);
-        // Answers are let go before the next read: the same memory is used again.
+        // Responses are dropped before the next read, so this reuses the allocation.
         self.inbound.reserve(room);
         self.inbound.resize(held + room, 0);
         let read = self.stream.read(&mut self.inbound[held..]);
@@ -150,11 +149,12 @@ impl Lane {
         while let Some(whole) = self.frame_bytes().filter(|whole| *whole <= self.inbound.len()) {
             let mut frame = self.inbound.split_to(whole);
             frame.advance(4);
-            let (id, sent) = self.in_flight.pop_front().context("an answer to nothing")?;
-            let answer = decode_response(frame.freeze(), id, self.api_key, self.version)?;
+            let (id, sent) =
+                self.in_flight.pop_front().context("received a response without a request")?;
+            let response = decode_response(frame.freeze(), id, self.api_key, self.version)?;
             outcome.latencies.push(sent.elapsed());
-            outcome.answers += 1;
-            outcome.bytes += (self.on_answer)(answer, &mut self.request)? as u64;
+            outcome.responses += 1;
+            outcome.bytes += (self.on_response)(response, &mut self.request)? as u64;
         }
         Ok(())
     }
@@ -165,30 +165,34 @@ impl Lane {
     }
 }
 
-/// Runs the lanes for `length`, after a warm-up that is not counted.
-pub fn run(mut lanes: Vec<Lane>, warm_up: Duration, length: Duration) -> Result<Outcome> {
+/// Applies load for `duration`, after an unmeasured warm-up.
+pub fn run(
+    mut connections: Vec<Connection>,
+    warm_up: Duration,
+    duration: Duration,
+) -> Result<Outcome> {
     let mut discarded = Outcome::default();
-    drive(&mut lanes, warm_up, &mut discarded)?;
+    drive(&mut connections, warm_up, &mut discarded)?;
     let mut outcome = Outcome::default();
-    let begun = Instant::now();
-    drive(&mut lanes, length, &mut outcome)?;
-    outcome.took = begun.elapsed();
+    let started = Instant::now();
+    drive(&mut connections, duration, &mut outcome)?;
+    outcome.took = started.elapsed();
     Ok(outcome)
 }
 
-fn drive(lanes: &mut [Lane], length: Duration, outcome: &mut Outcome) -> Result<()> {
-    let end = Instant::now() + length;
-    for lane in &mut *lanes {
-        lane.send()?;
+fn drive(connections: &mut [Connection], duration: Duration, outcome: &mut Outcome) -> Result<()> {
+    let end = Instant::now() + duration;
+    for connection in &mut *connections {
+        connection.send()?;
     }
     let mut ready: Vec<PollFlags> = Vec::new();
     while Instant::now() < end {
         ready.clear();
-        let mut polled: Vec<PollFd<'_>> = lanes
+        let mut polled: Vec<PollFd<'_>> = connections
             .iter()
-            .map(|lane| {
-                let write = lane.sending.map_or(PollFlags::empty(), |_| PollFlags::OUT);
-                PollFd::new(&lane.stream, PollFlags::IN | write)
+            .map(|connection| {
+                let write = connection.sending.map_or(PollFlags::empty(), |_| PollFlags::OUT);
+                PollFd::new(&connection.stream, PollFlags::IN | write)
             })
             .collect();
         let timeout = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
@@ -197,13 +201,13 @@ fn drive(lanes: &mut [Lane], length: Duration, outcome: &mut Outcome) -> Result<
             Err(error) => return Err(error.into()),
         }
         ready.extend(polled.iter().map(PollFd::revents));
-        for (lane, events) in lanes.iter_mut().zip(&ready) {
+        for (connection, events) in connections.iter_mut().zip(&ready) {
             if events.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) {
-                lane.receive(outcome)?;
+                connection.receive(outcome)?;
             }
-            lane.send()?;
-            if let Some((_, sent)) = lane.in_flight.front() {
-                ensure!(sent.elapsed() < ANSWER_PATIENCE, "no answer for {ANSWER_PATIENCE:?}");
+            connection.send()?;
+            if let Some((_, sent)) = connection.in_flight.front() {
+                ensure!(sent.elapsed() < RESPONSE_TIMEOUT, "no response for {RESPONSE_TIMEOUT:?}");
             }
         }
     }

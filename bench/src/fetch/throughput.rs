@@ -1,5 +1,5 @@
-//! How fast records leave, and what a gigabyte of them costs the server: every connection reads the log from
-//! its begin to its end, and again.
+//! Fetch throughput and server CPU time per gigabyte. Every connection reads the whole log in a
+//! loop.
 
 use std::path::Path;
 use std::sync::Barrier;
@@ -10,11 +10,12 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use testkit::client::{batch_of, fetch_request};
 
-use crate::node::Node;
-use crate::reader::{Reader, framed};
-use crate::sendfile::{Server, Shape};
+use super::Options;
+use super::reader::{Reader, framed};
+use super::sendfile::{Framing, Server};
+use crate::machine;
+use crate::system::System;
 use crate::table::Column;
-use crate::{Options, machine};
 
 pub const TOPIC: &str = "throughput";
 const VALUE_BYTES: usize = 64 * 1024;
@@ -27,7 +28,7 @@ pub struct Log {
     batch_bytes: usize,
 }
 
-/// What was read in a while.
+/// The result of one measurement.
 pub struct Rate {
     bytes: u64,
     time: Duration,
@@ -35,7 +36,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// The server's CPU time for so many bytes.
+    /// The server's CPU time per `bytes` bytes.
     pub fn cpu_for(&self, bytes: usize) -> Duration {
         self.cpu.mul_f64(bytes as f64 / self.bytes as f64)
     }
@@ -51,81 +52,90 @@ impl Rate {
 }
 
 /// Fills a topic with one segment.
-pub fn fill(node: &Node, options: &Options) -> Result<Log> {
+pub fn fill(node: &System, options: &Options) -> Result<Log> {
     node.create_topic(TOPIC, 1)?;
-    let mut client = node.client()?;
+    let mut client = node.client(1)?;
     let batch = batch_of(&[&vec![7; VALUE_BYTES]])?;
     let log = Log {
         batches: (options.megabytes * 1_000_000 / batch.len()).max(1),
         batch_bytes: batch.len(),
     };
     for _ in 0..log.batches {
-        let answer = client.produce(TOPIC, 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
-        ensure!(answer.error_code == 0, "produce failed with {}", answer.error_code);
+        let response = client.produce(TOPIC, 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
+        ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
     }
     Ok(log)
 }
 
-/// The bare loop over a file, asked for as many bytes at a time as a fetch asks for.
+/// Measures the `sendfile` baseline with the same request size as the fetches.
 pub fn bare(
     file: &Path,
     log: &Log,
     connections: usize,
-    shape: Shape,
+    framing: Framing,
     options: &Options,
 ) -> Result<Rate> {
     let bytes = (log.batches * log.batch_bytes) as u64;
-    let length = std::fs::metadata(file).context("the segment")?.len();
-    ensure!(length >= bytes, "{} has {length} bytes, not {bytes}", file.display());
-    let asked = log.at_once(options) * log.batch_bytes;
-    of_server(&Server::start(file, bytes, shape)?, shape, asked, connections, options.length)
+    let size = std::fs::metadata(file).context("the segment")?.len();
+    ensure!(size >= bytes, "{} has {size} bytes, not {bytes}", file.display());
+    let requested = log.batches_per_fetch(options) * log.batch_bytes;
+    of_server(
+        &Server::start(file, bytes, framing)?,
+        framing,
+        requested,
+        connections,
+        options.duration,
+    )
 }
 
-/// Reads from a bare loop, `asked` bytes at a time.
+/// Measures a baseline server with `requested` bytes per request.
 pub fn of_server(
     server: &Server,
-    shape: Shape,
-    asked: usize,
+    framing: Framing,
+    requested: usize,
     connections: usize,
-    length: Duration,
+    duration: Duration,
 ) -> Result<Rate> {
-    let request = shape.request_for(asked)?;
-    run(connections, server.pid(), length, |stop, read| {
+    let request = framing.request_for(requested)?;
+    run(connections, server.pid(), duration, |stop, read| {
         let mut reader = Reader::connect(&server.address)?;
         while !stop.load(Ordering::Relaxed) {
             reader.send(&request)?;
-            if shape.before > 0 {
-                reader.discard_answer()?;
+            if framing.before > 0 {
+                reader.discard_response()?;
             } else {
-                reader.discard(asked)?;
+                reader.discard(requested)?;
             }
-            read.fetch_add(asked as u64, Ordering::Relaxed);
+            read.fetch_add(requested as u64, Ordering::Relaxed);
         }
         Ok(())
     })
 }
 
-/// What a fetch of this log and its answer have on the wire beside the records.
-pub fn shape_of_a_fetch(node: &Node, log: &Log, options: &Options) -> Result<Shape> {
+/// Measures the framing that a real Fetch request and response add to the records.
+pub fn fetch_framing(node: &System, log: &Log, options: &Options) -> Result<Framing> {
     let (frame, records) = &log.requests(options)?[0];
-    let mut reader = Reader::connect(&node.address())?;
+    let mut reader = Reader::connect(&node.address(1))?;
     reader.send(frame)?;
-    let beside = reader.discard_answer()? - records;
-    // The tag bytes that end partition, topic and answer.
-    let behind = 3;
-    Ok(Shape { request: frame.len(), before: beside - behind, behind, copies: false })
+    let overhead = reader.discard_response()? - records;
+    // The empty tagged field sections of the partition, topic and response.
+    let after = 3;
+    Ok(Framing { request: frame.len(), before: overhead - after, after, copies: false })
 }
 
-/// Fetches from a node; that the answers hold what they should is seen by their size.
-pub fn node(node: &Node, log: &Log, connections: usize, options: &Options) -> Result<Rate> {
+/// Measures fetches from a node, validating responses by their size.
+pub fn node(node: &System, log: &Log, connections: usize, options: &Options) -> Result<Rate> {
     let requests = log.requests(options)?;
-    let address = node.address();
-    run(connections, node.pid()?, options.length, |stop, read| {
+    let address = node.address(1);
+    run(connections, node.pids()?[0], options.duration, |stop, read| {
         let mut reader = Reader::connect(&address)?;
         for (frame, records) in requests.iter().cycle() {
             reader.send(frame)?;
-            let size = reader.discard_answer()?;
-            ensure!(size > *records, "an answer of {size} bytes where {records} of records belong");
+            let size = reader.discard_response()?;
+            ensure!(
+                size > *records,
+                "a response of {size} bytes cannot hold {records} bytes of records"
+            );
             read.fetch_add(*records as u64, Ordering::Relaxed);
             if stop.load(Ordering::Relaxed) {
                 break;
@@ -136,19 +146,19 @@ pub fn node(node: &Node, log: &Log, connections: usize, options: &Options) -> Re
 }
 
 impl Log {
-    /// Batches of one fetch.
-    fn at_once(&self, options: &Options) -> usize {
-        (options.fetch_bytes / self.batch_bytes).max(1)
+    /// Batches per fetch.
+    fn batches_per_fetch(&self, options: &Options) -> usize {
+        ((options.fetch_kb << 10) / self.batch_bytes).max(1)
     }
 
-    /// A request for each place of the log, with the bytes of records that belong in its answer.
+    /// The requests that cover the log, each with the expected size of its records.
     fn requests(&self, options: &Options) -> Result<Vec<(Bytes, usize)>> {
-        let at_once = self.at_once(options);
+        let batches_per_fetch = self.batches_per_fetch(options);
         (0..self.batches)
-            .step_by(at_once)
+            .step_by(batches_per_fetch)
             .map(|first| {
                 let mut request = fetch_request(TOPIC, 0, first as i64);
-                let batches = at_once.min(self.batches - first);
+                let batches = batches_per_fetch.min(self.batches - first);
                 request.max_bytes = i32::try_from(batches * self.batch_bytes)?;
                 request.topics[0].partitions[0].partition_max_bytes = request.max_bytes;
                 Ok((framed(VERSION, request)?, batches * self.batch_bytes))
@@ -157,11 +167,11 @@ impl Log {
     }
 }
 
-/// Readers in so many threads; the first fifth of the time is not counted.
+/// Runs one reader thread per connection, after a warm-up of a fifth of `duration`.
 fn run(
     connections: usize,
     pid: u32,
-    length: Duration,
+    duration: Duration,
     reader: impl Fn(&AtomicBool, &AtomicU64) -> Result<()> + Sync,
 ) -> Result<Rate> {
     let (stop, read) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -176,10 +186,10 @@ fn run(
             })
             .collect();
         ready.wait();
-        std::thread::sleep(length / 5);
+        std::thread::sleep(duration / 5);
         let (cpu, bytes, start) =
             (machine::cpu_time(pid)?, read.load(Ordering::Relaxed), Instant::now());
-        std::thread::sleep(length);
+        std::thread::sleep(duration);
         let rate = Rate {
             bytes: read.load(Ordering::Relaxed) - bytes,
             time: start.elapsed(),
@@ -190,7 +200,7 @@ fn run(
             let Ok(ended) = thread.join() else { bail!("a reader panicked") };
             ended?;
         }
-        ensure!(rate.bytes > 0, "nothing was read in {length:?}");
+        ensure!(rate.bytes > 0, "nothing was read in {duration:?}");
         Ok(rate)
     })
 }

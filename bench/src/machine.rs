@@ -1,28 +1,12 @@
-//! What this machine is and has: what `/proc` tells of it and of a process, and whether it can run Kafka.
+//! Hardware details and process resource usage, read from `/proc`.
 
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Why Kafka cannot be measured here, if it cannot.
-pub fn kafka_is_missing(script: &Path) -> Option<String> {
-    if !script.is_file() {
-        return Some(format!("no refkafka at {}", script.display()));
-    }
-    for (tool, flag) in [("java", "-version"), ("mvn", "-v")] {
-        let ran = Command::new(tool).arg(flag).stdout(Stdio::null()).stderr(Stdio::null()).status();
-        if !ran.is_ok_and(|status| status.success()) {
-            return Some(format!("no {tool} here"));
-        }
-    }
-    None
-}
-
-/// Prints the machine and the command of this run of an example.
-pub fn print(example: &str) {
+/// Prints the hardware and the command line of this run.
+pub fn print() {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let model = line_of("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown CPU".into());
     let memory_kb: u64 = line_of("/proc/meminfo", "MemTotal")
@@ -33,13 +17,10 @@ pub fn print(example: &str) {
         "machine: {cores} cores, {:.0} GB, {model}; clients and all nodes on it",
         memory_kb as f64 / 1024.0 / 1024.0
     );
-    println!(
-        "command: cargo run --release -p testkit --example {example} -- {}",
-        arguments.join(" ")
-    );
+    println!("command: cargo run --release -p bench -- {}", arguments.join(" "));
 }
 
-/// How busy the machine is with everything: the load averages over one, five and fifteen minutes.
+/// The load averages over one, five and fifteen minutes.
 pub fn load_average() -> String {
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split_whitespace().take(3).collect::<Vec<_>>().join(" ")
@@ -59,8 +40,8 @@ pub fn resident_bytes(pid: u32) -> Result<u64> {
     Ok(kilobytes * 1024)
 }
 
-/// CPU time that a process has used, all its threads together: to the nanosecond where the kernel
-/// counts it so, else in its ticks of 10 ms. Threads that end in between take theirs with them.
+/// CPU time of a process's live threads, in nanoseconds if the kernel has `schedstat` and in 10 ms
+/// ticks otherwise.
 pub fn cpu_time(pid: u32) -> Result<Duration> {
     let mut nanoseconds = 0;
     let tasks = fs::read_dir(format!("/proc/{pid}/task")).context("the process is gone")?;

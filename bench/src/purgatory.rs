@@ -1,7 +1,5 @@
-//! How many operations a purgatory parks and completes in a second on one core, with others waiting beside
-//! them, and what its timing wheels cost beside a sorted tree of the same deadlines.
-//!
-//! `cargo run --release -p testkit --example purgatory`
+//! Single-core throughput of the purgatory with other operations waiting, and of its timing wheel
+//! compared with a `BTreeMap`.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -11,7 +9,7 @@ use replication::purgatory::{DelayedOperation, Purgatory, Trigger, Watch};
 use replication::time::Instant;
 use replication::timer::Timer;
 
-/// Waits under one key for a number that never comes by itself.
+/// An operation that completes when its key is triggered, if `done` is set.
 struct Wait {
     key: u64,
     done: bool,
@@ -25,7 +23,7 @@ impl DelayedOperation for Wait {
     }
 }
 
-/// Rounds per second of something done over and over for a second.
+/// Runs `round` for one second and returns the rounds per second.
 fn rate(mut round: impl FnMut(u64)) -> f64 {
     let began = Clock::now();
     let mut rounds = 0;
@@ -42,7 +40,7 @@ fn deadline(number: u64) -> Instant {
     Instant(Duration::from_micros(500_000 + number % 1000))
 }
 
-/// Parks an operation and completes it by an event, beside `others` that wait under keys of their own.
+/// Parks and completes an operation while `others` operations wait on other keys.
 fn park_and_complete(others: u64) -> f64 {
     let purgatory = Purgatory::new();
     for key in 0..others {
@@ -57,7 +55,7 @@ fn park_and_complete(others: u64) -> f64 {
     })
 }
 
-/// Parks and takes back, beside `others` under the same key: many consumers of one partition.
+/// Parks and cancels an operation while `others` operations wait on the same key.
 fn park_and_cancel_under_one_key(others: u64) -> f64 {
     let purgatory = Purgatory::new();
     let key = 7;
@@ -94,11 +92,7 @@ fn tree(others: u64) -> f64 {
     })
 }
 
-fn main() {
-    let model = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = model.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
-    println!("machine: {}; one core is used", model.trim_start_matches(['\t', ':', ' ']));
-    println!("command: cargo run --release -p testkit --example purgatory");
+pub fn run() {
     println!(
         "{:>10} {:>22} {:>24} {:>16} {:>16}",
         "waiting", "park+complete /s", "park+cancel, one key /s", "wheel /s", "tree /s"

@@ -1,4 +1,4 @@
-//! The figures, each measured the same way whatever the system.
+//! The cluster workloads. Highwater and Kafka are measured by the same code.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,18 +10,18 @@ use protocol::records::{BatchBuilder, BatchViews};
 use protocol::{Offset, RequestBody, ResponseBody};
 use testkit::client::{Client, batch_of, fetch_request, produce_request};
 
-use crate::load::{self, Lane, OnAnswer, Outcome, quantile};
+use crate::load::{self, Connection, OnResponse, Outcome, quantile};
 use crate::machine;
 use crate::system::{System, leaders_seen_by, retry};
 
 /// Versions that both systems serve.
 const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
-/// A produce request's own timeout.
+/// The `timeout_ms` of Produce requests.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// What is not counted at the beginning of a load, at most.
+/// Upper bound on the unmeasured start of each workload.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// How long nothing is done before and while idle CPU is measured.
+/// Pause before idle CPU is measured.
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(12);
 /// Partitions and connections of the load with large batches.
@@ -29,40 +29,39 @@ const LARGE_PARTITIONS: i32 = 6;
 /// Partitions and connections of the load with small batches.
 const SMALL_PARTITIONS: i32 = 12;
 const SMALL_CONNECTIONS: usize = 24;
-/// Records whose way to a consumer is timed, and the pause between them.
+/// Number of end-to-end latency samples.
 const TAIL_SAMPLES: usize = 1000;
 const TAIL_PAUSE: Duration = Duration::from_millis(3);
-/// The longest gap worth waiting for.
-const FAILOVER_PATIENCE: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub type Rows = Vec<(String, String)>;
 
-/// From the start of the processes to a record acknowledged by three replicas.
+/// Time from process start to the first record acknowledged by three replicas.
 pub fn first_record(system: &mut System) -> Result<String> {
     let leaders = system.create_topic("first", 1)?;
     let deadline = system.started() + Duration::from_secs(120);
     let batch = batch_of(&[b"first"])?;
     retry(deadline, "the first record", || {
         let mut client = system.client(leaders[0])?;
-        let answer = client.produce("first", 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
-        ensure!(answer.error_code == 0, "error {}", answer.error_code);
+        let response = client.produce("first", 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
+        ensure!(response.error_code == 0, "error {}", response.error_code);
         Ok(())
     })?;
     let took = system.started().elapsed();
-    system.learn_pids()?;
+    system.wait_for_pids()?;
     Ok(milliseconds(took))
 }
 
-/// Memory and CPU of nodes that nobody uses.
+/// Memory and CPU usage of idle nodes.
 pub fn idle(system: &System) -> Result<Rows> {
     thread::sleep(SETTLE);
     let memory = memory(system)?;
     let pids = system.pids()?;
     let cpu =
         || -> Result<Vec<Duration>> { pids.iter().map(|pid| machine::cpu_time(*pid)).collect() };
-    let (before, begun) = (cpu()?, Instant::now());
+    let (before, started) = (cpu()?, Instant::now());
     thread::sleep(IDLE);
-    let (after, took) = (cpu()?, begun.elapsed());
+    let (after, took) = (cpu()?, started.elapsed());
     let shares: Vec<String> = before
         .iter()
         .zip(&after)
@@ -87,7 +86,7 @@ pub fn memory(system: &System) -> Result<String> {
 }
 
 /// acks=all with batches of 64 KB: one connection for each partition, five requests in flight on each.
-pub fn produce(system: &System, length: Duration) -> Result<Rows> {
+pub fn produce(system: &System, duration: Duration) -> Result<Rows> {
     let mut outcome = produce_load(
         system,
         &Load {
@@ -98,7 +97,7 @@ pub fn produce(system: &System, length: Duration) -> Result<Rows> {
             values: 63,
             value_bytes: 1024,
         },
-        length,
+        duration,
     )?;
     let (p50, p99) = (outcome.quantile(0.5), outcome.quantile(0.99));
     Ok(vec![
@@ -106,12 +105,12 @@ pub fn produce(system: &System, length: Duration) -> Result<Rows> {
             "produce acks=all, 64 KB batches".into(),
             format!("{:.1} MB/s", outcome.megabytes_per_second()),
         ),
-        ("  p50 / p99".into(), both(p50, p99)),
+        ("  p50 / p99".into(), format_latencies(p50, p99)),
     ])
 }
 
 /// acks=all with batches of 1 KB, with one request in flight on each connection and with five.
-pub fn requests(system: &System, length: Duration) -> Result<Rows> {
+pub fn requests(system: &System, duration: Duration) -> Result<Rows> {
     let mut rows = Rows::new();
     for depth in [1, 5] {
         let topic = format!("small-{depth}");
@@ -123,12 +122,12 @@ pub fn requests(system: &System, length: Duration) -> Result<Rows> {
             values: 1,
             value_bytes: 950,
         };
-        let mut outcome = produce_load(system, &load, length)?;
+        let mut outcome = produce_load(system, &load, duration)?;
         let (p50, p99) = (outcome.quantile(0.5), outcome.quantile(0.99));
         let what =
             format!("produce acks=all, 1 KB batches, {SMALL_CONNECTIONS} x {depth} in flight");
         rows.push((what, format!("{:.0} requests/s", outcome.per_second())));
-        rows.push((format!("  p50 / p99, x {depth}"), both(p50, p99)));
+        rows.push((format!("  p50 / p99, x {depth}"), format_latencies(p50, p99)));
     }
     Ok(rows)
 }
@@ -142,58 +141,57 @@ struct Load<'a> {
     value_bytes: usize,
 }
 
-fn produce_load(system: &System, load: &Load<'_>, length: Duration) -> Result<Outcome> {
+fn produce_load(system: &System, load: &Load<'_>, duration: Duration) -> Result<Outcome> {
     let leaders = system.create_topic(load.topic, load.partitions)?;
     let batch = batch(load.values, load.value_bytes)?;
-    // A leader may know of its part a little later than metadata tells of it.
+    // A leader may apply the metadata later than the broker that reported it.
     for (partition, leader) in (0..).zip(&leaders) {
         let mut client = system.client(*leader)?;
-        retry(Instant::now() + Duration::from_secs(30), "a leader to lead", || {
-            let answer =
+        retry(Instant::now() + Duration::from_secs(30), "the leader to accept writes", || {
+            let response =
                 client.produce(load.topic, partition, -1, batch.clone(), PRODUCE_TIMEOUT)?;
-            ensure!(answer.error_code == 0, "error {}", answer.error_code);
+            ensure!(response.error_code == 0, "error {}", response.error_code);
             Ok(())
         })?;
     }
-    let mut lanes = Vec::new();
+    let mut connections = Vec::new();
     for connection in 0..load.connections {
         let partition = connection % leaders.len();
         let request =
             produce_request(load.topic, partition as i32, -1, batch.clone(), PRODUCE_TIMEOUT);
         let bytes = batch.len();
-        let on_answer: OnAnswer = Box::new(move |answer, _| {
-            check_produced(&answer)?;
+        let on_response: OnResponse = Box::new(move |response, _| {
+            check_produced(&response)?;
             Ok(bytes)
         });
         let address = system.address(leaders[partition]);
         let body = RequestBody::from(request);
-        lanes.push(Lane::connect(&address, PRODUCE_VERSION, &body, load.depth, on_answer)?);
+        connections.push(Connection::connect(
+            &address,
+            PRODUCE_VERSION,
+            &body,
+            load.depth,
+            on_response,
+        )?);
     }
-    load::run(lanes, WARM_UP.min(length), length)
+    load::run(connections, WARM_UP.min(duration), duration)
         .with_context(|| format!("producing to {}", load.topic))
 }
 
-/// Values that do not compress well, as a batch.
+/// Builds a batch of incompressible values.
 fn batch(values: usize, value_bytes: usize) -> Result<Bytes> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
     let mut builder = BatchBuilder::new(Offset::ZERO);
-    let mut state: u64 = 88_172_645_463_325_252;
+    let mut value = vec![0; value_bytes];
     for _ in 0..values {
-        let value: Vec<u8> = (0..value_bytes)
-            .map(|_| {
-                state ^= state << 13;
-                state ^= state >> 7;
-                state ^= state << 17;
-                state as u8
-            })
-            .collect();
+        rand::fill(&mut value[..]);
         builder.append(now.as_millis() as i64, None, Some(&value), [])?;
     }
     Ok(builder.build()?)
 }
 
-fn check_produced(answer: &ResponseBody) -> Result<()> {
-    let ResponseBody::Produce(response) = answer else { bail!("not an answer to produce") };
+fn check_produced(response: &ResponseBody) -> Result<()> {
+    let ResponseBody::Produce(response) = response else { bail!("expected a Produce response") };
     for topic in &response.responses {
         for partition in &topic.partition_responses {
             ensure!(partition.error_code == 0, "produce failed with {}", partition.error_code);
@@ -202,29 +200,35 @@ fn check_produced(answer: &ResponseBody) -> Result<()> {
     Ok(())
 }
 
-/// What [`produce`] wrote, read from the beginning again and again: one connection for each partition,
-/// a megabyte at a time.
-pub fn fetch(system: &System, length: Duration) -> Result<String> {
+/// Reads the topic written by [`produce`] in a loop, 1 MB per fetch and one connection per
+/// partition.
+pub fn fetch(system: &System, duration: Duration) -> Result<String> {
     let leaders = leaders_seen_by(&mut system.client(1)?, "large", LARGE_PARTITIONS)?;
-    let mut lanes = Vec::new();
+    let mut connections = Vec::new();
     for (partition, leader) in leaders.iter().enumerate() {
-        let ask = move |offset| -> Result<(Vec<u8>, RequestBody)> {
+        let request_at = move |offset| -> Result<(Vec<u8>, RequestBody)> {
             let body = RequestBody::from(FetchRequest {
                 max_bytes: 50 << 20,
                 ..with_partition_limit(fetch_request("large", partition as i32, offset), 1 << 20)
             });
             Ok((load::frame(FETCH_VERSION, &body)?, body))
         };
-        let on_answer: OnAnswer = Box::new(move |answer, request| {
-            let (bytes, next) = fetched(answer)?;
-            *request = ask(next.unwrap_or(0))?.0;
+        let on_response: OnResponse = Box::new(move |response, request| {
+            let (bytes, next) = fetched(response)?;
+            *request = request_at(next.unwrap_or(0))?.0;
             Ok(bytes)
         });
         let address = system.address(*leader);
-        lanes.push(Lane::connect(&address, FETCH_VERSION, &ask(0)?.1, 1, on_answer)?);
+        connections.push(Connection::connect(
+            &address,
+            FETCH_VERSION,
+            &request_at(0)?.1,
+            1,
+            on_response,
+        )?);
     }
-    let outcome =
-        load::run(lanes, Duration::from_secs(2).min(length), length).context("fetching")?;
+    let outcome = load::run(connections, Duration::from_secs(2).min(duration), duration)
+        .context("fetching")?;
     Ok(format!("{:.0} MB/s", outcome.megabytes_per_second()))
 }
 
@@ -237,12 +241,12 @@ fn with_partition_limit(mut request: FetchRequest, bytes: i32) -> FetchRequest {
     request
 }
 
-/// The bytes of records in an answer, and the offset after the last whole batch, if there is one.
-fn fetched(answer: ResponseBody) -> Result<(usize, Option<i64>)> {
-    let ResponseBody::Fetch(response) = answer else { bail!("not an answer to fetch") };
+/// Returns the size of the fetched records and the offset after the last complete batch.
+fn fetched(response: ResponseBody) -> Result<(usize, Option<i64>)> {
+    let ResponseBody::Fetch(response) = response else { bail!("expected a Fetch response") };
     ensure!(response.error_code == 0, "fetch failed with {}", response.error_code);
-    let topic = response.responses.into_iter().next().context("no topic in the answer")?;
-    let data = topic.partitions.into_iter().next().context("no partition in the answer")?;
+    let topic = response.responses.into_iter().next().context("no topic in the response")?;
+    let data = topic.partitions.into_iter().next().context("no partition in the response")?;
     ensure!(data.error_code == 0, "fetch failed with {}", data.error_code);
     let records = data.records.map_or(Ok(Bytes::new()), |records| records.read())?;
     let mut next = None;
@@ -252,7 +256,7 @@ fn fetched(answer: ResponseBody) -> Result<(usize, Option<i64>)> {
     Ok((records.len(), next))
 }
 
-/// From sending a record (acks=all) to its arrival at a consumer that waits for it.
+/// Latency from sending a record with acks=all to its arrival at a long-polling consumer.
 pub fn tail(system: &System) -> Result<Rows> {
     let leaders = system.create_topic("tail", 1)?;
     thread::sleep(Duration::from_secs(1));
@@ -265,8 +269,8 @@ pub fn tail(system: &System) -> Result<Rows> {
     for _ in 0..TAIL_SAMPLES {
         let batch = batch_of(&[&[7; 100]])?;
         sent.push(Instant::now());
-        let answer = producer.produce("tail", 0, -1, batch, PRODUCE_TIMEOUT)?;
-        ensure!(answer.error_code == 0, "produce failed with {}", answer.error_code);
+        let response = producer.produce("tail", 0, -1, batch, PRODUCE_TIMEOUT)?;
+        ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
         thread::sleep(TAIL_PAUSE);
     }
     let Ok(arrived) = arrivals.join() else { bail!("the consumer panicked") };
@@ -277,10 +281,10 @@ pub fn tail(system: &System) -> Result<Rows> {
         .skip(TAIL_SAMPLES / 10)
         .collect();
     let (p50, p99) = (quantile(&mut latencies, 0.5), quantile(&mut latencies, 0.99));
-    Ok(vec![("tail latency, p50 / p99".into(), both(p50, p99))])
+    Ok(vec![("tail latency, p50 / p99".into(), format_latencies(p50, p99))])
 }
 
-/// When each record arrived, by offset.
+/// Returns the arrival time of each record, indexed by offset.
 fn consume_tail(client: &mut Client) -> Result<Vec<Instant>> {
     let mut arrived = Vec::with_capacity(TAIL_SAMPLES);
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -288,17 +292,17 @@ fn consume_tail(client: &mut Client) -> Result<Vec<Instant>> {
         ensure!(Instant::now() < deadline, "only {} records arrived", arrived.len());
         let request =
             FetchRequest { max_wait_ms: 500, ..fetch_request("tail", 0, arrived.len() as i64) };
-        let answer = client.call(FETCH_VERSION, request)?;
+        let response = client.call(FETCH_VERSION, request)?;
         let now = Instant::now();
-        if let (_, Some(next)) = fetched(answer.into())? {
+        if let (_, Some(next)) = fetched(response.into())? {
             arrived.resize(usize::try_from(next)?, now);
         }
     }
     Ok(arrived)
 }
 
-/// From SIGKILL of a leader, which is not the controller's, to the next record acknowledged by all of
-/// the ISR: as a producer sees it that tries again and again, each time where metadata points.
+/// Time from SIGKILL of a leader to the next acks=all write of a retrying producer. The killed node
+/// is not the active controller.
 pub fn failover(system: &mut System) -> Result<String> {
     let leaders = system.create_topic("failover", 3)?;
     thread::sleep(Duration::from_secs(1));
@@ -308,23 +312,23 @@ pub fn failover(system: &mut System) -> Result<String> {
         .position(|leader| *leader != controller)
         .context("the controller's node leads everything")?;
     let victim = leaders[partition];
-    let other = (1..=crate::system::NODES).find(|node| *node != victim).unwrap_or(1);
+    let other = (1..=super::NODES).find(|node| *node != victim).unwrap_or(1);
     let batch = batch_of(&[b"failover"])?;
     let mut client = system.client(victim)?;
     for _ in 0..100 {
-        let answer =
+        let response =
             client.produce("failover", partition as i32, -1, batch.clone(), PRODUCE_TIMEOUT)?;
-        ensure!(answer.error_code == 0, "produce failed with {}", answer.error_code);
+        ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
     }
     system.kill(victim)?;
     let killed = Instant::now();
-    let gap = retry(killed + FAILOVER_PATIENCE, "a new leader", || {
+    let gap = retry(killed + FAILOVER_TIMEOUT, "a new leader", || {
         let leaders = leaders_seen_by(&mut system.client(other)?, "failover", 3)?;
         ensure!(leaders[partition] != victim, "still led by the dead node");
         let mut client = system.client(leaders[partition])?;
-        let answer =
+        let response =
             client.produce("failover", partition as i32, -1, batch.clone(), PRODUCE_TIMEOUT)?;
-        ensure!(answer.error_code == 0, "produce failed with {}", answer.error_code);
+        ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
         Ok(killed.elapsed())
     })?;
     Ok(milliseconds(gap))
@@ -334,6 +338,6 @@ fn milliseconds(value: Duration) -> String {
     format!("{:.0} ms", value.as_secs_f64() * 1e3)
 }
 
-pub fn both(p50: Duration, p99: Duration) -> String {
+pub fn format_latencies(p50: Duration, p99: Duration) -> String {
     format!("{:.2} / {:.2} ms", p50.as_secs_f64() * 1e3, p99.as_secs_f64() * 1e3)
 }

@@ -1,5 +1,5 @@
-//! What waiting costs: connections that poll partitions where nothing happens, with fetch sessions and without.
-//! The CPU time of the same node with the same connections left alone is taken off.
+//! Cost of long polls on idle partitions, with and without fetch sessions. The node's CPU usage
+//! without the polls is subtracted.
 
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,26 +14,27 @@ use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
 use testkit::client::Client;
 
-use crate::node::Node;
-use crate::reader::{Reader, framed};
+use super::Options;
+use super::reader::{Reader, framed};
+use crate::machine;
+use crate::system::System;
 use crate::table::Column;
-use crate::{Options, machine};
 
-/// Topic ids, as consumers of today send them.
+/// A version with topic ids, as current consumers use.
 const VERSION: i16 = 17;
-/// The default of consumers and followers alike.
+/// The default maximum wait of consumers and followers.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// Adds the rows of every number of partitions.
-pub fn measure(node: &Node, options: &Options, column: &mut Column) -> Result<()> {
+/// Adds rows for each partition count.
+pub fn measure(node: &System, options: &Options, column: &mut Column) -> Result<()> {
     for partitions in &options.partitions {
         let topic = format!("idle-{partitions}");
-        // Kafka makes no topic of 10,000 partitions by one request; the other rows are still wanted.
+        // Kafka rejects a topic of 10,000 partitions; the other rows are still useful.
         if let Err(error) = node.create_topic(&topic, *partitions) {
             column.add(format!("idle poll of {partitions}"), error.to_string());
             continue;
         }
-        let id = node.client()?.topic_id(&topic)?;
+        let id = node.client(1)?.topic_id(&topic)?;
         for sessions in [true, false] {
             let polls = poll(node, options, id, *partitions, sessions)?;
             let with = if sessions { "with sessions" } else { "without sessions" };
@@ -51,7 +52,7 @@ pub fn measure(node: &Node, options: &Options, column: &mut Column) -> Result<()
 struct Polls {
     /// Microseconds of CPU time for each poll.
     cpu_us: f64,
-    /// Requests and answers together.
+    /// Traffic in both directions.
     bytes_per_second: f64,
 }
 
@@ -77,14 +78,14 @@ fn request(id: Uuid, partitions: i32, session_id: i32, session_epoch: i32) -> Fe
     }
 }
 
-/// The requests of one poller, in turn.
+/// The request sequence of one poller.
 enum Requests {
     Whole(Bytes),
     Incremental { id: i32, epoch: i32 },
 }
 
 impl Requests {
-    /// Opens a session, if there is to be one. Its first answer tells every partition.
+    /// Opens a fetch session if `sessions` is set.
     fn begin(client: &mut Client, id: Uuid, partitions: i32, sessions: bool) -> Result<Requests> {
         if !sessions {
             return Ok(Requests::Whole(framed(VERSION, request(id, partitions, 0, -1))?));
@@ -94,7 +95,7 @@ impl Requests {
         let body = decode_response(client.read_frame()?, correlation_id, ApiKey::Fetch, VERSION)?;
         let response = FetchResponse::try_from(body)?;
         ensure!(response.error_code == 0, "no session: error {}", response.error_code);
-        ensure!(response.session_id != 0, "no room for a session");
+        ensure!(response.session_id != 0, "the fetch session cache is full");
         Ok(Requests::Incremental { id: response.session_id, epoch: 0 })
     }
 
@@ -110,14 +111,14 @@ impl Requests {
 }
 
 fn poll(
-    node: &Node,
+    node: &System,
     options: &Options,
     id: Uuid,
     partitions: i32,
     sessions: bool,
 ) -> Result<Polls> {
-    let pid = node.pid()?;
-    let address = node.address();
+    let pid = node.pids()?[0];
+    let address = node.address(1);
     let (polls, bytes) = (AtomicU64::new(0), AtomicU64::new(0));
     let (go, stop) = (AtomicBool::new(false), AtomicBool::new(false));
     let ready = Barrier::new(options.pollers + 1);
@@ -125,16 +126,16 @@ fn poll(
         let threads: Vec<_> = (0..options.pollers)
             .map(|_| {
                 scope.spawn(|| -> Result<()> {
-                    let begun = begin(&address, id, partitions, sessions);
+                    let started = begin(&address, id, partitions, sessions);
                     ready.wait();
-                    let (mut reader, mut requests) = begun?;
+                    let (mut reader, mut requests) = started?;
                     while !go.load(Ordering::Relaxed) {
                         std::thread::sleep(Duration::from_millis(20));
                     }
                     while !stop.load(Ordering::Relaxed) {
                         let frame = requests.next(id)?;
                         reader.send(&frame)?;
-                        let size = reader.discard_answer()?;
+                        let size = reader.discard_response()?;
                         polls.fetch_add(1, Ordering::Relaxed);
                         bytes.fetch_add((frame.len() + size) as u64, Ordering::Relaxed);
                     }
@@ -143,23 +144,23 @@ fn poll(
             })
             .collect();
         ready.wait();
-        // The node with nothing to do.
+        // Baseline without polls.
         std::thread::sleep(WAIT);
-        let alone = cpu_in(pid, options.length)?;
+        let baseline = cpu_in(pid, options.duration)?;
         go.store(true, Ordering::Relaxed);
         std::thread::sleep(WAIT * 2);
         let count = || (polls.load(Ordering::Relaxed), bytes.load(Ordering::Relaxed));
         let (before, start) = (count(), Instant::now());
-        let busy = cpu_in(pid, options.length)?;
+        let busy = cpu_in(pid, options.duration)?;
         let (after, time) = (count(), start.elapsed().as_secs_f64());
         stop.store(true, Ordering::Relaxed);
         for thread in threads {
             let Ok(ended) = thread.join() else { bail!("a poller panicked") };
             ended?;
         }
-        ensure!(after.0 > before.0, "no poll ended in {:?}", options.length);
+        ensure!(after.0 > before.0, "no poll ended in {:?}", options.duration);
         Ok(Polls {
-            cpu_us: (busy - alone) * 1e6 / (after.0 - before.0) as f64,
+            cpu_us: (busy - baseline) * 1e6 / (after.0 - before.0) as f64,
             bytes_per_second: (after.1 - before.1) as f64 / time / options.pollers as f64,
         })
     })
@@ -171,9 +172,9 @@ fn begin(address: &str, id: Uuid, partitions: i32, sessions: bool) -> Result<(Re
     Ok((Reader::connect(address).context("a poller")?, requests))
 }
 
-/// CPU seconds that a process uses in so much time.
-fn cpu_in(pid: u32, length: Duration) -> Result<f64> {
+/// CPU seconds that a process uses during `duration`.
+fn cpu_in(pid: u32, duration: Duration) -> Result<f64> {
     let before = machine::cpu_time(pid)?;
-    std::thread::sleep(length);
+    std::thread::sleep(duration);
     Ok(machine::cpu_time(pid)?.saturating_sub(before).as_secs_f64())
 }

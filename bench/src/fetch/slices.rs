@@ -1,13 +1,13 @@
-//! From which size on `sendfile` pays: the CPU time of an answer whose slice is read and written with its frame
-//! in one call, and of one that takes three calls and no copy. `SENDFILE_MIN_BYTES` of the broker comes from here.
+//! Finds the response size above which `sendfile` (three system calls, no copy) uses less CPU than
+//! `read` and `write`. The broker's `SENDFILE_MIN_BYTES` is based on this.
 
 use std::io::Write;
 
 use anyhow::Result;
 
-use crate::sendfile::{Server, Shape};
+use super::sendfile::{Framing, Server};
+use super::{Options, throughput};
 use crate::table::{self, Column};
-use crate::{Options, machine, throughput};
 
 /// A multiple of every slice, and more than the processor's caches hold.
 const FILE_BYTES: usize = 128 << 20;
@@ -20,16 +20,16 @@ pub fn measure(options: &Options) -> Result<()> {
     let mut columns = ["read and write", "sendfile"].map(Column::new);
     for kilobytes in [1, 4, 8, 16, 32, 64, 128, 256] {
         for (column, copies) in columns.iter_mut().zip([true, false]) {
-            // About what a fetch of one partition has around its records.
-            let shape = Shape { request: 100, before: 70, behind: 3, copies };
-            let server = Server::start(file.path(), FILE_BYTES as u64, shape)?;
+            // Approximate framing of a single-partition fetch.
+            let framing = Framing { request: 100, before: 70, after: 3, copies };
+            let server = Server::start(file.path(), FILE_BYTES as u64, framing)?;
             let slice = kilobytes << 10;
-            let rate = throughput::of_server(&server, shape, slice, CONNECTIONS, options.length)?;
+            let rate =
+                throughput::of_server(&server, framing, slice, CONNECTIONS, options.duration)?;
             let cpu_us = rate.cpu_for(slice).as_secs_f64() * 1e6;
-            column.add(format!("{kilobytes} KB, CPU of an answer"), format!("{cpu_us:.1} us"));
+            column.add(format!("{kilobytes} KB, CPU per response"), format!("{cpu_us:.1} us"));
         }
     }
-    machine::print("fetch_benchmark");
     table::print(&columns);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The results side by side: a row for each figure, a column for each system.
 
-/// What was measured of one system.
+/// The results for one system.
 pub struct Column {
     name: String,
     rows: Vec<(String, String)>,
@@ -11,11 +11,17 @@ impl Column {
         Column { name: name.to_owned(), rows: Vec::new() }
     }
 
-    /// Adds a figure, and tells it at once: a run takes minutes.
+    /// Adds a result and prints it immediately, since a run takes minutes.
     pub fn add(&mut self, what: impl Into<String>, value: String) {
         let what = what.into();
         eprintln!("{}: {what}: {value}", self.name);
         self.rows.push((what, value));
+    }
+
+    pub fn extend(&mut self, rows: Vec<(String, String)>) {
+        for (what, value) in rows {
+            self.add(what, value);
+        }
     }
 
     fn value(&self, what: &str) -> &str {

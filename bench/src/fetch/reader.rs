@@ -1,4 +1,4 @@
-//! A reader that costs next to nothing: requests made in advance, answers thrown away in the kernel.
+//! A minimal consumer: requests are encoded in advance and responses are discarded in the kernel.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use protocol::frame::{encode_request, request_header};
 use protocol::messages::FetchRequest;
-use protocol::{ApiKey, RequestBody};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 
-/// Bytes thrown away at once.
+/// Maximum bytes discarded per system call.
 const DISCARDED_AT_ONCE: usize = 1 << 20;
 
-/// A connection whose answers are only counted.
+/// A connection whose responses are only counted.
 pub struct Reader {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -29,32 +27,34 @@ impl Reader {
         Ok(Reader { stream, buffer: vec![0; DISCARDED_AT_ONCE] })
     }
 
-    /// Sends a request made before.
+    /// Sends an encoded request.
     pub fn send(&mut self, frame: &[u8]) -> Result<()> {
         Ok(self.stream.write_all(frame)?)
     }
 
-    /// Whether nothing has come, and the server is still there.
+    /// Whether the connection is open and has no data to read.
     pub fn is_waiting(&self) -> bool {
         let nothing = recv(&self.stream, &mut [0; 1][..], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         nothing.is_err_and(|error| error == Errno::AGAIN)
     }
 
-    /// Throws an answer away; gives its size, with the four bytes that tell it.
-    pub fn discard_answer(&mut self) -> Result<usize> {
+    /// Discards a response and returns its size, including the size prefix.
+    pub fn discard_response(&mut self) -> Result<usize> {
         let mut size = [0; 4];
-        self.stream.read_exact(&mut size).context("the server closed or did not answer")?;
+        self.stream
+            .read_exact(&mut size)
+            .context("the server closed the connection or timed out")?;
         let size = usize::try_from(i32::from_be_bytes(size)).context("a negative size")?;
         self.discard(size)?;
         Ok(4 + size)
     }
 
-    /// Throws bytes away without taking them out of the kernel.
+    /// Discards bytes without copying them to user space.
     pub fn discard(&mut self, mut bytes: usize) -> Result<()> {
         while bytes > 0 {
             let most = bytes.min(self.buffer.len());
             let (_, taken) = recv(&self.stream, &mut self.buffer[..most], RecvFlags::TRUNC)?;
-            ensure!(taken > 0, "the server closed with {bytes} bytes to come");
+            ensure!(taken > 0, "the server closed the connection with {bytes} bytes outstanding");
             bytes = bytes.saturating_sub(taken);
         }
         Ok(())
@@ -63,6 +63,5 @@ impl Reader {
 
 /// A fetch in its frame.
 pub fn framed(version: i16, request: FetchRequest) -> Result<Bytes> {
-    let header = request_header(ApiKey::Fetch, version, 1, Some("benchmark"));
-    Ok(protocol::join_parts(encode_request(header, &RequestBody::Fetch(request))?)?)
+    Ok(crate::load::frame(version, &request.into())?.into())
 }

@@ -1,5 +1,5 @@
-//! A thousand consumer groups of ten members each (KIP-848, whose joins do not block): how long until all
-//! have their partitions, and what their heartbeats cost the nodes.
+//! Measures how long 1,000 consumer groups of ten members take to stabilize, and the cost of their
+//! heartbeats. The groups use KIP-848, whose joins do not block a connection.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -12,35 +12,35 @@ use protocol::messages::{
 };
 use testkit::client::Client;
 
+use super::measure::{Rows, format_latencies, memory};
 use crate::load::quantile;
 use crate::machine;
-use crate::measure::{Rows, both, memory};
 use crate::system::{System, retry};
 
 const GROUPS: usize = 1000;
 const MEMBERS: usize = 10;
 const TOPIC: &str = "groups";
 const HEARTBEAT_VERSION: i16 = 1;
-/// What Kafka's clients are told: `group.consumer.heartbeat.interval.ms`.
+/// The default of `group.consumer.heartbeat.interval.ms`.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How long the settled groups are watched.
+/// How long the stable groups are measured.
 const WATCHED: Duration = Duration::from_secs(15);
 /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
 const COORDINATOR_NOT_READY: [i16; 3] = [14, 15, 16];
-const LOADING_PATIENCE: Duration = Duration::from_secs(60);
-const FORMING_PATIENCE: Duration = Duration::from_secs(180);
-/// The pause between two looks at the members that have not settled.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Pause between heartbeat rounds while groups are rebalancing.
 const ROUND: Duration = Duration::from_millis(200);
 
-/// A member as its client knows itself.
+/// Client-side state of a group member.
 #[derive(Clone, Debug)]
 struct Member {
     group: usize,
     id: String,
     epoch: i32,
     assigned: Vec<TopicPartitions>,
-    /// What it owns is to be told with the next heartbeat.
-    owes_answer: bool,
+    /// Whether the next heartbeat must acknowledge a new assignment.
+    must_acknowledge: bool,
 }
 
 impl Member {
@@ -50,8 +50,8 @@ impl Member {
 
     fn request(&mut self) -> ConsumerGroupHeartbeatRequest {
         let joins = self.epoch == 0;
-        let owned = (joins || self.owes_answer).then(|| self.assigned.clone());
-        self.owes_answer = false;
+        let owned = (joins || self.must_acknowledge).then(|| self.assigned.clone());
+        self.must_acknowledge = false;
         ConsumerGroupHeartbeatRequest {
             group_id: group_name(self.group),
             member_id: self.id.clone(),
@@ -63,7 +63,7 @@ impl Member {
         }
     }
 
-    fn learn(&mut self, response: ConsumerGroupHeartbeatResponse) -> Result<()> {
+    fn apply(&mut self, response: ConsumerGroupHeartbeatResponse) -> Result<()> {
         let error = response.error_code;
         ensure!(error == 0, "heartbeat: error {error} {:?}", response.error_message);
         self.epoch = response.member_epoch;
@@ -76,7 +76,7 @@ impl Member {
                     ..TopicPartitions::default()
                 })
                 .collect();
-            self.owes_answer = true;
+            self.must_acknowledge = true;
         }
         Ok(())
     }
@@ -87,17 +87,17 @@ fn group_name(group: usize) -> String {
 }
 
 /// The members of one coordinator, and the connection that they share.
-struct Coordinated {
+struct CoordinatorClient {
     client: Client,
     members: Vec<Member>,
     latencies: Vec<Duration>,
 }
 
-impl Coordinated {
-    /// A coordinator that still loads its partition is asked again, as a client would.
+impl CoordinatorClient {
+    /// Sends one heartbeat, retrying while the coordinator is loading.
     fn heartbeat(&mut self, at: usize) -> Result<()> {
         let request = self.members[at].request();
-        let deadline = Instant::now() + LOADING_PATIENCE;
+        let deadline = Instant::now() + LOAD_TIMEOUT;
         loop {
             let sent = Instant::now();
             let response = self.client.call(HEARTBEAT_VERSION, request.clone())?;
@@ -106,13 +106,13 @@ impl Coordinated {
                 continue;
             }
             self.latencies.push(sent.elapsed());
-            return self.members[at].learn(response);
+            return self.members[at].apply(response);
         }
     }
 
-    /// Heartbeats of all members until every group's partitions are divided among them.
+    /// Sends heartbeats until every partition of every group is assigned.
     fn form(&mut self) -> Result<()> {
-        let deadline = Instant::now() + FORMING_PATIENCE;
+        let deadline = Instant::now() + REBALANCE_TIMEOUT;
         loop {
             let settled = self.settled_groups();
             let waiting: Vec<usize> = (0..self.members.len())
@@ -121,7 +121,7 @@ impl Coordinated {
             if waiting.is_empty() {
                 return Ok(());
             }
-            ensure!(Instant::now() < deadline, "{} members have not settled", waiting.len());
+            ensure!(Instant::now() < deadline, "{} members are still rebalancing", waiting.len());
             for at in waiting {
                 self.heartbeat(at)?;
             }
@@ -136,7 +136,7 @@ impl Coordinated {
         }
         let is_settled = |members: &[&Member]| {
             members.iter().map(|member| member.partitions()).sum::<usize>() == MEMBERS
-                && members.iter().all(|m| m.epoch == members[0].epoch && !m.owes_answer)
+                && members.iter().all(|m| m.epoch == members[0].epoch && !m.must_acknowledge)
         };
         groups
             .into_iter()
@@ -145,14 +145,14 @@ impl Coordinated {
             .collect()
     }
 
-    /// Every member's heartbeat once per interval, evenly.
-    fn watch(&mut self, length: Duration) -> Result<()> {
+    /// Sends each member's heartbeat once per interval, evenly spaced.
+    fn watch(&mut self, duration: Duration) -> Result<()> {
         self.latencies.clear();
-        let begun = Instant::now();
+        let started = Instant::now();
         let pause = INTERVAL / self.members.len().max(1) as u32;
         for turn in 0.. {
-            let due = begun + pause * turn;
-            if due.duration_since(begun) >= length {
+            let due = started + pause * turn;
+            if due.duration_since(started) >= duration {
                 return Ok(());
             }
             thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -162,7 +162,7 @@ impl Coordinated {
     }
 }
 
-/// Which node coordinates each group.
+/// Returns the coordinator of each group.
 fn coordinators(system: &System) -> Result<Vec<usize>> {
     let deadline = Instant::now() + Duration::from_secs(60);
     retry(deadline, "the groups' coordinators", || {
@@ -184,14 +184,14 @@ fn coordinators(system: &System) -> Result<Vec<usize>> {
 
 /// Runs `work` for the members of every coordinator, each on a thread of its own.
 fn on_all(
-    all: Vec<Coordinated>,
-    work: impl Fn(&mut Coordinated) -> Result<()> + Clone + Send + 'static,
-) -> Result<Vec<Coordinated>> {
+    all: Vec<CoordinatorClient>,
+    work: impl Fn(&mut CoordinatorClient) -> Result<()> + Clone + Send + 'static,
+) -> Result<Vec<CoordinatorClient>> {
     let threads: Vec<_> = all
         .into_iter()
-        .map(|mut coordinated| {
+        .map(|mut coordinator| {
             let work = work.clone();
-            thread::spawn(move || work(&mut coordinated).map(|()| coordinated))
+            thread::spawn(move || work(&mut coordinator).map(|()| coordinator))
         })
         .collect();
     threads
@@ -200,7 +200,7 @@ fn on_all(
         .collect()
 }
 
-/// Forms the groups and watches them.
+/// Forms the groups and measures their steady state.
 pub fn groups(system: &System) -> Result<Rows> {
     system.create_topic(TOPIC, MEMBERS as i32)?;
     let mut by_node: BTreeMap<usize, Vec<Member>> = BTreeMap::new();
@@ -210,7 +210,7 @@ pub fn groups(system: &System) -> Result<Rows> {
             id: format!("member-{group}-{at}"),
             epoch: 0,
             assigned: Vec::new(),
-            owes_answer: false,
+            must_acknowledge: false,
         });
         by_node.entry(node).or_default().extend(members);
     }
@@ -218,17 +218,21 @@ pub fn groups(system: &System) -> Result<Rows> {
     thread::sleep(Duration::from_secs(2));
     let mut all = Vec::new();
     for (node, members) in by_node {
-        all.push(Coordinated { client: system.client(node)?, members, latencies: Vec::new() });
+        all.push(CoordinatorClient {
+            client: system.client(node)?,
+            members,
+            latencies: Vec::new(),
+        });
     }
-    let begun = Instant::now();
-    let all = on_all(all, Coordinated::form)?;
-    let formed = begun.elapsed();
+    let started = Instant::now();
+    let all = on_all(all, CoordinatorClient::form)?;
+    let formed = started.elapsed();
 
     let pids = system.pids()?;
     let cpu =
         || -> Result<Vec<Duration>> { pids.iter().map(|pid| machine::cpu_time(*pid)).collect() };
     let before = cpu()?;
-    let all = on_all(all, |coordinated| coordinated.watch(WATCHED))?;
+    let all = on_all(all, |coordinator| coordinator.watch(WATCHED))?;
     let shares: Vec<String> = before
         .iter()
         .zip(&cpu()?)
@@ -239,11 +243,11 @@ pub fn groups(system: &System) -> Result<Rows> {
         .collect();
     let mut latencies: Vec<Duration> = all.into_iter().flat_map(|one| one.latencies).collect();
     let (p50, p99) = (quantile(&mut latencies, 0.5), quantile(&mut latencies, 0.99));
-    let what = format!("{GROUPS} groups of {MEMBERS} members divided after");
+    let what = format!("time to stabilize {GROUPS} groups of {MEMBERS} members");
     Ok(vec![
         (what, format!("{:.1} s", formed.as_secs_f64())),
-        ("  CPU of a node, their heartbeats".into(), format!("{} % of a core", shares.join(" / "))),
-        ("  heartbeat p50 / p99".into(), both(p50, p99)),
-        ("  memory of a node with them".into(), memory(system)?),
+        ("  CPU per node for heartbeats".into(), format!("{} % of a core", shares.join(" / "))),
+        ("  heartbeat p50 / p99".into(), format_latencies(p50, p99)),
+        ("  memory per node with the groups".into(), memory(system)?),
     ])
 }

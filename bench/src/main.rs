@@ -1,0 +1,51 @@
+//! The benchmark program. `docs/performance.md` has its commands and current results.
+
+mod cluster;
+#[cfg(target_os = "linux")]
+mod fetch;
+mod load;
+mod machine;
+mod partitions;
+mod purgatory;
+mod system;
+mod table;
+
+use anyhow::{Result, ensure};
+use clap::Parser;
+
+/// Benchmarks Highwater, optionally next to Apache Kafka. Build `highwater` with --release first.
+#[derive(Parser)]
+enum Command {
+    /// Startup, idle cost, produce, fetch, groups and failover on three nodes
+    Cluster(cluster::Options),
+    /// The fetch path of one node, compared with a bare sendfile loop
+    #[cfg(target_os = "linux")]
+    Fetch(fetch::Options),
+    /// Creation, idle cost and restart with thousands of partitions
+    Partitions(partitions::Options),
+    /// The purgatory and its timing wheel
+    Purgatory,
+    #[cfg(target_os = "linux")]
+    #[command(name = fetch::sendfile::SERVE, hide = true)]
+    ServeFile { arguments: Vec<String> },
+}
+
+fn main() -> Result<()> {
+    let command = Command::parse();
+    ensure!(cfg!(target_os = "linux"), "the benchmarks read /proc and need Linux");
+    match command {
+        Command::Cluster(options) => cluster::run(&options)?,
+        #[cfg(target_os = "linux")]
+        Command::Fetch(options) => fetch::run(&options)?,
+        Command::Partitions(options) => partitions::run(&options)?,
+        Command::Purgatory => purgatory::run(),
+        #[cfg(target_os = "linux")]
+        Command::ServeFile { arguments } => fetch::sendfile::serve(&arguments)?,
+    }
+    machine::print();
+    Ok(())
+}
+
+fn parse_seconds(text: &str) -> Result<std::time::Duration> {
+    Ok(std::time::Duration::try_from_secs_f64(text.parse()?)?)
+}
