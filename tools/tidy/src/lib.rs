@@ -1,0 +1,44 @@
+//! Tests for repository conventions that the compiler does not check.
+
+#![cfg(test)]
+
+mod dependencies;
+mod text;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_path_buf()
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// Relative path and contents of every file whose path starts and ends as given, except this
+/// crate's own. There must be at least one.
+fn files(prefix: &str, suffix: &str) -> Vec<(String, String)> {
+    let (mut found, mut directories) = (Vec::new(), vec![root()]);
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).unwrap() {
+            let path = entry.unwrap().path();
+            let name = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
+            if name.starts_with('.') || path.ends_with("target") || name == "tools/tidy" {
+                continue;
+            } else if path.is_dir() {
+                directories.push(path);
+            } else if name.starts_with(prefix) && name.ends_with(suffix) {
+                let text = read(&name);
+                found.push((name, text));
+            }
+        }
+    }
+    assert!(!found.is_empty(), "no file matches {prefix}*{suffix}");
+    found
+}
+
+#[track_caller]
+fn assert_none(problems: &[String]) {
+    assert!(problems.is_empty(), "\n{}", problems.join("\n"));
+}

@@ -1,0 +1,66 @@
+//! Conventions for source files and documentation.
+
+use regex::Regex;
+
+use crate::{assert_none, files, read, root};
+
+const MAX_LINES: usize = 600;
+
+#[test]
+fn source_files_are_documented_and_short() {
+    let mut problems = Vec::new();
+    for (path, text) in files("", ".rs") {
+        if !text.starts_with("//!") {
+            problems.push(format!("{path} does not start with a `//!` comment"));
+        }
+        if text.lines().count() > MAX_LINES {
+            problems.push(format!("{path} has more than {MAX_LINES} lines; split it"));
+        }
+    }
+    assert_none(&problems);
+}
+
+#[test]
+fn tests_do_not_skip_silently() {
+    let mut problems = Vec::new();
+    for (path, text) in files("", ".rs") {
+        if text.contains("SKIPPED") || text.contains("#[ignore]") {
+            problems.push(format!("{path}: use #[ignore = \"reason\"]"));
+        }
+    }
+    assert_none(&problems);
+}
+
+#[test]
+fn cited_rules_and_invariants_are_defined() {
+    let rules = read("docs/replication-rules.md");
+    let id = Regex::new(r"(?-u)\b(INV-[A-Z]\d+|[A-Z][01]\d)\b").unwrap();
+    let mut problems = Vec::new();
+    for (path, text) in [files("", ".rs"), files("", ".md")].concat() {
+        let is_prose = |line: &&str| path.ends_with(".md") || line.trim_start().starts_with("//");
+        for cited in text.lines().filter(is_prose).flat_map(|line| id.find_iter(line)) {
+            if !rules.contains(&format!("\n### {}:", cited.as_str())) {
+                problems.push(format!("{path} cites {}, which is not defined", cited.as_str()));
+            }
+        }
+    }
+    assert_none(&problems);
+}
+
+#[test]
+fn paths_in_documentation_exist() {
+    let link = Regex::new(r"\]\(([\w./-]+)[#)]").unwrap();
+    let quoted = Regex::new(r"`(([a-z]+)/[\w./-]+)`").unwrap();
+    let mut problems = Vec::new();
+    for (path, text) in files("", ".md") {
+        let page = root().join(&path);
+        let links = link.captures_iter(&text).map(|found| page.with_file_name(&found[1]));
+        let sources = quoted
+            .captures_iter(&text)
+            .filter(|found| root().join(&found[2]).join("Cargo.toml").exists())
+            .map(|found| root().join(&found[1]));
+        let missing = links.chain(sources).filter(|target| !target.exists());
+        problems.extend(missing.map(|target| format!("{path}: {} is missing", target.display())));
+    }
+    assert_none(&problems);
+}
