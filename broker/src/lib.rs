@@ -1,13 +1,43 @@
-//! The Kafka server of a node: configuration, network, request handlers, the replica manager and the
-//! hosts of everything that needs a clock, a socket or a thread.
+//! A Kafka broker: configuration, request handling, replica management and the host that runs them.
+//!
+//! To run a node, build a [`config::BrokerConfig`] and pass it to `host::Node::start`. The
+//! simulator drives [`handlers`] and [`core`] directly.
+//!
+//! Each layer depends only on those below it:
+//!
+//! | module | responsibility | needs `host` |
+//! |---|---|---|
+//! | `host` | starts and stops a node; connects the core to tokio, TCP and gRPC | yes |
+//! | `metrics` | Prometheus endpoint, request log, trace file | yes |
+//! | `network` | listeners, connections, framing, zero-copy responses | yes |
+//! | [`config`] | properties and environment variables, validated into typed settings | no |
+//! | [`handlers`] | one handler per Kafka API | no |
+//! | [`core`] | coordinator runtime, replica manager, log manager, broker lifecycle | no |
+//!
+//! The remaining modules are utilities that depend on none of these layers.
+//!
+//! # Features
+//!
+//! `host` (default) enables everything that needs sockets, threads, TLS or OS randomness. Without
+//! it the crate builds for `wasm32-unknown-unknown`.
 
+mod compat;
 pub mod config;
 pub mod core;
 pub mod counting;
 pub mod handlers;
+#[cfg(feature = "host")]
 pub mod host;
+#[cfg(feature = "host")]
+#[doc(hidden)]
+pub mod http_server;
 pub mod log_levels;
+#[cfg(feature = "host")]
 pub mod metrics;
+#[cfg(feature = "host")]
 pub mod network;
+#[cfg(feature = "host")]
 pub mod open_files;
+#[cfg(feature = "host")]
+mod platform;
 pub mod tls;

@@ -1,32 +1,32 @@
-//! The log levels of this process, as the requests for a broker's loggers see and change them (KIP-412).
+//! Dynamic log levels, as described and altered through `BROKER_LOGGER` configs (KIP-412).
 //!
-//! What prints events is the program's business: it [`install`]s what changes their levels. Without that (in a
-//! simulation, or inside another program) a broker refuses such requests. Several nodes in one process share
-//! their levels.
+//! The application owns the tracing subscriber and calls [`install`] to expose its filter. If it
+//! does not, as in the simulator or an embedding program, the broker rejects these requests. All
+//! nodes in a process share the same levels.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use thiserror::Error;
 
-/// The logger that all others take their level from. Events of other crates are its too.
+/// The logger from which all others inherit. It also covers third-party crates.
 pub const ROOT: &str = "root";
-/// The loggers: one for each crate that tells anything.
+/// One logger for each crate that logs.
 pub const LOGGERS: [&str; 7] =
     ["broker", "controller", "coordinator", "fetcher", "highwater", "replication", "storage"];
 
-/// Kafka's levels, the most silent first. Nothing here is fatal, so `Fatal` silences a logger.
+/// Kafka's log levels, least verbose first. Nothing is logged at `Fatal`, so it silences a logger.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogLevel {
-    /// Nothing.
+    /// No output.
     Fatal,
-    /// What failed.
+    /// Failures.
     Error,
-    /// What may need somebody.
+    /// Conditions that may need attention.
     Warn,
-    /// What is good to know.
+    /// Normal operation.
     Info,
-    /// What helps to find out.
+    /// Diagnostic detail.
     Debug,
     /// Everything.
     Trace,
@@ -54,41 +54,41 @@ impl LogLevel {
         }
     }
 
-    /// The level with this name, in capitals as Kafka wants it.
+    /// Parses a level name. As in Kafka, it must be upper case.
     pub fn of_name(name: &str) -> Option<LogLevel> {
         Self::ALL.into_iter().find(|level| level.name() == name)
     }
 }
 
-/// The level of everything, and of the loggers that have one of their own.
+/// The root level and per-logger overrides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Levels {
-    /// What [`ROOT`] says.
+    /// The level of [`ROOT`].
     pub root: LogLevel,
-    /// Targets with a level of their own; those outside of [`LOGGERS`] came from the environment.
+    /// Overrides by target. Targets outside [`LOGGERS`] come from the environment.
     pub own: BTreeMap<String, LogLevel>,
 }
 
-/// One change of a logger.
+/// A change to one logger.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LevelChange {
-    /// Gives the logger a level.
+    /// Overrides the logger's level.
     Set(String, LogLevel),
-    /// The logger takes the level of [`ROOT`] again.
+    /// Removes the override, so that the logger inherits from [`ROOT`].
     Reset(String),
 }
 
-/// Why levels cannot change.
+/// A failure to change the log levels.
 #[derive(Debug, Error)]
 #[error("the log levels cannot be changed: {0}")]
 pub struct LevelsError(pub String);
 
-/// What prints events, and can print others.
+/// Access to the application's log filter.
 pub trait LogLevels: Send + Sync {
-    /// The levels in force.
+    /// The active levels.
     fn levels(&self) -> Levels;
 
-    /// Puts levels in force.
+    /// Replaces the active levels.
     fn set_levels(&self, levels: Levels) -> Result<(), LevelsError>;
 }
 
@@ -105,7 +105,7 @@ impl Levels {
         logger == ROOT || LOGGERS.contains(&logger) || self.own.contains_key(logger)
     }
 
-    /// The levels after a change.
+    /// Applies a change.
     pub fn apply(&mut self, change: LevelChange) {
         match change {
             LevelChange::Set(logger, level) if logger == ROOT => self.root = level,
@@ -121,12 +121,12 @@ impl Levels {
 
 static INSTALLED: OnceLock<Box<dyn LogLevels>> = OnceLock::new();
 
-/// Gives the requests of all brokers in this process something to change; the first call counts.
+/// Registers the log filter for all brokers in this process. Only the first call has an effect.
 pub fn install(levels: Box<dyn LogLevels>) {
     let _ = INSTALLED.set(levels);
 }
 
-/// What was installed, if anything was.
+/// The registered log filter, if any.
 pub fn installed() -> Option<&'static dyn LogLevels> {
     INSTALLED.get().map(AsRef::as_ref)
 }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_logger_has_the_root_s_level_until_it_has_its_own() {
+    fn logger_inherits_the_root_level_unless_overridden() {
         let mut levels = Levels { root: LogLevel::Warn, own: BTreeMap::new() };
         levels.apply(LevelChange::Set("storage".into(), LogLevel::Debug));
         levels.apply(LevelChange::Set(ROOT.into(), LogLevel::Info));

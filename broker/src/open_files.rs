@@ -1,64 +1,79 @@
-//! How many files and connections this process may have open. Every segment of every log holds one file open, and
-//! every client one connection; Kafka's guide asks for a limit of 100,000, and many systems start a process with 1,024.
+//! The file descriptor limit. Each log segment and each connection uses one descriptor. Kafka
+//! recommends a limit of 100,000, while many systems default to 1,024.
 //!
-//! At its start a node raises the limit as far as it may. Connections never take the last descriptors: those are
-//! for files, without which no request can be answered.
+//! A node raises its soft limit at startup. The last descriptors are reserved for files, so that
+//! connections cannot starve the storage that their requests depend on.
 
 use std::os::fd::{AsRawFd, RawFd};
 
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::io::Errno;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// A part of the limit is kept for files, and at most so many.
-const MOST_KEPT: u64 = 256;
-const PART_KEPT: u64 = 8;
-/// For connections, the controller and all that is no log.
-const BESIDE_LOGS: u64 = 1_000;
+#[doc(hidden)]
+pub use crate::compat::host::open_files::*;
 
-/// The limit in force; `u64::MAX` for none.
+/// One eighth of the limit, up to this many descriptors, is reserved for files.
+const MAX_RESERVED: u64 = 256;
+const RESERVE_DIVISOR: u64 = 8;
+/// Allowance for connections, the controller and everything else that is not a log.
+const NON_LOG_DESCRIPTORS: u64 = 1_000;
+/// Fallback for macOS, which reports an unlimited hard limit but may reject it as the soft limit.
+const MACOS_OPEN_MAX: u64 = 10_240;
+
+/// The current soft limit, or `u64::MAX` if unlimited.
 pub fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Raises the limit to the highest that this process may give itself, and gives it.
+/// Raises the soft limit as far as permitted and returns it.
 pub fn raise_limit() -> u64 {
-    let mut limits = getrlimit(Resource::Nofile);
-    if limits.current != limits.maximum {
-        limits.current = limits.maximum;
-        if let Err(error) = setrlimit(Resource::Nofile, limits) {
-            tracing::warn!(%error, "the limit of open files cannot be raised");
-        }
+    let set = |limits| setrlimit(Resource::Nofile, limits);
+    if let Err(error) = raise(getrlimit(Resource::Nofile), set) {
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
     limit()
 }
 
-/// Whether `limit` leaves room for logs that hold `log_files` open to grow, and for clients.
-fn is_ample(limit: u64, log_files: usize) -> bool {
-    limit >= 2 * log_files as u64 + BESIDE_LOGS
+fn raise(limits: Rlimit, mut set: impl FnMut(Rlimit) -> Result<(), Errno>) -> Result<(), Errno> {
+    if limits.current == limits.maximum {
+        return Ok(());
+    }
+    match set(Rlimit { current: limits.maximum, ..limits }) {
+        Err(Errno::INVAL) if limits.current.is_some_and(|soft| soft < MACOS_OPEN_MAX) => {
+            set(Rlimit { current: Some(MACOS_OPEN_MAX), ..limits })
+        }
+        result => result,
+    }
 }
 
-/// Says in the log what the limit is, as a warning where it looks small for this node.
-pub fn tell_limit(log_files: usize) {
+/// Whether `limit` lets the number of log files double and leaves room for clients.
+fn is_ample(limit: u64, log_files: usize) -> bool {
+    limit >= 2 * log_files as u64 + NON_LOG_DESCRIPTORS
+}
+
+/// Logs the limit, as a warning if it is low for `log_files` open log files.
+pub fn log_limit(log_files: usize) {
     let limit = limit();
     if is_ample(limit, log_files) {
-        tracing::info!(limit, log_files, "open files");
+        tracing::info!(limit, log_files, "open file limit");
     } else {
         tracing::warn!(
             limit,
             log_files,
-            "the limit of open files (ulimit -n) is small for this node's logs"
+            "the open file limit is low for this node's logs; raise ulimit -n"
         );
     }
 }
 
-/// Whether a connection has got one of the descriptors that are kept for files. The system always gives the
-/// lowest that is free, so its number tells how many are left.
-pub fn is_kept_for_files(connection: &impl AsRawFd) -> bool {
-    is_kept(connection.as_raw_fd(), limit())
+/// Whether a connection received one of the descriptors reserved for files. The OS always assigns
+/// the lowest free descriptor, so its number shows how many remain.
+pub fn is_reserved_for_files(connection: &impl AsRawFd) -> bool {
+    is_reserved(connection.as_raw_fd(), limit())
 }
 
-fn is_kept(descriptor: RawFd, limit: u64) -> bool {
-    let kept = (limit / PART_KEPT).min(MOST_KEPT);
-    u64::try_from(descriptor).is_ok_and(|number| number >= limit - kept)
+fn is_reserved(descriptor: RawFd, limit: u64) -> bool {
+    let reserved = (limit / RESERVE_DIVISOR).min(MAX_RESERVED);
+    u64::try_from(descriptor).is_ok_and(|number| number >= limit - reserved)
 }
 
 #[cfg(test)]
@@ -66,14 +81,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_leave_an_eighth_of_the_descriptors_to_files_and_at_most_256() {
-        assert!(!is_kept(895, 1_024) && is_kept(896, 1_024));
-        assert!(!is_kept(99_743, 100_000) && is_kept(99_744, 100_000));
-        assert!(!is_kept(RawFd::MAX, u64::MAX));
+    fn rejected_hard_limit_falls_back_to_open_max_but_never_lowers_the_limit() {
+        for (soft, expected) in [(256, MACOS_OPEN_MAX), (20_000, 20_000)] {
+            let mut active = soft;
+            let _ = raise(Rlimit { current: Some(soft), maximum: None }, |limits| {
+                active = limits.current.ok_or(Errno::INVAL)?;
+                Ok(())
+            });
+            assert_eq!(active, expected);
+        }
     }
 
     #[test]
-    fn a_limit_is_ample_when_the_logs_may_double_beside_a_thousand_clients() {
+    fn an_eighth_of_the_descriptors_up_to_256_is_reserved() {
+        assert!(!is_reserved(895, 1_024) && is_reserved(896, 1_024));
+        assert!(!is_reserved(99_743, 100_000) && is_reserved(99_744, 100_000));
+        assert!(!is_reserved(RawFd::MAX, u64::MAX));
+    }
+
+    #[test]
+    fn ample_limit_allows_twice_the_logs_plus_a_thousand_clients() {
         assert!(is_ample(1_024, 10) && !is_ample(1_024, 13));
         assert!(is_ample(100_000, 49_500) && !is_ample(20_000, 10_000));
     }

@@ -1,11 +1,9 @@
-//! The typed configuration of one node: everything that Highwater acts on, in groups by who uses it.
-//! Durations and sizes carry their units in their types and names; each field names its key.
+//! The typed configuration of a node, grouped by component. Each field names its Kafka key.
 //!
-//! Defaults of topic configs (`log.retention.ms` and its like) are not fields: they reach topics
-//! through [`controller::config::ConfigLayers`], which is given [`BrokerConfig::properties`].
+//! Topic defaults such as `log.retention.ms` are not fields. They are resolved from
+//! [`BrokerConfig::properties`] by [`controller::config::ConfigLayers`].
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -15,19 +13,19 @@ use replication::quota::QuotaWindow;
 use super::checks;
 use super::endpoint::{Endpoint, HostAndPort, Voter};
 use super::listeners::ListenersConfig;
+use super::network::{self, ListenerAddress, NetworkSettings, buffer_bytes};
+use super::observability::{self, ObservabilityConfig};
 use super::reader::Reader;
 use super::report::{ConfigErrors, ConfigWarning};
-use super::seeing::{self, SeeingConfig};
 use crate::core::groups::GroupConfig;
 use crate::core::transactions::TransactionSettings;
-use crate::network::{ConnectionLimits, ListenerAddress, NetworkSettings};
 
-/// What a node is (`process.roles`).
+/// `process.roles`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
-    /// It keeps partitions and serves clients.
+    /// The node stores partitions and serves clients.
     pub broker: bool,
-    /// It votes in the metadata quorum.
+    /// The node takes part in the metadata quorum.
     pub controller: bool,
 }
 
@@ -36,12 +34,13 @@ pub struct Roles {
 pub struct QuorumConfig {
     /// `controller.quorum.voters`.
     pub voters: Vec<Voter>,
-    /// `controller.quorum.bootstrap.servers`: where brokers look for controllers without `voters`. On a
-    /// controller: voters may come and go at run time (KIP-853), and `voters` names only the first ones.
+    /// `controller.quorum.bootstrap.servers`, which brokers use to discover controllers. On a
+    /// controller it makes the quorum dynamic (KIP-853), and `voters` lists only the initial
+    /// voters.
     pub bootstrap_servers: Vec<HostAndPort>,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
-    /// `controller.quorum.fetch.timeout.ms`: silence of the leader after which an election begins.
+    /// `controller.quorum.fetch.timeout.ms`: time without leader contact before an election.
     pub fetch_timeout: Duration,
     /// `controller.quorum.election.backoff.max.ms`.
     pub election_backoff_max: Duration,
@@ -59,12 +58,12 @@ pub struct QuorumConfig {
     pub max_idle_interval: Duration,
 }
 
-/// Brokers and the controller's view of them.
+/// Broker heartbeats, sessions, shutdown and leader rebalancing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LivenessConfig {
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`: silence after which a controller fences a broker.
+    /// `broker.session.timeout.ms`: time without a heartbeat before a broker is fenced.
     pub session_timeout: Duration,
     /// `initial.broker.registration.timeout.ms`.
     pub registration_timeout: Duration,
@@ -80,7 +79,7 @@ pub struct LivenessConfig {
     pub unclean_election_interval: Duration,
 }
 
-/// Following and being followed, `replica.*`.
+/// Replication settings, `replica.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationConfig {
     /// `num.replica.fetchers`, for each leader.
@@ -99,18 +98,18 @@ pub struct ReplicationConfig {
     pub fetch_backoff: Duration,
     /// `replica.socket.timeout.ms`.
     pub socket_timeout: Duration,
-    /// `replica.socket.receive.buffer.bytes` where it is set; else the system decides.
+    /// `replica.socket.receive.buffer.bytes` if set; otherwise the OS default applies.
     pub socket_receive_buffer_bytes: Option<usize>,
     /// `replica.high.watermark.checkpoint.interval.ms`.
     pub high_watermark_checkpoint_interval: Duration,
-    /// `replica.selector.class`; none is the leader only.
+    /// `replica.selector.class`. `None` means consumers always read from the leader.
     pub selector_class: Option<String>,
 }
 
-/// Serving fetches and parking requests.
+/// Fetch handling and purgatories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchConfig {
-    /// `fetch.max.bytes`: the most one answer carries.
+    /// `fetch.max.bytes`: the size limit of a fetch response.
     pub max_bytes: i32,
     /// `max.incremental.fetch.session.cache.slots`.
     pub session_cache_slots: usize,
@@ -124,7 +123,7 @@ pub struct FetchConfig {
     pub max_partitions_per_page: i32,
 }
 
-/// The logs of this node as a whole; what can differ by topic is a topic config.
+/// Node-wide log settings. Per-topic settings are topic configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// `log.dirs`, or `log.dir` where that is not set.
@@ -151,7 +150,7 @@ pub struct LogConfig {
     pub dir_failure_timeout: Duration,
 }
 
-/// What topics are made with.
+/// Defaults for new topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicCreationConfig {
     /// `auto.create.topics.enable`.
@@ -187,13 +186,13 @@ pub struct BrokerConfig {
     pub quorum: QuorumConfig,
     /// Heartbeats, sessions, shutdown.
     pub liveness: LivenessConfig,
-    /// Following and being followed.
+    /// Replication.
     pub replication: ReplicationConfig,
-    /// Serving fetches and parking requests.
+    /// Fetch handling and purgatories.
     pub fetch: FetchConfig,
-    /// The logs of this node.
+    /// Log directories and maintenance.
     pub log: LogConfig,
-    /// What topics are made with.
+    /// Defaults for new topics.
     pub topics: TopicCreationConfig,
     /// `quota.window.num` and `quota.window.size.seconds`.
     pub quota_window: QuotaWindow,
@@ -205,21 +204,21 @@ pub struct BrokerConfig {
     pub transactions: TransactionSettings,
     /// Sockets.
     pub network: NetworkSettings,
-    /// Metrics and the request log.
-    pub seeing: SeeingConfig,
-    /// `highwater.kernel.tls.enable`: whether the kernel may do the TLS of listeners, where it can.
+    /// Observability: metrics, the request log and the trace file.
+    pub seeing: ObservabilityConfig,
+    /// `highwater.kernel.tls.enable`: whether listeners use kernel TLS when it is available.
     pub kernel_tls: bool,
     /// `num.network.threads`.
     pub network_threads: usize,
     /// `num.io.threads`.
     pub io_threads: usize,
-    /// The settings as they were given, merged: the static layer of DescribeConfigs and of topic defaults.
+    /// The merged raw settings: the static layer for DescribeConfigs and topic defaults.
     pub properties: BTreeMap<String, String>,
 }
 
 impl BrokerConfig {
-    /// Reads and checks merged settings (see [`super::merge`]). On success the warnings are for the log;
-    /// on failure everything that is wrong is told.
+    /// Parses and validates merged settings (see [`super::merge`]). Returns the configuration with
+    /// warnings for the caller to log, or every error found.
     pub fn from_settings(
         settings: &BTreeMap<String, String>,
     ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
@@ -261,8 +260,8 @@ impl BrokerConfig {
             },
             groups: super::groups::read(reader),
             transactions: super::transactions::read(reader),
-            network: read_network(reader),
-            seeing: seeing::read(reader),
+            network: network::read(reader),
+            seeing: observability::read(reader),
             kernel_tls: reader.flag("highwater.kernel.tls.enable"),
             network_threads: reader.size("num.network.threads"),
             io_threads: reader.size("num.io.threads"),
@@ -270,7 +269,7 @@ impl BrokerConfig {
         }
     }
 
-    /// The broker's listeners in the network's terms.
+    /// The bind addresses of the broker's listeners.
     pub fn listener_addresses(&self) -> Vec<ListenerAddress> {
         let several = self.listeners.broker.len() > 1;
         let address = |endpoint: &Endpoint| ListenerAddress {
@@ -283,7 +282,7 @@ impl BrokerConfig {
     }
 }
 
-/// `node.id` and `broker.id` stand in for each other where only one is set, as in Kafka.
+/// As in Kafka, `node.id` and `broker.id` default to each other.
 fn with_synonyms(settings: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut settings = settings.clone();
     for (key, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
@@ -300,7 +299,7 @@ fn read_node_id(reader: &mut Reader<'_>) -> NodeId {
     let broker_id = reader.int("broker.id");
     if reader.is_set("broker.id") && broker_id != node_id {
         reader.conflict(format!(
-            "node.id ({node_id}) and broker.id ({broker_id}) must be the same where both are set"
+            "node.id ({node_id}) and broker.id ({broker_id}) must be equal if both are set"
         ));
     }
     NodeId(node_id)
@@ -311,7 +310,7 @@ fn read_roles(reader: &mut Reader<'_>) -> Roles {
     let has = |role: &str| names.iter().any(|name| name == role);
     let roles = Roles { broker: has("broker"), controller: has("controller") };
     if !roles.broker && !roles.controller {
-        reader.refuse("process.roles", names.join(","), "it must be broker, controller or both");
+        reader.reject("process.roles", names.join(","), "it must be broker, controller or both");
     }
     roles
 }
@@ -322,7 +321,7 @@ fn read_quorum(reader: &mut Reader<'_>) -> QuorumConfig {
         match Voter::parse(&text) {
             Some(voter) => voters.push(voter),
             None => {
-                reader.refuse("controller.quorum.voters", text, "each voter must be id@host:port")
+                reader.reject("controller.quorum.voters", text, "each voter must be id@host:port")
             }
         }
     }
@@ -330,7 +329,7 @@ fn read_quorum(reader: &mut Reader<'_>) -> QuorumConfig {
     for text in reader.list("controller.quorum.bootstrap.servers") {
         match HostAndPort::parse(&text).filter(|address| !address.host.is_empty()) {
             Some(address) => bootstrap_servers.push(address),
-            None => reader.refuse(
+            None => reader.reject(
                 "controller.quorum.bootstrap.servers",
                 text,
                 "each server must be host:port",
@@ -434,58 +433,4 @@ fn read_topics(reader: &mut Reader<'_>) -> TopicCreationConfig {
             reader.int("transaction.state.log.replication.factor"),
         ),
     }
-}
-
-fn read_network(reader: &mut Reader<'_>) -> NetworkSettings {
-    NetworkSettings {
-        max_request_bytes: reader.size("socket.request.max.bytes"),
-        max_idle: reader.millis_or_forever("connections.max.idle.ms"),
-        limits: ConnectionLimits {
-            total: reader.size("max.connections"),
-            per_ip: reader.size("max.connections.per.ip"),
-            per_ip_overrides: read_overrides(reader),
-        },
-        backlog: reader.int("socket.listen.backlog.size").unsigned_abs(),
-        send_buffer_bytes: send_buffer_bytes(reader),
-        receive_buffer_bytes: buffer_bytes(reader, "socket.receive.buffer.bytes"),
-    }
-}
-
-/// `socket.send.buffer.bytes`; -1 leaves it to the system.
-fn send_buffer_bytes(reader: &mut Reader<'_>) -> Option<usize> {
-    const KEY: &str = "socket.send.buffer.bytes";
-    let size = reader.optional_size(KEY);
-    if reader.is_set(KEY) { size } else { NetworkSettings::default().send_buffer_bytes }
-}
-
-/// Kafka's fixed default would only keep the system from fitting the buffer to the connection, so it
-/// counts only where it is set.
-fn buffer_bytes(reader: &mut Reader<'_>, key: &'static str) -> Option<usize> {
-    let size = reader.optional_size(key);
-    if reader.is_set(key) { size } else { None }
-}
-
-/// `host:count` pairs; a host name counts for each of its addresses.
-fn read_overrides(reader: &mut Reader<'_>) -> BTreeMap<IpAddr, usize> {
-    const KEY: &str = "max.connections.per.ip.overrides";
-    let mut overrides = BTreeMap::new();
-    let text = reader.text(KEY).unwrap_or_default();
-    for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-        let pair =
-            entry.rsplit_once(':').and_then(|(host, count)| Some((host, count.parse().ok()?)));
-        let Some((host, count)) = pair else {
-            reader.refuse(KEY, entry, "each entry must be host:count, with a count of at least 0");
-            continue;
-        };
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        match (host, 0).to_socket_addrs() {
-            Ok(addresses) => {
-                overrides.extend(addresses.map(|address| (address.ip().to_canonical(), count)));
-            }
-            Err(error) => {
-                reader.refuse(KEY, entry, format!("{host} is no address that is known: {error}"))
-            }
-        }
-    }
-    overrides
 }

@@ -1,4 +1,4 @@
-//! Checks between keys, as Kafka 4.4 makes them when it starts.
+//! Cross-key validation, matching Kafka 4.4's startup checks.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::reader::Reader;
 use super::report::ConfigWarning;
 use super::tls::listener_prefix;
 
-/// Adds what is wrong to the reader's errors, and what is only odd to the warnings.
+/// Adds errors to `reader` and advice to `warnings`.
 pub(super) fn check(
     config: &BrokerConfig,
     reader: &mut Reader<'_>,
@@ -21,8 +21,8 @@ pub(super) fn check(
     check_prefixes(config, warnings);
 }
 
-/// Kafka says nothing of the keys of a listener that is not there; a name spelt wrongly would leave the
-/// listener that was meant without them.
+/// Warns about keys for an unknown listener. Kafka ignores them silently, so a typo leaves the
+/// intended listener unconfigured.
 fn check_prefixes(config: &BrokerConfig, warnings: &mut Vec<ConfigWarning>) {
     let listeners = &config.listeners;
     let bound = listeners.broker.iter().chain(&listeners.controller);
@@ -33,8 +33,7 @@ fn check_prefixes(config: &BrokerConfig, warnings: &mut Vec<ConfigWarning>) {
         if !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
             let known: Vec<&str> = prefixes.iter().map(String::as_str).collect();
             warnings.push(ConfigWarning::Advice(format!(
-                "configuration {key} has no effect: no listener is called so; the keys of those of this \
-                 node begin with {}",
+                "configuration {key} has no effect: no such listener; use the prefix {}",
                 known.join(" or ")
             )));
         }
@@ -50,43 +49,41 @@ fn check_quorum(config: &BrokerConfig, reader: &mut Reader<'_>) {
         .enumerate()
         .find(|(index, voter)| voters[..*index].iter().any(|earlier| earlier.id == voter.id));
     if let Some((_, voter)) = twice {
-        reader.refuse(
+        reader.reject(
             "controller.quorum.voters",
             &ids,
-            format!("node {} is named twice", voter.id),
+            format!("node {} is listed twice", voter.id),
         );
     }
     let may_change = !config.quorum.bootstrap_servers.is_empty();
     if voters.is_empty() && config.roles.controller && !may_change {
-        reader.refuse(
+        reader.reject(
             "controller.quorum.voters",
             "",
-            "a node with the controller role needs every controller named as id@host:port, itself included; \
-             or controller.quorum.bootstrap.servers, to be added to a running quorum",
+            "a controller must list all voters, including itself, as id@host:port; \
+             to join a running quorum, set controller.quorum.bootstrap.servers instead",
         );
     } else if voters.is_empty() && !may_change {
-        reader.refuse(
+        reader.reject(
             "controller.quorum.voters",
             "",
-            "the controllers must be named here as id@host:port, or in controller.quorum.bootstrap.servers as host:port",
+            "list the controllers here as id@host:port, or in controller.quorum.bootstrap.servers as host:port",
         );
     }
     if voters.is_empty() {
         return;
     }
     if config.roles.controller && !is_voter && !may_change {
-        reader.refuse(
+        reader.reject(
             "controller.quorum.voters",
             &ids,
             format!("it must contain node.id {id}, since this node has the controller role"),
         );
     } else if config.roles.broker && !config.roles.controller && is_voter {
-        reader.refuse(
+        reader.reject(
             "controller.quorum.voters",
             &ids,
-            format!(
-                "it must not contain node.id {id}, since this node has not the controller role"
-            ),
+            format!("it must not contain node.id {id}, since this node is not a controller"),
         );
     }
 }
@@ -97,41 +94,41 @@ fn check_replication(config: &BrokerConfig, reader: &mut Reader<'_>) {
     if replication.fetch_wait_max > replication.lag_time_max {
         let lag = replication.lag_time_max.as_millis();
         reader.conflict(format!(
-            "replica.fetch.wait.max.ms ({wait}) must be at most replica.lag.time.max.ms ({lag}), or followers that wait leave the ISR"
+            "replica.fetch.wait.max.ms ({wait}) must be at most replica.lag.time.max.ms ({lag}), or idle followers drop out of the ISR"
         ));
     }
     if replication.fetch_wait_max > replication.socket_timeout {
         let timeout = replication.socket_timeout.as_millis();
         reader.conflict(format!(
-            "replica.socket.timeout.ms ({timeout}) must be at least replica.fetch.wait.max.ms ({wait}), or waiting fetches time out"
+            "replica.socket.timeout.ms ({timeout}) must be at least replica.fetch.wait.max.ms ({wait}), or long polls time out"
         ));
     }
 }
 
 fn check_log(config: &BrokerConfig, reader: &mut Reader<'_>) {
     if config.log.dirs.is_empty() {
-        reader.refuse("log.dirs", "", "it must name at least one directory");
+        reader.reject("log.dirs", "", "it must name at least one directory");
     }
     for (key, lowest) in [("log.roll.ms", 1), ("log.roll.jitter.ms", 0)] {
         if let Some(number) = reader.optional_number(key).filter(|number| *number < lowest) {
-            reader.refuse(key, number.to_string(), format!("it must be at least {lowest}"));
+            reader.reject(key, number.to_string(), format!("it must be at least {lowest}"));
         }
     }
-    // The finest unit that is set decides; below zero is no limit.
+    // The finest unit that is set takes precedence. A negative value means unlimited.
     let retention = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     let decides = retention.into_iter().find(|key| reader.optional_number(key).is_some());
     if let Some(key) = decides.filter(|key| reader.number(key) == 0) {
-        reader.refuse(key, "0", "it must be at least 1, or -1 for no limit");
+        reader.reject(key, "0", "it must be at least 1, or -1 for no limit");
     }
 }
 
 fn check_sockets(config: &BrokerConfig, reader: &mut Reader<'_>) {
     let limits = &config.network.limits;
     if limits.per_ip == 0 && limits.per_ip_overrides.is_empty() {
-        reader.refuse(
+        reader.reject(
             "max.connections.per.ip",
             "0",
-            "it may be 0 only where max.connections.per.ip.overrides lets somebody in",
+            "it may be 0 only if max.connections.per.ip.overrides is set",
         );
     }
     let queued = reader.number("queued.max.request.bytes");
@@ -149,7 +146,7 @@ fn check_heartbeat(config: &BrokerConfig, warnings: &mut Vec<ConfigWarning>) {
         let (interval, timeout) =
             (liveness.heartbeat_interval.as_millis(), liveness.session_timeout.as_millis());
         warnings.push(ConfigWarning::Advice(format!(
-            "broker.heartbeat.interval.ms ({interval}) should be at most half of broker.session.timeout.ms ({timeout}): a broker that is late with one heartbeat is fenced"
+            "broker.heartbeat.interval.ms ({interval}) should be at most half of broker.session.timeout.ms ({timeout}), or one missed heartbeat fences the broker"
         )));
     }
 }

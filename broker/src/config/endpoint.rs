@@ -1,19 +1,19 @@
-//! Addresses as configuration writes them: `NAME://host:port`, `host:port` and `id@host:port`.
+//! Address syntax in configuration values: `NAME://host:port`, `host:port` and `id@host:port`.
 
 use std::fmt;
 
 use protocol::NodeId;
 
-/// How bytes travel on a listener.
+/// The security protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityProtocol {
-    /// As they are.
+    /// No encryption or authentication.
     Plaintext,
-    /// Under TLS.
+    /// TLS.
     Ssl,
-    /// As they are, after the client proved who it is.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// Under TLS, after the client proved who it is.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
@@ -26,7 +26,7 @@ impl SecurityProtocol {
         SecurityProtocol::SaslSsl,
     ];
 
-    /// Kafka's name of it.
+    /// The name used in configuration.
     pub fn name(self) -> &'static str {
         match self {
             SecurityProtocol::Plaintext => "PLAINTEXT",
@@ -36,7 +36,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// Kafka's number of it, as registrations carry it.
+    /// The ID used in broker registrations.
     pub fn code(self) -> i16 {
         match self {
             SecurityProtocol::Plaintext => 0,
@@ -46,7 +46,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// By its name, in any case.
+    /// Parses a name, ignoring case.
     pub fn from_name(name: &str) -> Option<SecurityProtocol> {
         SecurityProtocol::ALL
             .into_iter()
@@ -57,14 +57,14 @@ impl SecurityProtocol {
 /// A host and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostAndPort {
-    /// Name or address, without brackets; may be empty where every address is meant.
+    /// Host name or address, without brackets. Empty means all interfaces.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
 impl HostAndPort {
-    /// Reads `host:port`; an IPv6 address stands in brackets.
+    /// Parses `host:port`. An IPv6 address must be in brackets.
     pub fn parse(text: &str) -> Option<HostAndPort> {
         let (host, port) = text.trim().rsplit_once(':')?;
         let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
@@ -90,18 +90,18 @@ impl fmt::Display for HostAndPort {
 /// One entry of `listeners` or `advertised.listeners`, with its protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The listener's name, in capitals.
+    /// The listener name, in upper case.
     pub listener: String,
-    /// Its protocol by `listener.security.protocol.map`.
+    /// Its protocol, from `listener.security.protocol.map`.
     pub protocol: SecurityProtocol,
-    /// Host; empty for every address of the machine.
+    /// Host; empty for all interfaces.
     pub host: String,
-    /// Port; 0 for any free one.
+    /// Port; 0 for an ephemeral port.
     pub port: u16,
 }
 
 impl Endpoint {
-    /// Reads `NAME://host:port` into a name in capitals and an address.
+    /// Splits `NAME://host:port` into an upper-case name and an address.
     pub(super) fn split(text: &str) -> Option<(String, HostAndPort)> {
         let (name, address) = text.trim().split_once("://")?;
         if name.is_empty() {
@@ -123,12 +123,12 @@ impl fmt::Display for Endpoint {
 pub struct Voter {
     /// The controller's node id.
     pub id: NodeId,
-    /// Where its controller listener is.
+    /// The address of its controller listener.
     pub address: HostAndPort,
 }
 
 impl Voter {
-    /// Reads `id@host:port`.
+    /// Parses `id@host:port`.
     pub fn parse(text: &str) -> Option<Voter> {
         let (id, address) = text.trim().split_once('@')?;
         let id = id.parse().ok().filter(|id| *id >= 0)?;

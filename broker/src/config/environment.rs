@@ -1,10 +1,10 @@
-//! `KAFKA_` environment variables as configuration, by the rule of the official image: the prefix is
-//! dropped, letters become small, and of underscores three are `-`, two are `_` and one is `.`.
-//! Variables that the image reads for itself (JVM, logging) are no configuration.
+//! Maps `KAFKA_` environment variables to configuration keys as the official Docker image does:
+//! drop the prefix, convert to lower case, and replace `___` with `-`, `__` with `_` and `_` with
+//! `.`. The image's JVM and logging variables are ignored.
 
 use std::collections::BTreeMap;
 
-/// Names with the prefix that are no broker keys: the image's own, and those of Kafka's start scripts.
+/// Variables used by the official image or Kafka's start scripts rather than by the broker.
 const NOT_CONFIGURATION: &[&str] = &[
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
@@ -17,10 +17,10 @@ const NOT_CONFIGURATION: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Everything that starts like this belongs to log4j.
+/// Variables with this prefix configure log4j.
 const LOG4J_PREFIX: &str = "KAFKA_LOG4J_";
 
-/// What the environment says about a node.
+/// Configuration read from the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EnvironmentConfig {
     /// Keys in their dotted form with their values.
@@ -29,7 +29,7 @@ pub struct EnvironmentConfig {
     pub cluster_id: Option<String>,
 }
 
-/// Picks the configuration out of environment variables, such as those of `std::env::vars()`.
+/// Extracts the configuration from environment variables, such as `std::env::vars()`.
 pub fn from_variables(variables: impl IntoIterator<Item = (String, String)>) -> EnvironmentConfig {
     let mut config = EnvironmentConfig::default();
     for (name, value) in variables {
@@ -42,7 +42,7 @@ pub fn from_variables(variables: impl IntoIterator<Item = (String, String)>) -> 
     config
 }
 
-/// The key that a variable sets, or `None` when it sets none.
+/// The configuration key for a variable, if it maps to one.
 pub fn key_of_variable(name: &str) -> Option<String> {
     let rest = name.strip_prefix("KAFKA_").filter(|rest| !rest.is_empty())?;
     if NOT_CONFIGURATION.contains(&name) || name.starts_with(LOG4J_PREFIX) {
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_the_image_itself_are_no_configuration() {
+    fn jvm_and_logging_variables_are_ignored() {
         for name in [
             "KAFKA_HEAP_OPTS",
             "KAFKA_OPTS",

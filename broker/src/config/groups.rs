@@ -8,7 +8,6 @@ use protocol::records::{Codec, Compression};
 use super::reader::Reader;
 use crate::core::groups::GroupConfig;
 
-/// Reads them all.
 pub(super) fn read(reader: &mut Reader<'_>) -> GroupConfig {
     GroupConfig {
         shard: read_shard(reader),
@@ -67,7 +66,7 @@ fn read_compression(reader: &mut Reader<'_>) -> Codec {
         3 => Compression::Lz4.into(),
         4 => Compression::Zstd.into(),
         other => {
-            reader.refuse(
+            reader.reject(
                 "offsets.topic.compression.codec",
                 other.to_string(),
                 "it must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)",

@@ -1,4 +1,5 @@
-//! Tests over every key of the catalogue: all are known and accepted, and what is called honoured is read.
+//! Checks that every key in the catalogue is accepted, and that every key marked as honoured is
+//! read.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use super::reader::Reader;
 use super::tests::{combined, loaded, with};
 use super::*;
 
-/// A value that the key allows, other than leaving it out.
+/// A valid value for `key`.
 fn sample(key: &str, kind: ConfigType, default: Option<&'static str>) -> String {
     let special = match key {
         "node.id" | "broker.id" => "1",
@@ -51,11 +52,7 @@ fn every_key_of_kafka_is_accepted_with_at_most_one_warning() {
 
 #[test]
 fn every_key_of_the_reference_table_is_known() {
-    let table = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/spec/broker-configs.tsv");
-    let Ok(table) = std::fs::read_to_string(table) else {
-        println!("skipped: the table of Kafka's keys is not on this machine");
-        return;
-    };
+    let table = include_str!("../../../testdata/tables/broker-configs.tsv");
     let keys: BTreeSet<&str> =
         table.lines().skip(1).filter_map(|line| line.split('\t').next()).collect();
     assert!(keys.len() > 300, "only {} keys were read", keys.len());
@@ -64,10 +61,10 @@ fn every_key_of_the_reference_table_is_known() {
 }
 
 #[test]
-fn every_key_that_the_catalogue_calls_honoured_is_read_here_or_by_topics() {
+fn every_honoured_key_is_read() {
     let given = with(&[
         ("advertised.listeners", "PLAINTEXT://h:9092"),
-        // The keys of TLS are looked at where a listener has it.
+        // TLS keys are read only if a listener uses TLS.
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"),
     ]);
     let mut reader = Reader::new(&given);
@@ -81,7 +78,7 @@ fn every_key_that_the_catalogue_calls_honoured_is_read_here_or_by_topics() {
         .filter(|def| def.honoured)
         .map(|def| def.name)
         .filter(|name| !reader.read_keys().contains(name) && !topics.contains(name))
-        // The log cleaner reads its own whenever it looks for work, as they may change.
+        // These keys are dynamic, so the log cleaner reads them itself on each run.
         .filter(|name| !name.starts_with("log.cleaner."))
         .collect();
     assert_eq!(unread, Vec::<&str>::new());

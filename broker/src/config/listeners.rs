@@ -1,6 +1,5 @@
-//! The listeners of a node: which it has, which of them are the controller's, what it tells others.
-//! Checks as Kafka's: names are unique, every name has a protocol, each role has its listeners, the
-//! inter-broker listener is advertised, and nobody is sent to 0.0.0.0.
+//! Parses and validates listeners. The checks match Kafka's: names are unique, every name maps to a
+//! protocol, each role has a listener, the inter-broker listener is advertised, and 0.0.0.0 is not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,19 +19,19 @@ pub struct ListenersConfig {
     /// `advertised.listeners`, or the broker listeners when that is not set. Hosts may be empty and ports
     /// 0; [`ListenersConfig::effective_advertised`] fills them in.
     pub advertised: Vec<Endpoint>,
-    /// Where `advertised.listeners` says that the controller is, if it says so.
+    /// The controller's entry in `advertised.listeners`, if any.
     pub advertised_controller: Option<Endpoint>,
-    /// `controller.listener.names`; the first is the one to reach controllers by.
+    /// `controller.listener.names`. The first is used to connect to controllers.
     pub controller_names: Vec<String>,
-    /// The name of the listener that brokers reach each other by.
+    /// The name of the inter-broker listener.
     pub inter_broker_name: String,
-    /// The TLS of the listeners that have it and that this node listens on or connects to.
+    /// Settings for each TLS listener that this node accepts on or connects to.
     pub tls: BTreeMap<String, TlsSettings>,
 }
 
 impl ListenersConfig {
-    /// What to tell others: advertised listeners with an empty host get `host_name`, those with port 0 the
-    /// port that was bound.
+    /// The endpoints to advertise, with an empty host replaced by `host_name` and port 0 by the
+    /// bound port.
     pub fn effective_advertised(
         &self,
         host_name: &str,
@@ -66,12 +65,13 @@ impl ListenersConfig {
         } else {
             broker.clone()
         };
-        // A combined node may advertise where its controller is; brokers and clients are not told of it.
-        let is_told = |endpoint: &Endpoint| {
+        // A combined node may advertise its controller listener, but not to brokers or clients.
+        let is_for_clients = |endpoint: &Endpoint| {
             !roles.controller || !controller_names.contains(&endpoint.listener)
         };
-        let advertised_controller = advertised.iter().find(|endpoint| !is_told(endpoint)).cloned();
-        let advertised = advertised.into_iter().filter(is_told).collect();
+        let advertised_controller =
+            advertised.iter().find(|endpoint| !is_for_clients(endpoint)).cloned();
+        let advertised = advertised.into_iter().filter(is_for_clients).collect();
         let inter_broker_name = read_inter_broker_name(reader, &protocols);
         let mut listeners = ListenersConfig {
             broker,
@@ -93,33 +93,33 @@ impl ListenersConfig {
     fn check_roles(&self, reader: &mut Reader<'_>, roles: Roles) {
         let (names, given) = (self.controller_names.join(","), text_of(&self.all()));
         if roles.controller && self.controller.is_empty() {
-            reader.refuse(
+            reader.reject(
                 "controller.listener.names",
                 &names,
-                format!("a node with the controller role needs one of its listeners to be named here; it has {given}"),
+                format!("a controller must name one of its listeners here ({given})"),
             );
         }
         if roles.controller && !roles.broker && !self.broker.is_empty() {
-            reader.refuse(
+            reader.reject(
                 "listeners",
                 &given,
-                format!("a node that is only a controller may have only the listeners of controller.listener.names ({names})"),
+                format!("a controller-only node may have only the listeners in controller.listener.names ({names})"),
             );
         }
         if roles.broker && self.broker.is_empty() {
-            reader.refuse(
+            reader.reject(
                 "listeners",
                 &given,
                 format!(
-                    "a broker needs a listener besides those of controller.listener.names ({names})"
+                    "a broker needs a listener besides those in controller.listener.names ({names})"
                 ),
             );
         }
         if roles.broker && !roles.controller && !self.controller.is_empty() {
-            reader.refuse(
+            reader.reject(
                 "listeners",
                 &given,
-                format!("a node without the controller role may have no listener of controller.listener.names ({names})"),
+                format!("a broker-only node must not have a listener from controller.listener.names ({names})"),
             );
         }
     }
@@ -128,23 +128,23 @@ impl ListenersConfig {
         let given = text_of(&self.advertised);
         for endpoint in &self.advertised {
             if endpoint.host == "0.0.0.0" || endpoint.host == "::" {
-                reader.refuse(
+                reader.reject(
                     "advertised.listeners",
                     &given,
-                    "nobody can be sent to the address of every interface; give a host name or address that clients reach",
+                    "cannot advertise a wildcard address; use a host name or address that clients can reach",
                 );
             }
             if self.controller_names.contains(&endpoint.listener) {
-                reader.refuse(
+                reader.reject(
                     "advertised.listeners",
                     &given,
                     format!(
-                        "{} is in controller.listener.names, and this node is no controller",
+                        "{} is in controller.listener.names, but this node is not a controller",
                         endpoint.listener
                     ),
                 );
             } else if !self.broker.iter().any(|own| own.listener == endpoint.listener) {
-                reader.refuse(
+                reader.reject(
                     "advertised.listeners",
                     &given,
                     format!(
@@ -157,16 +157,16 @@ impl ListenersConfig {
         }
         let name = &self.inter_broker_name;
         if self.controller_names.contains(name) {
-            reader.refuse(
+            reader.reject(
                 "inter.broker.listener.name",
                 name,
-                "brokers do not reach each other by a listener of controller.listener.names",
+                "it must not be one of controller.listener.names",
             );
         } else if !self.advertised.iter().any(|endpoint| endpoint.listener == *name) {
-            reader.refuse(
+            reader.reject(
                 "inter.broker.listener.name",
                 name,
-                format!("it must be the name of an advertised listener ({given}); it is {name} where it is not set"),
+                format!("it must name an advertised listener ({given}); the default is security.inter.broker.protocol"),
             );
         }
     }
@@ -180,7 +180,8 @@ fn text_of(endpoints: &[Endpoint]) -> String {
     endpoints.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Name to protocol. Controller listeners need no entry while the map is left to its default.
+/// Maps listener names to protocols. If the map is not set, controller listeners default to
+/// PLAINTEXT.
 fn read_protocols(
     reader: &mut Reader<'_>,
     controller_names: &[String],
@@ -198,10 +199,10 @@ fn read_protocols(
             }
             None => {
                 let names = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
-                reader.refuse(
+                reader.reject(
                     KEY,
                     entry,
-                    format!("each entry must be NAME:PROTOCOL, with a protocol of {names}"),
+                    format!("each entry must be NAME:PROTOCOL, where PROTOCOL is one of {names}"),
                 );
             }
         }
@@ -223,15 +224,15 @@ fn read_endpoints(
     let mut names = BTreeSet::new();
     for text in reader.list(key) {
         let Some((listener, address)) = Endpoint::split(&text) else {
-            reader.refuse(key, text, "each listener must be NAME://host:port");
+            reader.reject(key, text, "each listener must be NAME://host:port");
             continue;
         };
         if !names.insert(listener.clone()) {
-            reader.refuse(key, &text, format!("there are two listeners named {listener}"));
+            reader.reject(key, &text, format!("there are two listeners named {listener}"));
         }
         let Some(&protocol) = protocols.get(&listener) else {
             let allowed = protocols.keys().cloned().collect::<Vec<_>>().join(", ");
-            reader.refuse(
+            reader.reject(
                 key,
                 &text,
                 format!("listener.security.protocol.map has no protocol for {listener}; it has {allowed}"),
@@ -240,10 +241,10 @@ fn read_endpoints(
         };
         if !matches!(protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
             let name = protocol.name();
-            reader.refuse(
+            reader.reject(
                 key,
                 &text,
-                format!("its protocol is {name}, and only PLAINTEXT and SSL are served so far"),
+                format!("its protocol is {name}, but only PLAINTEXT and SSL are supported"),
             );
         }
         endpoints.push(Endpoint { listener, protocol, host: address.host, port: address.port });
@@ -251,7 +252,7 @@ fn read_endpoints(
     endpoints
 }
 
-/// Two listeners cannot hold one port, unless one is IPv4 and the other IPv6.
+/// Two listeners may share a port only if one is IPv4 and the other IPv6.
 fn check_distinct(reader: &mut Reader<'_>, endpoints: &[Endpoint]) {
     for (index, endpoint) in endpoints.iter().enumerate() {
         let same_port = |other: &&Endpoint| other.port == endpoint.port && other.port != 0;
@@ -263,7 +264,7 @@ fn check_distinct(reader: &mut Reader<'_>, endpoints: &[Endpoint]) {
             && !other.host.is_empty();
         if !both_families {
             let port = endpoint.port;
-            reader.refuse(
+            reader.reject(
                 "listeners",
                 text_of(endpoints),
                 format!("{} and {} have the same port {port}", other.listener, endpoint.listener),
@@ -286,7 +287,7 @@ fn read_inter_broker_name(
         }
         if !protocols.contains_key(name) {
             let allowed = protocols.keys().cloned().collect::<Vec<_>>().join(", ");
-            reader.refuse(
+            reader.reject(
                 "inter.broker.listener.name",
                 name,
                 format!("listener.security.protocol.map has no protocol for it; it has {allowed}"),

@@ -1,10 +1,25 @@
-//! What a node is told: properties files, `KAFKA_` environment variables and `--set` pairs, merged and
-//! checked into one typed [`BrokerConfig`].
+//! Node configuration. Properties files, `KAFKA_` environment variables and `--set` pairs are
+//! merged and validated into a typed [`BrokerConfig`].
 //!
-//! Which keys exist, with their types, defaults and allowed values, is the catalogue's affair
-//! ([`controller::config::ConfigCatalogue`]). Here the values become types, the listeners are
-//! understood, and keys are checked against each other. A wrong value stops the start, and all wrong
-//! values are told at once; a key that is unknown or has no effect yet is one warning.
+//! [`controller::config::ConfigCatalogue`] defines the keys with their types, defaults and ranges.
+//! This module converts the values, parses listeners and checks keys against each other. Invalid
+//! values prevent startup and are reported together. An unknown or unimplemented key produces one
+//! warning.
+//!
+//! ```
+//! use broker::config::{BrokerConfig, properties};
+//!
+//! let settings = properties::parse(
+//!     "node.id=1
+//!      process.roles=broker,controller
+//!      listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093
+//!      controller.listener.names=CONTROLLER
+//!      controller.quorum.voters=1@127.0.0.1:9093",
+//! )?;
+//! let (config, warnings) = BrokerConfig::from_settings(&settings)?;
+//! assert!(config.roles.controller && warnings.is_empty());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod broker_config;
 mod checks;
@@ -12,10 +27,11 @@ mod endpoint;
 pub mod environment;
 mod groups;
 mod listeners;
+mod network;
+mod observability;
 pub mod properties;
 mod reader;
 mod report;
-mod seeing;
 mod tls;
 mod transactions;
 
@@ -25,14 +41,19 @@ pub use broker_config::{
 };
 pub use endpoint::{Endpoint, HostAndPort, SecurityProtocol, Voter};
 pub use listeners::ListenersConfig;
+pub use network::{ConnectionLimits, ListenerAddress, NetworkSettings};
+pub use observability::ObservabilityConfig;
 pub use report::{ConfigErrors, ConfigWarning};
-pub use seeing::SeeingConfig;
-pub(crate) use tls::{listener_prefix, read_again};
+#[cfg(feature = "host")]
+pub(crate) use tls::{listener_prefix, reload_tls_settings};
+
+#[doc(hidden)]
+pub use crate::compat::config::*;
 
 use std::collections::BTreeMap;
 
-/// Lays layers of settings over each other; the later wins. The order of a node is the file, then the
-/// environment, then `--set`. White space around a value does not count, as in Kafka.
+/// Merges layers of settings; later layers win. A node uses the order file, environment, `--set`.
+/// As in Kafka, values are trimmed.
 pub fn merge<'a>(
     layers: impl IntoIterator<Item = &'a BTreeMap<String, String>>,
 ) -> BTreeMap<String, String> {

@@ -7,28 +7,28 @@ use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 use std::str::Chars;
 
-/// Why a properties file could not be read.
+/// An error reading a properties file.
 #[derive(Debug, thiserror::Error)]
 pub enum PropertiesError {
     /// The file could not be read from disk.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// The file asked for.
+        /// The file's path.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// `\u` was not followed by four hexadecimal digits.
     #[error("line {line}: \\u must be followed by four hexadecimal digits, not {found:?}")]
     MalformedUnicodeEscape {
-        /// The line that the entry starts on, from 1.
+        /// The 1-based line on which the entry starts.
         line: usize,
-        /// What followed the `\u`.
+        /// The characters after `\u`.
         found: String,
     },
 }
 
-/// Reads a properties file. UTF-8, or else Latin-1 as in Java: every byte is then one character.
+/// Reads a properties file as UTF-8, falling back to Java's Latin-1 if it is not valid UTF-8.
 pub fn read_file(path: &Path) -> Result<BTreeMap<String, String>, PropertiesError> {
     let bytes = std::fs::read(path)
         .map_err(|source| PropertiesError::Unreadable { path: path.to_path_buf(), source })?;
@@ -40,7 +40,7 @@ pub fn read_file(path: &Path) -> Result<BTreeMap<String, String>, PropertiesErro
     }
 }
 
-/// Reads the text of a properties file.
+/// Parses the text of a properties file.
 pub fn parse(text: &str) -> Result<BTreeMap<String, String>, PropertiesError> {
     let mut entries = BTreeMap::new();
     for (line, logical) in logical_lines(text) {
@@ -50,7 +50,8 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, PropertiesError> {
     Ok(entries)
 }
 
-/// Joins continued lines; leaves out blank lines and comments. Numbers are of the first line, from 1.
+/// Joins continuation lines and skips blank lines and comments. Each result has its 1-based
+/// starting line number.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
@@ -86,7 +87,7 @@ fn natural_lines(text: &str) -> Vec<&str> {
     lines
 }
 
-/// An odd number of backslashes at the end: an even number is escaped backslashes.
+/// A line continues if it ends in an odd number of backslashes; pairs are escaped backslashes.
 fn ends_in_continuation(line: &str) -> bool {
     (line.len() - line.trim_end_matches('\\').len()) % 2 == 1
 }
@@ -95,7 +96,7 @@ fn is_blank(character: char) -> bool {
     matches!(character, ' ' | '\t' | '\x0c')
 }
 
-/// Key and value, both still escaped. White space around one separator belongs to neither.
+/// Splits a line into key and value, both still escaped, dropping whitespace around the separator.
 fn split_entry(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line
@@ -136,7 +137,7 @@ fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
         };
         units.extend_from_slice(plain.encode_utf16(&mut buffer));
     }
-    // Two escapes may form one character beyond the basic plane, hence the way through UTF-16.
+    // Two escapes may form a surrogate pair, hence the conversion through UTF-16.
     Ok(String::from_utf16_lossy(&units))
 }
 
@@ -202,7 +203,8 @@ mod tests {
             one("voters=1@a:1,\\\n    2@b:2,\\\r\n\t3@c:3"),
             pair("voters", "1@a:1,2@b:2,3@c:3")
         );
-        // A hash in a continued line is no comment, and a blank line ends the continuation.
+        // A hash on a continuation line does not start a comment; a blank line ends the
+        // continuation.
         assert_eq!(one("a=b\\\n#c"), pair("a", "b#c"));
         assert_eq!(one("a=b\\\n\n"), pair("a", "b"));
         assert_eq!(one("a=b\\"), pair("a", "b"));
@@ -247,11 +249,11 @@ mod tests {
 
     #[test]
     fn a_file_that_is_not_utf_8_is_read_as_latin_1() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("server.properties");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("server.properties");
         std::fs::write(&path, b"broker.rack=caf\xe9").expect("written");
         assert_eq!(read_file(&path).expect("read")["broker.rack"], "caf\u{e9}");
-        let missing = read_file(&folder.path().join("none")).expect_err("missing").to_string();
+        let missing = read_file(&dir.path().join("none")).expect_err("missing").to_string();
         assert!(missing.starts_with("cannot read ") && missing.contains("none"), "{missing}");
     }
 }

@@ -1,6 +1,6 @@
-//! Reads typed values out of merged settings, with the catalogue's defaults. Every setting is validated
-//! once, at the start; the getters then never fail, and remember which keys were read, so that a
-//! test can hold the catalogue to what it calls honoured.
+//! Typed access to merged settings, with defaults from the catalogue. All settings are validated up
+//! front, so the getters never fail. They record which keys were read, which lets a test verify the
+//! catalogue's `honoured` flags.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use controller::config::{ConfigCatalogue, ConfigDef, ConfigDefault, ConfigError,
 use super::report::ConfigWarning;
 use super::tls::{LISTENER_KEYS, listener_prefix};
 
-/// Longest duration given out. Clocks can count that far; "never" needs no more.
-const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// Durations are capped at this value, which stands for "never" without overflowing a clock.
+const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// Keys under these belong to one listener or to plug-ins; they have no entry of their own.
+/// Prefixes of per-listener and plug-in keys, which have no catalogue entries.
 const PREFIXES: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config.", "config.providers."];
 
 pub(super) struct Reader<'a> {
@@ -23,7 +23,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Validates every setting by itself.
+    /// Validates each setting individually.
     pub(super) fn new(settings: &'a BTreeMap<String, String>) -> Reader<'a> {
         let catalogue = ConfigCatalogue::broker();
         let mut errors = Vec::new();
@@ -56,27 +56,27 @@ impl<'a> Reader<'a> {
         self.value(key).and_then(|value| value.as_i64())
     }
 
-    /// A number; 0 where a required one is missing, which is an error already.
+    /// Returns 0 for a missing required key, which has already been reported.
     pub(super) fn number(&mut self, key: &'static str) -> i64 {
         self.optional_number(key).unwrap_or(0)
     }
 
-    /// A 32-bit number, which the catalogue keeps in its range.
+    /// A 32-bit integer. The catalogue has checked its range.
     pub(super) fn int(&mut self, key: &'static str) -> i32 {
         i32::try_from(self.number(key)).unwrap_or(i32::MAX)
     }
 
-    /// A count or a size in bytes; 0 for a negative one.
+    /// A count or size. Negative values become 0.
     pub(super) fn size(&mut self, key: &'static str) -> usize {
         usize::try_from(self.number(key)).unwrap_or(0)
     }
 
-    /// A size where -1 means that the system decides.
+    /// A size, or `None` for -1 (the OS default).
     pub(super) fn optional_size(&mut self, key: &'static str) -> Option<usize> {
         self.optional_number(key).and_then(|number| usize::try_from(number).ok())
     }
 
-    /// A key in milliseconds; a negative one is no time at all.
+    /// A duration in milliseconds. Negative values become zero.
     pub(super) fn millis(&mut self, key: &'static str) -> Duration {
         self.optional_millis(key).unwrap_or_default()
     }
@@ -85,10 +85,10 @@ impl<'a> Reader<'a> {
         self.optional_number(key).map(|number| duration(number, 1))
     }
 
-    /// A key in milliseconds where a negative one is for ever.
+    /// A duration in milliseconds. Negative values mean unlimited.
     pub(super) fn millis_or_forever(&mut self, key: &'static str) -> Duration {
         match self.number(key) {
-            ..0 => LONGEST,
+            ..0 => MAX_DURATION,
             number => duration(number, 1),
         }
     }
@@ -101,13 +101,13 @@ impl<'a> Reader<'a> {
         self.value(key).and_then(|value| value.as_bool()).unwrap_or(false)
     }
 
-    /// Text; `None` when it is not set or empty.
+    /// A string, or `None` if it is unset or empty.
     pub(super) fn text(&mut self, key: &'static str) -> Option<String> {
         let value = self.value(key)?;
         value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
     }
 
-    /// Text of a listener's own key, `listener.name.<name>.<key>`, else of the key itself.
+    /// The value of `listener.name.<name>.<key>`, falling back to `key`.
     pub(super) fn listener_text(&mut self, listener: &str, key: &'static str) -> Option<String> {
         let own = format!("{}{key}", listener_prefix(listener));
         let Some(text) = self.settings.get(&own) else {
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
         let def = definition(key);
         self.read.insert(def.name);
         if let Err(ConfigError::Invalid { value, reason, .. }) = def.validate(text) {
-            self.refuse(&own, value, reason);
+            self.reject(&own, value, reason);
         }
         Some(text.trim().to_owned()).filter(|text| !text.is_empty())
     }
@@ -131,15 +131,15 @@ impl<'a> Reader<'a> {
         elements.iter().filter(|element| !element.is_empty()).cloned().collect()
     }
 
-    /// Notes a value that is wrong for a reason the catalogue does not know.
-    pub(super) fn refuse(
+    /// Records an invalid value that the catalogue's own checks do not catch.
+    pub(super) fn reject(
         &mut self,
         key: &str,
         value: impl Into<String>,
         reason: impl Into<String>,
     ) {
         let (key, value, reason) = (key.to_owned(), value.into(), reason.into());
-        // One complaint about a key is enough; the first is about its own value.
+        // Keep only the first error per key, which is the one about the value itself.
         let known = |error: &ConfigError| match error {
             ConfigError::Invalid { key: other, .. } | ConfigError::Missing(other) => *other == key,
             _ => false,
@@ -149,13 +149,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Notes values that are wrong together.
+    /// Records a conflict between values.
     pub(super) fn conflict(&mut self, text: impl Into<String>) {
         self.errors.push(ConfigError::Conflict(text.into()));
     }
 
-    /// One warning for each setting that does nothing: unknown keys, and known ones that the catalogue
-    /// does not call honoured.
+    /// One warning for each key that is unknown or not honoured.
     pub(super) fn warnings(&self) -> Vec<ConfigWarning> {
         let (catalogue, topic_defaults) = (ConfigCatalogue::broker(), topic_default_keys());
         let mut warnings = Vec::new();
@@ -180,13 +179,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A listener's own value of a key that listeners obey.
+/// Whether `key` is a supported per-listener override.
 fn is_listener_key(key: &str) -> bool {
     let rest = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
     rest.is_some_and(|(_, key)| LISTENER_KEYS.contains(&key))
 }
 
-/// Broker keys that work by being the default of a topic key that is acted on.
+/// Broker keys that take effect as defaults for honoured topic keys.
 fn topic_default_keys() -> BTreeSet<&'static str> {
     let honoured = ConfigCatalogue::topic().iter().filter(|def| def.honoured);
     honoured.flat_map(|def| def.fallbacks.iter().map(|fallback| fallback.key)).collect()
@@ -201,5 +200,5 @@ fn definition(key: &'static str) -> &'static ConfigDef {
 
 fn duration(number: i64, millis_each: u64) -> Duration {
     let number = u64::try_from(number).unwrap_or(0);
-    Duration::from_millis(number.saturating_mul(millis_each)).min(LONGEST)
+    Duration::from_millis(number.saturating_mul(millis_each)).min(MAX_DURATION)
 }

@@ -1,10 +1,10 @@
-//! What is wrong or odd with a configuration, in words for the one who wrote it.
+//! Configuration errors and warnings.
 
 use std::fmt;
 
 use controller::config::ConfigError;
 
-/// Everything that is wrong; the node does not start.
+/// All errors found in a configuration. Any of them prevents startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
@@ -22,20 +22,20 @@ impl fmt::Display for ConfigErrors {
 
 impl std::error::Error for ConfigErrors {}
 
-/// Something the node starts with all the same.
+/// A configuration problem that does not prevent startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigWarning {
-    /// Kafka has the key; Highwater does nothing with it yet.
+    /// A Kafka key that Highwater does not implement.
     NoEffect {
         /// The key.
         key: String,
     },
-    /// There is no such key.
+    /// An unknown key.
     Unknown {
         /// The key.
         key: String,
     },
-    /// Values that work badly together.
+    /// A valid but inadvisable combination of values.
     Advice(String),
 }
 

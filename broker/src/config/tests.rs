@@ -1,9 +1,7 @@
-//! Tests of the whole configuration: what a node gets from its settings, and what it is told.
+//! Tests of configuration parsing, errors and warnings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-use crate::network::NetworkSettings;
 
 use super::*;
 
@@ -37,17 +35,17 @@ pub(super) fn refused(pairs: &[(&str, &str)]) -> String {
     }
 }
 
-/// Kafka 4.4.0 starts without a word.
+/// Kafka 4.4.0 ignores these keys silently.
 #[test]
-fn keys_of_a_listener_that_is_not_there_are_told_with_the_names_of_those_that_are() {
+fn keys_for_an_unknown_listener_warn_and_list_the_valid_prefixes() {
     let key = |listener: &str| format!("listener.name.{listener}.ssl.client.auth");
-    let (known, wrong, loud) = (key("plaintext"), key("nosuch"), key("PLAINTEXT"));
-    let (_, warnings) = loaded(&[(&known, "none"), (&wrong, "none"), (&loud, "none")]);
-    let told: Vec<String> = warnings.iter().map(ToString::to_string).collect();
-    assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[0].contains(&loud) && told[1].contains(&wrong), "{told:?}");
+    let (known, wrong, upper_case) = (key("plaintext"), key("nosuch"), key("PLAINTEXT"));
+    let (_, warnings) = loaded(&[(&known, "none"), (&wrong, "none"), (&upper_case, "none")]);
+    let reported: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+    assert_eq!(reported.len(), 2, "{reported:?}");
+    assert!(reported[0].contains(&upper_case) && reported[1].contains(&wrong), "{reported:?}");
     let known = "listener.name.controller. or listener.name.plaintext.";
-    assert!(told[0].ends_with(known), "{told:?}");
+    assert!(reported[0].ends_with(known), "{reported:?}");
 }
 
 #[test]
@@ -66,7 +64,7 @@ fn a_combined_node_needs_no_more_than_six_keys() {
     let addresses = config.listener_addresses();
     assert_eq!(addresses.len(), 1);
     assert_eq!((addresses[0].name.as_str(), addresses[0].port), ("PLAINTEXT", 9092));
-    assert!(!addresses[0].is_protected, "a single listener is everybody's");
+    assert!(!addresses[0].is_protected, "a single listener is shared with clients");
     assert_eq!(config.listeners.controller[0].to_string(), "CONTROLLER://127.0.0.1:9093");
     assert_eq!(config.listeners.advertised, config.listeners.broker);
     assert_eq!(config.listeners.inter_broker_name, "PLAINTEXT");
@@ -83,7 +81,7 @@ fn defaults_are_kafkas() {
     assert_eq!(config.network.max_request_bytes, 104_857_600);
     assert_eq!(config.network.max_idle, Duration::from_secs(600));
     assert_eq!(config.network.send_buffer_bytes, NetworkSettings::default().send_buffer_bytes);
-    assert_eq!(config.network.receive_buffer_bytes, None, "left to the system unless set");
+    assert_eq!(config.network.receive_buffer_bytes, None, "autotuned unless set");
     assert_eq!(config.topics.replication_factor, 1);
     assert_eq!(config.topics.offsets_replication_factor, 3);
     assert!(config.topics.auto_create);
@@ -135,13 +133,13 @@ fn listeners_of_a_compose_file_are_understood() {
 }
 
 #[test]
-fn an_empty_host_and_port_0_are_filled_in_for_others() {
+fn empty_host_and_port_0_are_resolved_before_advertising() {
     let (config, _) = loaded(&[("listeners", "PLAINTEXT://:0,CONTROLLER://:0")]);
-    let told = config
+    let reported = config
         .listeners
         .effective_advertised("node-1", |name| (name == "PLAINTEXT").then_some(4711));
     assert_eq!(
-        told.iter().map(Endpoint::to_string).collect::<Vec<_>>(),
+        reported.iter().map(Endpoint::to_string).collect::<Vec<_>>(),
         ["PLAINTEXT://node-1:4711"]
     );
 }
@@ -156,12 +154,12 @@ fn broker_id_stands_in_for_node_id() {
     assert_eq!(from_node_id.properties.get("broker.id").map(String::as_str), Some("1"));
     assert_eq!(
         refused(&[("broker.id", "7")]),
-        "node.id (1) and broker.id (7) must be the same where both are set"
+        "node.id (1) and broker.id (7) must be equal if both are set"
     );
 }
 
 #[test]
-fn a_broker_and_a_controller_of_their_own_are_checked_for_their_roles() {
+fn single_role_nodes_are_validated() {
     let broker = [
         ("process.roles", "broker"),
         ("node.id", "11"),
@@ -180,7 +178,7 @@ fn a_broker_and_a_controller_of_their_own_are_checked_for_their_roles() {
     assert_eq!(
         as_broker(("node.id", "2")),
         "Invalid value 1,2,3 for configuration controller.quorum.voters: \
-         it must not contain node.id 2, since this node has not the controller role"
+         it must not contain node.id 2, since this node is not a controller"
     );
     assert!(
         as_broker(("listeners", "PLAINTEXT://:1,CONTROLLER://:2"))
@@ -190,7 +188,7 @@ fn a_broker_and_a_controller_of_their_own_are_checked_for_their_roles() {
         as_broker(("listeners", "CONTROLLER://:2")).contains("a broker needs a listener besides")
     );
     assert!(
-        refused(&[("process.roles", "controller")]).contains("only a controller may have only")
+        refused(&[("process.roles", "controller")]).contains("controller-only node may have only")
     );
 }
 
@@ -207,10 +205,10 @@ fn a_broker_may_find_its_controllers_by_bootstrap_servers() {
     assert_eq!(servers, ["a:9093", "[::1]:9093"]);
 }
 
-/// Settings that are refused, and what the message must say.
+/// Invalid settings, and the fragments their error message must contain.
 type Refusal<'a> = (&'a [(&'a str, &'a str)], &'a [&'a str]);
 
-/// Each wrong value with what must be in the message: always the key and the value.
+/// Every message must contain the key and the value.
 #[test]
 fn wrong_values_name_the_key_the_value_and_what_is_allowed() {
     let cases: &[Refusal<'_>] = &[
@@ -260,15 +258,15 @@ fn wrong_values_name_the_key_the_value_and_what_is_allowed() {
         ),
         (
             &[("listeners", "SASL_SSL://:1,CONTROLLER://:2")],
-            &["SASL_SSL://:1", "only PLAINTEXT and SSL are served so far"],
+            &["SASL_SSL://:1", "only PLAINTEXT and SSL are supported"],
         ),
         (
             &[("listeners", "PLAINTEXT://0.0.0.0:1,CONTROLLER://:2")],
-            &["advertised.listeners", "0.0.0.0", "every interface"],
+            &["advertised.listeners", "0.0.0.0", "wildcard address"],
         ),
         (
             &[("advertised.listeners", "PLAINTEXT://0.0.0.0:1")],
-            &["advertised.listeners", "every interface"],
+            &["advertised.listeners", "wildcard address"],
         ),
         (&[("advertised.listeners", "SSL://h:1")], &["advertised.listeners", "SSL://h:1"]),
         (
@@ -331,7 +329,7 @@ fn required_keys_are_named() {
 }
 
 #[test]
-fn everything_wrong_is_told_at_once_and_each_key_once() {
+fn all_errors_are_reported_together_once_per_key() {
     let errors = BrokerConfig::from_settings(&with(&[
         ("node.id", "x"),
         ("min.insync.replicas", "0"),
@@ -377,7 +375,7 @@ fn unknown_keys_and_keys_without_effect_are_one_warning_each() {
 }
 
 #[test]
-fn a_heartbeat_slower_than_half_the_session_is_advised_against() {
+fn heartbeat_interval_above_half_the_session_timeout_warns() {
     let (_, warnings) = loaded(&[("broker.heartbeat.interval.ms", "8000")]);
     assert_eq!(warnings.len(), 1);
     assert!(
@@ -388,7 +386,7 @@ fn a_heartbeat_slower_than_half_the_session_is_advised_against() {
 }
 
 #[test]
-fn later_layers_win_and_white_space_does_not_count() {
+fn later_layers_win_and_values_are_trimmed() {
     let file = settings(&[("a", "1"), ("b", "1 "), ("c", "1")]);
     let environment = settings(&[("b", "2"), ("c", "2")]);
     let set = settings(&[("c", "3")]);

@@ -1,17 +1,18 @@
-//! The `ssl.*` keys of each listener with TLS: `listener.name.<name>.<key>` is stronger than the key
-//! itself, as in Kafka. PEM is read (KIP-651); other kinds of stores stop the start.
+//! Reads the `ssl.*` keys of each TLS listener. As in Kafka, `listener.name.<name>.<key>` overrides
+//! `<key>`. Only PEM stores are supported (KIP-651); other types prevent startup.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
+#[cfg(feature = "host")]
 use controller::config::STORE_KEYS;
 
 use super::endpoint::SecurityProtocol;
 use super::listeners::ListenersConfig;
 use super::reader::Reader;
-use crate::tls::{ClientAuth, KeyStore, TlsSettings, client_config, server_config};
+use crate::tls::{ClientAuth, KeyStore, TlsSettings};
 
-/// The keys that a listener may have for itself.
+/// The keys that can be overridden per listener.
 pub(super) const LISTENER_KEYS: &[&str] = &[
     "ssl.allow.dn.changes",
     "ssl.allow.san.changes",
@@ -32,18 +33,20 @@ pub(super) const LISTENER_KEYS: &[&str] = &[
 ];
 
 const PEM: &str = "PEM";
-/// Stores that are larger are not read.
-const MOST_BYTES: u64 = 16 * 1024 * 1024;
-const CONVERT: &str = "only PEM is read: set it to PEM, and convert other stores, JKS to PKCS12 with `keytool \
-                       -importkeystore` and PKCS12 to PEM with `openssl pkcs12`";
+/// Maximum size of a store file.
+const MAX_STORE_BYTES: u64 = 16 * 1024 * 1024;
+const CONVERT_HINT: &str = "only PEM is supported; convert JKS to PKCS12 with `keytool -importkeystore` and \
+                       PKCS12 to PEM with `openssl pkcs12`, then set the type to PEM";
 
-/// What to set where something is missing.
-const KEYS: &str = ". ssl.keystore.type=PEM with ssl.keystore.location (or ssl.keystore.key and \
-                    ssl.keystore.certificate.chain) gives its key, ssl.truststore.type=PEM with \
-                    ssl.truststore.location (or ssl.truststore.certificates) whom it trusts";
+/// Appended to errors about a missing store.
+#[cfg(feature = "host")]
+const MISSING_STORE_HINT: &str = ". For the key, set ssl.keystore.type=PEM and ssl.keystore.location (or ssl.keystore.key \
+                    and ssl.keystore.certificate.chain). For trusted CAs, set ssl.truststore.type=PEM and \
+                    ssl.truststore.location (or ssl.truststore.certificates)";
 
-/// The TLS of all listeners that this node listens on or connects to, by name; each is tried, so that the
-/// start does not fail later.
+/// Reads the settings of every TLS listener that this node accepts on or connects to. With the
+/// `host` feature the keys and certificates are also validated, so that startup does not fail
+/// halfway.
 pub(super) fn read(
     reader: &mut Reader<'_>,
     listeners: &ListenersConfig,
@@ -67,12 +70,9 @@ pub(super) fn read(
         if reader.errors.len() > errors {
             continue;
         }
-        let tried = [
-            accepts.then(|| server_config(&settings).map(|_| ())),
-            connects.then(|| client_config(&settings).map(|_| ())),
-        ];
-        if let Some(error) = tried.into_iter().flatten().find_map(Result::err) {
-            let keys = if error.is_missing() { KEYS } else { "" };
+        #[cfg(feature = "host")]
+        if let Err(error) = crate::tls::validate(&settings, accepts, connects) {
+            let keys = if error.is_missing() { MISSING_STORE_HINT } else { "" };
             reader.conflict(format!("listener {name} has the protocol SSL: {error}{keys}"));
         }
         all.insert(name.clone(), settings);
@@ -80,12 +80,13 @@ pub(super) fn read(
     all
 }
 
-/// The TLS of one listener once `dynamic` keys, `listener.name.<listener>.<key>` of this broker's configs,
-/// lie over what it was started with. Files are read anew.
+/// Rereads a listener's settings and store files, with this broker's `dynamic`
+/// `listener.name.<listener>.<key>` values overriding the static ones.
 ///
 /// # Errors
-/// All that is wrong, in one text.
-pub(crate) fn read_again(
+/// All problems found, joined into one message.
+#[cfg(feature = "host")]
+pub(crate) fn reload_tls_settings(
     properties: &BTreeMap<String, String>,
     dynamic: &BTreeMap<String, String>,
     listener: &str,
@@ -108,7 +109,7 @@ pub(crate) fn read_again(
     }
 }
 
-/// What a key of a listener's own begins with.
+/// The prefix of a listener's override keys.
 pub(crate) fn listener_prefix(listener: &str) -> String {
     format!("listener.name.{}.", listener.to_lowercase())
 }
@@ -144,7 +145,7 @@ fn read_one(reader: &mut Reader<'_>, listener: &str) -> TlsSettings {
     }
 }
 
-/// The file's name, or the key that holds the text itself.
+/// The store's file path or, for inline PEM, its configuration key.
 fn source(reader: &mut Reader<'_>, listener: &str, [file, text]: [&'static str; 2]) -> String {
     reader.listener_text(listener, file).unwrap_or_else(|| text.to_owned())
 }
@@ -155,7 +156,7 @@ fn read_key_store(reader: &mut Reader<'_>, listener: &str) -> Option<KeyStore> {
     let chain = reader.listener_text(listener, "ssl.keystore.certificate.chain");
     let password = reader.listener_text(listener, "ssl.key.password");
     let keys = ["ssl.keystore.type", "ssl.keystore.password"];
-    if !is_kind_read(reader, listener, keys, location.is_some() || key.is_some()) {
+    if !check_store_type(reader, listener, keys, location.is_some() || key.is_some()) {
         return None;
     }
     match (location, key, chain) {
@@ -167,7 +168,7 @@ fn read_key_store(reader: &mut Reader<'_>, listener: &str) -> Option<KeyStore> {
         (None, Some(key), Some(chain)) => Some(KeyStore { key, chain, password }),
         (Some(_), _, _) => {
             reader.conflict(
-                "ssl.keystore.location cannot be set beside ssl.keystore.key or ssl.keystore.certificate.chain",
+                "ssl.keystore.location cannot be combined with ssl.keystore.key or ssl.keystore.certificate.chain",
             );
             None
         }
@@ -184,13 +185,13 @@ fn read_trusted(reader: &mut Reader<'_>, listener: &str) -> Option<String> {
     let location = reader.listener_text(listener, "ssl.truststore.location");
     let text = reader.listener_text(listener, "ssl.truststore.certificates");
     let keys = ["ssl.truststore.type", "ssl.truststore.password"];
-    if !is_kind_read(reader, listener, keys, location.is_some() || text.is_some()) {
+    if !check_store_type(reader, listener, keys, location.is_some() || text.is_some()) {
         return None;
     }
     match (location, text) {
         (Some(_), Some(_)) => {
             reader.conflict(
-                "ssl.truststore.location cannot be set beside ssl.truststore.certificates",
+                "ssl.truststore.location cannot be combined with ssl.truststore.certificates",
             );
             None
         }
@@ -199,8 +200,9 @@ fn read_trusted(reader: &mut Reader<'_>, listener: &str) -> Option<String> {
     }
 }
 
-/// A store that is given must be PEM, which has no password of its own. What is in another is not looked at.
-fn is_kind_read(
+/// Checks that a configured store is PEM and has no store password. Returns false for other types,
+/// which are not read.
+fn check_store_type(
     reader: &mut Reader<'_>,
     listener: &str,
     [kind_key, password_key]: [&'static str; 2],
@@ -209,30 +211,30 @@ fn is_kind_read(
     let kind = reader.listener_text(listener, kind_key).unwrap_or_default();
     let password = reader.listener_text(listener, password_key);
     if is_given && !kind.eq_ignore_ascii_case(PEM) {
-        reader.refuse(kind_key, kind, CONVERT);
+        reader.reject(kind_key, kind, CONVERT_HINT);
         return false;
     }
     if is_given && password.is_some() {
-        let reason = "a PEM store has no password; that of an encrypted key is ssl.key.password";
-        reader.refuse(password_key, "[hidden]", reason);
+        let reason = "a PEM store has no password; use ssl.key.password for an encrypted key";
+        reader.reject(password_key, "[hidden]", reason);
     }
     true
 }
 
 fn read_file(reader: &mut Reader<'_>, key: &'static str, path: &str) -> Option<String> {
-    // Clients may name files of a running node: none that never ends, or that nobody can hold.
+    // Clients can set this path at run time, so reject devices, pipes and oversized files.
     match std::fs::metadata(path) {
-        Ok(found) if !found.is_file() || found.len() > MOST_BYTES => {
-            reader.refuse(key, path, "it is no regular file of at most 16 MiB");
+        Ok(found) if !found.is_file() || found.len() > MAX_STORE_BYTES => {
+            reader.reject(key, path, "it must be a regular file of at most 16 MiB");
             return None;
         }
-        // What cannot be looked at cannot be read either.
+        // If `metadata` failed, the read below reports the error.
         _ => {}
     }
     match std::fs::read_to_string(path) {
         Ok(text) => Some(text),
         Err(error) if error.kind() == ErrorKind::InvalidData => {
-            reader.refuse(
+            reader.reject(
                 key,
                 path,
                 "the file is not PEM text; JKS and PKCS12 stores must be converted",
@@ -240,7 +242,7 @@ fn read_file(reader: &mut Reader<'_>, key: &'static str, path: &str) -> Option<S
             None
         }
         Err(error) => {
-            reader.refuse(key, path, format!("the file cannot be read: {error}"));
+            reader.reject(key, path, format!("the file cannot be read: {error}"));
             None
         }
     }

@@ -1,14 +1,14 @@
-//! The TLS of listeners, as settings say it.
+//! Tests of the `ssl.*` configuration keys.
 
 use super::tests::{loaded, refused};
 
-/// A key, and a certificate that it signed itself.
+/// A key and a self-signed certificate.
 fn key_and_certificate() -> (String, String) {
     let made = rcgen::generate_simple_self_signed(vec!["node".to_owned()]).expect("made");
     (made.signing_key.serialize_pem(), made.cert.pem())
 }
 
-/// The beginning of a key that `openssl rsa -aes256 -traditional` makes.
+/// A stub of a key from `openssl rsa -aes256 -traditional`.
 const OLD: &str = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAA==\n\
                    -----END RSA PRIVATE KEY-----\n";
 
@@ -21,9 +21,9 @@ const SSL: Pairs<'_> = &[
 ];
 
 #[test]
-fn a_listeners_own_tls_keys_are_stronger_than_those_of_all() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("node.pem");
+fn per_listener_keys_override_global_keys() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("node.pem");
     let (key, certificate) = key_and_certificate();
     std::fs::write(&path, format!("{key}{certificate}")).expect("written");
     let path = path.to_str().expect("text");
@@ -52,17 +52,20 @@ fn a_listeners_own_tls_keys_are_stronger_than_those_of_all() {
         (tls.protocols.as_slice(), tls.checks_host_names),
         (&["TLSv1.3".to_owned()][..], false)
     );
-    assert!(tls.may_change_dn && tls.may_change_san, "flags are read for all listeners too");
-    assert_eq!(config.listeners.tls.len(), 1, "the others are plain");
-    assert!(!format!("{:?}", config.listeners).contains("PRIVATE"), "a key is never told");
+    assert!(tls.may_change_dn && tls.may_change_san, "global flags apply too");
+    assert_eq!(config.listeners.tls.len(), 1, "the others are plaintext");
+    assert!(
+        !format!("{:?}", config.listeners).contains("PRIVATE"),
+        "the private key must not be printed"
+    );
 }
 
 #[test]
-fn tls_that_cannot_work_stops_the_start_and_says_what_is_needed() {
+fn invalid_tls_settings_prevent_startup_and_name_the_remedy() {
     let (key, certificate) = key_and_certificate();
     let (other, _) = key_and_certificate();
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = folder.path().join("node.jks");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = dir.path().join("node.jks");
     std::fs::write(&store, [0xfe, 0xed, 0xfe, 0xed]).expect("written");
     let store = store.to_str().expect("text");
     let (pem, trust) = (("ssl.keystore.type", "PEM"), ("ssl.truststore.type", "PEM"));
@@ -70,9 +73,12 @@ fn tls_that_cannot_work_stops_the_start_and_says_what_is_needed() {
     let chain = ("ssl.keystore.certificate.chain", certificate.as_str());
     let cases: &[(Pairs<'_>, &[&str])] = &[
         (&[], &["OUT", "needs a private key", "ssl.keystore.location"]),
-        (&[("ssl.keystore.location", "/a.jks")], &["ssl.keystore.type", "JKS", "only PEM is read"]),
+        (
+            &[("ssl.keystore.location", "/a.jks")],
+            &["ssl.keystore.type", "JKS", "only PEM is supported"],
+        ),
         (&[pem, ("ssl.keystore.location", "/none.pem")], &["/none.pem", "cannot be read"]),
-        (&[pem, ("ssl.keystore.location", "/dev/zero")], &["/dev/zero", "no regular file"]),
+        (&[pem, ("ssl.keystore.location", "/dev/zero")], &["/dev/zero", "must be a regular file"]),
         (
             &[pem, ("ssl.keystore.location", store)],
             &["ssl.keystore.location", "not PEM text", "JKS"],
@@ -106,7 +112,7 @@ fn tls_that_cannot_work_stops_the_start_and_says_what_is_needed() {
             ],
             &["no PEM certificate in the trust store"],
         ),
-        (&[pem, key, chain, ("ssl.keystore.location", "/a.pem")], &["cannot be set beside"]),
+        (&[pem, key, chain, ("ssl.keystore.location", "/a.pem")], &["cannot be combined with"]),
         (&[pem, key, chain, ("ssl.keystore.password", "p")], &["ssl.key.password"]),
         (&[pem, key, chain, ("ssl.client.auth", "required")], &["no trusted certificates"]),
         (&[pem, key, chain, ("ssl.client.auth", "maybe")], &["ssl.client.auth", "maybe"]),
@@ -125,6 +131,6 @@ fn tls_that_cannot_work_stops_the_start_and_says_what_is_needed() {
         for word in *words {
             assert!(text.contains(word), "{pairs:?}: {text}");
         }
-        assert!(!text.contains("PRIVATE"), "a key is never told: {text}");
+        assert!(!text.contains("PRIVATE"), "the private key must not be printed: {text}");
     }
 }

@@ -7,7 +7,6 @@ use coordinator::transactions::TransactionConfig;
 use super::reader::Reader;
 use crate::core::transactions::TransactionSettings;
 
-/// Reads them all.
 pub(super) fn read(reader: &mut Reader<'_>) -> TransactionSettings {
     let least = Duration::from_millis(1);
     TransactionSettings {

@@ -1,135 +1,101 @@
-//! A histogram of buckets that grow with what they hold: four to every doubling, so a quantile is off by
-//! an eighth at most. Recording costs two relaxed additions, one for a value of 0.
+//! Latency and size distributions, backed by `hdrhistogram`.
+//!
+//! One significant digit gives 16 buckets per power of two, so a quantile is within about 3% of the
+//! true value. Storage starts at 256 bytes and grows with the largest value recorded.
 
-use std::array;
+use std::sync::{Mutex, PoisonError};
 
-use super::Counter;
+const SIGNIFICANT_DIGITS: u8 = 1;
+/// Larger values are counted in the top bucket: 19 hours in microseconds, or 64 GiB.
+const MAX_VALUE: u64 = (1 << 36) - 1;
 
-/// Buckets to every doubling, as a power of two.
-const SHIFT: u32 = 2;
-/// Values below this have a bucket each.
-const EXACT: u64 = 1 << SHIFT;
-/// Values from here on are in the last bucket: 19 hours in microseconds, 64 GiB.
-const LIMIT_BITS: u32 = 36;
-/// How many buckets there are.
-pub const BUCKETS: usize = ((LIMIT_BITS - SHIFT + 1) << SHIFT) as usize;
-
-/// Counts values by size.
-#[derive(Debug)]
-pub struct Histogram {
-    buckets: [Counter; BUCKETS],
-    sum: Counter,
-}
-
-impl Default for Histogram {
-    fn default() -> Self {
-        Self { buckets: array::from_fn(|_| Counter::default()), sum: Counter::default() }
-    }
-}
+/// A histogram that many threads can record into.
+#[derive(Debug, Default)]
+pub struct Histogram(Mutex<Snapshot>);
 
 impl Histogram {
-    /// Counts `value`.
+    /// Records one value.
     pub fn record(&self, value: u64) {
-        self.buckets[bucket_of(value)].add(1);
-        if value > 0 {
-            self.sum.add(value);
-        }
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).record(value);
     }
 
-    /// Adds what was counted so far to `snapshot`.
+    /// Adds all values recorded so far to `snapshot`.
     pub fn add_to(&self, snapshot: &mut Snapshot) {
-        for (total, bucket) in snapshot.buckets.iter_mut().zip(&self.buckets) {
-            *total += bucket.get();
-        }
-        snapshot.sum += self.sum.get();
+        snapshot.add(&self.0.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-/// A histogram at one moment, or the difference of two moments.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The contents of a histogram at one point in time, or the difference between two such points.
+#[derive(Clone, Debug)]
 pub struct Snapshot {
-    buckets: Vec<u64>,
+    values: hdrhistogram::Histogram<u64>,
+    /// Kept separately because the buckets only approximate it.
     sum: u64,
 }
 
 impl Default for Snapshot {
     fn default() -> Self {
-        Self { buckets: vec![0; BUCKETS], sum: 0 }
+        let values = hdrhistogram::Histogram::new(SIGNIFICANT_DIGITS).expect("valid precision");
+        Self { values, sum: 0 }
     }
 }
 
+impl PartialEq for Snapshot {
+    fn eq(&self, other: &Self) -> bool {
+        self.sum == other.sum && self.buckets().eq(other.buckets())
+    }
+}
+
+impl Eq for Snapshot {}
+
 impl Snapshot {
-    /// How many values there are.
-    pub fn count(&self) -> u64 {
-        self.buckets.iter().sum()
+    pub(crate) fn record(&mut self, value: u64) {
+        self.values.record(value.min(MAX_VALUE)).expect("the histogram resizes itself");
+        self.sum = self.sum.wrapping_add(value);
     }
 
-    /// All values together.
+    /// The number of values.
+    pub fn count(&self) -> u64 {
+        self.values.len()
+    }
+
+    /// The exact sum of all values.
     pub fn sum(&self) -> u64 {
         self.sum
     }
 
-    /// Adds the values of another one.
+    /// Merges `other` into this snapshot.
     pub fn add(&mut self, other: &Snapshot) {
-        for (own, other) in self.buckets.iter_mut().zip(&other.buckets) {
-            *own += other;
-        }
-        self.sum += other.sum;
+        self.values.add(&other.values).expect("the histogram resizes itself");
+        self.sum = self.sum.wrapping_add(other.sum);
     }
 
-    /// What came since `earlier`.
+    /// The values recorded after `earlier` was taken. Bucket counts saturate at zero.
     pub fn since(&self, earlier: &Snapshot) -> Snapshot {
-        let pairs = self.buckets.iter().zip(&earlier.buckets);
-        Snapshot {
-            buckets: pairs.map(|(now, then)| now.saturating_sub(*then)).collect(),
-            sum: self.sum.saturating_sub(earlier.sum),
-        }
-    }
-
-    /// The value that the part `quantile` of all values does not exceed; `None` without values.
-    pub fn quantile(&self, quantile: f64) -> Option<f64> {
-        let count = self.count();
-        if count == 0 {
-            return None;
-        }
-        // The values wanted below, at least one: the smallest value is the answer to 0.
-        let wanted = (quantile * count as f64).max(1.0);
-        let mut below = 0.0;
-        for (at, in_bucket) in self.buckets.iter().enumerate() {
-            let in_bucket = *in_bucket as f64;
-            if below + in_bucket >= wanted {
-                let (low, high) = bounds(at);
-                let part = (wanted - below) / in_bucket;
-                return Some(low as f64 + (high - low) as f64 * part);
+        let mut delta = Snapshot { sum: self.sum.saturating_sub(earlier.sum), ..Self::default() };
+        for (value, count) in self.buckets() {
+            // Beyond its range, `count_at` would return the count of the last bucket.
+            let before =
+                if value <= earlier.values.max() { earlier.values.count_at(value) } else { 0 };
+            if count > before {
+                delta.values.record_n(value, count - before).expect("the histogram resizes itself");
             }
-            below += in_bucket;
         }
-        Some(bounds(BUCKETS - 1).1 as f64)
+        delta
     }
-}
 
-fn bucket_of(value: u64) -> usize {
-    if value < EXACT {
-        return value as usize;
+    /// The value at `quantile` (0 to 1), or `None` if the snapshot is empty.
+    pub fn quantile(&self, quantile: f64) -> Option<f64> {
+        let value = self.values.median_equivalent(self.values.value_at_quantile(quantile));
+        (!self.values.is_empty()).then_some(value as f64)
     }
-    let bits = u64::BITS - value.leading_zeros();
-    if bits > LIMIT_BITS {
-        return BUCKETS - 1;
-    }
-    let doubling = bits - SHIFT - 1;
-    let within = (value >> doubling) & (EXACT - 1);
-    (((doubling + 1) << SHIFT) + within as u32) as usize
-}
 
-/// The smallest and the largest value of a bucket.
-fn bounds(bucket: usize) -> (u64, u64) {
-    if bucket < EXACT as usize {
-        return (bucket as u64, bucket as u64);
+    /// The upper bound and count of each non-empty bucket.
+    fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.values
+            .iter_recorded()
+            .map(|bucket| (bucket.value_iterated_to(), bucket.count_at_value()))
     }
-    let doubling = (bucket >> SHIFT) as u32 - 1;
-    let within = bucket as u64 & (EXACT - 1);
-    let low = (EXACT + within) << doubling;
-    (low, low + (1 << doubling) - 1)
 }
 
 #[cfg(test)]
@@ -137,37 +103,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_lies_within_the_bounds_of_its_bucket_and_the_buckets_follow_each_other() {
-        let mut next = 0;
-        for bucket in 0..BUCKETS {
-            let (low, high) = bounds(bucket);
-            assert_eq!(low, next, "bucket {bucket}");
-            assert!((high - low) * 4 <= low.max(4), "bucket {bucket} is too wide");
-            for value in [low, (low + high) / 2, high] {
-                assert_eq!(bucket_of(value), bucket, "value {value}");
-            }
-            next = high + 1;
+    fn values_of_every_magnitude_survive_merging_and_subtraction() {
+        let mut total = Snapshot::default();
+        for value in (0..48).flat_map(|bit| [(1 << bit) - 1, 1 << bit]) {
+            let mut single = Snapshot::default();
+            single.record(value);
+            let before = total.clone();
+            total.add(&single);
+            assert_eq!(total.since(&before).count(), 1, "{value}");
+            assert_eq!(total.since(&before), single, "{value}");
+            assert_eq!(before.since(&total), Snapshot::default(), "{value}");
+            let expected = value.min(MAX_VALUE) as f64;
+            let median = single.quantile(0.5).expect("one value");
+            assert!((median - expected).abs() <= expected / 32.0, "{value}: {median}");
         }
-        assert_eq!(next, 1 << LIMIT_BITS);
-        assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);
     }
 
     #[test]
-    fn quantiles_are_right_to_an_eighth() {
+    fn quantiles_are_within_three_percent() {
         let histogram = Histogram::default();
         (1..=10_000).for_each(|value| histogram.record(value));
         let mut snapshot = Snapshot::default();
         histogram.add_to(&mut snapshot);
         assert_eq!((snapshot.count(), snapshot.sum()), (10_000, 50_005_000));
         for quantile in [0.001, 0.5, 0.75, 0.95, 0.99, 0.999, 1.0] {
-            let told = snapshot.quantile(quantile).expect("values");
+            let reported = snapshot.quantile(quantile).expect("values");
             let exact = quantile * 10_000.0;
-            assert!((told - exact).abs() <= exact / 8.0, "{quantile}: {told}");
+            assert!((reported - exact).abs() <= exact / 32.0, "{quantile}: {reported}");
         }
     }
 
     #[test]
-    fn a_difference_holds_only_what_came_between_and_nothing_has_no_quantile() {
+    fn difference_contains_only_newer_values() {
         let histogram = Histogram::default();
         histogram.record(1_000_000);
         let (mut before, mut after) = (Snapshot::default(), Snapshot::default());

@@ -1,13 +1,18 @@
-//! Numbers that many threads add to while requests are served: counters and histograms of relaxed
-//! atomics, without a lock. They know no names and no clock; `metrics` reads and shows them.
+//! Thread-safe counters and histograms for the request path. They have no names and no clock;
+//! `metrics` reads and exports them.
 
+#[cfg(feature = "host")]
 mod histogram;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub use histogram::{BUCKETS, Histogram, Snapshot};
+#[cfg(feature = "host")]
+#[doc(hidden)]
+pub use crate::compat::host::counting::*;
+#[cfg(feature = "host")]
+pub use histogram::{Histogram, Snapshot};
 
-/// A number that many threads add to.
+/// A counter or gauge backed by a relaxed atomic.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -17,22 +22,22 @@ impl Counter {
         self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
-    /// Takes `amount` back; for gauges.
+    /// Decrements a gauge.
     pub fn subtract(&self, amount: u64) {
         self.0.fetch_sub(amount, Ordering::Relaxed);
     }
 
-    /// Replaces the number; for gauges.
+    /// Sets a gauge.
     pub fn set(&self, value: u64) {
         self.0.store(value, Ordering::Relaxed);
     }
 
-    /// Raises the number to `value` if it is lower.
+    /// Sets a gauge to the maximum of its current value and `value`.
     pub fn raise(&self, value: u64) {
         self.0.fetch_max(value, Ordering::Relaxed);
     }
 
-    /// The number now.
+    /// The current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,4 +1,5 @@
-//! Time and committed metadata into the core: tasks that wait, and call.
+//! Background tasks that drive the core: timers, heartbeats, the log cleaner and committed
+//! metadata.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,23 +13,23 @@ use tokio::sync::watch;
 
 use super::errors::DirsFailure;
 use super::links::WakeUp;
-use super::observing::Observing;
+use super::observability::Observability;
 use super::security::NodeSecurity;
 use crate::core::BrokerCore;
 
-/// The pause between two looks at the lifecycle while it waits for an answer.
-const SHORTEST_BEAT: Duration = Duration::from_millis(100);
+/// Minimum interval between lifecycle polls, used while a controller response is outstanding.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Looks after the log directories (C08).
-pub(super) struct DirWatch {
-    /// Where the node's controller keeps the metadata, if it has one.
+/// Detects log directory failures that the broker cannot survive (C08).
+pub(super) struct LogDirMonitor {
+    /// The metadata log directory, if this node is also a controller.
     pub(super) metadata_dir: Option<PathBuf>,
-    /// Told when the broker cannot go on.
+    /// Receives the first fatal failure.
     pub(super) failed: watch::Sender<Option<DirsFailure>>,
 }
 
-impl DirWatch {
-    fn look<D: Disk>(&self, core: &BrokerCore<D>) {
+impl LogDirMonitor {
+    fn check<D: Disk>(&self, core: &BrokerCore<D>) {
         let replicas = &core.replicas;
         let failed = self.metadata_dir.as_ref().filter(|dir| replicas.has_dir_failed(dir));
         let failure = if replicas.have_all_dirs_failed() {
@@ -40,24 +41,25 @@ impl DirWatch {
         } else {
             return;
         };
-        self.failed
-            .send_if_modified(|told| told.is_none().then(|| *told = Some(failure)).is_some());
+        self.failed.send_if_modified(|reported| {
+            reported.is_none().then(|| *reported = Some(failure)).is_some()
+        });
     }
 }
 
-/// Ticks the core whenever it wants to be, until `stopped` says so.
+/// Ticks the core at each deadline it requests, until `stopped` is set.
 pub(super) async fn tick<D: Disk>(
     core: Arc<BrokerCore<D>>,
     wake_up: Arc<WakeUp>,
     mut stopped: watch::Receiver<bool>,
-    dirs: DirWatch,
+    dirs: LogDirMonitor,
 ) {
     while !*stopped.borrow() {
         wake_up.begin();
         let next = wake_up.end(core.on_tick());
-        dirs.look(&core);
+        dirs.check(&core);
         let now = core.host.clock.now().monotonic;
-        // Rounded up, so that a timer of whole milliseconds does not fire before the deadline.
+        // Padded so that a millisecond-resolution timer does not fire before the deadline.
         let pause = next.since(now) + Duration::from_micros(500);
         if next <= now {
             tokio::task::yield_now().await;
@@ -71,20 +73,20 @@ pub(super) async fn tick<D: Disk>(
     }
 }
 
-/// Sends the heartbeats that are due while a tick is long at work, until `stopped` says so: a group of
-/// thousands or a slow disk does not mean that this broker is dead.
+/// Sends heartbeats until `stopped` is set. This is a separate task so that a long tick, caused by
+/// a huge group or a slow disk, does not get the broker fenced.
 pub(crate) async fn beat<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch::Receiver<bool>) {
     while !*stopped.borrow() {
         let now = core.host.clock.now();
         let next = core.lifecycle.on_tick(now).unwrap_or(now.monotonic);
         tokio::select! {
-            () = tokio::time::sleep(next.since(now.monotonic).max(SHORTEST_BEAT)) => {}
+            () = tokio::time::sleep(next.since(now.monotonic).max(MIN_POLL_INTERVAL)) => {}
             _ = stopped.changed() => {}
         }
     }
 }
 
-/// Lets the log cleaner work, on threads that may wait for the disk, until `stopped` says so.
+/// Runs the log cleaner on blocking threads until `stopped` is set.
 pub(super) async fn clean<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch::Receiver<bool>) {
     while !*stopped.borrow() {
         let cleaning = core.clone();
@@ -93,10 +95,12 @@ pub(super) async fn clean<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch:
             Ok(next) => next,
             Err(error) if error.is_panic() => {
                 core.replicas.counts().cleaner.dead.set(1);
-                tracing::error!("the log cleaner has failed and does no more until the next start");
+                tracing::error!(
+                    "the log cleaner panicked; compaction is disabled until the broker restarts"
+                );
                 return;
             }
-            // The runtime ends, and all of the node with it.
+            // The runtime is shutting down.
             Err(_) => return,
         };
         let pause = next.since(core.host.clock.now().monotonic);
@@ -107,14 +111,14 @@ pub(super) async fn clean<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch:
     }
 }
 
-/// Who looks at committed metadata beside the core.
+/// Host components that also react to metadata changes.
 pub(super) struct Observers {
     pub(super) security: Arc<NodeSecurity>,
-    pub(super) observing: Arc<Observing>,
+    pub(super) observability: Arc<Observability>,
 }
 
-/// Applies committed metadata in order. Batches that are there together are applied together, so that
-/// a broker that catches up changes each role once.
+/// Applies committed metadata in order. All available batches are merged into one delta, so that a
+/// broker that is catching up changes each replica's role only once.
 pub(super) async fn apply_metadata<D: Disk>(
     core: Arc<BrokerCore<D>>,
     client: ControllerClient,
@@ -137,7 +141,7 @@ pub(super) async fn apply_metadata<D: Disk>(
                 }
                 MetadataUpdate::Batch { offset, epoch, records } => {
                     if let Err(error) = image.apply_batch(offset, epoch, &records, &mut delta) {
-                        tracing::error!(%error, %offset, "committed metadata cannot be applied");
+                        tracing::error!(%error, %offset, "cannot apply committed metadata");
                         return;
                     }
                 }
@@ -151,7 +155,7 @@ pub(super) async fn apply_metadata<D: Disk>(
         let caught_up = committed.is_some_and(|committed| image.offset() >= committed);
         observers.security.on_metadata(&image, &delta);
         core.on_metadata(image.clone(), &delta, caught_up);
-        observers.observing.on_metadata(&image, core.replicas.static_configs());
+        observers.observability.on_metadata(&image, core.replicas.static_configs());
         let _ = applied.send(image.offset());
     }
 }

@@ -1,4 +1,4 @@
-//! Why a node does not start, and why one that ran can go on no longer.
+//! Startup errors and fatal runtime failures of a node.
 
 use std::path::PathBuf;
 
@@ -8,26 +8,26 @@ use crate::core::replicas::StartupError;
 use crate::network::ListenError;
 use crate::tls::TlsError;
 
-/// Why a node did not start.
+/// An error that prevents a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A port is taken, or an address is none.
+    /// A broker listener could not be bound.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The controller's port is taken, or its address is none.
+    /// The controller listener could not be bound.
     #[error("cannot listen on {address} for the controller")]
     ControllerListen {
-        /// Where.
+        /// The configured address.
         address: String,
-        /// The operating system's answer.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The metrics' port is taken, or its address is none.
+    /// The metrics listener could not be bound.
     #[error("highwater.metrics.listener: cannot listen on {address}: {source}")]
     MetricsListen {
-        /// Where.
+        /// The configured address.
         address: String,
-        /// The operating system's answer.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The request log or the trace cannot be opened.
@@ -37,16 +37,16 @@ pub enum StartError {
         key: &'static str,
         /// The file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The controller could not start.
     #[error(transparent)]
     Controller(#[from] HostError),
-    /// A key that the controller obeys has a value that is none.
+    /// A controller configuration value is invalid.
     #[error("{0}")]
     Properties(String),
-    /// The addresses of the controllers are of no use.
+    /// The controller addresses are invalid.
     #[error("controller.quorum.voters: {0}")]
     Voters(String),
     /// The log directories cannot be used.
@@ -55,35 +55,37 @@ pub enum StartError {
     /// A log directory's `meta.properties` cannot be read.
     #[error(transparent)]
     Meta(#[from] storage::LogError),
-    /// The keys and certificates of a listener are of no use.
+    /// A listener's keys or certificates are unusable.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The listeners cannot be told to the cluster.
+    /// The listeners cannot be advertised.
     #[error("advertised.listeners: {0}")]
     Advertised(String),
 }
 
-/// Why a node that ran can go on no longer.
+/// A fatal failure of a running node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeFailure {
     /// The controller failed.
     #[error(transparent)]
     Controller(#[from] HostError),
-    /// The broker cannot go on without a log directory.
+    /// A log directory failure was fatal to the broker.
     #[error(transparent)]
     Dirs(#[from] DirsFailure),
 }
 
-/// Why a broker cannot go on after its log directories failed (C08).
+/// A log directory failure that the broker cannot survive (C08).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirsFailure {
-    /// All of them failed.
-    #[error("no log directory works any more")]
+    /// All log directories are offline.
+    #[error("all log directories have failed")]
     All,
-    /// The one that failed holds the metadata of the node's controller too.
-    #[error("log directory {} failed, which holds the cluster's metadata", .0.display())]
+    /// The failed directory also holds the local controller's metadata log.
+    #[error("log directory {} failed and holds the cluster metadata log", .0.display())]
     Metadata(PathBuf),
-    /// No controller could be told for `log.dir.failure.timeout.ms`.
-    #[error("a log directory failed and no controller could be told of it in time")]
+    /// The failure could not be reported to the controller within `log.dir.failure.timeout.ms`.
+    #[error(
+        "could not report a log directory failure to the controller within log.dir.failure.timeout.ms"
+    )]
     Untold,
 }

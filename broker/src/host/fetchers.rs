@@ -1,7 +1,9 @@
-//! The fetch loops of this broker. The core's orders are carried out one after the other on a task of
-//! their own, removals before additions (T10): the core may give them from inside a fetcher's append,
-//! which must not wait for itself. An append that slips in meanwhile is refused by the replica, whose
-//! role has changed already.
+//! Runs the broker's replica fetchers.
+//!
+//! Assignment changes are queued and applied in order on a separate task, removals before additions
+//! (T10). The core may issue a change from inside a fetcher's append, where applying it directly
+//! would deadlock. An append that races with a queued change is rejected by the replica, whose role
+//! has already changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,23 +22,23 @@ use crate::core::host::{FetcherLink, FollowedPartition};
 use crate::core::replicas::ReplicaManager;
 use crate::metrics::FetcherReport;
 
-/// An order of the core.
+/// Partitions to stop and start fetching.
 pub(super) struct Change {
     stop: Vec<TopicIdPartition>,
     start: Vec<FollowedPartition>,
 }
 
-/// Takes the core's orders to the task that carries them out.
+/// Queues the core's assignment changes for [`run`].
 pub(super) struct RealFetcherLink(pub(super) mpsc::UnboundedSender<Change>);
 
 impl FetcherLink for RealFetcherLink {
     fn change(&self, stop: Vec<TopicIdPartition>, start: Vec<FollowedPartition>) {
-        // Refused only when the node stops: then nobody fetches anyway.
+        // Fails only during shutdown, when nothing is fetched anyway.
         let _ = self.0.send(Change { stop, start });
     }
 }
 
-/// What the loops need of the broker around them.
+/// Supplies fetchers with leader addresses, the broker epoch and the time.
 pub(super) struct Environment<D: Disk> {
     core: Arc<BrokerCore<D>>,
     listener: String,
@@ -75,17 +77,17 @@ struct Running<D: Disk> {
     task: JoinHandle<()>,
 }
 
-/// The fetch loops that run.
-pub(super) struct FetcherBoard<D: Disk>(Mutex<BTreeMap<FetcherKey, Running<D>>>);
+/// The running fetchers.
+pub(super) struct FetcherRegistry<D: Disk>(Mutex<BTreeMap<FetcherKey, Running<D>>>);
 
-impl<D: Disk> Default for FetcherBoard<D> {
+impl<D: Disk> Default for FetcherRegistry<D> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<D: Disk> FetcherBoard<D> {
-    /// What each of them is at.
+impl<D: Disk> FetcherRegistry<D> {
+    /// Takes a snapshot of each fetcher for metrics.
     pub(super) fn reports(&self) -> Vec<FetcherReport> {
         let running = self.0.lock();
         running.iter().map(|(key, running)| report(*key, running)).collect()
@@ -111,12 +113,12 @@ fn report<D: Disk>(key: FetcherKey, running: &Running<D>) -> FetcherReport {
     }
 }
 
-/// Carries out the core's orders until the sending side is gone.
+/// Applies assignment changes until the channel closes.
 pub(super) async fn run<D: Disk>(
     core: Arc<BrokerCore<D>>,
     settings: FetcherSettings,
     mut changes: mpsc::UnboundedReceiver<Change>,
-    board: Arc<FetcherBoard<D>>,
+    registry: Arc<FetcherRegistry<D>>,
 ) {
     let environment = Arc::new(Environment {
         core: core.clone(),
@@ -125,21 +127,21 @@ pub(super) async fn run<D: Disk>(
     let mut manager = FetcherManager::new(settings.fetchers_per_leader);
     while let Some(change) = changes.recv().await {
         let plan = manager.unfollow(&change.stop);
-        carry_out(&core, &environment, &settings, &mut board.0.lock(), plan);
+        apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan);
         let follows = change.start.into_iter().map(|followed| Follow {
             partition: followed.partition,
             leader: followed.leader,
             leader_epoch: followed.leader_epoch,
         });
         let plan = manager.follow(follows);
-        carry_out(&core, &environment, &settings, &mut board.0.lock(), plan);
+        apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan);
     }
-    for (_, ended) in std::mem::take(&mut *board.0.lock()) {
+    for (_, ended) in std::mem::take(&mut *registry.0.lock()) {
         let _ = ended.stop.send(true);
     }
 }
 
-fn carry_out<D: Disk>(
+fn apply_plan<D: Disk>(
     core: &Arc<BrokerCore<D>>,
     environment: &Arc<Environment<D>>,
     settings: &FetcherSettings,

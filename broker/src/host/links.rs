@@ -1,4 +1,4 @@
-//! The core's ways out of itself, for the real host.
+//! Real implementations of the core's clock, controller link and wake-up timer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use crate::core::host::{AskingClient, CallError, Clock, ControllerLink, ControllerReply};
 
-/// The machine's clocks.
+/// The system clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RealClock(pub(super) MonotonicClock);
 
@@ -21,7 +21,7 @@ impl Clock for RealClock {
     }
 }
 
-/// Calls the active controller over gRPC, each call on a task of its own.
+/// Calls the active controller over gRPC, one task per call.
 pub(super) struct RealControllerLink {
     client: ControllerClient,
     runtime: tokio::runtime::Handle,
@@ -48,8 +48,8 @@ impl ControllerLink for RealControllerLink {
             if let Some(AskingClient { user, client_id }) = client {
                 context = CallContext { principal: format!("User:{user}"), client_id, ..context };
             }
-            let answer = controller.call_as(&context, version, &request, timeout).await;
-            reply(answer.map_err(|error| match error {
+            let response = controller.call_as(&context, version, &request, timeout).await;
+            reply(response.map_err(|error| match error {
                 ClientError::TimedOut { .. } => CallError::TimedOut,
                 other => CallError::Failed(other.to_string()),
             }));
@@ -57,10 +57,10 @@ impl ControllerLink for RealControllerLink {
     }
 }
 
-/// When the core wants to be called next; moved forward from any thread.
+/// The deadline of the core's next tick. Any thread can make it earlier.
 ///
-/// A wish that is not earlier than the call that is planned already wakes nobody: every request that is
-/// parked brings a deadline, and nearly none of them is the earliest.
+/// Only a deadline before the scheduled one wakes the tick task. Every delayed request registers a
+/// deadline, and almost none of them is the earliest.
 #[derive(Debug)]
 pub(super) struct WakeUp {
     plan: parking_lot::Mutex<Plan>,
@@ -69,10 +69,10 @@ pub(super) struct WakeUp {
 
 #[derive(Debug, Default)]
 struct Plan {
-    /// The next call, as planned, or the earliest wish since the call under way began.
+    /// The next scheduled tick or, during a tick, the earliest deadline requested since it began.
     earliest: Option<Instant>,
-    /// A call is under way; whoever makes it looks at the wishes when it ends.
-    calling: bool,
+    /// Whether a tick is running. It picks up new deadlines when it ends.
+    is_ticking: bool,
 }
 
 impl WakeUp {
@@ -80,7 +80,7 @@ impl WakeUp {
         Arc::new(Self { plan: parking_lot::Mutex::default(), notify: Notify::new() })
     }
 
-    /// The core wants to be called by `at`, perhaps earlier than it said before.
+    /// Requests a tick no later than `at`.
     pub(super) fn by(&self, at: Instant) {
         let wake = {
             let mut plan = self.plan.lock();
@@ -88,30 +88,30 @@ impl WakeUp {
             if earlier {
                 plan.earliest = Some(at);
             }
-            earlier && !plan.calling
+            earlier && !plan.is_ticking
         };
         if wake {
             self.notify.notify_one();
         }
     }
 
-    /// Begins a call: what was asked for until now is being done.
+    /// Starts a tick, which satisfies all earlier requests.
     pub(super) fn begin(&self) {
         let mut plan = self.plan.lock();
         plan.earliest = None;
-        plan.calling = true;
+        plan.is_ticking = true;
     }
 
-    /// Ends a call that wants the next one at `next`; gives when it is really due.
+    /// Ends a tick. Returns the earlier of `next` and any deadline requested during the tick.
     pub(super) fn end(&self, next: Instant) -> Instant {
         let mut plan = self.plan.lock();
-        plan.calling = false;
-        let due = plan.earliest.map_or(next, |wish| wish.min(next));
+        plan.is_ticking = false;
+        let due = plan.earliest.map_or(next, |requested| requested.min(next));
         plan.earliest = Some(due);
         due
     }
 
-    /// Waits until the next call is moved forward.
+    /// Waits until an earlier tick is requested.
     pub(super) async fn changed(&self) {
         self.notify.notified().await;
     }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_wish_before_the_planned_call_wakes() {
+    fn only_an_earlier_deadline_wakes_the_task() {
         let wake_up = WakeUp::new();
         wake_up.begin();
         assert_eq!(wake_up.end(at(100)), at(100));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_during_a_call_is_kept_and_wakes_nobody() {
+    fn deadline_requested_during_a_tick_is_kept_without_waking() {
         let wake_up = WakeUp::new();
         wake_up.begin();
         wake_up.by(at(50));

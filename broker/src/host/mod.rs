@@ -1,28 +1,31 @@
-//! The real host of a node: tokio, TCP, files, gRPC. It waits and carries out; the core decides.
+//! The real host of a node: tokio, TCP, files and gRPC. It performs I/O and waits; all decisions
+//! are made by the core. Start with [`Node`].
 //!
-//! | file | what it does |
+//! | file | responsibility |
 //! |---|---|
-//! | `node.rs` | starts the parts of a node in their order, and stops them in the reverse one |
-//! | `errors.rs` | why a node does not start or cannot go on |
-//! | `links.rs` | the core's ways out: controller, clock, trace |
-//! | `security.rs` | the node's TLS |
-//! | `service.rs` | requests from the network into the core |
-//! | `fetchers.rs` | the fetch loops, as the core orders them |
-//! | `peers.rs` | requests to other brokers |
-//! | `quorum.rs` | the node's controller, and the way to the others |
-//! | `drive.rs` | time and committed metadata into the core |
-//! | `observing.rs` | metrics and the request log of a node |
+//! | `node.rs`, `options.rs`, `errors.rs` | the public API; startup and shutdown order |
+//! | `broker.rs`, `quorum.rs` | the broker role and the controller role |
+//! | `log_dirs.rs` | directory locking and formatting; the cluster ID |
+//! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
+//! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
+//! | `security.rs` | TLS configuration and certificate reloading |
+//! | `observability.rs` | metrics, the request log and the trace file |
 
+mod broker;
 pub(crate) mod drive;
 mod errors;
 mod fetchers;
 mod links;
+mod log_dirs;
 mod node;
-mod observing;
+mod observability;
+mod options;
 mod peers;
 mod quorum;
 mod security;
 mod service;
 
 pub use errors::{DirsFailure, NodeFailure, StartError};
-pub use node::{Node, NodeOptions, cluster_id_of};
+pub use log_dirs::cluster_id_of;
+pub use node::Node;
+pub use options::NodeOptions;

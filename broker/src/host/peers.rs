@@ -1,6 +1,7 @@
-//! The way to other brokers, for the real host: requests over connections to their inter-broker listener,
-//! each call on a task of its own. A connection carries one request at a time; those at rest are kept, and
-//! one that broke while it was at rest is replaced once: what is sent this way may come twice.
+//! Sends requests to other brokers' inter-broker listeners, one task per call.
+//!
+//! A connection carries one request at a time, and idle connections are pooled. If a pooled
+//! connection fails, the request is retried once on a new one, so it may be delivered twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +14,9 @@ use protocol::{NodeId, RequestBody, ResponseBody};
 
 use crate::core::host::{CallError, ControllerReply, PeerLink};
 
-/// How many connections to one broker are kept at rest.
-const MOST_AT_REST: usize = 8;
-/// No answer of a broker is larger.
+/// Maximum pooled connections per broker.
+const MAX_IDLE_CONNECTIONS: usize = 8;
+/// Maximum response size.
 const MAX_FRAME_BYTES: usize = 64 << 20;
 
 /// Finds a broker's inter-broker address.
@@ -27,7 +28,7 @@ pub(super) struct RealPeers {
     client_id: String,
     tls: Option<Arc<dyn Dial>>,
     endpoints: OnceLock<Endpoints>,
-    at_rest: Mutex<BTreeMap<NodeId, Vec<Box<dyn Wire>>>>,
+    idle: Mutex<BTreeMap<NodeId, Vec<Box<dyn Wire>>>>,
 }
 
 impl RealPeers {
@@ -37,11 +38,11 @@ impl RealPeers {
             client_id: format!("broker-{node}-transactions"),
             tls,
             endpoints: OnceLock::new(),
-            at_rest: Mutex::default(),
+            idle: Mutex::default(),
         })
     }
 
-    /// Says where addresses are found; before that no call succeeds.
+    /// Installs the address lookup. Calls fail until it is set.
     pub(super) fn set_endpoints(&self, endpoints: Endpoints) {
         let _ = self.endpoints.set(endpoints);
     }
@@ -52,11 +53,11 @@ impl RealPeers {
         version: i16,
         request: &RequestBody,
     ) -> Result<ResponseBody, RoundTripError> {
-        let kept = self.at_rest.lock().get_mut(&peer).and_then(Vec::pop);
-        if let Some(stream) = kept
-            && let Ok(answer) = self.ask(peer, stream, version, request).await
+        let pooled = self.idle.lock().get_mut(&peer).and_then(Vec::pop);
+        if let Some(stream) = pooled
+            && let Ok(response) = self.ask(peer, stream, version, request).await
         {
-            return Ok(answer);
+            return Ok(response);
         }
         let endpoint = self.endpoints.get().and_then(|find| find(peer));
         let (host, port) = endpoint.ok_or(RoundTripError::NoEndpoint)?;
@@ -76,17 +77,17 @@ impl RealPeers {
             correlation_id: 1,
             max_frame_bytes: MAX_FRAME_BYTES,
         };
-        let answer = ask(&mut *stream, version, request, caller).await?;
-        let mut at_rest = self.at_rest.lock();
-        let kept = at_rest.entry(peer).or_default();
-        if kept.len() < MOST_AT_REST {
-            kept.push(stream);
+        let response = ask(&mut *stream, version, request, caller).await?;
+        let mut idle = self.idle.lock();
+        let pooled = idle.entry(peer).or_default();
+        if pooled.len() < MAX_IDLE_CONNECTIONS {
+            pooled.push(stream);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// The link that the core is given.
+/// The core's handle to the connection pool.
 pub(super) struct RealPeerLink(pub(super) Arc<RealPeers>);
 
 impl PeerLink for RealPeerLink {
@@ -100,9 +101,9 @@ impl PeerLink for RealPeerLink {
     ) {
         let peers = self.0.clone();
         self.0.runtime.spawn(async move {
-            let answer = tokio::time::timeout(timeout, peers.round_trip(peer, version, &request));
-            reply(match answer.await {
-                Ok(Ok(answer)) => Ok(answer),
+            let response = tokio::time::timeout(timeout, peers.round_trip(peer, version, &request));
+            reply(match response.await {
+                Ok(Ok(response)) => Ok(response),
                 Ok(Err(error)) => Err(CallError::Failed(error.to_string())),
                 Err(_) => Err(CallError::TimedOut),
             });

@@ -1,8 +1,8 @@
-//! This node's place in the metadata quorum: its controller, and the way to the others.
+//! Starts the local controller and configures the broker's client for the metadata quorum.
 //!
-//! `controller.quorum.bootstrap.servers` on a controller says that voters may come and go at run time
-//! (KIP-853); `controller.quorum.voters` names the first ones then, and nobody on a node that will be
-//! added. Without it the voters are fixed.
+//! Setting `controller.quorum.bootstrap.servers` on a controller makes the quorum dynamic
+//! (KIP-853). `controller.quorum.voters` then lists the initial voters, and is empty on a
+//! controller that joins later. Otherwise the voter set is static.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use rand::RngCore;
 use storage::METADATA_FOLDER;
 
 use super::errors::StartError;
-use super::node::NodeOptions;
+use super::options::NodeOptions;
 use super::security::NodeSecurity;
 use crate::config::{BrokerConfig, HostAndPort};
 
-/// What a controller is started from.
+/// The inputs for starting a controller.
 pub(super) struct ControllerStart<'a> {
     pub(super) config: &'a BrokerConfig,
-    /// Of the directory with the quorum's log.
+    /// The ID of the metadata log directory.
     pub(super) directory_id: Uuid,
     pub(super) clock: MonotonicClock,
 }
@@ -107,8 +107,8 @@ fn peers(config: &BrokerConfig) -> BTreeMap<NodeId, String> {
     others.map(|voter| (voter.id, host_and_port(&voter.address))).collect()
 }
 
-/// Where the others reach this controller: as the voters name it, as `advertised.listeners` does, or where
-/// it listens.
+/// This controller's address for its peers, from `controller.quorum.voters`, `advertised.listeners`
+/// or `listeners`, in that order of preference.
 fn own_address(config: &BrokerConfig) -> String {
     if let Some(voter) = config.quorum.voters.iter().find(|voter| voter.id == config.node_id) {
         return host_and_port(&voter.address);
@@ -133,7 +133,8 @@ fn host_and_port(address: &HostAndPort) -> String {
     }
 }
 
-/// The controllers that a broker begins with; the metadata names the voters of later.
+/// Configures the controller client with the initial addresses. Later voters come from the
+/// metadata.
 pub(super) fn client_config(
     config: &BrokerConfig,
     cluster_id: &str,

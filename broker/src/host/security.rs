@@ -1,10 +1,11 @@
-//! The TLS of a node: what its listeners accept with, and how it reaches other nodes. Files of keys and
-//! certificates are read again when this broker's own configs change (KIP-226), also to what they were, as
-//! in Kafka. New connections have the new certificates; those that are open stay.
+//! A node's TLS configuration, for its listeners and for connections to other nodes.
 //!
-//! What cannot be used changes nothing. A request that would lead there is refused; what is found later, as
-//! when a file changed in between, is told at WARN. Kafka answers such a request without an error when the
-//! value stays the same and only the file is bad; here it is refused, for nobody else would notice.
+//! As in Kafka, key and trust stores are reloaded whenever this broker's dynamic configuration is
+//! altered, even to the same value (KIP-226). Only new connections are affected.
+//!
+//! An unusable store never replaces the active one. The request is rejected or, if the file changed
+//! after validation, a warning is logged. When the value is unchanged and only the file is bad,
+//! Kafka reports success; Highwater rejects the request so that the problem is noticed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,40 +22,42 @@ use protocol::NodeId;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::sync::watch;
 
-use crate::config::{BrokerConfig, Endpoint, SecurityProtocol, listener_prefix, read_again};
+use crate::config::{
+    BrokerConfig, Endpoint, SecurityProtocol, listener_prefix, reload_tls_settings,
+};
 use crate::core::host::Certificates;
 use crate::network::{BoundListeners, KernelTls};
 use crate::tls::{
     TlsError, TlsSettings, check_names_kept, client_config, date_warnings, server_config,
 };
 
-/// The TLS of a node's listeners; empty where everything is plain.
+/// The TLS state of a node. Empty if all listeners are plaintext.
 #[derive(Debug)]
 pub(super) struct NodeSecurity {
     node: NodeId,
-    /// What the node was started with.
+    /// The static configuration.
     properties: BTreeMap<String, String>,
-    /// By name; those that it listens on or connects to.
+    /// The TLS listeners that this node accepts on or connects to, by name.
     listeners: BTreeMap<String, ListenerTls>,
     /// The broker's listeners with TLS.
     broker_listeners: Vec<String>,
-    /// What the kernel does of their TLS.
+    /// Kernel TLS capabilities for the broker's listeners.
     kernel: Option<Arc<KernelTls>>,
-    /// To other brokers.
+    /// The connector for inter-broker connections.
     to_brokers: Option<Connector>,
-    /// Of the controller's listener, and to the controllers.
+    /// TLS for the controller listener and for connections to controllers.
     pub(super) control: ControlSecurity,
 }
 
-/// The TLS of one listener, and where what changes of it is put.
+/// A listener's active settings, and the channels that publish reloaded configurations.
 #[derive(Debug)]
 struct ListenerTls {
-    in_force: Mutex<TlsSettings>,
+    active: Mutex<TlsSettings>,
     server: Option<watch::Sender<Arc<ServerConfig>>>,
     client: Option<watch::Sender<Arc<ClientConfig>>>,
 }
 
-/// What a listener would have, made ready.
+/// A validated configuration that is not yet active.
 struct Prepared {
     settings: TlsSettings,
     server: Option<Arc<ServerConfig>>,
@@ -89,7 +92,7 @@ impl NodeSecurity {
             let connects = [to_brokers, to_controllers].contains(&Some(name));
             let tls = ListenerTls::of(settings, accepts, connects)?;
             security.listeners.insert(name.clone(), tls);
-            tell_dates(name, settings);
+            warn_about_expiry(name, settings);
         }
         security.to_brokers = to_brokers.and_then(|name| security.connector(name));
         security.control.client = to_controllers.and_then(|name| security.connector(name));
@@ -98,7 +101,7 @@ impl NodeSecurity {
         Ok(security)
     }
 
-    /// Asks the kernel where there is a listener that it could work for, and tells who does what.
+    /// Probes for kernel TLS if any broker listener uses TLS, and logs the result.
     fn kernel_tls(&self, is_allowed: bool) -> Option<Arc<KernelTls>> {
         let listeners = self.broker_listeners.join(",");
         if listeners.is_empty() {
@@ -107,17 +110,11 @@ impl NodeSecurity {
         let off = || "highwater.kernel.tls.enable is false".to_owned();
         match is_allowed.then(KernelTls::probe).unwrap_or_else(|| Err(off())) {
             Ok(kernel) => {
-                tracing::info!(
-                    listeners,
-                    "TLS is done by the kernel where a client agrees on {kernel}"
-                );
+                tracing::info!(listeners, "using kernel TLS for {kernel}");
                 Some(Arc::new(kernel))
             }
             Err(reason) => {
-                tracing::info!(
-                    listeners,
-                    "TLS is done by this process, not by the kernel: {reason}"
-                );
+                tracing::info!(listeners, "using userspace TLS: {reason}");
                 None
             }
         }
@@ -133,12 +130,12 @@ impl NodeSecurity {
         Some(Connector::new(client.subscribe()))
     }
 
-    /// How fetchers connect to the leaders, where that is under TLS.
-    pub(super) fn to_leaders(&self) -> Option<Arc<dyn Dial>> {
-        self.to_brokers.clone().map(|connector| Arc::new(ToLeaders(connector)) as Arc<dyn Dial>)
+    /// The dialer for inter-broker connections, if they use TLS.
+    pub(super) fn inter_broker_dialer(&self) -> Option<Arc<dyn Dial>> {
+        self.to_brokers.clone().map(|connector| Arc::new(TlsDialer(connector)) as Arc<dyn Dial>)
     }
 
-    /// Puts the listeners under TLS that have it.
+    /// Enables TLS on the listeners configured for it.
     pub(super) fn encrypt(&self, bound: &mut BoundListeners) {
         for name in &self.broker_listeners {
             if let Some(acceptor) = self.acceptor(name) {
@@ -147,7 +144,7 @@ impl NodeSecurity {
         }
     }
 
-    /// Reads files again when this broker's own configs changed, or were set to what they are.
+    /// Reloads the stores if this broker's dynamic configuration was altered.
     pub(super) fn on_metadata(&self, image: &ClusterImage, delta: &ImageDelta) {
         let own = ConfigResource::broker(self.node);
         if self.listeners.is_empty() || !delta.changed_configs.contains(&own) {
@@ -158,24 +155,27 @@ impl NodeSecurity {
             match tls.prepare(&self.properties, &configs, listener) {
                 Ok(None) => {}
                 Ok(Some(prepared)) => {
-                    tell_dates(listener, &prepared.settings);
-                    tls.put_in_force(prepared);
-                    tracing::info!(listener, "new connections have the certificates read again");
+                    warn_about_expiry(listener, &prepared.settings);
+                    tls.activate(prepared);
+                    tracing::info!(
+                        listener,
+                        "reloaded TLS keys and certificates for new connections"
+                    );
                 }
                 Err(error) => tracing::warn!(
                     listener,
-                    "keys and certificates stay as they were, the new ones cannot be used: {error}"
+                    "cannot reload TLS keys and certificates; keeping the current ones: {error}"
                 ),
             }
         }
     }
 }
 
-/// Connections to other brokers, as fetchers ask for them.
+/// Adapts a TLS connector to the fetcher's [`Dial`] trait.
 #[derive(Debug)]
-struct ToLeaders(Connector);
+struct TlsDialer(Connector);
 
-impl Dial for ToLeaders {
+impl Dial for TlsDialer {
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> Dialing<'a> {
         Box::pin(async move { Ok(Box::new(self.0.connect(host, port).await?) as Box<dyn Wire>) })
     }
@@ -202,44 +202,45 @@ impl ListenerTls {
         let server = accepts.then(|| server_config(settings)).transpose()?;
         let client = connects.then(|| client_config(settings)).transpose()?;
         Ok(Self {
-            in_force: Mutex::new(settings.clone()),
+            active: Mutex::new(settings.clone()),
             server: server.map(watch::Sender::new),
             client: client.map(watch::Sender::new),
         })
     }
 
-    /// What `configs` of this broker lead to; `None` for what is in force.
+    /// Loads and validates the settings that `configs` would produce. Returns `None` if they equal
+    /// the active ones.
     fn prepare(
         &self,
         properties: &BTreeMap<String, String>,
         configs: &ConfigMap,
         listener: &str,
     ) -> Result<Option<Prepared>, String> {
-        let settings = read_again(properties, configs, listener)?;
-        let in_force = self.in_force.lock().clone();
-        if in_force == settings {
+        let settings = reload_tls_settings(properties, configs, listener)?;
+        let active = self.active.lock().clone();
+        if active == settings {
             return Ok(None);
         }
         let server = self.server.as_ref().map(|_| server_config(&settings)).transpose();
         let client = self.client.as_ref().map(|_| client_config(&settings)).transpose();
-        let told = |error: TlsError| error.to_string();
-        let (server, client) = (server.map_err(told)?, client.map_err(told)?);
-        check_names_kept(&in_force, &settings).map_err(told)?;
+        let to_error = |error: TlsError| error.to_string();
+        let (server, client) = (server.map_err(to_error)?, client.map_err(to_error)?);
+        check_names_kept(&active, &settings).map_err(to_error)?;
         Ok(Some(Prepared { settings, server, client }))
     }
 
-    fn put_in_force(&self, prepared: Prepared) {
+    fn activate(&self, prepared: Prepared) {
         if let (Some(sender), Some(config)) = (&self.server, prepared.server) {
             sender.send_replace(config);
         }
         if let (Some(sender), Some(config)) = (&self.client, prepared.client) {
             sender.send_replace(config);
         }
-        *self.in_force.lock() = prepared.settings;
+        *self.active.lock() = prepared.settings;
     }
 }
 
-fn tell_dates(listener: &str, settings: &TlsSettings) {
+fn warn_about_expiry(listener: &str, settings: &TlsSettings) {
     for line in date_warnings(settings, SystemTime::now()) {
         tracing::warn!(listener, "{line}");
     }

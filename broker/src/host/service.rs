@@ -1,4 +1,4 @@
-//! Requests from the network into the core, and outcomes back.
+//! Connects the network layer to the request handlers.
 
 use std::io;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use crate::core::{BrokerCore, CallContext, ClientGone, Outcome};
 use crate::handlers;
 use crate::network::{Cancellation, Reply, RequestContext, RequestService};
 
-/// The broker's core behind the network.
+/// Exposes the broker as a [`RequestService`].
 pub(super) struct CoreService<D: Disk = RealDisk>(pub(super) Arc<BrokerCore<D>>);
 
 struct ConnectionGone(Cancellation);
@@ -40,7 +40,7 @@ impl<D: Disk> RequestService for CoreService<D> {
         };
         let responder = Box::new(move |outcome| match outcome {
             Outcome::Answer(response) => reply.send(response),
-            Outcome::HeldBack(answer, hold) => reply.send_and_hold(answer, hold),
+            Outcome::HeldBack(response, hold) => reply.send_and_mute(response, hold),
             Outcome::NoResponse => reply.no_response(),
             Outcome::Close => reply.close(),
         });
@@ -51,10 +51,10 @@ impl<D: Disk> RequestService for CoreService<D> {
         self.0.quotas.on_connection(address, || self.0.host.clock.now().monotonic)
     }
 
-    /// What a socket and a disk answer to `sendfile` cannot always be told apart, so the records are read
-    /// once more: where that fails too, it is the disk, and its log directory goes offline (F08).
+    /// A `sendfile` error does not always identify the failing side, so the region is read again.
+    /// If that fails too, the disk is at fault and its log directory goes offline (F08).
     fn on_disk_error(&self, region: &Arc<dyn FileRegion>, error: &io::Error) {
-        tracing::error!(%error, "reading a log file for a client failed");
+        tracing::error!(%error, "cannot read a log segment while sending a fetch response");
         let (core, region) = (Arc::clone(&self.0), Arc::clone(region));
         tokio::task::spawn_blocking(move || {
             if let (Err(error), Some(folder)) = (region.read(), region.folder()) {

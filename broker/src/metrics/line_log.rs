@@ -1,54 +1,65 @@
-//! A file of lines that nobody waits for: the request log, the trace.
+//! A non-blocking line writer for the request log and the trace file.
 //!
-//! Lines are made where things happen and written by a thread of their own. What waits for that thread is
-//! bounded; when the disk is slower, lines are dropped and counted.
+//! `tracing-appender` provides the queue and the writer thread. This module adds what it lacks: a
+//! limit in bytes, counts that include failed writes, and a flush that leaves the log usable. When
+//! the disk falls behind, lines are dropped and counted; callers never wait for it.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 
-use crate::counting::Counter;
+pub(super) const MAX_QUEUED_LINES: usize = 8192;
+const MAX_QUEUED_BYTES: usize = 16 * 1024 * 1024;
+/// A batch is written when it reaches this size or the queue runs empty.
+const BATCH_BYTES: usize = 64 * 1024;
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Lines that may wait to be written.
-pub(super) const QUEUED_LINES: usize = 8192;
-/// And bytes of them.
-const QUEUED_BYTES: u64 = 16 * 1024 * 1024;
-/// Lines are written once so many bytes of them are there, or no more come.
-const WRITTEN_AT_ONCE_BYTES: usize = 64 * 1024;
-/// How long the end of a node waits for the last lines.
-const LAST_PATIENCE: Duration = Duration::from_secs(2);
-
-enum Message {
-    Line(String),
-    /// Answered once everything before it is written.
-    Flush(SyncSender<()>),
+/// State shared with the writer thread. The lock is never held during I/O.
+#[derive(Default)]
+struct Progress {
+    counts: Mutex<Counts>,
+    batch_done: Condvar,
 }
 
-/// What the two ends of the queue share.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Counts {
-    queued_bytes: Counter,
-    written: Counter,
-    dropped: Counter,
+    /// Lines admitted to the queue. Each ends up `written` or `failed`.
+    accepted: u64,
+    /// Lines dropped because the queue was full.
+    rejected: u64,
+    written: u64,
+    failed: u64,
+    queued_bytes: usize,
 }
 
-/// Where lines go.
+impl Counts {
+    fn completed(&self) -> u64 {
+        self.written + self.failed
+    }
+
+    fn has_room(&self) -> bool {
+        self.accepted - self.completed() < MAX_QUEUED_LINES as u64
+            && self.queued_bytes < MAX_QUEUED_BYTES
+    }
+}
+
 type Target = Box<dyn Write + Send>;
 
-/// A log of lines. The default one has nowhere to write and is never on.
+/// A line-oriented log. The default value has no destination and cannot be enabled.
 #[derive(Default)]
 pub struct LineLog {
     on: AtomicBool,
-    /// Until it is on for the first time.
+    /// Moved to the writer thread when the log is first enabled.
     target: Mutex<Option<Target>>,
-    queue: OnceLock<SyncSender<Message>>,
-    counts: Arc<Counts>,
+    worker: OnceLock<(NonBlocking, WorkerGuard)>,
+    progress: Arc<Progress>,
 }
 
 impl std::fmt::Debug for LineLog {
@@ -58,7 +69,7 @@ impl std::fmt::Debug for LineLog {
 }
 
 impl LineLog {
-    /// A log that appends to the file at `path`, or writes to standard error. Off at first.
+    /// Opens a log that appends to `path`, or to standard error if `None`. It starts disabled.
     ///
     /// # Errors
     /// The file cannot be opened.
@@ -74,124 +85,115 @@ impl LineLog {
         Self { target: Mutex::new(Some(target)), ..Self::default() }
     }
 
-    /// Whether lines are wanted.
+    /// Whether the log is enabled.
     pub fn is_on(&self) -> bool {
         self.on.load(Ordering::Relaxed)
     }
 
-    /// Turns it on or off, from the next line on.
+    /// Enables or disables the log. The writer thread starts when it is first enabled.
     pub fn set_on(&self, on: bool) {
         let target = if on { self.target.lock().take() } else { None };
         if let Some(target) = target {
             self.start(target);
         }
-        self.on.store(on && self.queue.get().is_some(), Ordering::Relaxed);
+        self.on.store(on && self.worker.get().is_some(), Ordering::Relaxed);
     }
 
     fn start(&self, target: Target) {
-        let (queue, messages) = sync_channel(QUEUED_LINES);
-        let counts = self.counts.clone();
-        let writing = move || write_all(target, &messages, &counts);
-        match std::thread::Builder::new().name("line-log".into()).spawn(writing) {
-            Ok(_) => {
-                let _ = self.queue.set(queue);
+        let progress = Arc::clone(&self.progress);
+        let writer =
+            BatchWriter { target, progress, batch: Vec::new(), lines: 0, is_failing: false };
+        // `write` enforces the limit. The extra slot is for the guard's shutdown message.
+        let builder = NonBlockingBuilder::default()
+            .buffered_lines_limit(MAX_QUEUED_LINES + 1)
+            .thread_name("line-log");
+        // The library panics if it cannot spawn a thread, which must not take the broker down.
+        match catch_unwind(AssertUnwindSafe(|| builder.finish(writer))) {
+            Ok(worker) => drop(self.worker.set(worker)),
+            Err(_) => {
+                tracing::error!("cannot start the writer thread for the request log or trace")
             }
-            Err(error) => tracing::error!(%error, "no thread for the request log or the trace"),
         }
     }
 
-    /// Lines written, and lines dropped because too many waited or the file took none.
+    /// Returns the number of lines written and the number dropped (queue full or write failed).
     pub fn counts(&self) -> (u64, u64) {
-        (self.counts.written.get(), self.counts.dropped.get())
+        let counts = self.progress.counts.lock();
+        (counts.written, counts.rejected + counts.failed)
     }
 
-    /// Hands a line to the writing thread; drops it when that is behind.
+    /// Queues a line, or drops it if the queue is full.
     pub fn write(&self, line: impl FnOnce() -> String) {
-        let counts = &self.counts;
-        let has_room = counts.queued_bytes.get() < QUEUED_BYTES;
-        let Some(queue) = self.queue.get().filter(|_| has_room) else {
-            return counts.dropped.add(1);
-        };
-        let line = line() + "\n";
-        let bytes = line.len() as u64;
-        counts.queued_bytes.add(bytes);
-        if queue.try_send(Message::Line(line)).is_err() {
-            counts.queued_bytes.subtract(bytes);
-            counts.dropped.add(1);
+        let has_room = self.progress.counts.lock().has_room();
+        if !(has_room && self.try_enqueue(line() + "\n")) {
+            self.progress.counts.lock().rejected += 1;
         }
     }
 
-    /// Waits until all lines so far are written, but not for ever.
-    pub fn flush(&self) {
-        let (done, on_done) = sync_channel(1);
-        if let Some(queue) = self.queue.get()
-            && queue.try_send(Message::Flush(done)).is_ok()
-        {
-            let _ = on_done.recv_timeout(LAST_PATIENCE);
+    fn try_enqueue(&self, line: String) -> bool {
+        let Some((queue, _)) = self.worker.get() else { return false };
+        let mut counts = self.progress.counts.lock();
+        if !counts.has_room() {
+            return false;
         }
+        counts.accepted += 1;
+        counts.queued_bytes += line.len();
+        drop(counts);
+        // Neither blocks nor fails: the queue has room for every accepted line.
+        let _ = queue.clone().write_all(line.as_bytes());
+        true
+    }
+
+    /// Waits up to two seconds for all lines queued so far to be written.
+    pub fn flush(&self) {
+        let mut counts = self.progress.counts.lock();
+        let accepted = counts.accepted;
+        let is_behind = |counts: &mut Counts| counts.completed() < accepted;
+        self.progress.batch_done.wait_while_for(&mut counts, is_behind, FLUSH_TIMEOUT);
     }
 }
 
-/// The writing end. Only whole lines are written, many at once: nodes may share a file.
-struct Writer<'a> {
-    out: Target,
-    counts: &'a Counts,
-    pending: Vec<u8>,
+/// Runs on the writer thread, which calls `write` once per line. Batches hold only whole lines, so
+/// several nodes can append to one file.
+struct BatchWriter {
+    target: Target,
+    progress: Arc<Progress>,
+    batch: Vec<u8>,
     lines: u64,
+    /// Whether the last write failed. Only the first failure in a row is logged.
     is_failing: bool,
 }
 
-impl Writer<'_> {
-    fn add(&mut self, line: &str) {
-        self.counts.queued_bytes.subtract(line.len() as u64);
-        self.pending.extend_from_slice(line.as_bytes());
+impl Write for BatchWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.batch.extend_from_slice(line);
         self.lines += 1;
-        if self.pending.len() >= WRITTEN_AT_ONCE_BYTES {
-            self.write();
+        if self.batch.len() >= BATCH_BYTES {
+            self.flush()?;
         }
+        Ok(line.len())
     }
 
-    /// Writes what is there. A file that takes nothing is told once, until it takes something again.
-    fn write(&mut self) {
-        if self.pending.is_empty() {
-            return;
+    fn flush(&mut self) -> io::Result<()> {
+        if self.batch.is_empty() {
+            return Ok(());
         }
-        match self.out.write_all(&self.pending).and_then(|()| self.out.flush()) {
-            Ok(()) => {
-                self.counts.written.add(self.lines);
-                self.is_failing = false;
-            }
-            Err(error) => {
-                self.counts.dropped.add(self.lines);
-                if !self.is_failing {
-                    tracing::warn!(%error, "the request log or the trace cannot be written");
-                }
-                self.is_failing = true;
-            }
+        let result = self.target.write_all(&self.batch).and_then(|()| self.target.flush());
+        if let Err(error) = &result
+            && !self.is_failing
+        {
+            tracing::warn!(%error, "cannot write the request log or trace file");
         }
-        self.pending.clear();
-        self.lines = 0;
-    }
-}
-
-/// Writes lines until the log is gone.
-fn write_all(out: Target, messages: &Receiver<Message>, counts: &Counts) {
-    let mut writer = Writer { out, counts, pending: Vec::new(), lines: 0, is_failing: false };
-    loop {
-        let message = match messages.try_recv() {
-            Err(TryRecvError::Empty) => {
-                writer.write();
-                messages.recv().ok()
-            }
-            message => message.ok(),
-        };
-        match message {
-            Some(Message::Line(line)) => writer.add(&line),
-            Some(Message::Flush(done)) => {
-                writer.write();
-                let _ = done.try_send(());
-            }
-            None => return writer.write(),
+        self.is_failing = result.is_err();
+        let lines = std::mem::take(&mut self.lines);
+        let mut counts = self.progress.counts.lock();
+        match result {
+            Ok(()) => counts.written += lines,
+            Err(_) => counts.failed += lines,
         }
+        counts.queued_bytes -= self.batch.len();
+        self.batch.clear();
+        self.progress.batch_done.notify_all();
+        Ok(())
     }
 }

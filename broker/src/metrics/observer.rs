@@ -1,5 +1,5 @@
-//! What the network tells of every request, and to whom it goes: the numbers for metrics and the request
-//! log. With both off, a request costs one look at a flag.
+//! Feeds completed requests to the request metrics and the request log. With both disabled, the
+//! cost per request is a flag check.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,30 +10,20 @@ use protocol::ApiKey;
 use protocol::messages::{RequestBody, ResponseBody};
 
 use super::line_log::LineLog;
-use super::request_log::Draft;
-use super::requests::{Finished, RequestKind, RequestMetrics, Times};
+use super::request_log::PendingEntry;
+use super::requests::{Finished, RequestKind, RequestMetrics};
 use crate::counting::Counter;
-use crate::network::{NetworkCounters, RequestContext};
+use crate::network::{
+    CompletedRequest, ListenerCounters, NetworkCounters, RequestContext, RequestObserver,
+    RequestTimings, ServerObserver,
+};
 
-/// The connections of one listener.
-#[derive(Debug, Default)]
-pub struct ListenerCounters {
-    /// Accepted so far.
-    pub accepted: Counter,
-    /// Closed at once because their address had too many.
-    pub refused: Counter,
-    /// Open now.
-    pub open: Counter,
-    /// Closed again, by either side.
-    pub closed: Counter,
-}
-
-/// Sees every request of a server.
+/// Collects the request and connection statistics of a server.
 #[derive(Debug, Default)]
 pub struct Observer {
-    /// Whether requests are counted.
+    /// Whether request metrics are enabled.
     counts: bool,
-    /// What the network moved.
+    /// Traffic and connection counters.
     pub network: Arc<NetworkCounters>,
     /// Requests by API.
     pub requests: RequestMetrics,
@@ -44,29 +34,18 @@ pub struct Observer {
     listeners: Mutex<BTreeMap<Arc<str>, Arc<ListenerCounters>>>,
 }
 
-/// What is remembered of a request until it is over.
+/// The state kept for a request between [`Observer::begin`] and [`Observer::end`].
 #[derive(Debug)]
-pub struct Observed {
+pub struct InFlightRequest {
     kind: RequestKind,
     version: i16,
     request_bytes: usize,
     connection: u64,
-    draft: Option<Box<Draft>>,
-}
-
-/// How a request ended.
-#[derive(Debug)]
-pub struct Ended<'a> {
-    /// How long it took.
-    pub times: Times,
-    /// The answer, if there was one.
-    pub response: Option<&'a ResponseBody>,
-    /// Bytes of it that were sent.
-    pub response_bytes: u64,
+    pending: Option<Box<PendingEntry>>,
 }
 
 impl Observer {
-    /// An observer with a request log, that counts or does not.
+    /// Creates an observer. `counts` enables request metrics.
     pub fn new(counts: bool, log: LineLog) -> Self {
         Self { counts, log, ..Self::default() }
     }
@@ -82,48 +61,48 @@ impl Observer {
         listeners.iter().map(|(name, counters)| (name.clone(), counters.clone())).collect()
     }
 
-    /// Whether anybody wants to know of requests.
+    /// Whether request metrics or the request log are enabled.
     pub fn is_on(&self) -> bool {
         self.counts || self.log.is_on()
     }
 
-    /// A request is about to be handled.
-    pub fn begin(&self, context: &RequestContext, body: &RequestBody) -> Observed {
+    /// Records the start of a request, before its handler runs.
+    pub fn begin(&self, context: &RequestContext, body: &RequestBody) -> InFlightRequest {
         let (from_follower, is_incremental) = match body {
             RequestBody::Fetch(fetch) => {
                 let replica = fetch.replica_id.max(fetch.replica_state.replica_id);
-                // 0 opens a session, -1 closes it or does without.
+                // Epoch 0 creates a session; -1 closes it or means a sessionless fetch.
                 (replica >= 0, fetch.session_epoch > 0)
             }
             _ => (false, false),
         };
-        Observed {
+        InFlightRequest {
             kind: RequestKind { api_key: context.api_key, from_follower, is_incremental },
             version: context.api_version,
             request_bytes: context.size_bytes,
             connection: context.connection.id,
-            draft: self.log.is_on().then(|| Box::new(Draft::new(context, body))),
+            pending: self.log.is_on().then(|| Box::new(PendingEntry::new(context, body))),
         }
     }
 
-    /// It is over.
-    pub fn end(&self, observed: Observed, ended: &Ended<'_>) {
+    /// Records the completion of a request.
+    pub fn end(&self, observed: InFlightRequest, ended: &CompletedRequest<'_>) {
         if self.counts {
             self.count(&observed, ended);
         }
-        if let Some(draft) = observed.draft {
-            self.log.write(|| draft.line(ended));
+        if let Some(pending) = observed.pending {
+            self.log.write(|| pending.line(ended));
         }
     }
 
-    fn count(&self, observed: &Observed, ended: &Ended<'_>) {
-        let Observed { kind, version, request_bytes, .. } = *observed;
+    fn count(&self, observed: &InFlightRequest, ended: &CompletedRequest<'_>) {
+        let InFlightRequest { kind, version, request_bytes, .. } = *observed;
         let throttle = ended.response.map_or(0, ResponseBody::throttle_time_ms);
         let throttle = Duration::from_millis(u64::try_from(throttle).unwrap_or(0));
         let finished = Finished {
             kind,
             version,
-            times: Times { throttle, ..ended.times },
+            times: RequestTimings { throttle, ..ended.times },
             request_bytes,
             response_bytes: ended.response_bytes,
         };
@@ -137,6 +116,41 @@ impl Observer {
         self.requests.record(observed.connection, &finished, successes);
         if kind.api_key == ApiKey::OffsetCommit {
             self.offsets_committed.add(successes);
+        }
+    }
+}
+
+impl ServerObserver for Observer {
+    fn network_counters(&self) -> Arc<NetworkCounters> {
+        Arc::clone(&self.network)
+    }
+
+    fn listener_counters(&self, listener: &Arc<str>) -> Arc<ListenerCounters> {
+        self.listener(listener)
+    }
+
+    fn observe_connection(self: Arc<Self>) -> Box<dyn RequestObserver> {
+        Box::new(ConnectionObserver { observer: self, in_flight: None })
+    }
+}
+
+struct ConnectionObserver {
+    observer: Arc<Observer>,
+    in_flight: Option<InFlightRequest>,
+}
+
+impl RequestObserver for ConnectionObserver {
+    fn is_enabled(&self) -> bool {
+        self.observer.is_on()
+    }
+
+    fn begin(&mut self, context: &RequestContext, body: &RequestBody) {
+        self.in_flight = Some(self.observer.begin(context, body));
+    }
+
+    fn end(&mut self, ended: &CompletedRequest<'_>) {
+        if let Some(request) = self.in_flight.take() {
+            self.observer.end(request, ended);
         }
     }
 }

@@ -1,9 +1,8 @@
-//! What is told of the last minutes rather than of everything since the start: quantiles, and rates that
-//! decay. It is kept by whoever renders pages and brought up to date when a page is made, so that nothing
-//! runs while nobody looks.
+//! Sliding-window quantiles and exponentially weighted rates. Both are updated during a scrape, so
+//! they cost nothing in between.
 //!
-//! Quantiles cover what came since five to ten minutes ago, or since the page before if that is longer
-//! ago. Rates decay as Kafka's do, from page to page instead of every five seconds.
+//! Quantiles cover the last five to ten minutes, or longer if scrapes are further apart. Rates
+//! decay like Kafka's, but per scrape instead of every five seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +11,10 @@ use replication::time::Instant;
 
 use crate::counting::Snapshot;
 
-/// The least time that quantiles cover.
+/// The minimum period that quantiles cover.
 const WINDOW: Duration = Duration::from_secs(300);
 
-/// Where a histogram stood at two earlier moments.
+/// Two earlier snapshots of a histogram.
 #[derive(Debug)]
 struct Window {
     older: Snapshot,
@@ -23,7 +22,7 @@ struct Window {
     newer_at: Instant,
 }
 
-/// Recent parts of many histograms.
+/// Sliding windows for a set of histograms.
 #[derive(Debug)]
 pub struct RecentQuantiles<K> {
     windows: BTreeMap<K, Window>,
@@ -36,23 +35,23 @@ impl<K> Default for RecentQuantiles<K> {
 }
 
 impl<K: Ord> RecentQuantiles<K> {
-    /// What is recent of the histogram `key`, which stands at `now_at` now.
-    pub fn recent(&mut self, key: K, stands: &Snapshot, now: Instant) -> Snapshot {
+    /// Returns the values of histogram `key` within its window, given its `current` snapshot.
+    pub fn recent(&mut self, key: K, current: &Snapshot, now: Instant) -> Snapshot {
         let window = self.windows.entry(key).or_insert_with(|| Window {
             older: Snapshot::default(),
             newer: Snapshot::default(),
             newer_at: now,
         });
-        let recent = stands.since(&window.older);
+        let recent = current.since(&window.older);
         if now.since(window.newer_at) >= WINDOW {
-            window.older = std::mem::replace(&mut window.newer, stands.clone());
+            window.older = std::mem::replace(&mut window.newer, current.clone());
             window.newer_at = now;
         }
         recent
     }
 }
 
-/// A rate per second, as it stood when it was last asked for.
+/// A per-second rate as of the last scrape.
 #[derive(Clone, Copy, Debug)]
 struct Rate {
     count: u64,
@@ -60,7 +59,7 @@ struct Rate {
     per_second: f64,
 }
 
-/// Rates of many counters that decay over some minutes.
+/// Exponentially weighted rates for a set of counters.
 #[derive(Debug)]
 pub struct DecayingRates<K: Ord> {
     over: Duration,
@@ -68,33 +67,34 @@ pub struct DecayingRates<K: Ord> {
 }
 
 impl<K: Ord> DecayingRates<K> {
-    /// Rates over about so long.
+    /// Creates rates with the time constant `over`.
     pub fn over(over: Duration) -> Self {
         Self { over, rates: BTreeMap::new() }
     }
 
-    /// The rate of the counter `key`, which stands at `count` now. The first rate is that since `start`.
+    /// Updates and returns the rate of counter `key`. The first result is the average since
+    /// `start`.
     pub fn rate(&mut self, key: K, count: u64, now: Instant, start: Instant) -> f64 {
         let over = self.over.as_secs_f64();
         let rate = self.rates.entry(key);
         let rate = rate.or_insert(Rate { count: 0, at: start, per_second: f64::NAN });
         let seconds = now.since(rate.at).as_secs_f64();
         if seconds > 0.0 {
-            let lately = count.saturating_sub(rate.count) as f64 / seconds;
+            let latest = count.saturating_sub(rate.count) as f64 / seconds;
             rate.per_second = if rate.per_second.is_nan() {
-                lately
+                latest
             } else {
                 let weight = 1.0 - (-seconds / over).exp();
-                rate.per_second + weight * (lately - rate.per_second)
+                rate.per_second + weight * (latest - rate.per_second)
             };
             (rate.count, rate.at) = (count, now);
         }
         if rate.per_second.is_nan() { 0.0 } else { rate.per_second }
     }
 
-    /// Forgets the counters that are gone.
-    pub fn retain(&mut self, is_there: impl Fn(&K) -> bool) {
-        self.rates.retain(|key, _| is_there(key));
+    /// Drops the rates of counters that no longer exist.
+    pub fn retain(&mut self, exists: impl Fn(&K) -> bool) {
+        self.rates.retain(|key, _| exists(key));
     }
 }
 
@@ -108,27 +108,27 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_forget_what_is_ten_minutes_old_and_never_what_is_newer_than_five() {
+    fn quantiles_cover_five_to_ten_minutes() {
         let histogram = Histogram::default();
         let mut recent = RecentQuantiles::default();
         let mut median = |seconds: u64, value: Option<u64>| {
             value.into_iter().for_each(|value| histogram.record(value));
-            let mut stands = Snapshot::default();
-            histogram.add_to(&mut stands);
-            recent.recent("times", &stands, at(seconds)).quantile(1.0)
+            let mut current = Snapshot::default();
+            histogram.add_to(&mut current);
+            recent.recent("times", &current, at(seconds)).quantile(1.0)
         };
         assert_eq!(median(0, None), None);
         assert_eq!(median(10, Some(3)), Some(3.0));
         assert_eq!(median(300, None), Some(3.0));
         assert_eq!(median(310, Some(1)), Some(3.0));
         assert_eq!(median(600, None), Some(3.0));
-        assert_eq!(median(620, None), Some(1.0), "only what came after 300 s");
+        assert_eq!(median(620, None), Some(1.0), "only values recorded after 300 s");
         assert_eq!(median(900, None), Some(1.0));
         assert_eq!(median(901, None), None);
     }
 
     #[test]
-    fn a_rate_begins_with_what_it_sees_and_decays_towards_what_it_sees_later() {
+    fn rate_starts_at_the_average_and_decays_exponentially() {
         let mut rates = DecayingRates::over(Duration::from_secs(900));
         assert_eq!(rates.rate("t", 0, at(0), at(0)), 0.0);
         assert_eq!(rates.rate("t", 1000, at(10), at(0)), 100.0);

@@ -1,6 +1,6 @@
-//! The request log: one JSON object a line for every request that is over, on demand
-//! (`highwater.request.log.enable`). Its fields are those of Kafka's `kafka.request.logger` where Kafka
-//! has them; times are in milliseconds.
+//! The request log (`highwater.request.log.enable`): one JSON line per completed request. Field
+//! names follow Kafka's `kafka.request.logger` where it has an equivalent. Times are in
+//! milliseconds.
 
 mod describe;
 
@@ -10,12 +10,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use protocol::messages::RequestBody;
 use serde_json::{Value, json};
 
-use super::observer::Ended;
-use crate::network::RequestContext;
+use crate::network::{CompletedRequest, RequestContext};
 
-/// What is kept of a request until its line can be written.
+/// The request half of a log entry, kept until the request completes.
 #[derive(Debug)]
-pub struct Draft {
+pub struct PendingEntry {
     time_ms: u64,
     header: Value,
     connection: String,
@@ -24,8 +23,8 @@ pub struct Draft {
     request: Value,
 }
 
-impl Draft {
-    /// Notes what the request says.
+impl PendingEntry {
+    /// Captures the request before the handler consumes it.
     pub fn new(context: &RequestContext, body: &RequestBody) -> Self {
         let connection = &context.connection;
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -45,8 +44,8 @@ impl Draft {
         }
     }
 
-    /// Its line, now that it is over.
-    pub fn line(&self, ended: &Ended<'_>) -> String {
+    /// Formats the entry for the completed request.
+    pub fn line(&self, ended: &CompletedRequest<'_>) -> String {
         let times = &ended.times;
         let millis = |time: Duration| time.as_micros() as f64 / 1000.0;
         let throttle = ended.response.map_or(0, protocol::ResponseBody::throttle_time_ms);

@@ -1,50 +1,41 @@
-//! How requests fare, by API: how many of which version, which errors, how long each part of their way
-//! took, how large they were. Kafka's `RequestMetrics`.
+//! Per-API request statistics, like Kafka's `RequestMetrics`: versions, errors, timings and sizes.
 //!
-//! Numbers lie in shards, one picked by the connection, so that connections on different threads seldom
-//! share a cache line. A kind of request that nobody sends takes no room.
-//!
-//! | part | from | to |
-//! |---|---|---|
-//! | queue | the frame is there | its handler is called: the time to decode it |
-//! | local | that | the handler returns |
-//! | remote | that | the answer is given; 0 when it was given before |
-//! | response queue | that | the connection's task takes it up |
-//! | send | that | the last byte is written |
-//! | throttle | that | the client is heard again; not part of the whole |
+//! Statistics are sharded by connection to limit contention, and recording a request takes one
+//! lock. They are allocated when a kind of request is first seen.
 
 use std::array;
 use std::sync::OnceLock;
-use std::time::Duration;
 
+use parking_lot::Mutex;
 use protocol::{ApiKey, ErrorCode};
 
-use crate::counting::{Counter, Histogram, Snapshot};
+use crate::counting::{Counter, Snapshot};
+use crate::network::RequestTimings;
 
-/// Shards of each kind of request.
+/// Shards per request kind.
 const SHARDS: usize = 4;
-/// No API has a version as high as this.
+/// Exclusive upper bound on API versions.
 const VERSIONS: usize = 32;
-/// No API has a key as high as this; the other kinds of fetches have the places after.
+/// Exclusive upper bound on API keys. The three extra fetch kinds use the slots after it.
 const KEYS: usize = 128;
-/// Places for all kinds of requests.
-const PLACES: usize = KEYS + 3;
-/// Error codes from -1 on; no code is as high as this.
+/// One slot per request kind.
+const SLOTS: usize = KEYS + 3;
+/// Slots for error codes, starting at -1.
 const ERRORS: usize = 192;
 
-/// What kind of request: its API, and of a fetch who asks.
+/// The key for request statistics: the API and, for Fetch, its origin and session type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestKind {
     /// The API.
     pub api_key: ApiKey,
-    /// Whether it is the fetch of a follower.
+    /// Whether this is a follower fetch.
     pub from_follower: bool,
-    /// Whether it is a fetch that names only what changed in its session (KIP-227).
+    /// Whether this is an incremental fetch (KIP-227).
     pub is_incremental: bool,
 }
 
 impl RequestKind {
-    fn place(self) -> usize {
+    fn slot(self) -> usize {
         match (self.from_follower, self.is_incremental) {
             (false, false) => {}
             (false, true) => return KEYS,
@@ -55,56 +46,32 @@ impl RequestKind {
     }
 }
 
-/// How long each part of a request's way took.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Times {
-    /// Before the handler was called.
-    pub queue: Duration,
-    /// Within the handler.
-    pub local: Duration,
-    /// Until the answer was given.
-    pub remote: Duration,
-    /// Until it was taken up.
-    pub response_queue: Duration,
-    /// Until its last byte was written.
-    pub send: Duration,
-    /// For how long the client is held back after it, because of a quota.
-    pub throttle: Duration,
-}
-
-impl Times {
-    /// All parts together, without the time after the answer.
-    pub fn total(&self) -> Duration {
-        self.queue + self.local + self.remote + self.response_queue + self.send
-    }
-}
-
-/// The histograms of a kind of request: times in microseconds, sizes in bytes.
+/// The histograms kept per request kind: times in microseconds, sizes in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(usize)]
 pub enum Measure {
-    /// The whole way.
+    /// See [`RequestTimings::total`].
     Total,
-    /// See [`Times::queue`].
+    /// See [`RequestTimings::queue`].
     Queue,
-    /// See [`Times::local`].
+    /// See [`RequestTimings::local`].
     Local,
-    /// See [`Times::remote`].
+    /// See [`RequestTimings::remote`].
     Remote,
-    /// See [`Times::response_queue`].
+    /// See [`RequestTimings::response_queue`].
     ResponseQueue,
-    /// See [`Times::send`].
+    /// See [`RequestTimings::send`].
     Send,
-    /// See [`Times::throttle`].
+    /// See [`RequestTimings::throttle`].
     Throttle,
-    /// The request's frame.
+    /// Request frame size.
     RequestBytes,
-    /// The answer's frame.
+    /// Response frame size.
     ResponseBytes,
 }
 
 impl Measure {
-    /// All of them.
+    /// All measures, in discriminant order.
     pub const ALL: [Measure; 9] = [
         Measure::Total,
         Measure::Queue,
@@ -118,65 +85,60 @@ impl Measure {
     ];
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shard {
-    successes: Counter,
-    versions: [Counter; VERSIONS],
-    measures: [Histogram; Measure::ALL.len()],
+    successes: u64,
+    versions: [u64; VERSIONS],
+    measures: [Snapshot; Measure::ALL.len()],
 }
 
 #[derive(Debug)]
-struct OfKind {
-    shards: [Shard; SHARDS],
+struct KindCounters {
+    shards: [Mutex<Shard>; SHARDS],
     errors: [Counter; ERRORS],
 }
 
-impl OfKind {
+impl KindCounters {
     fn new() -> Box<Self> {
-        let shard = |_| Shard {
-            successes: Counter::default(),
-            versions: array::from_fn(|_| Counter::default()),
-            measures: array::from_fn(|_| Histogram::default()),
-        };
         Box::new(Self {
-            shards: array::from_fn(shard),
+            shards: Default::default(),
             errors: array::from_fn(|_| Counter::default()),
         })
     }
 }
 
-/// One request that is over.
+/// The measurements of one completed request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Finished {
-    /// What kind it was.
+    /// The request kind.
     pub kind: RequestKind,
-    /// Its version.
+    /// The API version.
     pub version: i16,
-    /// How long it took.
-    pub times: Times,
-    /// Bytes of its frame.
+    /// Time spent in each phase.
+    pub times: RequestTimings,
+    /// Request frame size.
     pub request_bytes: usize,
-    /// Bytes of its answer, or of as much of it as was sent; 0 without one.
+    /// Response bytes actually sent; 0 if there was no response.
     pub response_bytes: u64,
 }
 
-/// The numbers of one kind of request at one moment.
+/// A snapshot of the statistics for one request kind.
 #[derive(Clone, Debug)]
-pub struct KindNumbers {
-    /// Which.
+pub struct KindSnapshot {
+    /// The request kind.
     pub kind: RequestKind,
-    /// How many of each version.
+    /// Request counts by version.
     pub versions: Vec<(i16, u64)>,
-    /// How many of each error, success among them.
+    /// Counts by error code, including `NONE`.
     pub errors: Vec<(ErrorCode, u64)>,
     /// In the order of [`Measure::ALL`].
     pub measures: Vec<Snapshot>,
 }
 
-/// The requests of a server.
+/// Request statistics for one server.
 #[derive(Debug)]
 pub struct RequestMetrics {
-    kinds: [OnceLock<Box<OfKind>>; PLACES],
+    kinds: [OnceLock<Box<KindCounters>>; SLOTS],
 }
 
 impl Default for RequestMetrics {
@@ -186,15 +148,14 @@ impl Default for RequestMetrics {
 }
 
 impl RequestMetrics {
-    /// A request of `connection` is over; its answer and the parts of it told of so many successes.
+    /// Records a completed request. `successes` is the number of `NONE` error codes in its
+    /// response.
     pub fn record(&self, connection: u64, finished: &Finished, successes: u64) {
-        let of_kind = self.of(finished.kind);
-        let shard = &of_kind.shards[connection as usize % SHARDS];
+        let counters = self.of(finished.kind);
+        let mut shard = counters.shards[connection as usize % SHARDS].lock();
         let version = usize::try_from(finished.version).unwrap_or(0).min(VERSIONS - 1);
-        shard.versions[version].add(1);
-        if successes > 0 {
-            shard.successes.add(successes);
-        }
+        shard.versions[version] += 1;
+        shard.successes += successes;
         let times = &finished.times;
         let parts = [
             (Measure::Total, times.total()),
@@ -212,18 +173,18 @@ impl RequestMetrics {
         shard.measures[Measure::ResponseBytes as usize].record(finished.response_bytes);
     }
 
-    /// An answer, or a part of one, told of the error `code`.
+    /// Counts one occurrence of an error code in a response.
     pub fn record_error(&self, kind: RequestKind, code: i16) {
-        let place = usize::try_from(code + 1).unwrap_or(0).min(ERRORS - 1);
-        self.of(kind).errors[place].add(1);
+        let slot = usize::try_from(code + 1).unwrap_or(0).min(ERRORS - 1);
+        self.of(kind).errors[slot].add(1);
     }
 
-    fn of(&self, kind: RequestKind) -> &OfKind {
-        self.kinds[kind.place()].get_or_init(OfKind::new)
+    fn of(&self, kind: RequestKind) -> &KindCounters {
+        self.kinds[kind.slot()].get_or_init(KindCounters::new)
     }
 
-    /// The numbers of every kind of request that came so far.
-    pub fn numbers(&self) -> Vec<KindNumbers> {
+    /// Takes a snapshot of every request kind seen so far.
+    pub fn numbers(&self) -> Vec<KindSnapshot> {
         let plain = ApiKey::ALL.iter().map(|key| (*key, false, false));
         let fetches = [(false, true), (true, false), (true, true)];
         let kinds =
@@ -233,26 +194,27 @@ impl RequestMetrics {
             from_follower,
             is_incremental,
         });
-        kinds.filter_map(|kind| Some(numbers_of(kind, self.kinds[kind.place()].get()?))).collect()
+        kinds.filter_map(|kind| Some(numbers_of(kind, self.kinds[kind.slot()].get()?))).collect()
     }
 }
 
-fn numbers_of(kind: RequestKind, of_kind: &OfKind) -> KindNumbers {
+fn numbers_of(kind: RequestKind, counters: &KindCounters) -> KindSnapshot {
     let mut measures = vec![Snapshot::default(); Measure::ALL.len()];
     let mut versions = [0; VERSIONS];
     let mut successes = 0;
-    for shard in &of_kind.shards {
-        successes += shard.successes.get();
+    for shard in &counters.shards {
+        let shard = shard.lock();
+        successes += shard.successes;
         for (sum, version) in versions.iter_mut().zip(&shard.versions) {
-            *sum += version.get();
+            *sum += version;
         }
         for (snapshot, histogram) in measures.iter_mut().zip(&shard.measures) {
-            histogram.add_to(snapshot);
+            snapshot.add(histogram);
         }
     }
-    let errors = (-1..).zip(&of_kind.errors).map(|(code, count)| (code, count.get()));
+    let errors = (-1..).zip(&counters.errors).map(|(code, count)| (code, count.get()));
     let errors = errors.chain([(0, successes)]);
-    KindNumbers {
+    KindSnapshot {
         kind,
         versions: (0..).zip(versions).filter(|(_, count)| *count > 0).collect(),
         errors: errors
@@ -265,10 +227,12 @@ fn numbers_of(kind: RequestKind, of_kind: &OfKind) -> KindNumbers {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
-    fn every_api_version_and_error_has_a_place_of_its_own() {
+    fn every_api_version_and_error_code_has_a_slot() {
         for key in ApiKey::ALL {
             assert!((0..KEYS as i16 - 1).contains(&key.to_i16()), "{key:?}");
             assert!((*key.served_versions().end() as usize) < VERSIONS - 1, "{key:?}");
@@ -287,7 +251,7 @@ mod tests {
             is_incremental,
         };
         let kind = fetch(false, false);
-        let times = Times {
+        let times = RequestTimings {
             queue: Duration::from_micros(1),
             local: Duration::from_micros(10),
             remote: Duration::from_micros(100),
@@ -303,14 +267,14 @@ mod tests {
         metrics.record_error(kind, -1);
         metrics.record_error(fetch(true, false), 74);
         metrics.record_error(fetch(true, true), 6);
-        let told = metrics.numbers();
-        let kinds: Vec<RequestKind> = told.iter().map(|told| told.kind).collect();
+        let reported = metrics.numbers();
+        let kinds: Vec<RequestKind> = reported.iter().map(|reported| reported.kind).collect();
         assert_eq!(kinds, [kind, fetch(true, false), fetch(true, true)]);
-        assert_eq!(told[0].versions, [(12, 10)]);
+        assert_eq!(reported[0].versions, [(12, 10)]);
         let errors = [(ErrorCode::UnknownServerError, 1), (ErrorCode::None, 20)];
-        assert_eq!(told[0].errors, errors);
-        let sums: Vec<u64> = told[0].measures.iter().map(Snapshot::sum).collect();
+        assert_eq!(reported[0].errors, errors);
+        let sums: Vec<u64> = reported[0].measures.iter().map(Snapshot::sum).collect();
         assert_eq!(sums, [111_110, 10, 100, 1000, 10_000, 100_000, 70_000, 1000, 70]);
-        assert_eq!(told[1].errors, [(ErrorCode::FencedLeaderEpoch, 1)]);
+        assert_eq!(reported[1].errors, [(ErrorCode::FencedLeaderEpoch, 1)]);
     }
 }

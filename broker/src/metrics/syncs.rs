@@ -1,5 +1,4 @@
-//! How long the disk takes to make files durable: one histogram for the process, as nodes that share it
-//! share the disk.
+//! `fsync` latency. There is one histogram per process, since its nodes share the disk.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use crate::counting::{Histogram, Snapshot};
 
 static SYNCS: LazyLock<Histogram> = LazyLock::new(Histogram::default);
 
-/// Counts a sync.
+/// Records the duration of one `fsync`.
 pub fn record(took: Duration) {
     SYNCS.record(took.as_micros() as u64);
 }

@@ -1,33 +1,25 @@
-//! The text form that Prometheus reads (version 0.0.4): for every metric its help and type, then its
-//! samples, all in one place. Label values are escaped, whatever a topic or a client calls itself; names
-//! and helps are our own and need none.
+//! Builds a page in the Prometheus text format (version 0.0.4) with `prometheus-client`.
 
-use std::fmt::Write;
+use std::fmt;
+use std::sync::Arc;
 
-/// The content type of a page.
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// What a metric is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// It only grows.
-    Counter,
-    /// It goes up and down.
-    Gauge,
-}
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, text};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Registry;
 
 /// A sample's value.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Value {
-    /// A whole number, written without loss.
-    Whole(i64),
-    /// Any number.
-    Real(f64),
+    /// An integer, printed exactly.
+    Integer(i64),
+    /// A floating-point number.
+    Float(f64),
 }
 
 impl From<u64> for Value {
     fn from(value: u64) -> Self {
-        Value::Whole(i64::try_from(value).unwrap_or(i64::MAX))
+        Value::Integer(i64::try_from(value).unwrap_or(i64::MAX))
     }
 }
 
@@ -39,165 +31,158 @@ impl From<usize> for Value {
 
 impl From<i64> for Value {
     fn from(value: i64) -> Self {
-        Value::Whole(value)
+        Value::Integer(value)
     }
 }
 
 impl From<i32> for Value {
     fn from(value: i32) -> Self {
-        Value::Whole(value.into())
+        Value::Integer(value.into())
     }
 }
 
 impl From<bool> for Value {
     fn from(value: bool) -> Self {
-        Value::Whole(value.into())
+        Value::Integer(value.into())
     }
 }
 
 impl From<f64> for Value {
     fn from(value: f64) -> Self {
-        Value::Real(value)
+        // Whole numbers are printed without a trailing `.0`.
+        let integer = value as i64;
+        if integer as f64 == value { Value::Integer(integer) } else { Value::Float(value) }
     }
 }
 
-/// Labels as they are written between the braces.
+/// The labels of a sample, in output order. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Labels(String);
+pub struct Labels(Arc<[(&'static str, String)]>);
 
 impl Labels {
-    /// No labels.
+    /// The empty label set.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// These labels.
-    pub fn of(labels: &[(&str, &str)]) -> Self {
-        labels.iter().fold(Self::none(), |all, (name, value)| all.and(name, value))
+    /// Creates a label set from name-value pairs.
+    pub fn of(labels: &[(&'static str, &str)]) -> Self {
+        Self(labels.iter().map(|&(name, value)| (name, value.to_owned())).collect())
     }
 
-    /// These labels and one more.
+    /// Returns a copy with one label appended.
     #[must_use]
-    pub fn and(&self, name: &str, value: &str) -> Self {
-        let mut text = self.0.clone();
-        if !text.is_empty() {
-            text.push(',');
-        }
-        text.push_str(name);
-        text.push_str("=\"");
-        for letter in value.chars() {
-            match letter {
-                '\\' => text.push_str("\\\\"),
-                '"' => text.push_str("\\\""),
-                '\n' => text.push_str("\\n"),
-                letter => text.push(letter),
-            }
-        }
-        text.push('"');
-        Self(text)
+    pub fn and(&self, name: &'static str, value: &str) -> Self {
+        Self(self.0.iter().cloned().chain([(name, value.to_owned())]).collect())
     }
 }
 
-/// A page of metrics in the making.
+/// One metric and its samples.
+#[derive(Debug)]
+struct Family {
+    kind: MetricType,
+    name: String,
+    help: String,
+    samples: Vec<(Labels, Value)>,
+}
+
+impl Collector for Family {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut family = encoder.encode_descriptor(&self.name, &self.help, None, self.kind)?;
+        for (labels, value) in &self.samples {
+            let labels = &*labels.0;
+            let mut sample = family.encode_family(&labels)?;
+            // Counter samples also go through `encode_gauge`: `encode_counter` appends `_total`,
+            // but Kafka dashboards expect counters named `...persec` and `..._count`.
+            match *value {
+                Value::Integer(value) => sample.encode_gauge(&value)?,
+                Value::Float(value) => sample.encode_gauge(&value)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A metrics page under construction.
 #[derive(Debug, Default)]
 pub struct Page {
     text: String,
 }
 
 impl Page {
-    /// A metric with all its samples; one without samples is left out.
-    pub fn family<V: Into<Value>>(
+    /// Encodes one metric right away, so that only its own samples are held in memory. A metric
+    /// without samples is omitted.
+    fn family(
         &mut self,
-        kind: Kind,
+        kind: MetricType,
         name: &str,
         help: &str,
-        samples: impl IntoIterator<Item = (Labels, V)>,
+        samples: &mut dyn Iterator<Item = (Labels, Value)>,
     ) {
-        let mut samples = samples.into_iter().peekable();
-        if samples.peek().is_none() {
+        let samples: Vec<_> = samples.collect();
+        if samples.is_empty() {
             return;
         }
-        self.head(kind, name, help);
-        for (labels, value) in samples {
-            self.sample(name, &labels, value.into());
-        }
+        let family = Family { kind, name: name.to_owned(), help: help.to_owned(), samples };
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(family));
+        // The library's 0.0.4 encoder always appends `_total` to counters. For plain samples its
+        // OpenMetrics encoder, without the EOF marker, writes the same format and keeps our names.
+        text::encode_registry(&mut self.text, &registry).expect("writing to a String cannot fail");
     }
 
-    /// A gauge with samples.
+    /// Adds a gauge with labelled samples.
     pub fn gauges<V: Into<Value>>(
         &mut self,
         name: &str,
         help: &str,
         samples: impl IntoIterator<Item = (Labels, V)>,
     ) {
-        self.family(Kind::Gauge, name, help, samples);
+        let mut samples = samples.into_iter().map(|(labels, value)| (labels, value.into()));
+        self.family(MetricType::Gauge, name, help, &mut samples);
     }
 
-    /// A gauge without labels.
+    /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl Into<Value>) {
         self.gauges(name, help, [(Labels::none(), value)]);
     }
 
-    /// A counter with samples.
+    /// Adds a counter with labelled samples.
     pub fn counters<V: Into<Value>>(
         &mut self,
         name: &str,
         help: &str,
         samples: impl IntoIterator<Item = (Labels, V)>,
     ) {
-        self.family(Kind::Counter, name, help, samples);
+        let mut samples = samples.into_iter().map(|(labels, value)| (labels, value.into()));
+        self.family(MetricType::Counter, name, help, &mut samples);
     }
 
-    /// A counter without labels.
+    /// Adds a counter without labels.
     pub fn counter(&mut self, name: &str, help: &str, value: impl Into<Value>) {
         self.counters(name, help, [(Labels::none(), value)]);
     }
 
-    /// One of Kafka's meters, in both spellings that dashboards know: `_total` and `persec`.
+    /// Adds a Kafka meter under both suffixes that dashboards use: `_total` and `persec`.
     pub fn meters<V: Into<Value> + Copy>(
         &mut self,
         name: &str,
         help: &str,
         samples: &[(Labels, V)],
     ) {
-        for ending in ["_total", "persec"] {
-            self.counters(&format!("{name}{ending}"), help, samples.iter().cloned());
+        for suffix in ["_total", "persec"] {
+            self.counters(&format!("{name}{suffix}"), help, samples.iter().cloned());
         }
     }
 
-    /// A meter without labels.
+    /// Adds a meter without labels.
     pub fn meter(&mut self, name: &str, help: &str, value: impl Into<Value> + Copy) {
         self.meters(name, help, &[(Labels::none(), value)]);
     }
 
-    /// The page.
+    /// Returns the encoded page.
     pub fn finish(self) -> String {
         self.text
-    }
-
-    fn head(&mut self, kind: Kind, name: &str, help: &str) {
-        let kind = match kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-        };
-        // Writing to a string does not fail.
-        let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    }
-
-    fn sample(&mut self, name: &str, labels: &Labels, value: Value) {
-        self.text.push_str(name);
-        if !labels.0.is_empty() {
-            let _ = write!(self.text, "{{{}}}", labels.0);
-        }
-        let _ = match value {
-            Value::Whole(value) => writeln!(self.text, " {value}"),
-            Value::Real(value) if value.is_nan() => writeln!(self.text, " NaN"),
-            Value::Real(value) if value.is_infinite() && value > 0.0 => {
-                writeln!(self.text, " +Inf")
-            }
-            Value::Real(value) if value.is_infinite() => writeln!(self.text, " -Inf"),
-            Value::Real(value) => writeln!(self.text, " {value}"),
-        };
     }
 }
 

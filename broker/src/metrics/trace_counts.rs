@@ -1,18 +1,16 @@
-//! Counts what metrics tell of decisions, from the one stream that everything else is told from: it
-//! stands before the node's trace and passes every event on. A broker and a controller in one process
-//! both tell of ISRs, each from its side, so each has the events counted that are its own.
+//! A trace sink that derives counters from events and forwards every event to the next sink.
 //!
-//! | a broker's event | counts |
-//! |---|---|
-//! | an ISR confirmed to its leader | a shrink or an expansion |
-//! | an ISR proposal refused | a failed update |
-//! | a log cut | a truncation, by partition and reason, and the records it took |
+//! On a combined node both the broker and the controller emit ISR events, so each role has its own
+//! sink and counts only its own subset.
 //!
-//! | a controller's event | counts |
-//! |---|---|
-//! | an election by the controller | an unclean one, or one of an eligible leader replica, if it was |
-//! | a controller that leads the quorum | a new active controller |
-//! | a broker fenced for its silence | a heartbeat that timed out |
+//! | role | event | counted as |
+//! |---|---|---|
+//! | broker | ISR change confirmed | shrink or expansion |
+//! | broker | ISR change rejected | failed update |
+//! | broker | log truncated | truncation by partition and reason; records removed |
+//! | controller | leader elected | unclean or eligible-replica election, if applicable |
+//! | controller | this node elected quorum leader | new active controller |
+//! | controller | broker fenced after a timeout | timed-out heartbeat |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,32 +22,32 @@ use replication::trace::{Event, TraceSink, Why};
 
 use crate::counting::Counter;
 
-/// Partitions beyond so many are not counted by name: topics that come and go must not fill the memory.
-const MOST_TRUNCATED: usize = 10_000;
+/// Truncation counts stop at this many series, so that topic churn cannot exhaust memory.
+const MAX_TRUNCATION_SERIES: usize = 10_000;
 
-/// What was counted.
+/// Counters derived from trace events.
 #[derive(Debug, Default)]
-pub struct TraceNumbers {
-    /// ISRs that became smaller.
+pub struct TraceCounters {
+    /// ISR shrinks.
     pub isr_shrinks: Counter,
-    /// ISRs that became larger.
+    /// ISR expansions.
     pub isr_expands: Counter,
-    /// ISR proposals that were not taken.
+    /// ISR changes rejected by the controller.
     pub failed_isr_updates: Counter,
-    /// Records cut off that the leader's log does not have.
+    /// Divergent records removed by truncation.
     pub records_truncated: Counter,
-    /// Leaders elected from outside the ISR, where this node's controller was active.
+    /// Unclean leader elections by this node's controller.
     pub unclean_elections: Counter,
-    /// Leaders elected for being eligible leader replicas, where this node's controller was active (C06).
+    /// Elections of an eligible leader replica (C06) by this node's controller.
     pub eligible_elections: Counter,
-    /// How often this node's controller became the active one.
+    /// Number of times this node's controller became active.
     pub new_active_controllers: Counter,
-    /// Brokers fenced because they were silent, where this node's controller was active.
+    /// Brokers fenced by this node's controller after a heartbeat timeout.
     pub timed_out_heartbeats: Counter,
     truncations: Mutex<BTreeMap<(TopicPartition, &'static str), u64>>,
 }
 
-impl TraceNumbers {
+impl TraceCounters {
     /// Truncations by partition and reason.
     pub fn truncations(&self) -> BTreeMap<(TopicPartition, &'static str), u64> {
         self.truncations.lock().clone()
@@ -70,7 +68,7 @@ impl TraceNumbers {
                 self.records_truncated.add((from.get() - to.get()).unsigned_abs());
                 self.truncated(partition, "epoch");
             }
-            // What it took is deleted at the leader, too.
+            // These records are not divergent: the leader has deleted them too.
             Event::TruncatedFully { partition, .. } => self.truncated(partition, "log_start"),
             _ => {}
         }
@@ -96,40 +94,40 @@ impl TraceNumbers {
 
     fn truncated(&self, partition: &TopicPartition, reason: &'static str) {
         let mut truncations = self.truncations.lock();
-        if truncations.len() < MOST_TRUNCATED {
+        if truncations.len() < MAX_TRUNCATION_SERIES {
             *truncations.entry((partition.clone(), reason)).or_default() += 1;
         }
     }
 }
 
-/// Who tells events.
+/// The role that emits events into a sink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Teller {
+pub enum TraceRole {
     /// The node's broker.
     Broker,
     /// The node's controller.
     Controller,
 }
 
-/// A trace that counts what passes.
+/// A trace sink that counts events and forwards them.
 pub struct CountedTrace {
-    teller: Teller,
-    numbers: Arc<TraceNumbers>,
+    role: TraceRole,
+    numbers: Arc<TraceCounters>,
     next: Arc<dyn TraceSink>,
 }
 
 impl CountedTrace {
-    /// Counts in `numbers` what `teller` tells `next`.
-    pub fn new(teller: Teller, numbers: Arc<TraceNumbers>, next: Arc<dyn TraceSink>) -> Self {
-        Self { teller, numbers, next }
+    /// Counts the events of `role` in `numbers` and forwards them to `next`.
+    pub fn new(role: TraceRole, numbers: Arc<TraceCounters>, next: Arc<dyn TraceSink>) -> Self {
+        Self { role, numbers, next }
     }
 }
 
 impl TraceSink for CountedTrace {
     fn emit(&self, at: Now, node: NodeId, event: Event) {
-        match self.teller {
-            Teller::Broker => self.numbers.count_of_broker(&event),
-            Teller::Controller => self.numbers.count_of_controller(node, &event),
+        match self.role {
+            TraceRole::Broker => self.numbers.count_of_broker(&event),
+            TraceRole::Controller => self.numbers.count_of_controller(node, &event),
         }
         self.next.emit(at, node, event);
     }
@@ -167,7 +165,7 @@ mod tests {
         }
     }
 
-    fn cut(from: i64, to: i64) -> Event {
+    fn truncation(from: i64, to: i64) -> Event {
         Event::Truncated {
             partition: TopicPartition::new("t", 0),
             from: Offset(from),
@@ -178,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn each_decision_moves_its_own_number_where_it_is_told_by_whom_it_concerns() {
+    fn each_role_counts_only_its_own_events() {
         let events = [
             isr(&[1, 2, 3], &[1, 2], Why::IsrConfirmed),
             isr(&[1, 2], &[1, 2, 3], Why::IsrConfirmed),
@@ -189,24 +187,24 @@ mod tests {
             elected(-1, false, Why::NoLeaderAvailable),
             Event::ControllerElected { controller: NodeId(1), term: 2, why: Why::QuorumElection },
             Event::ControllerElected { controller: NodeId(2), term: 3, why: Why::QuorumElection },
-            cut(10, 7),
-            cut(7, 7),
+            truncation(10, 7),
+            truncation(7, 7),
         ];
         let now = Now { monotonic: Instant::ZERO, wall_clock_ms: 0 };
-        for teller in [Teller::Broker, Teller::Controller] {
-            let numbers = Arc::new(TraceNumbers::default());
-            let trace = CountedTrace::new(teller, numbers.clone(), Arc::new(NoTrace));
-            assert!(trace.is_enabled(), "the controller must tell its events to be counted");
+        for role in [TraceRole::Broker, TraceRole::Controller] {
+            let numbers = Arc::new(TraceCounters::default());
+            let trace = CountedTrace::new(role, numbers.clone(), Arc::new(NoTrace));
+            assert!(trace.is_enabled(), "the controller emits events only to an enabled sink");
             for event in &events {
                 trace.emit(now, NodeId(1), event.clone());
             }
-            let of_broker = u64::from(teller == Teller::Broker);
+            let of_broker = u64::from(role == TraceRole::Broker);
             assert_eq!(numbers.isr_shrinks.get(), of_broker);
             assert_eq!(numbers.isr_expands.get(), of_broker);
             assert_eq!(numbers.records_truncated.get(), 3 * of_broker);
-            let cuts = numbers.truncations();
-            let cuts = cuts.get(&(TopicPartition::new("t", 0), "epoch"));
-            assert_eq!(cuts.copied().unwrap_or(0), of_broker);
+            let truncations = numbers.truncations();
+            let truncations = truncations.get(&(TopicPartition::new("t", 0), "epoch"));
+            assert_eq!(truncations.copied().unwrap_or(0), of_broker);
             assert_eq!(numbers.unclean_elections.get(), 1 - of_broker);
             assert_eq!(numbers.eligible_elections.get(), 1 - of_broker);
             assert_eq!(numbers.new_active_controllers.get(), 1 - of_broker);

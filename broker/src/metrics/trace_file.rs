@@ -1,7 +1,7 @@
-//! The trace of a real node as JSON Lines (`highwater.trace.file`), in the form that the simulator writes.
+//! Writes a node's trace to `highwater.trace.file`, in the simulator's JSON Lines format.
 //!
-//! `at_us` counts from 1970 here, so that the lines of several nodes, which may share the file, and of several
-//! lives of one node can be put in one order.
+//! Here `at_us` is relative to the Unix epoch, so that events can be ordered across restarts and
+//! across nodes that share the file.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -12,11 +12,11 @@ use replication::trace::{Event, JsonLine, TraceSink};
 
 use super::line_log::LineLog;
 
-/// A trace that writes down what passes.
+/// A trace sink that writes events to a file and forwards them.
 pub struct TraceFile {
-    /// Where to.
+    /// The output.
     pub lines: Arc<LineLog>,
-    /// Who hears of it afterwards.
+    /// The sink that receives each event afterwards.
     pub next: Arc<dyn TraceSink>,
 }
 
@@ -24,7 +24,7 @@ impl TraceSink for TraceFile {
     fn emit(&self, at: Now, node: NodeId, event: Event) {
         let shared = Now { monotonic: Instant(UNIX_EPOCH.elapsed().unwrap_or_default()), ..at };
         let line = JsonLine::new(shared, node, &event);
-        self.lines.write(|| serde_json::to_string(&line).expect("events are numbers and names"));
+        self.lines.write(|| serde_json::to_string(&line).expect("trace events are serializable"));
         self.next.emit(at, node, event);
     }
 }

@@ -1,10 +1,10 @@
-//! The life of one connection: read a frame, answer it, read the next. One request is in flight at a
-//! time, so answers keep the order of requests however long one of them waits (rule P05).
+//! The request loop of one connection. Only one request is in flight at a time, so responses keep
+//! request order however long a request is delayed (P05).
 //!
-//! While a request waits, the socket is still read a little way ahead: that is how a client that left
-//! is noticed, which cancels what waits for it. What the client sent before it left is still worked on,
-//! as a producer with acks=0 may count on. With more sent ahead than the buffer takes, the socket is asked
-//! every second whether the client ended it; that much the system's own buffer has to take.
+//! While a request is delayed, the connection reads a little ahead to detect a disconnect and
+//! cancel the request. Requests received before the disconnect are still processed, which `acks=0`
+//! producers rely on. Once the read-ahead buffer is full, the socket is polled for a close every
+//! second; the close is visible only if the remaining bytes fit in the OS receive buffer.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -24,85 +24,86 @@ use tokio::time::{Instant, Sleep};
 
 use super::counters::NetworkCounters;
 use super::inbound::Inbound;
-use super::laps::Laps;
-use super::limits::Place;
+use super::limits::ConnectionPermit;
+use super::log_limiter::{LogLimiter, LogPermit};
+use super::observer::{CompletedRequest, RequestObserver, ServerObserver};
 use super::request_slot::{Outcome, RequestSlot};
-use super::seldom::{Seldom, Told};
 use super::service::{ConnectionInfo, RequestContext, RequestService};
 use super::stream::Stream;
 use super::streaming::{Streak, Streams};
+use super::timing::RequestTimer;
 use super::writer::{SendError, Sent};
-use crate::metrics::{Ended, Observed, Observer};
 
-/// Bytes of a refused client that are taken from the socket before it closes. Unread bytes would make the
-/// close a reset, which can overtake the answers before it (rule P02).
+/// Maximum unread bytes to discard before closing. Closing with unread bytes sends a TCP reset,
+/// which can overtake the responses that must precede the close (P02).
 const DRAIN_BYTES: usize = 1024 * 1024;
-/// How often a client is looked for whose bytes are not read.
-const END_CHECK: Duration = Duration::from_secs(1);
-/// A request beyond this may take long to work on: see [`on_this_thread`].
+/// How often to check for a disconnect while the socket is not being read.
+const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Larger requests may take long to process; see [`run_request_work`].
 const LARGE_REQUEST_BYTES: usize = 256 * 1024;
 
-/// What a connection shares with the server: how to name it, stop it, and tell how busy it is.
+/// The server's handle to a connection, used to identify it, stop it and check how long it has been
+/// idle.
 #[derive(Debug)]
 pub(super) struct ConnectionHandle {
     pub(super) info: Arc<ConnectionInfo>,
     pub(super) slot: Arc<RequestSlot>,
-    /// Milliseconds after the server's start at which bytes last moved.
+    /// Time of the last read or write, in milliseconds since the server started.
     pub(super) last_active_ms: AtomicU64,
 }
 
-/// What all connections of a server use.
+/// State shared by all connections of a server.
 pub(super) struct ConnectionShared {
     pub(super) service: Arc<dyn RequestService>,
     pub(super) counters: Arc<NetworkCounters>,
-    pub(super) observer: Arc<Observer>,
+    pub(super) observer: Option<Arc<dyn ServerObserver>>,
     pub(super) max_request_bytes: usize,
     pub(super) max_idle: Duration,
     pub(super) started: Instant,
     pub(super) streams: Arc<Streams>,
-    /// For what clients can have logged as often as they like.
-    pub(super) seldom: Seldom,
+    /// Rate limit for log messages that clients can trigger at will.
+    pub(super) log_limiter: LogLimiter,
 }
 
-/// What a size that is no size tells about the client: the four bytes are the beginning of something else.
-fn guess(error: &FrameError) -> &'static str {
+/// Recognizes other protocols from the four bytes that were misread as a frame size.
+fn protocol_hint(error: &FrameError) -> &'static str {
     match error {
         FrameError::TooLarge { size: 0x1603_0000..=0x1603_04ff, .. } => {
-            "; it begins like TLS, which this listener does not have"
+            "; this looks like a TLS handshake, but the listener is PLAINTEXT"
         }
         FrameError::TooLarge { size, .. } if matches!(*size, HTTP_GET | HTTP_POST) => {
-            "; it begins like HTTP"
+            "; this looks like an HTTP request"
         }
         _ => "",
     }
 }
 
-/// `GET ` and `POST` read as sizes.
+/// `GET ` and `POST`, interpreted as frame sizes.
 const HTTP_GET: usize = 0x4745_5420;
 const HTTP_POST: usize = 0x504f_5354;
 
-/// Why a connection ended.
+/// The reason a connection was closed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ending {
-    #[error("the client closed it")]
+pub(super) enum CloseReason {
+    #[error("closed by the client")]
     ByClient,
-    #[error("the client closed it within a request")]
+    #[error("closed by the client in the middle of a request")]
     WithinRequest,
-    #[error("nothing moved for too long")]
+    #[error("idle for longer than connections.max.idle.ms")]
     Idle,
-    #[error("the server stops")]
+    #[error("server shutdown")]
     Stopping,
-    #[error("its keys have encrypted as much as they should")]
-    WornOut,
-    #[error("request refused: {}{}", .0, guess(.0))]
-    Refused(#[from] FrameError),
-    #[error("version {version} of {api_key} is not served here")]
-    NotServed { api_key: ApiKey, version: i16 },
-    #[error("the handler of {api_key} closed it")]
+    #[error("the TLS session keys reached their usage limit")]
+    KeyLimitReached,
+    #[error("invalid request: {}{}", .0, protocol_hint(.0))]
+    InvalidRequest(#[from] FrameError),
+    #[error("{api_key} version {version} is not supported on this listener")]
+    Unsupported { api_key: ApiKey, version: i16 },
+    #[error("closed by the {api_key} handler")]
     ByHandler { api_key: ApiKey },
-    #[error("the answer to {api_key} cannot be written in version {version}: {error}")]
-    Unwritable { api_key: ApiKey, version: i16, error: EncodeError },
-    #[error("reading failed: {0}")]
+    #[error("cannot encode the {api_key} response in version {version}: {error}")]
+    Encode { api_key: ApiKey, version: i16, error: EncodeError },
+    #[error("read failed: {0}")]
     Read(io::Error),
     #[error(transparent)]
     Send(#[from] SendError),
@@ -115,13 +116,14 @@ pub(super) struct Connection {
     pub(super) handle: Arc<ConnectionHandle>,
     pub(super) shared: Arc<ConnectionShared>,
     pub(super) streak: Streak,
+    observer: Option<Box<dyn RequestObserver>>,
     last_active: Instant,
     idle: Pin<Box<Sleep>>,
-    /// Held until the connection is gone.
-    _place: Place,
+    /// Counts against the connection limits until dropped.
+    _permit: ConnectionPermit,
 }
 
-/// What is needed to answer a request whose body has been handed on.
+/// The request header fields needed to encode the response.
 pub(super) struct Pending {
     api_key: ApiKey,
     version: i16,
@@ -129,19 +131,19 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// The bytes of its answer.
-    pub(super) fn encode(&self, body: &ResponseBody) -> Result<Vec<Part>, Ending> {
+    /// Encodes the response frame.
+    pub(super) fn encode(&self, body: &ResponseBody) -> Result<Vec<Part>, CloseReason> {
         let Pending { api_key, version, correlation_id } = *self;
         encode_response(correlation_id, api_key, version, body)
-            .map_err(|error| Ending::Unwritable { api_key, version, error })
+            .map_err(|error| CloseReason::Encode { api_key, version, error })
     }
 }
 
-/// A request that the service has, or had.
+/// A request that has been dispatched to the service.
 pub(super) struct Call {
     pub(super) pending: Pending,
-    pub(super) laps: Laps,
-    observed: Option<Observed>,
+    pub(super) timer: RequestTimer,
+    is_observed: bool,
 }
 
 impl Connection {
@@ -149,7 +151,7 @@ impl Connection {
         stream: Stream,
         handle: Arc<ConnectionHandle>,
         shared: Arc<ConnectionShared>,
-        place: Place,
+        permit: ConnectionPermit,
     ) -> Connection {
         let last_active = Instant::now();
         Connection {
@@ -158,58 +160,63 @@ impl Connection {
             idle: Box::pin(tokio::time::sleep(shared.max_idle)),
             handle,
             streak: Streak::new(&shared.streams),
+            observer: shared.observer.clone().map(ServerObserver::observe_connection),
             shared,
             last_active,
-            _place: place,
+            _permit: permit,
         }
     }
 
-    /// Serves the connection to its end.
+    /// Serves requests until the connection closes.
     pub(super) async fn run(mut self) {
-        let ending = loop {
-            if let Err(ending) = self.serve_next().await {
-                break ending;
+        let reason = loop {
+            if let Err(reason) = self.serve_next().await {
+                break reason;
             }
         };
         self.handle.slot.cancel();
-        if !matches!(ending, Ending::Read(_) | Ending::Send(_)) {
-            self.stream.say_goodbye().await;
+        if !matches!(reason, CloseReason::Read(_) | CloseReason::Send(_)) {
+            self.stream.close_notify().await;
         }
-        self.finish(&ending);
+        self.finish(&reason);
     }
 
-    fn finish(&self, ending: &Ending) {
+    fn finish(&self, reason: &CloseReason) {
         let (info, counters) = (&self.handle.info, &self.shared.counters);
-        match ending {
-            Ending::Refused(_) | Ending::NotServed { .. } => {
+        match reason {
+            CloseReason::InvalidRequest(_) | CloseReason::Unsupported { .. } => {
                 counters.requests_refused.add(1);
                 let (peer, listener) = (info.peer, &info.listener);
-                if let Some(Told { untold }) = self.shared.seldom.tell(StdInstant::now()) {
-                    tracing::info!(%peer, %listener, untold, "closing a connection: {ending}");
+                if let Some(LogPermit { suppressed }) =
+                    self.shared.log_limiter.try_acquire(StdInstant::now())
+                {
+                    tracing::info!(%peer, %listener, suppressed, "closing connection: {reason}");
                 } else {
-                    tracing::debug!(%peer, %listener, "closing a connection: {ending}");
+                    tracing::debug!(%peer, %listener, "closing connection: {reason}");
                 }
             }
-            Ending::Send(SendError::Disk { region, error }) => {
+            CloseReason::Send(SendError::Disk { region, error }) => {
                 counters.disk_errors.add(1);
-                tracing::error!(peer = %info.peer, "closing a connection: {ending}");
+                tracing::error!(peer = %info.peer, "closing connection: {reason}");
                 self.shared.service.on_disk_error(region, error);
             }
-            Ending::Unwritable { .. } => {
-                if let Some(Told { untold }) = self.shared.seldom.tell(StdInstant::now()) {
-                    tracing::error!(peer = %info.peer, untold, "closing a connection: {ending}");
+            CloseReason::Encode { .. } => {
+                if let Some(LogPermit { suppressed }) =
+                    self.shared.log_limiter.try_acquire(StdInstant::now())
+                {
+                    tracing::error!(peer = %info.peer, suppressed, "closing connection: {reason}");
                 }
             }
-            Ending::Idle => {
+            CloseReason::Idle => {
                 counters.connections_expired.add(1);
-                tracing::debug!(peer = %info.peer, "closing a connection: {ending}");
+                tracing::debug!(peer = %info.peer, "closing connection: {reason}");
             }
-            _ => tracing::debug!(peer = %info.peer, "closing a connection: {ending}"),
+            _ => tracing::debug!(peer = %info.peer, "closing connection: {reason}"),
         }
         self.drain();
     }
 
-    /// Takes what the client already sent out of the socket, so that closing is no reset.
+    /// Discards unread input so that closing the socket does not send a reset.
     fn drain(&self) {
         let mut scratch = [0; 4096];
         let mut left = DRAIN_BYTES;
@@ -221,39 +228,41 @@ impl Connection {
         }
     }
 
-    /// The next frame, from the buffer or the socket. An empty one has no header and is refused like any
-    /// other that cannot be read (rule P03).
-    async fn next_frame(&mut self) -> Result<Bytes, Ending> {
+    /// Returns the next frame, reading from the socket if necessary. An empty frame has no header
+    /// and closes the connection like any other malformed frame (P03).
+    async fn next_frame(&mut self) -> Result<Bytes, CloseReason> {
         loop {
             if self.handle.slot.is_stopping() {
-                return Err(Ending::Stopping);
+                return Err(CloseReason::Stopping);
             }
             match self.inbound.take_frame()? {
                 Some(frame) => return Ok(frame),
-                None if self.stream.is_worn_out() => return Err(Ending::WornOut),
+                None if self.stream.key_limit_reached() => {
+                    return Err(CloseReason::KeyLimitReached);
+                }
                 None if !self.inbound.has_ended() => self.read_more().await?,
-                None if self.inbound.is_empty() => return Err(Ending::ByClient),
-                None => return Err(Ending::WithinRequest),
+                None if self.inbound.is_empty() => return Err(CloseReason::ByClient),
+                None => return Err(CloseReason::WithinRequest),
             }
         }
     }
 
-    /// Reads once, unless nothing comes for too long or the server stops.
-    async fn read_more(&mut self) -> Result<(), Ending> {
+    /// Reads once. Fails on idle timeout or server shutdown.
+    async fn read_more(&mut self) -> Result<(), CloseReason> {
         loop {
             tokio::select! {
                 biased;
                 read = self.inbound.read(&mut self.stream) => {
-                    let read = read.map_err(Ending::Read)?;
-                    self.note_received(read);
+                    let read = read.map_err(CloseReason::Read)?;
+                    self.record_received(read);
                     return Ok(());
                 }
-                () = self.handle.slot.stop_requested() => return Err(Ending::Stopping),
+                () = self.handle.slot.stop_requested() => return Err(CloseReason::Stopping),
                 () = self.idle.as_mut() => {
-                    // The timer is not moved at every read; it looks here how long ago the last one was.
+                    // The timer is not reset on every read, so check whether it has really expired.
                     let expires = self.last_active + self.shared.max_idle;
                     if expires <= Instant::now() {
-                        return Err(Ending::Idle);
+                        return Err(CloseReason::Idle);
                     }
                     self.idle.as_mut().reset(expires);
                 }
@@ -261,19 +270,19 @@ impl Connection {
         }
     }
 
-    pub(super) fn note_received(&mut self, bytes: usize) {
+    pub(super) fn record_received(&mut self, bytes: usize) {
         self.shared.counters.bytes_received.add(bytes as u64);
-        self.note_active();
+        self.record_activity();
     }
 
-    fn note_active(&mut self) {
+    fn record_activity(&mut self) {
         self.last_active = Instant::now();
         let since_start = self.last_active.duration_since(self.shared.started).as_millis() as u64;
         self.handle.last_active_ms.store(since_start, Ordering::Relaxed);
     }
 
-    /// Answers the next request, and those after it that have a thread to themselves.
-    async fn serve_next(&mut self) -> Result<(), Ending> {
+    /// Serves the next request, and any that follow it on a dedicated streaming thread.
+    async fn serve_next(&mut self) -> Result<(), CloseReason> {
         let frame = self.next_frame().await?;
         let (call, outcome) = self.call(frame)?;
         self.complete(call, outcome).await?;
@@ -281,7 +290,7 @@ impl Connection {
             && let Some(thread) = self.streak.thread()
         {
             self.shared.counters.threads_lent.add(1);
-            let left = tokio::task::block_in_place(|| self.serve_on_this_thread())?;
+            let left = tokio::task::block_in_place(|| self.serve_with_blocking_socket())?;
             drop(thread);
             if let Some((call, outcome)) = left {
                 self.complete(call, outcome).await?;
@@ -290,10 +299,11 @@ impl Connection {
         Ok(())
     }
 
-    /// Hands a request to the service; gives its outcome if that is there already.
-    pub(super) fn call(&mut self, frame: Bytes) -> Result<(Call, Option<Outcome>), Ending> {
+    /// Decodes and dispatches a request. Also returns the outcome if the handler completed inline.
+    pub(super) fn call(&mut self, frame: Bytes) -> Result<(Call, Option<Outcome>), CloseReason> {
         let size_bytes = frame.len();
-        let mut laps = Laps::start(self.shared.observer.is_on());
+        let is_observed = self.observer.as_ref().is_some_and(|observer| observer.is_enabled());
+        let mut timer = RequestTimer::start(is_observed);
         let start = RequestStart::read(frame)?;
         let pending = Pending {
             api_key: start.api_key,
@@ -302,16 +312,16 @@ impl Connection {
         };
         self.shared.counters.requests.add(1);
         if start.is_unknown_api_versions() {
-            let outcome = Outcome::Answer(unknown_api_versions());
-            return Ok((Call { pending, laps, observed: None }, Some(outcome)));
+            let outcome = Outcome::Response(unknown_api_versions());
+            return Ok((Call { pending, timer, is_observed: false }, Some(outcome)));
         }
         let (api_key, api_version) = (start.api_key, start.api_version);
         let info = &self.handle.info;
         if !self.shared.service.serves(&info.listener, api_key, api_version) {
-            return Err(Ending::NotServed { api_key, version: api_version });
+            return Err(CloseReason::Unsupported { api_key, version: api_version });
         }
         let client_id = start.header.client_id.clone();
-        let body = on_this_thread(size_bytes, || start.read_body())?;
+        let body = run_request_work(size_bytes, || start.read_body())?;
 
         let (reply, cancellation) = self.handle.slot.begin();
         let context = RequestContext {
@@ -323,33 +333,39 @@ impl Connection {
             size_bytes,
             cancellation,
         };
-        let observed = laps.are_on().then(|| self.shared.observer.begin(&context, &body));
-        laps.times.queue = laps.lap();
-        on_this_thread(size_bytes, || self.shared.service.call(context, body, reply));
-        laps.times.local = laps.lap();
-        Ok((Call { pending, laps, observed }, self.handle.slot.try_take()))
+        if is_observed && let Some(observer) = &mut self.observer {
+            observer.begin(&context, &body);
+        }
+        timer.times.queue = timer.end_phase();
+        run_request_work(size_bytes, || self.shared.service.call(context, body, reply));
+        timer.times.local = timer.end_phase();
+        Ok((Call { pending, timer, is_observed }, self.handle.slot.try_take()))
     }
 
-    /// Waits for the outcome if it is not there yet, and answers.
-    async fn complete(&mut self, mut call: Call, outcome: Option<Outcome>) -> Result<(), Ending> {
+    /// Waits for the outcome if necessary, then sends the response.
+    async fn complete(
+        &mut self,
+        mut call: Call,
+        outcome: Option<Outcome>,
+    ) -> Result<(), CloseReason> {
         let outcome = match outcome {
             Some(outcome) => outcome,
             None => {
                 self.streak.end();
-                let (outcome, given) = self.wait_for_outcome().await?;
-                call.laps.times.remote = call.laps.lap_until(given);
-                call.laps.times.response_queue = call.laps.lap();
+                let (outcome, completed_at) = self.wait_for_outcome().await?;
+                call.timer.times.remote = call.timer.end_phase_at(completed_at);
+                call.timer.times.response_queue = call.timer.end_phase();
                 outcome
             }
         };
-        let (response, held_until) = match &outcome {
-            Outcome::Answer(body) => (Some(body), None),
-            Outcome::HeldBack(held) => (held.0.as_ref(), Some(held.1)),
+        let (response, muted_until) = match &outcome {
+            Outcome::Response(body) => (Some(body), None),
+            Outcome::Throttled(held) => (held.0.as_ref(), Some(held.1)),
             Outcome::NoResponse => (None, None),
             Outcome::Close => {
                 let api_key = call.pending.api_key;
                 self.end(call, None, &Sent::default());
-                return Err(Ending::ByHandler { api_key });
+                return Err(CloseReason::ByHandler { api_key });
             }
         };
         let mut sent = Sent::default();
@@ -357,39 +373,41 @@ impl Connection {
         if let Some(body) = response {
             result = match call.pending.encode(body) {
                 Ok(parts) => {
-                    let patience = self.shared.max_idle;
-                    self.stream.send(parts, patience, &mut sent).await.map_err(Ending::Send)
+                    let timeout = self.shared.max_idle;
+                    self.stream.send(parts, timeout, &mut sent).await.map_err(CloseReason::Send)
                 }
-                Err(unwritable) => Err(unwritable),
+                Err(error) => Err(error),
             };
-            call.laps.times.send = call.laps.lap();
+            call.timer.times.send = call.timer.end_phase();
         }
         self.end(call, response, &sent);
         result?;
-        match held_until {
+        match muted_until {
             Some(until) => self.stay_muted(until).await,
             None => Ok(()),
         }
     }
 
-    /// Notes what became of a request.
+    /// Updates the counters and reports the completed request to the observer.
     pub(super) fn end(&mut self, call: Call, response: Option<&ResponseBody>, sent: &Sent) {
         if response.is_some() {
             self.shared.counters.bytes_sent_by_write.add(sent.bytes - sent.by_sendfile);
             self.shared.counters.bytes_sent_by_sendfile.add(sent.by_sendfile);
-            self.streak.note(sent.by_sendfile);
-            self.note_active();
+            self.streak.record(sent.by_sendfile);
+            self.record_activity();
         }
-        if let Some(observed) = call.observed {
-            let ended = Ended { times: call.laps.times, response, response_bytes: sent.bytes };
-            self.shared.observer.end(observed, &ended);
+        if call.is_observed
+            && let Some(observer) = &mut self.observer
+        {
+            let ended =
+                CompletedRequest { times: call.timer.times, response, response_bytes: sent.bytes };
+            observer.end(&ended);
         }
     }
 
-    /// Reads nothing until then: the client was told to send nothing, and is not heard if it does (KIP-219).
-    /// Its leaving is noticed all the same once there is nothing of it to be read; a connection that is held
-    /// for longer than it may be idle ends as an idle one.
-    async fn stay_muted(&mut self, until: Instant) -> Result<(), Ending> {
+    /// Stops reading from a throttled client until `until` (KIP-219). A disconnect is still
+    /// detected if no unread input precedes it, and the idle timeout still applies.
+    async fn stay_muted(&mut self, until: Instant) -> Result<(), CloseReason> {
         let expires = self.last_active + self.shared.max_idle;
         loop {
             let now = Instant::now();
@@ -397,21 +415,21 @@ impl Connection {
                 return Ok(());
             }
             if now >= expires {
-                return Err(Ending::Idle);
+                return Err(CloseReason::Idle);
             }
-            if self.inbound.is_empty() && self.stream.has_left() {
-                return Err(Ending::ByClient);
+            if self.inbound.is_empty() && self.stream.is_disconnected() {
+                return Err(CloseReason::ByClient);
             }
-            let next = until.min(expires).min(now + END_CHECK);
+            let next = until.min(expires).min(now + DISCONNECT_POLL_INTERVAL);
             tokio::select! {
                 () = tokio::time::sleep_until(next) => {}
-                () = self.handle.slot.stop_requested() => return Err(Ending::Stopping),
+                () = self.handle.slot.stop_requested() => return Err(CloseReason::Stopping),
             }
         }
     }
 
-    /// Waits for the outcome, with the time it was given, and watches the client meanwhile.
-    async fn wait_for_outcome(&mut self) -> Result<(Outcome, Option<StdInstant>), Ending> {
+    /// Waits for the outcome and its completion time, while watching for a disconnect.
+    async fn wait_for_outcome(&mut self) -> Result<(Outcome, Option<StdInstant>), CloseReason> {
         let slot = Arc::clone(&self.handle.slot);
         let mut has_ended = self.inbound.has_ended();
         loop {
@@ -421,42 +439,42 @@ impl Connection {
                 watched = read_ahead(&mut self.inbound, &mut self.stream), if !has_ended => watched,
             };
             if let ControlFlow::Continue(read) = watched {
-                self.note_received(read);
+                self.record_received(read);
                 continue;
             }
-            // The client is gone, or sends no more: whoever works for it may stop. Broken connections take
-            // no answer at all; after an orderly end the client may still be reading.
+            // The client disconnected or half-closed, so cancel its request. A broken connection
+            // cannot take a response, but after an orderly close the client may still be reading.
             slot.cancel();
             has_ended = true;
             if let ControlFlow::Break(Some(error)) = watched {
-                return Err(Ending::Read(error));
+                return Err(CloseReason::Read(error));
             }
         }
     }
 }
 
-/// Does the work of a request of that size. A large one may keep its thread for seconds, and as many of
-/// them as there are threads would keep all other connections, the heartbeats and the replication
-/// waiting; so the runtime is told to put another thread in this one's place meanwhile.
-fn on_this_thread<T>(size_bytes: usize, work: impl FnOnce() -> T) -> T {
-    // Only runtimes of several threads have others to give the work of this one to.
-    let has_others =
+/// Runs `work` for a request of the given size. A large request can occupy a worker for seconds,
+/// and one per worker would stall all other connections, heartbeats and replication. Large requests
+/// therefore run under `block_in_place`, which replaces the worker in the meantime.
+fn run_request_work<T>(size_bytes: usize, work: impl FnOnce() -> T) -> T {
+    // `block_in_place` requires a multi-threaded runtime.
+    let is_multi_threaded =
         || Handle::current().runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread;
-    if size_bytes > LARGE_REQUEST_BYTES && has_others() {
+    if size_bytes > LARGE_REQUEST_BYTES && is_multi_threaded() {
         tokio::task::block_in_place(work)
     } else {
         work()
     }
 }
 
-/// Reads while a request is in flight: how much came, or an end with its error if it was not orderly.
-/// Where no more may be read, an end is looked for.
+/// Reads while a request is in flight. Continues with the number of bytes read, or breaks on
+/// disconnect, with the error if there was one. If the buffer is full, only waits for a disconnect.
 async fn read_ahead(
     inbound: &mut Inbound,
     stream: &mut Stream,
 ) -> ControlFlow<Option<io::Error>, usize> {
     if !inbound.may_read_ahead() {
-        return ControlFlow::Break(end_unread(stream.socket()).await.err());
+        return ControlFlow::Break(wait_for_read_close(stream.socket()).await.err());
     }
     match inbound.read(stream).await {
         Ok(0) => ControlFlow::Break(None),
@@ -465,16 +483,16 @@ async fn read_ahead(
     }
 }
 
-/// Waits until the client has closed its side, with bytes before that which nobody reads.
-async fn end_unread(socket: &TcpStream) -> io::Result<()> {
+/// Waits for the client to close its side, without consuming the input that precedes the close.
+async fn wait_for_read_close(socket: &TcpStream) -> io::Result<()> {
     while !socket.ready(Interest::READABLE).await?.is_read_closed() {
-        tokio::time::sleep(END_CHECK).await;
+        tokio::time::sleep(DISCONNECT_POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// The answer to an ApiVersions request of a version that does not exist: the versions of ApiVersions
-/// itself, so that the client can ask again (rule P01, KIP-511).
+/// The response to an unsupported ApiVersions version. It lists the supported versions of
+/// ApiVersions itself so that the client can retry (P01, KIP-511).
 fn unknown_api_versions() -> ResponseBody {
     let versions = ApiKey::ApiVersions.served_versions();
     ResponseBody::ApiVersions(ApiVersionsResponse {

@@ -1,40 +1,54 @@
-//! Counts of what the network moved. They only grow, but for the gauge of open connections; readers
-//! see each number on its own, not a consistent set.
+//! Network counters. All are monotonic except the gauges of open connections. Each is read
+//! independently, so they do not form a consistent snapshot.
 
-pub use crate::counting::Counter;
+use crate::counting::Counter;
 
-/// What all listeners of a server moved since it started.
+/// Totals for all listeners of a server since it started.
 #[derive(Debug, Default)]
 pub struct NetworkCounters {
     /// Bytes read from clients.
     pub bytes_received: Counter,
-    /// Bytes sent to clients that were written from memory.
+    /// Bytes sent from memory.
     pub bytes_sent_by_write: Counter,
-    /// Bytes sent to clients that went from file to socket by `sendfile`.
+    /// Bytes sent with `sendfile`.
     pub bytes_sent_by_sendfile: Counter,
-    /// Requests handed to the service.
+    /// Requests received with a valid header.
     pub requests: Counter,
     /// Connections accepted.
     pub connections_accepted: Counter,
-    /// Connections closed at once because their address had too many (`max.connections.per.ip`).
+    /// Connections rejected by a per-IP limit, a connection rate quota or file descriptor
+    /// exhaustion.
     pub connections_refused: Counter,
-    /// Connections that ended before client and listener had agreed on keys.
+    /// Failed TLS handshakes.
     pub handshakes_failed: Counter,
-    /// Connections open now.
+    /// Currently open connections.
     pub connections_open: Counter,
-    /// Connections closed because nothing moved for `connections.max.idle.ms`.
+    /// Connections closed after being idle for `connections.max.idle.ms`.
     pub connections_expired: Counter,
-    /// Times that a connection got a thread to itself, to send one large answer after the other.
+    /// Number of times a connection was given a dedicated thread to stream large responses.
     pub threads_lent: Counter,
-    /// Connections closed because of what the client sent (rules P02 and P03).
+    /// Connections closed because of an unsupported (P02) or malformed (P03) request.
     pub requests_refused: Counter,
-    /// Answers that broke off because the disk failed, not the client (rule F08).
+    /// Responses aborted by a disk error rather than by the client (F08).
     pub disk_errors: Counter,
 }
 
 impl NetworkCounters {
-    /// Bytes sent to clients by every way.
+    /// Total bytes sent.
     pub fn bytes_sent(&self) -> u64 {
         self.bytes_sent_by_write.get() + self.bytes_sent_by_sendfile.get()
     }
+}
+
+/// Connection counters for one listener.
+#[derive(Debug, Default)]
+pub struct ListenerCounters {
+    /// Connections accepted.
+    pub accepted: Counter,
+    /// Connections rejected without being served.
+    pub refused: Counter,
+    /// Currently open connections.
+    pub open: Counter,
+    /// Connections closed by either side.
+    pub closed: Counter,
 }

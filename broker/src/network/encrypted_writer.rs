@@ -1,8 +1,8 @@
-//! Sends an answer's parts under TLS. Records must come into this process to be encrypted: they are read
-//! a piece at a time, so that a large answer to a slow client holds one piece and no more.
+//! Writes responses through userspace TLS. Records have to be copied into the process for
+//! encryption, so they are read in chunks and a slow reader holds only one chunk.
 //!
-//! Rule F08 is as for [`super::writer`]: the size of the frame was promised, so a region that cannot be
-//! read whole closes the connection, and the disk is to blame.
+//! As in [`super::writer`], the frame size has already been sent, so a region that cannot be read
+//! in full closes the connection with a disk error (F08).
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -13,51 +13,51 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::writer::{SendError, Sent};
 
-/// Records read at once: a few TLS records of 16 KiB.
-const PIECE_BYTES: usize = 128 * 1024;
+/// Bytes read from a file at a time: a few 16 KiB TLS records.
+const CHUNK_BYTES: usize = 128 * 1024;
 
-/// Sends all parts. `patience` is how long the client may take nothing at all.
+/// Sends all parts, failing if the client accepts no bytes for `timeout`.
 ///
-/// `sent` counts what was encrypted, before it grew by that, even when this fails.
+/// `sent` counts plaintext bytes and is updated even on failure.
 pub(super) async fn send_encrypted(
     stream: &mut (impl AsyncWrite + Unpin),
     parts: Vec<Part>,
-    patience: Duration,
+    timeout: Duration,
     sent: &mut Sent,
 ) -> Result<(), SendError> {
     let mut scratch = Vec::new();
     for part in &parts {
         match part {
-            Part::Bytes(bytes) => write(stream, bytes, patience, sent).await?,
+            Part::Bytes(bytes) => write(stream, bytes, timeout, sent).await?,
             Part::File(region) => {
                 let mut done = 0;
                 while done < region.len() {
-                    let piece = read_piece(region, done, &mut scratch)
+                    let piece = read_chunk(region, done, &mut scratch)
                         .map_err(|error| SendError::Disk { region: Arc::clone(region), error })?;
                     done += piece.len();
-                    write(stream, piece, patience, sent).await?;
+                    write(stream, piece, timeout, sent).await?;
                 }
             }
         }
     }
-    // What was written may still be in the TLS layer's own buffer.
-    match tokio::time::timeout(patience, stream.flush()).await {
+    // The TLS layer may still be buffering part of the response.
+    match tokio::time::timeout(timeout, stream.flush()).await {
         Ok(flushed) => flushed.map_err(SendError::Client),
-        Err(_) => Err(SendError::Stalled(patience)),
+        Err(_) => Err(SendError::Stalled(timeout)),
     }
 }
 
 async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     mut bytes: &[u8],
-    patience: Duration,
+    timeout: Duration,
     sent: &mut Sent,
 ) -> Result<(), SendError> {
     while !bytes.is_empty() {
-        let written = match tokio::time::timeout(patience, stream.write(bytes)).await {
+        let written = match tokio::time::timeout(timeout, stream.write(bytes)).await {
             Ok(Ok(0)) => return Err(SendError::Client(io::Error::from(ErrorKind::WriteZero))),
             Ok(written) => written.map_err(SendError::Client)?,
-            Err(_) => return Err(SendError::Stalled(patience)),
+            Err(_) => return Err(SendError::Stalled(timeout)),
         };
         sent.bytes += written as u64;
         bytes = &bytes[written..];
@@ -65,8 +65,8 @@ async fn write(
     Ok(())
 }
 
-/// The bytes of a region from `done` on, as many as are read at once.
-fn read_piece<'a>(
+/// Reads the chunk of `region` that starts at offset `done`.
+fn read_chunk<'a>(
     region: &Arc<dyn FileRegion>,
     done: usize,
     scratch: &'a mut Vec<u8>,
@@ -80,7 +80,7 @@ fn read_piece<'a>(
         scratch.extend_from_slice(&bytes[done..]);
         return Ok(scratch);
     };
-    scratch.resize((region.len() - done).min(PIECE_BYTES), 0);
+    scratch.resize((region.len() - done).min(CHUNK_BYTES), 0);
     std::os::unix::fs::FileExt::read_exact_at(file, scratch, start + done as u64)?;
     Ok(scratch)
 }

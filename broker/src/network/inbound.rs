@@ -1,6 +1,6 @@
-//! Bytes into frames (rule P03). A frame's size is checked before anything is allocated for it, and
-//! the buffer grows only in step with bytes that really arrived: a frame that declares 100 MB and
-//! sends ten bytes costs one chunk. Whole frames are cut off the buffer without copying.
+//! Splits input into frames, without copying. A frame's size is validated before any allocation
+//! (P03), and the buffer grows only in proportion to the bytes received: a frame that declares 100
+//! MB but delivers ten bytes costs one chunk.
 
 use std::io;
 
@@ -8,16 +8,17 @@ use bytes::{Bytes, BytesMut};
 use protocol::frame::{FrameError, SIZE_PREFIX_BYTES, check_frame_size};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Room for one read, and the buffer of a new connection: many small requests fit.
+/// The initial buffer size, enough for many small requests.
 const CHUNK_BYTES: usize = 32 * 1024;
 
-/// The largest step the buffer grows by when as many bytes have arrived already.
+/// Maximum growth step, used only once that many bytes have arrived.
 const LARGEST_STEP_BYTES: usize = 4 * 1024 * 1024;
 
-/// What may be read while a request is in flight: enough to see the client go, and a few requests.
+/// Read-ahead limit while a request is in flight: enough for a few requests followed by a
+/// disconnect.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
 
-/// The bytes of one connection that are not yet frames.
+/// The receive buffer of one connection.
 #[derive(Debug)]
 pub(super) struct Inbound {
     buffer: BytesMut,
@@ -31,7 +32,8 @@ impl Inbound {
         Inbound { buffer: BytesMut::new(), max_frame_bytes, ended: false }
     }
 
-    /// The next whole frame, without its size; `None` when it is not all there yet.
+    /// Removes the next complete frame, without its size prefix. Returns `None` if it is
+    /// incomplete.
     pub(super) fn take_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(size) = self.frame_size()? else {
             return Ok(None);
@@ -43,7 +45,7 @@ impl Inbound {
         Ok(Some(frame.split_off(SIZE_PREFIX_BYTES)))
     }
 
-    /// The size that the first frame in the buffer declares, checked.
+    /// The validated size prefix of the first buffered frame.
     fn frame_size(&self) -> Result<Option<usize>, FrameError> {
         match self.buffer.first_chunk::<SIZE_PREFIX_BYTES>() {
             Some(&prefix) => check_frame_size(prefix, self.max_frame_bytes).map(Some),
@@ -51,12 +53,12 @@ impl Inbound {
         }
     }
 
-    /// Whether the client sent its last byte.
+    /// Whether the input has reached EOF.
     pub(super) fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// Whether bytes of a frame that is not complete are held.
+    /// Whether no input is buffered.
     pub(super) fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }
@@ -66,7 +68,7 @@ impl Inbound {
         !self.ended && self.buffer.len() < READ_AHEAD_BYTES
     }
 
-    /// Reads once; the number of bytes, 0 at the end. May be dropped while it waits without losing bytes.
+    /// Reads once and returns the byte count, or 0 at EOF. Cancellation-safe.
     pub(super) async fn read(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -77,25 +79,25 @@ impl Inbound {
         Ok(read)
     }
 
-    /// Takes bytes that were read elsewhere; none is the end.
+    /// Appends bytes read by the caller. An empty slice means EOF.
     pub(super) fn take(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
         self.ended |= bytes.is_empty();
     }
 
-    /// Room for what is known to come, bounded by what came.
+    /// Reserves space for the rest of the current frame, bounded by the amount already received.
     fn make_room(&mut self) {
         let held = self.buffer.len();
-        // A size that is refused is met again by `take_frame`; no room is made for it here.
+        // Reserve nothing for an invalid size; `take_frame` reports the error.
         let whole = self.frame_size().ok().flatten().map_or(0, |size| SIZE_PREFIX_BYTES + size);
         let missing = whole.saturating_sub(held);
         let step = if missing > CHUNK_BYTES {
             missing.min(held.clamp(CHUNK_BYTES, LARGEST_STEP_BYTES))
         } else {
-            // Small frames share a buffer; the rest of one is used before the next is taken.
+            // Small frames share a buffer, which is used up before another is allocated.
             missing.max(CHUNK_BYTES / 8)
         };
-        // Only a nearly full buffer grows, so that what it holds has arrived.
+        // Grow only when nearly full, so that capacity tracks the bytes actually received.
         if self.buffer.capacity() - held < step.min(CHUNK_BYTES) {
             self.buffer.reserve(step.max(CHUNK_BYTES.saturating_sub(held)));
         }
@@ -116,7 +118,7 @@ mod tests {
 
     async fn feed(inbound: &mut Inbound, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            inbound.read(&mut bytes).await.expect("memory reads");
+            inbound.read(&mut bytes).await.expect("reading from memory succeeds");
         }
     }
 
@@ -178,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_buffer_is_used_again_once_its_frames_are_done_with() {
+    async fn buffer_is_reused_after_its_frames_are_dropped() {
         let mut inbound = Inbound::new(LIMIT);
         let mut addresses = std::collections::BTreeSet::new();
         for _ in 0..1000 {
@@ -189,7 +191,7 @@ mod tests {
         }
         assert!(
             addresses.len() <= 4,
-            "{} buffers for requests that were done with",
+            "{} buffers allocated although every frame was dropped",
             addresses.len()
         );
     }

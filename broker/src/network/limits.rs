@@ -1,8 +1,8 @@
-//! How many connections may be open (`max.connections`, `max.connections.per.ip` and its overrides).
+//! Enforces `max.connections`, `max.connections.per.ip` and its overrides.
 //!
-//! As in Kafka, one connection too many of an address is closed at once; one too many in all waits at
-//! the listener until another closes. The inter-broker listener, where it is one among several, is
-//! never made to wait: replication must not starve behind clients.
+//! As in Kafka, a connection over the per-IP limit is closed immediately, while one over the total
+//! limit waits until another closes. If there are several listeners, the inter-broker listener
+//! never waits, so that clients cannot starve replication.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,23 +11,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The limits of a server. The default is Kafka's: none to speak of.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConnectionLimits {
-    /// Connections in all.
-    pub total: usize,
-    /// Connections of one address.
-    pub per_ip: usize,
-    /// Other limits for single addresses.
-    pub per_ip_overrides: BTreeMap<IpAddr, usize>,
-}
-
-impl Default for ConnectionLimits {
-    fn default() -> Self {
-        let unlimited = i32::MAX as usize;
-        ConnectionLimits { total: unlimited, per_ip: unlimited, per_ip_overrides: BTreeMap::new() }
-    }
-}
+use crate::config::ConnectionLimits;
 
 /// Counts open connections against the limits.
 #[derive(Debug)]
@@ -43,9 +27,9 @@ struct Counts {
     per_ip: BTreeMap<IpAddr, usize>,
 }
 
-/// One open connection; dropping it gives its place back.
+/// A permit for one open connection, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ConnectionPermit {
     quota: Arc<ConnectionQuota>,
     ip: IpAddr,
 }
@@ -55,8 +39,8 @@ impl ConnectionQuota {
         Arc::new(ConnectionQuota { limits, counts: Mutex::default(), freed: Notify::new() })
     }
 
-    /// A place for a connection from `ip`, or `None` when its address has too many.
-    pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<Place> {
+    /// Issues a permit, or returns `None` if `ip` has reached its limit.
+    pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<ConnectionPermit> {
         let limit = *self.limits.per_ip_overrides.get(&ip).unwrap_or(&self.limits.per_ip);
         let mut counts = self.counts.lock();
         let open = counts.per_ip.get(&ip).copied().unwrap_or(0);
@@ -65,15 +49,15 @@ impl ConnectionQuota {
         }
         counts.per_ip.insert(ip, open + 1);
         counts.total += 1;
-        Some(Place { quota: Arc::clone(self), ip })
+        Some(ConnectionPermit { quota: Arc::clone(self), ip })
     }
 
-    /// Whether all places are taken.
+    /// Whether `max.connections` has been reached.
     pub(super) fn is_full(&self) -> bool {
         self.counts.lock().total >= self.limits.total
     }
 
-    /// Waits until not all places are taken.
+    /// Waits until fewer than `max.connections` are open.
     pub(super) async fn wait_for_room(&self) {
         loop {
             let freed = self.freed.notified();
@@ -85,7 +69,7 @@ impl ConnectionQuota {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut counts = self.quota.counts.lock();
         counts.total -= 1;
@@ -109,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_gets_its_limit_and_an_override_its_own() {
+    fn per_ip_limit_and_overrides_are_enforced() {
         let quota = ConnectionQuota::new(ConnectionLimits {
             per_ip: 1,
             per_ip_overrides: BTreeMap::from([(ip(2), 2), (ip(3), 0)]),
@@ -121,20 +105,20 @@ mod tests {
         let _third = quota.admit(ip(2)).expect("two allowed");
         assert!(quota.admit(ip(2)).is_none() && quota.admit(ip(3)).is_none());
         drop(first);
-        assert!(quota.admit(ip(1)).is_some(), "the place was given back");
+        assert!(quota.admit(ip(1)).is_some(), "the permit was released");
     }
 
     #[tokio::test]
-    async fn a_full_server_waits_until_a_place_is_given_back() {
+    async fn full_server_waits_for_a_released_permit() {
         let quota = ConnectionQuota::new(ConnectionLimits { total: 1, ..Default::default() });
-        let place = quota.admit(ip(1)).expect("the first");
+        let permit = quota.admit(ip(1)).expect("first permit");
         let waiting = tokio::spawn({
             let quota = Arc::clone(&quota);
             async move { quota.wait_for_room().await }
         });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
-        drop(place);
-        waiting.await.expect("room is found");
+        drop(permit);
+        waiting.await.expect("the waiter wakes up");
     }
 }

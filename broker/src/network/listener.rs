@@ -1,7 +1,7 @@
-//! Binds the listeners, accepts connections and stops them again.
+//! Binds listeners, accepts connections and shuts them down.
 //!
-//! Binding and serving are two steps: a node that cannot have its ports fails before it touches
-//! anything else, and a port of 0 is known before the node tells others where it listens.
+//! Binding is separate from serving, so that a port conflict fails startup early and an ephemeral
+//! port is known before the node advertises it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,68 +18,19 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::connection::{Connection, ConnectionHandle, ConnectionShared};
-use super::counters::NetworkCounters;
+use super::counters::{ListenerCounters, NetworkCounters};
 use super::kernel_tls::KernelTls;
-use super::limits::{ConnectionLimits, ConnectionQuota};
+use super::limits::ConnectionQuota;
+use super::log_limiter::{LogLimiter, LogPermit};
+use super::observer::ServerObserver;
 use super::request_slot::RequestSlot;
-use super::seldom::{Seldom, Told};
 use super::service::{ConnectionInfo, RequestService};
 use super::stream::{ListenerTls, Stream};
-use crate::metrics::{ListenerCounters, Observer};
+use crate::config::{ListenerAddress, NetworkSettings};
 use crate::open_files;
 
-/// How long accepting rests after the system had no more descriptors or memory.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Where a listener listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListenerAddress {
-    /// The listener's name, as in `listeners`.
-    pub name: String,
-    /// Host name or address; empty for every address of the machine.
-    pub host: String,
-    /// Port; 0 for any free one.
-    pub port: u16,
-    /// Whether it is the inter-broker listener among several, which does not wait when
-    /// `max.connections` is reached: the longest idle connection of another listener is closed instead.
-    pub is_protected: bool,
-}
-
-/// How the server treats connections.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NetworkSettings {
-    /// `socket.request.max.bytes`.
-    pub max_request_bytes: usize,
-    /// `connections.max.idle.ms`; also how long a client may take nothing of an answer.
-    pub max_idle: Duration,
-    /// `max.connections` and its kin.
-    pub limits: ConnectionLimits,
-    /// `socket.listen.backlog.size`.
-    pub backlog: u32,
-    /// `socket.send.buffer.bytes`, in bytes; `None` leaves it to the system, which lets it grow to megabytes.
-    pub send_buffer_bytes: Option<usize>,
-    /// `socket.receive.buffer.bytes`, in bytes; `None` leaves it to the system.
-    pub receive_buffer_bytes: Option<usize>,
-}
-
-/// What one connection may have on its way where nobody says otherwise. Records in a small buffer are still
-/// in the processor's cache when the other side takes them; measured with `sendfile` to 1, 4 and 64 readers,
-/// this is 1.7 to 3 times as fast as a buffer that grows, and Kafka's 100 KB costs readers that keep up
-/// one wake-up in two.
-const SEND_BUFFER_BYTES: usize = 212_992;
-
-impl Default for NetworkSettings {
-    fn default() -> Self {
-        NetworkSettings {
-            max_request_bytes: 100 * 1024 * 1024,
-            max_idle: Duration::from_secs(600),
-            limits: ConnectionLimits::default(),
-            backlog: 50,
-            send_buffer_bytes: Some(SEND_BUFFER_BYTES),
-            receive_buffer_bytes: None,
-        }
-    }
-}
+/// Backoff after `accept` fails, typically for lack of file descriptors or memory.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A listener could not be bound.
 #[derive(Debug, thiserror::Error)]
@@ -87,15 +38,15 @@ impl Default for NetworkSettings {
 pub struct ListenError {
     /// The listener's name.
     pub listener: String,
-    /// The host asked for.
+    /// The configured host.
     pub host: String,
-    /// The port asked for.
+    /// The configured port.
     pub port: u16,
-    /// What the system said.
+    /// The underlying I/O error.
     pub source: io::Error,
 }
 
-/// Listeners that hold their ports and accept nobody yet.
+/// Listeners that are bound but not yet accepting connections.
 #[derive(Debug)]
 pub struct BoundListeners {
     listeners: Vec<BoundListener>,
@@ -137,7 +88,8 @@ impl BoundListeners {
         Ok(BoundListeners { listeners, settings })
     }
 
-    /// Puts a listener under TLS, of which the kernel does what it can if it may.
+    /// Enables TLS on a listener. If `kernel` is given, the cipher suites it supports are
+    /// offloaded.
     pub fn encrypt(
         &mut self,
         listener: &str,
@@ -150,23 +102,24 @@ impl BoundListeners {
         }
     }
 
-    /// The address that a listener got.
+    /// The address a listener is bound to.
     pub fn address(&self, listener: &str) -> Option<SocketAddr> {
         self.listeners.iter().find(|bound| &*bound.name == listener).map(|bound| bound.address)
     }
 
-    /// Starts to accept connections for `service`.
+    /// Starts accepting connections and dispatching their requests to `service`.
     pub fn serve(self, service: Arc<dyn RequestService>) -> NetworkServer {
-        self.serve_observed(service, Arc::default())
+        self.serve_with(service, None)
     }
 
-    /// As [`BoundListeners::serve`], and tells `observer` of every request.
-    pub fn serve_observed(
+    /// Like [`BoundListeners::serve`], and reports every request to `observer`.
+    pub(crate) fn serve_with(
         self,
         service: Arc<dyn RequestService>,
-        observer: Arc<Observer>,
+        observer: Option<Arc<dyn ServerObserver>>,
     ) -> NetworkServer {
-        let counters = Arc::clone(&observer.network);
+        let counters =
+            observer.as_ref().map_or_else(Arc::default, |observer| observer.network_counters());
         let (stop, stopped) = watch::channel(false);
         let server = Arc::new(ServerShared {
             connections: Mutex::default(),
@@ -174,12 +127,12 @@ impl BoundListeners {
             shared: Arc::new(ConnectionShared {
                 service,
                 counters: Arc::clone(&counters),
-                observer: Arc::clone(&observer),
+                observer: observer.clone(),
                 max_request_bytes: self.settings.max_request_bytes,
                 max_idle: self.settings.max_idle,
                 started: Instant::now(),
                 streams: Arc::default(),
-                seldom: Seldom::default(),
+                log_limiter: LogLimiter::default(),
             }),
             next_id: AtomicU64::new(0),
             send_buffer_bytes: self.settings.send_buffer_bytes,
@@ -190,7 +143,9 @@ impl BoundListeners {
             .listeners
             .into_iter()
             .map(|bound| {
-                let counters = observer.listener(&bound.name);
+                let counters = observer
+                    .as_ref()
+                    .map_or_else(Arc::default, |observer| observer.listener_counters(&bound.name));
                 let server = Arc::clone(&server);
                 let acceptor = Acceptor { bound, server, counters, stopped: stopped.clone() };
                 tokio::spawn(acceptor.run())
@@ -200,13 +155,13 @@ impl BoundListeners {
     }
 }
 
-/// Binds to the first address of the host that can be had.
+/// Binds to the first usable address that the host resolves to.
 async fn bind_one(
     address: &ListenerAddress,
     settings: &NetworkSettings,
 ) -> io::Result<(TcpListener, SocketAddr)> {
     let candidates: Vec<SocketAddr> = if address.host.is_empty() {
-        // Both families at once where there is IPv6, as Java does.
+        // Like Java, prefer a dual-stack socket and fall back to IPv4.
         let any: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
         any.map(|ip| SocketAddr::new(ip, address.port)).to_vec()
     } else {
@@ -220,7 +175,8 @@ async fn bind_one(
                 let bound_to = socket.local_addr()?;
                 return Ok((socket, bound_to));
             }
-            // A port that is taken is the answer; only a family that is not there makes way for the next.
+            // A port conflict is final. Other errors may only mean that the address family is
+            // unavailable.
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
             Err(error) => failure = error,
         }
@@ -231,7 +187,7 @@ async fn bind_one(
 fn listen(address: SocketAddr, settings: &NetworkSettings) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    // Set before listening: connections inherit it, and their window is agreed on in the handshake.
+    // Set before listening: connections inherit it, and the TCP handshake fixes the window scale.
     if let Some(bytes) = settings.receive_buffer_bytes {
         socket.set_recv_buffer_size(u32::try_from(bytes).unwrap_or(u32::MAX))?;
     }
@@ -239,34 +195,34 @@ fn listen(address: SocketAddr, settings: &NetworkSettings) -> io::Result<TcpList
     socket.listen(settings.backlog)
 }
 
-/// A running server. Dropping it stops it at once; [`NetworkServer::shutdown`] lets answers go out.
+/// A running server. Dropping it aborts all connections; [`NetworkServer::shutdown`] is graceful.
 #[derive(Debug)]
 pub struct NetworkServer {
     server: Arc<ServerShared>,
     counters: Arc<NetworkCounters>,
-    addresses: BTreeMap<String, SocketAddr>,
+    addresses: Vec<(String, SocketAddr)>,
     acceptors: Vec<JoinHandle<()>>,
     stop: watch::Sender<bool>,
 }
 
 impl NetworkServer {
-    /// The address that a listener got.
+    /// The address a listener is bound to.
     pub fn address(&self, listener: &str) -> Option<SocketAddr> {
-        self.addresses.get(listener).copied()
+        self.addresses.iter().rfind(|(name, _)| name == listener).map(|(_, address)| *address)
     }
 
-    /// What was moved so far.
+    /// The server's traffic and connection counters.
     pub fn counters(&self) -> &Arc<NetworkCounters> {
         &self.counters
     }
 
-    /// The connections open now, in the order in which they came.
+    /// The open connections, oldest first.
     pub fn connections(&self) -> Vec<Arc<ConnectionInfo>> {
         self.server.connections.lock().values().map(|handle| Arc::clone(&handle.info)).collect()
     }
 
-    /// Stops accepting, closes idle connections, lets requests in flight be answered for up to
-    /// `grace`, then closes what is left.
+    /// Stops accepting, closes idle connections, gives in-flight requests up to `grace` to
+    /// complete, then closes the rest.
     pub async fn shutdown(mut self, grace: Duration) {
         let _ = self.stop.send(true);
         for handle in self.server.connections.lock().values() {
@@ -290,7 +246,7 @@ impl Drop for NetworkServer {
     }
 }
 
-/// What all listeners of a server use.
+/// State shared by all listeners of a server.
 struct ServerShared {
     connections: Mutex<BTreeMap<u64, Entry>>,
     quota: Arc<ConnectionQuota>,
@@ -321,7 +277,7 @@ impl std::fmt::Debug for ServerShared {
 }
 
 impl ServerShared {
-    /// Makes room for a protected connection at the cost of the longest idle one that is not.
+    /// Evicts the longest-idle unprotected connection to make room for a protected one.
     fn close_longest_idle(&self) {
         let connections = self.connections.lock();
         let longest_idle = connections
@@ -334,7 +290,7 @@ impl ServerShared {
     }
 }
 
-/// Gives the entry in the server's table back, also when a connection's task is aborted.
+/// Removes a connection from the server's table on drop, even if its task is aborted.
 struct Registration {
     server: Arc<ServerShared>,
     counters: Arc<ListenerCounters>,
@@ -350,7 +306,7 @@ impl Drop for Registration {
     }
 }
 
-/// Accepts on one listener. Its connections are aborted when it is.
+/// The accept loop of one listener. Aborting it aborts its connections.
 struct Acceptor {
     bound: BoundListener,
     server: Arc<ServerShared>,
@@ -367,9 +323,9 @@ impl Acceptor {
                 _ = stopped.changed() => break,
                 Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
                 accepted = self.bound.socket.accept() => match accepted {
-                    Ok((stream, peer)) if open_files::is_kept_for_files(&stream) => {
+                    Ok((stream, peer)) if open_files::is_reserved_for_files(&stream) => {
                         drop(stream);
-                        self.rest(&format!("no file descriptor left for {peer}")).await;
+                        self.back_off(&format!("rejecting connection from {peer}: no file descriptor left; raise ulimit -n")).await;
                     }
                     Ok((stream, peer)) => {
                         tokio::select! {
@@ -378,7 +334,7 @@ impl Acceptor {
                         }
                     }
                     Err(error) => {
-                        self.rest(&format!("accepting failed: {error}")).await;
+                        self.back_off(&format!("accept failed: {error}")).await;
                     }
                 },
             }
@@ -387,22 +343,24 @@ impl Acceptor {
         while tasks.join_next().await.is_some() {}
     }
 
-    /// Leaves new connections alone for a moment: others may go meanwhile.
-    async fn rest(&self, why: &str) {
+    /// Counts a rejected connection and pauses accepting, so that others have time to close.
+    async fn back_off(&self, message: &str) {
         self.server.shared.counters.connections_refused.add(1);
         self.counters.refused.add(1);
-        if let Some(Told { untold }) = self.server.shared.seldom.tell(Instant::now().into_std()) {
-            tracing::warn!(listener = %self.bound.name, untold, "{why}");
+        if let Some(LogPermit { suppressed }) =
+            self.server.shared.log_limiter.try_acquire(Instant::now().into_std())
+        {
+            tracing::warn!(listener = %self.bound.name, suppressed, "{message}");
         }
         let mut stopped = self.stopped.clone();
         tokio::select! {
-            () = tokio::time::sleep(ACCEPT_PAUSE) => {}
-            // Seen by whoever called.
+            () = tokio::time::sleep(ACCEPT_BACKOFF) => {}
+            // The caller observes the shutdown through its own receiver.
             _ = stopped.changed() => {}
         }
     }
 
-    /// Waits while `max.connections` is reached; a protected listener has another connection closed instead.
+    /// Waits while `max.connections` is reached. A protected listener evicts a connection instead.
     async fn make_room(&self) {
         if !self.bound.is_protected {
             self.server.quota.wait_for_room().await;
@@ -413,21 +371,22 @@ impl Acceptor {
 
     fn start(&self, stream: TcpStream, peer: SocketAddr, tasks: &mut JoinSet<()>) {
         let (server, counters) = (&self.server, &self.server.shared.counters);
-        let Some(place) = server.quota.admit(peer.ip().to_canonical()) else {
+        let Some(permit) = server.quota.admit(peer.ip().to_canonical()) else {
             counters.connections_refused.add(1);
             self.counters.refused.add(1);
-            tracing::info!(%peer, listener = %self.bound.name, "too many connections from this address");
+            tracing::info!(%peer, listener = %self.bound.name, "rejecting connection: max.connections.per.ip reached");
             return;
         };
         let hold = server.shared.service.hold_connection(peer.ip().to_canonical());
         if !hold.is_zero() {
             counters.connections_refused.add(1);
             self.counters.refused.add(1);
-            tracing::debug!(%peer, listener = %self.bound.name, "its address connects too often");
+            tracing::debug!(%peer, listener = %self.bound.name, "rejecting connection: connection_creation_rate exceeded");
             let mut stopped = self.stopped.clone();
             tasks.spawn(async move {
-                // It keeps its place until it is closed, so that those held do not pile up beyond the limits.
-                let _held = (stream, place);
+                // Keep the permit until the close, so that throttled connections count against the
+                // limits.
+                let _held = (stream, permit);
                 tokio::select! {
                     () = tokio::time::sleep(hold) => {}
                     _ = stopped.changed() => {}
@@ -436,7 +395,7 @@ impl Acceptor {
             return;
         }
         if let Err(error) = self.set_options(&stream) {
-            tracing::debug!(%peer, "the connection is gone before it was used: {error}");
+            tracing::debug!(%peer, "connection closed during setup: {error}");
             return;
         }
         let id = server.next_id.fetch_add(1, Ordering::Relaxed);
@@ -458,7 +417,7 @@ impl Acceptor {
         server.connections.lock().insert(id, entry);
         let counters = Arc::clone(&self.counters);
         let registration = Registration { server: Arc::clone(server), counters, id };
-        // A stop that came while this connection was being accepted has not seen it in the table.
+        // A shutdown that began while this connection was being accepted missed it in the table.
         if *self.stopped.borrow() {
             handle.slot.request_stop();
         }
@@ -470,14 +429,14 @@ impl Acceptor {
                 () = handle.slot.stop_requested() => return,
             };
             match accepted {
-                Ok(stream) => Connection::new(stream, handle, shared, place).run().await,
+                Ok(stream) => Connection::new(stream, handle, shared, permit).run().await,
                 Err(error) => {
                     shared.counters.handshakes_failed.add(1);
                     let listener = &handle.info.listener;
-                    if let Some(Told { untold }) = shared.seldom.tell(Instant::now().into_std()) {
-                        tracing::info!(%peer, %listener, untold, "no TLS with a client: {error}");
+                    if let Some(LogPermit { suppressed }) = shared.log_limiter.try_acquire(Instant::now().into_std()) {
+                        tracing::info!(%peer, %listener, suppressed, "TLS handshake with client failed: {error}");
                     } else {
-                        tracing::debug!(%peer, %listener, "no TLS with a client: {error}");
+                        tracing::debug!(%peer, %listener, "TLS handshake with client failed: {error}");
                     }
                 }
             }
@@ -493,7 +452,7 @@ impl Acceptor {
     }
 }
 
-/// An IPv4 client of a listener for both families appears as the IPv4 address it is.
+/// Converts the IPv4-mapped addresses of a dual-stack listener to plain IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

@@ -1,5 +1,5 @@
-//! Reads a socket one TLS record at a time, as long as it is not certain who decrypts: bytes that were taken
-//! from the socket cannot be given to the kernel any more, so nothing may be taken beyond the record in hand.
+//! Reads a socket one TLS record at a time while a handover to kernel TLS is still possible. Bytes
+//! cannot be put back into the socket, so no read may go past the end of the current record.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -12,31 +12,31 @@ use tokio::net::TcpStream;
 /// Type, version and length of a record.
 const HEADER_BYTES: usize = 5;
 
-/// A socket under TLS.
+/// The socket underneath a rustls stream.
 #[derive(Debug)]
 pub(super) struct RecordReader {
     socket: TcpStream,
-    /// `None` once it reads as much as there is.
-    place: Option<Place>,
+    /// `None` if reads are not limited to record boundaries.
+    position: Option<RecordPosition>,
 }
 
-/// Where in the stream of records the next byte stands.
+/// The read position within the current record.
 #[derive(Debug, Default)]
-struct Place {
+struct RecordPosition {
     header: [u8; HEADER_BYTES],
-    /// Bytes of the header that were read; all of them within a record's body.
+    /// Header bytes read so far. Stays at `HEADER_BYTES` while the body is read.
     header_read: usize,
     body_left: usize,
 }
 
-impl Place {
+impl RecordPosition {
     /// Whether the next byte begins a record.
     fn is_between_records(&self) -> bool {
         self.header_read == 0
     }
 
-    /// How much may be read at once.
-    fn wanted(&self) -> usize {
+    /// Bytes remaining in the current header or body.
+    fn read_limit(&self) -> usize {
         if self.header_read < HEADER_BYTES {
             HEADER_BYTES - self.header_read
         } else {
@@ -44,7 +44,7 @@ impl Place {
         }
     }
 
-    /// Takes note of what was read, no more than wanted.
+    /// Consumes `bytes`, which must be no longer than `read_limit()`.
     fn advance(&mut self, bytes: &[u8]) {
         if self.header_read < HEADER_BYTES {
             self.header[self.header_read..][..bytes.len()].copy_from_slice(bytes);
@@ -63,33 +63,34 @@ impl Place {
 }
 
 impl RecordReader {
-    /// A socket that reads as much as there is.
-    pub(super) fn free(socket: TcpStream) -> Self {
-        Self { socket, place: None }
+    /// Creates a reader that ignores record boundaries.
+    pub(super) fn unbounded(socket: TcpStream) -> Self {
+        Self { socket, position: None }
     }
 
-    /// A socket that stands before a record, and reads no further than its end.
+    /// Creates a reader that stops at record boundaries. The socket must be at the start of a
+    /// record.
     pub(super) fn by_records(socket: TcpStream) -> Self {
-        Self { socket, place: Some(Place::default()) }
+        Self { socket, position: Some(RecordPosition::default()) }
     }
 
-    /// From now on it reads as much as there is.
-    pub(super) fn set_free(&mut self) {
-        self.place = None;
+    /// Stops limiting reads to record boundaries.
+    pub(super) fn set_unbounded(&mut self) {
+        self.position = None;
     }
 
     pub(super) fn socket(&self) -> &TcpStream {
         &self.socket
     }
 
-    /// Reads the rest of a record that `connection` has the beginning of; gives the socket back, which then
-    /// stands before a record.
+    /// Feeds the rest of a partially read record to `connection` and returns the socket, positioned
+    /// at a record boundary.
     pub(super) async fn finish_record(
         mut self,
         connection: &mut ServerConnection,
     ) -> io::Result<TcpStream> {
         let mut piece = [0; 4096];
-        while self.place.as_ref().is_some_and(|place| !place.is_between_records()) {
+        while self.position.as_ref().is_some_and(|position| !position.is_between_records()) {
             let read = self.read(&mut piece).await?;
             if read == 0 {
                 return Err(io::Error::from(ErrorKind::UnexpectedEof));
@@ -112,11 +113,11 @@ impl AsyncRead for RecordReader {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let socket = Pin::new(&mut this.socket);
-        let Some(place) = &mut this.place else { return socket.poll_read(context, buffer) };
-        let wanted = place.wanted().min(buffer.remaining());
-        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(wanted));
+        let Some(position) = &mut this.position else { return socket.poll_read(context, buffer) };
+        let read_limit = position.read_limit().min(buffer.remaining());
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(read_limit));
         ready!(socket.poll_read(context, &mut part))?;
-        place.advance(part.filled());
+        position.advance(part.filled());
         let read = part.filled().len();
         buffer.advance(read);
         Poll::Ready(Ok(()))
@@ -159,7 +160,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
 
-    /// A record of any type with so many bytes in it.
+    /// A record with a body of the given length.
     fn record(body: u16) -> Vec<u8> {
         let mut bytes = vec![23, 3, 3];
         bytes.extend(body.to_be_bytes());
@@ -175,14 +176,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_byte_behind_the_record_in_hand_is_taken() {
+    async fn reads_stop_at_record_boundaries() {
         let (mut client, socket) = pair().await;
         let records = [record(3), record(0), record(5000), record(0xffff)];
         client.write_all(&records.concat()[..]).await.expect("sent");
         let mut reader = RecordReader::by_records(socket);
         for expected in &records {
             let mut got = Vec::new();
-            while got.is_empty() || !reader.place.as_ref().expect("by records").is_between_records()
+            while got.is_empty()
+                || !reader.position.as_ref().expect("boundaries are tracked").is_between_records()
             {
                 let mut piece = [0; 100_000];
                 let read = reader.read(&mut piece).await.expect("read");
@@ -192,7 +194,7 @@ mod tests {
         }
         client.write_all(&[record(3), record(4)].concat()).await.expect("sent");
         client.shutdown().await.expect("ended");
-        reader.set_free();
+        reader.set_unbounded();
         let mut rest = Vec::new();
         reader.read_to_end(&mut rest).await.expect("read");
         assert_eq!(rest, [record(3), record(4)].concat());

@@ -1,9 +1,8 @@
-//! The place where the answer of a connection's one request in flight arrives, from any thread, and
-//! where its wish to be cancelled is left. One slot serves all requests of a connection in turn, so a
-//! request that is answered at once costs neither an allocation nor a wake-up.
+//! Completion and cancellation of a connection's in-flight request, from any thread. The slot is
+//! reused for every request, so a request that completes inline needs no allocation or wake-up.
 //!
-//! Requests are numbered. A [`Cancellation`] kept longer than its request does nothing, so it cannot reach
-//! into the request after it.
+//! Requests have sequence numbers, so a [`Cancellation`] that outlives its request cannot affect
+//! the next one.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -14,16 +13,17 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use protocol::messages::ResponseBody;
 
-/// What became of a request. There is one at a time for a connection, moved once: a box would only add
-/// an allocation to every request.
+/// The result of a request. Each connection has one at a time and moves it once, so boxing the
+/// response would only add an allocation.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant)]
 pub(super) enum Outcome {
-    /// Send this.
-    Answer(ResponseBody),
-    /// Send this, or nothing after acks=0, and read nothing until then (KIP-219).
-    HeldBack(Box<(Option<ResponseBody>, tokio::time::Instant)>),
-    /// Send nothing and go on: produce with acks=0 (rule P04).
+    /// Send this response.
+    Response(ResponseBody),
+    /// Send the response (none for `acks=0`), then mute the connection until the deadline
+    /// (KIP-219).
+    Throttled(Box<(Option<ResponseBody>, tokio::time::Instant)>),
+    /// Continue with the next request: Produce with `acks=0` has no response (P04).
     NoResponse,
     /// Close the connection.
     Close,
@@ -39,12 +39,12 @@ pub(super) struct RequestSlot {
 
 #[derive(Default)]
 struct SlotState {
-    /// The number of the request in flight, or of the last one.
+    /// Sequence number of the current or most recent request.
     sequence: u64,
     in_flight: bool,
     outcome: Option<Outcome>,
-    /// When the outcome came, if somebody was waiting for it.
-    given: Option<Instant>,
+    /// When the outcome was set, if the connection task was waiting.
+    completed_at: Option<Instant>,
     on_cancel: Option<Callback>,
     peer_gone: bool,
     stopping: bool,
@@ -79,19 +79,19 @@ impl RequestSlot {
         state.sequence += 1;
         state.in_flight = true;
         state.outcome = None;
-        state.given = None;
+        state.completed_at = None;
         let cancellation = Cancellation { slot: Arc::clone(self), sequence: state.sequence };
         (Reply { slot: Some(Arc::clone(self)) }, cancellation)
     }
 
-    /// The outcome, if it is there; closes the slot then.
+    /// Takes the outcome if it is ready, which frees the slot.
     pub(super) fn try_take(&self) -> Option<Outcome> {
-        // The callback goes after the lock: what it holds may reach this slot when dropped.
+        // Drop the callback after the lock is released: its destructor may use this slot.
         let (outcome, _stale) = take(&mut self.state.lock())?;
         Some(outcome)
     }
 
-    /// Waits for the outcome, with the time at which it was given to the waiting task; closes the slot then.
+    /// Waits for the outcome and frees the slot. Also returns when the outcome was set.
     pub(super) async fn outcome(&self) -> (Outcome, Option<Instant>) {
         poll_fn(|context| {
             let mut state = self.state.lock();
@@ -99,15 +99,15 @@ impl RequestSlot {
                 state.keep_waker(context.waker());
                 return Poll::Pending;
             };
-            let given = state.given;
+            let completed_at = state.completed_at;
             drop(state);
             drop(stale);
-            Poll::Ready((outcome, given))
+            Poll::Ready((outcome, completed_at))
         })
         .await
     }
 
-    /// Waits until the server asks this connection to stop.
+    /// Waits until a stop is requested.
     pub(super) async fn stop_requested(&self) {
         poll_fn(|context| {
             let mut state = self.state.lock();
@@ -120,12 +120,12 @@ impl RequestSlot {
         .await
     }
 
-    /// Whether the server asked this connection to stop.
+    /// Whether a stop has been requested.
     pub(super) fn is_stopping(&self) -> bool {
         self.state.lock().stopping
     }
 
-    /// Asks the connection to stop once the request in flight is answered.
+    /// Requests that the connection close once the in-flight request completes.
     pub(super) fn request_stop(&self) {
         let waker = {
             let mut state = self.state.lock();
@@ -135,7 +135,7 @@ impl RequestSlot {
         wake(waker);
     }
 
-    /// The client will read no more, or is gone: tells whoever works for it.
+    /// Marks the client as disconnected and runs the cancellation callback.
     pub(super) fn cancel(&self) {
         let callback = {
             let mut state = self.state.lock();
@@ -151,7 +151,7 @@ impl RequestSlot {
         let waker = {
             let mut state = self.state.lock();
             state.outcome = Some(outcome);
-            state.given = state.waker.is_some().then(Instant::now);
+            state.completed_at = state.waker.is_some().then(Instant::now);
             state.waker.take()
         };
         wake(waker);
@@ -170,31 +170,31 @@ fn wake(waker: Option<Waker>) {
     }
 }
 
-/// The right to answer one request, once, from any thread. Dropped without an answer, it closes the
-/// connection: a client must never wait for an answer that cannot come.
+/// A one-shot handle for responding to a request from any thread. Dropping it closes the
+/// connection, so that a client never waits for a response that cannot arrive.
 #[must_use = "dropping a reply closes the connection"]
 pub struct Reply {
     slot: Option<Arc<RequestSlot>>,
 }
 
 impl Reply {
-    /// Sends the answer. It is encoded in the version of the request, on the connection's task.
+    /// Sends the response. The connection task encodes it in the version of the request.
     pub fn send(self, body: ResponseBody) {
-        self.finish(Outcome::Answer(body));
+        self.finish(Outcome::Response(body));
     }
 
-    /// Sends the answer, if there is one, and then reads nothing of the connection for `hold` from now on.
-    pub fn send_and_hold(self, body: Option<ResponseBody>, hold: Duration) {
+    /// Sends the response, if any, and stops reading from the connection until `hold` has elapsed.
+    pub fn send_and_mute(self, body: Option<ResponseBody>, hold: Duration) {
         let until = tokio::time::Instant::now() + hold;
-        self.finish(Outcome::HeldBack(Box::new((body, until))));
+        self.finish(Outcome::Throttled(Box::new((body, until))));
     }
 
-    /// Sends no byte and goes on with the next request: produce with acks=0 (rule P04).
+    /// Completes the request without a response, as Produce with `acks=0` requires (P04).
     pub fn no_response(self) {
         self.finish(Outcome::NoResponse);
     }
 
-    /// Closes the connection, as an error with acks=0 must (rule P04).
+    /// Closes the connection, which is how an error is signalled with `acks=0` (P04).
     pub fn close(self) {
         self.finish(Outcome::Close);
     }
@@ -220,9 +220,9 @@ impl fmt::Debug for Reply {
     }
 }
 
-/// Tells whether the client of one request is gone. A client that closed its sending side counts as
-/// gone, since the two cannot be told apart: a waiting request should end then, by answering what it has or
-/// by dropping its [`Reply`]; a write that is under way should end as usual.
+/// Signals that the client of a request has disconnected. A half-close counts too, because the two
+/// are indistinguishable. A delayed request should then respond with what it has or drop its
+/// [`Reply`]; a write in progress should complete normally.
 #[derive(Clone, Debug)]
 pub struct Cancellation {
     slot: Arc<RequestSlot>,
@@ -230,14 +230,15 @@ pub struct Cancellation {
 }
 
 impl Cancellation {
-    /// Whether the client is gone. Always false once the request is answered.
+    /// Whether the client has disconnected. Always false once the request has completed.
     pub fn is_cancelled(&self) -> bool {
         let state = self.slot.state.lock();
         state.peer_gone && state.sequence == self.sequence && state.in_flight
     }
 
-    /// Calls `callback` when the client goes, or at once if it is gone. A later callback replaces this
-    /// one; an answered request drops it uncalled. It runs on the connection's task and must not block.
+    /// Runs `callback` when the client disconnects, or immediately if it already has. A later call
+    /// replaces the callback, and completing the request drops it. It runs on the connection task
+    /// and must not block.
     pub fn on_cancel(&self, callback: impl FnOnce() + Send + 'static) {
         let stale: Option<Callback> = {
             let mut state = self.slot.state.lock();
@@ -276,12 +277,12 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_given_at_once_is_there_without_waiting() {
+    fn inline_response_is_available_immediately() {
         let slot = slot();
         let (reply, _) = slot.begin();
         assert!(slot.try_take().is_none());
         reply.send(ResponseBody::Heartbeat(HeartbeatResponse::default()));
-        assert!(matches!(slot.try_take(), Some(Outcome::Answer(_))));
+        assert!(matches!(slot.try_take(), Some(Outcome::Response(_))));
     }
 
     #[test]
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_callback_left_after_the_client_went_is_called_at_once() {
+    fn callback_registered_after_disconnect_runs_immediately() {
         let slot = slot();
         slot.cancel();
         let (_reply, cancellation) = slot.begin();
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cancellation_kept_too_long_does_not_reach_the_next_request() {
+    fn stale_cancellation_does_not_affect_the_next_request() {
         let slot = slot();
         let (reply, old) = slot.begin();
         let (count, callback) = counter();
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_from_another_thread_wakes_the_connection() {
+    async fn response_from_another_thread_wakes_the_connection() {
         let slot = slot();
         let (reply, _) = slot.begin();
         let waiting = slot.outcome();

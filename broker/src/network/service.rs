@@ -1,4 +1,4 @@
-//! The seam between the network and the request handlers.
+//! The interface between the network layer and the request handlers.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -10,56 +10,56 @@ use protocol::{ApiKey, FileRegion};
 
 use super::request_slot::{Cancellation, Reply};
 
-/// What stays the same for the life of a connection.
+/// The immutable properties of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionInfo {
-    /// Unique in this process.
+    /// Unique within the server.
     pub id: u64,
     /// The name of the listener that accepted it, as in `listeners`.
     pub listener: Arc<str>,
     /// The client's address.
     pub peer: SocketAddr,
-    /// The address the client reached.
+    /// The local address the client connected to.
     pub local: SocketAddr,
 }
 
-/// Where a request came from and what its header says.
+/// The origin and header of a request.
 #[derive(Debug)]
 pub struct RequestContext {
-    /// The connection it came in on.
+    /// The connection that received the request.
     pub connection: Arc<ConnectionInfo>,
     /// The API.
     pub api_key: ApiKey,
-    /// The version of the body and of its answer.
+    /// The version of the request and its response.
     pub api_version: i16,
-    /// What the client matches the answer by.
+    /// Echoed in the response header.
     pub correlation_id: i32,
-    /// The client's name for itself.
+    /// The client's `client.id`.
     pub client_id: Option<String>,
     /// The frame's size without its prefix, in bytes.
     pub size_bytes: usize,
-    /// Tells when the client is gone, so that nothing waits on its behalf (rule P05).
+    /// Signals a disconnect, which cancels a delayed request (P05).
     pub cancellation: Cancellation,
 }
 
-/// What answers requests. Called on the connections' tasks: at most one call at a time for a connection,
-/// any number at a time over all connections. A call must not block on anything but short disk work.
+/// Handles requests. It is called on connection tasks: serially for one connection, concurrently
+/// across connections. Calls must not block except for brief disk I/O.
 pub trait RequestService: Send + Sync + 'static {
-    /// Whether this version of an API is answered on the listener. A request for anything else closes
-    /// its connection (rule P02); ApiVersions with an unknown version is answered before this is asked.
+    /// Whether the listener supports this API version. An unsupported request closes the connection
+    /// (P02). Unknown versions of ApiVersions are handled before this check.
     fn serves(&self, listener: &str, api_key: ApiKey, api_version: i16) -> bool;
 
-    /// Takes one request. The answer may be given before this returns, which costs no task switch, or
-    /// later from any thread. A [`Reply`] that is dropped closes the connection.
+    /// Handles one request. Replying inline avoids a task switch, but the reply may also be sent
+    /// later from any thread. Dropping the [`Reply`] closes the connection.
     fn call(&self, context: RequestContext, body: RequestBody, reply: Reply);
 
-    /// For how long a new connection from this address is left alone before it is closed unserved, because the
-    /// address makes too many; zero to serve it (KIP-612).
+    /// Applies the connection rate quota (KIP-612). Returns zero to accept the connection, or the
+    /// delay after which it is closed without being served.
     fn hold_connection(&self, _address: IpAddr) -> Duration {
         Duration::ZERO
     }
 
-    /// The disk failed while a region of a file was being sent. The connection is closed; the client is
-    /// not to blame (rule F08).
+    /// Reports a disk error, as opposed to a client error, while sending `region` (F08). The
+    /// connection is closed.
     fn on_disk_error(&self, _region: &Arc<dyn FileRegion>, _error: &io::Error) {}
 }

@@ -1,4 +1,4 @@
-//! The ways bytes travel on a connection: as they are, or under TLS, which the kernel or this process does.
+//! The transport of a connection: plaintext, userspace TLS or kernel TLS.
 
 use std::io;
 use std::pin::Pin;
@@ -19,17 +19,15 @@ use super::kernel_tls::{KernelStream, KernelTls};
 use super::record_reader::RecordReader;
 use super::writer::{SendError, Sent, send_parts};
 
-/// How long a client may take to agree on keys.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(30);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a client may take to hear that the connection ends.
-const GOODBYE_PATIENCE: Duration = Duration::from_millis(500);
+const CLOSE_NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How a listener has TLS.
+/// The TLS configuration of a listener.
 #[derive(Clone, Debug)]
 pub(super) struct ListenerTls {
     pub(super) acceptor: Acceptor,
-    /// What the kernel may do of it.
+    /// Kernel TLS capabilities, if offloading is enabled and available.
     pub(super) kernel: Option<Arc<KernelTls>>,
 }
 
@@ -42,54 +40,54 @@ pub(super) enum Stream {
 }
 
 impl Stream {
-    /// Agrees on keys where the listener has TLS, and gives them to the kernel if it takes them.
+    /// Performs the TLS handshake, if any, and switches to kernel TLS when possible.
     pub(super) async fn accept(socket: TcpStream, tls: Option<ListenerTls>) -> io::Result<Stream> {
         let Some(tls) = tls else { return Ok(Stream::Plain(socket)) };
-        match tokio::time::timeout(HANDSHAKE_PATIENCE, tls.accept(socket)).await {
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
             Ok(stream) => stream,
             Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut)),
         }
     }
 
-    /// Tells a client under TLS that this is the end, lest it take the end for an attack. One that takes nothing
-    /// is not waited for long.
-    pub(super) async fn say_goodbye(&mut self) {
+    /// Sends `close_notify` so that a TLS client does not suspect a truncation attack. Gives up
+    /// quickly if the client is not reading.
+    pub(super) async fn close_notify(&mut self) {
         match self {
-            // Where the kernel has the keys, only a socket option that no safe interface gives could say it.
+            // With kernel TLS, sending an alert needs a socket call that has no safe wrapper.
             Stream::Plain(_) | Stream::KernelTls(_) => {}
             Stream::Tls(stream) => {
                 let (_, connection) = stream.get_mut();
                 connection.send_close_notify();
-                let _ = tokio::time::timeout(GOODBYE_PATIENCE, stream.flush()).await;
+                let _ = tokio::time::timeout(CLOSE_NOTIFY_TIMEOUT, stream.flush()).await;
             }
         }
     }
 
-    /// Whether its keys have encrypted as much as they should.
-    pub(super) fn is_worn_out(&self) -> bool {
-        matches!(self, Stream::KernelTls(stream) if stream.is_worn_out())
+    /// Whether the session keys have reached their usage limit.
+    pub(super) fn key_limit_reached(&self) -> bool {
+        matches!(self, Stream::KernelTls(stream) if stream.key_limit_reached())
     }
 
     /// Sends all parts; see [`send_parts`] and [`send_encrypted`].
     pub(super) async fn send(
         &mut self,
         parts: Vec<Part>,
-        patience: Duration,
+        timeout: Duration,
         sent: &mut Sent,
     ) -> Result<(), SendError> {
         match self {
-            Stream::Plain(socket) => send_parts(socket, parts, patience, sent).await,
-            Stream::Tls(stream) => send_encrypted(&mut **stream, parts, patience, sent).await,
+            Stream::Plain(socket) => send_parts(socket, parts, timeout, sent).await,
+            Stream::Tls(stream) => send_encrypted(&mut **stream, parts, timeout, sent).await,
             Stream::KernelTls(stream) => {
-                let result = send_parts(&stream.socket, parts, patience, sent).await;
-                stream.note_sent(sent.bytes);
+                let result = send_parts(&stream.socket, parts, timeout, sent).await;
+                stream.record_sent(sent.bytes);
                 result
             }
         }
     }
 
-    /// Whether the client has left and nothing that it sent is still to be read from the socket. Takes nothing out.
-    pub(super) fn has_left(&self) -> bool {
+    /// Whether the client has disconnected and left no unread input. Consumes nothing.
+    pub(super) fn is_disconnected(&self) -> bool {
         let mut byte = [0];
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
         match rustix::net::recv(self.socket(), &mut byte, flags) {
@@ -98,7 +96,7 @@ impl Stream {
         }
     }
 
-    /// The socket under it all.
+    /// The underlying socket.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(socket) => socket,
@@ -111,7 +109,7 @@ impl Stream {
 impl ListenerTls {
     async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
         let Some(kernel) = &self.kernel else {
-            let stream = self.acceptor.accept(RecordReader::free(socket)).await?;
+            let stream = self.acceptor.accept(RecordReader::unbounded(socket)).await?;
             return Ok(Stream::Tls(Box::new(stream)));
         };
         let stream = self.acceptor.accept(RecordReader::by_records(socket)).await?;

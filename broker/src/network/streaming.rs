@@ -1,11 +1,13 @@
-//! Threads for readers that take one large answer after the other. A task sends what the socket takes, waits for
-//! room, is polled and sends on; with several such readers the processors spend a third of their time on that. A
-//! thread that waits within `sendfile` is spared it, so a connection on a streak gets one, while others are on a
-//! streak too: one reader alone is served faster by the task.
+//! Dedicated threads for connections that fetch large responses back to back.
 //!
-//! The thread serves requests that are answered at once. The first that has to wait goes back to the connection's
-//! task, as does the connection when no request comes soon. A reader that takes nothing keeps its thread for as
-//! long as it is waited for, and there are only [`MAX_THREADS`]: others are served by their tasks then.
+//! An async task repeatedly fills the socket, waits for readiness and is polled again. With several
+//! bulk readers that cycle takes a third of the CPU time, which a thread blocking in `sendfile`
+//! avoids. A connection gets a thread only while another is also streaming, because a single reader
+//! is served faster by its task.
+//!
+//! The thread serves only requests that complete inline. The connection returns to its task when a
+//! request is delayed or none arrives promptly. A stalled reader keeps its thread until it times
+//! out; beyond [`MAX_THREADS`], connections stay on their tasks.
 
 use std::io;
 use std::sync::Arc;
@@ -18,28 +20,28 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{RecvFlags, recv};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::connection::{Call, Connection, Ending};
+use super::connection::{Call, CloseReason, Connection};
 use super::request_slot::Outcome;
-use super::writer::{Sent, send_parts_waiting};
+use super::writer::{Sent, send_parts_blocking};
 
-/// An answer with as many bytes of files is a large one.
-const LARGE_ANSWER_BYTES: u64 = 256 * 1024;
-/// Large answers in a row that make a streak.
+/// A response is large if `sendfile` sent at least this much of it.
+const LARGE_RESPONSE_BYTES: u64 = 256 * 1024;
+/// Consecutive large responses after which a connection counts as streaming.
 const STREAK: u32 = 4;
 /// How long a thread waits for the next request.
-const NEXT_REQUEST: Duration = Duration::from_millis(5);
-/// How long one call that sends may wait, until it is asked whether the server stops.
-const SLICE: Duration = Duration::from_secs(1);
+const NEXT_REQUEST_TIMEOUT: Duration = Duration::from_millis(5);
+/// Maximum time one send may block before checking for shutdown.
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_THREADS: usize = 32;
 
-/// What the connections of a server know of each other.
+/// Server-wide counts of streaming connections and their threads.
 #[derive(Debug, Default)]
 pub(super) struct Streams {
-    on_a_streak: AtomicUsize,
+    streaming: AtomicUsize,
     threads: AtomicUsize,
 }
 
-/// How many large answers a connection has taken in a row.
+/// Counts the consecutive large responses of one connection.
 #[derive(Debug)]
 pub(super) struct Streak {
     streams: Arc<Streams>,
@@ -51,37 +53,37 @@ impl Streak {
         Streak { streams: Arc::clone(streams), length: 0 }
     }
 
-    /// An answer went out, with so many bytes of files.
-    pub(super) fn note(&mut self, file_bytes: u64) {
-        if file_bytes < LARGE_ANSWER_BYTES {
+    /// Records a response that sent `file_bytes` with `sendfile`.
+    pub(super) fn record(&mut self, file_bytes: u64) {
+        if file_bytes < LARGE_RESPONSE_BYTES {
             return self.end();
         }
         self.length = self.length.saturating_add(1);
         if self.length == STREAK {
-            self.streams.on_a_streak.fetch_add(1, Ordering::Relaxed);
+            self.streams.streaming.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// The connection has waited for something else than its reader.
+    /// Resets the streak: the connection is not limited by its send rate.
     pub(super) fn end(&mut self) {
         if self.length >= STREAK {
-            self.streams.on_a_streak.fetch_sub(1, Ordering::Relaxed);
+            self.streams.streaming.fetch_sub(1, Ordering::Relaxed);
         }
         self.length = 0;
     }
 
     fn is_worth_a_thread(&self) -> bool {
-        self.length >= STREAK && self.streams.on_a_streak.load(Ordering::Relaxed) > 1
+        self.length >= STREAK && self.streams.streaming.load(Ordering::Relaxed) > 1
     }
 
-    /// A thread, if the connection should have one and there is one.
-    pub(super) fn thread(&self) -> Option<Thread> {
-        // Only runtimes of several threads can go on without this one.
-        let has_others = || Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-        if !self.is_worth_a_thread() || !has_others() {
+    /// Acquires a thread permit if the connection qualifies and one is available.
+    pub(super) fn thread(&self) -> Option<ThreadPermit> {
+        // `block_in_place` requires a multi-threaded runtime.
+        let is_multi_threaded = || Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+        if !self.is_worth_a_thread() || !is_multi_threaded() {
             return None;
         }
-        let thread = Thread(Arc::clone(&self.streams));
+        let thread = ThreadPermit(Arc::clone(&self.streams));
         (self.streams.threads.fetch_add(1, Ordering::Relaxed) < MAX_THREADS).then_some(thread)
     }
 }
@@ -92,54 +94,54 @@ impl Drop for Streak {
     }
 }
 
-/// The right to keep a thread waiting.
-pub(super) struct Thread(Arc<Streams>);
+/// Permission to block one thread.
+pub(super) struct ThreadPermit(Arc<Streams>);
 
-impl Drop for Thread {
+impl Drop for ThreadPermit {
     fn drop(&mut self) {
         self.0.threads.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Connection {
-    /// Serves what can be answered at once, on this thread. Gives the request that cannot.
-    pub(super) fn serve_on_this_thread(
+    /// Serves requests with blocking I/O. Returns the first one that the async task must complete.
+    pub(super) fn serve_with_blocking_socket(
         &mut self,
-    ) -> Result<Option<(Call, Option<Outcome>)>, Ending> {
+    ) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
         let socket = self.stream.socket();
-        let limits = [(Timeout::Recv, NEXT_REQUEST), (Timeout::Send, SLICE)];
+        let limits = [(Timeout::Recv, NEXT_REQUEST_TIMEOUT), (Timeout::Send, SEND_TIMEOUT)];
         let set = limits.into_iter().try_for_each(|(which, limit)| {
-            set_socket_timeout(socket, which, Some(limit)) // They say nothing to a socket that does not wait.
+            set_socket_timeout(socket, which, Some(limit)) // No effect in non-blocking mode.
         });
         set.and_then(|()| ioctl_fionbio(socket, false)).map_err(read_error)?;
-        let left = self.serve_waiting();
+        let left = self.serve_blocking();
         ioctl_fionbio(self.stream.socket(), true).map_err(read_error)?;
         left
     }
 
-    fn serve_waiting(&mut self) -> Result<Option<(Call, Option<Outcome>)>, Ending> {
+    fn serve_blocking(&mut self) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
         while self.streak.is_worth_a_thread() && !self.handle.slot.is_stopping() {
             let Some(frame) = self.inbound.take_frame()? else {
-                if self.read_waiting()? {
+                if self.read_blocking()? {
                     continue;
                 }
                 self.streak.end();
                 break;
             };
             let (call, outcome) = self.call(frame)?;
-            let Some(Outcome::Answer(body)) = outcome else { return Ok(Some((call, outcome))) };
-            self.answer_waiting(call, &body)?;
+            let Some(Outcome::Response(body)) = outcome else { return Ok(Some((call, outcome))) };
+            self.respond_blocking(call, &body)?;
         }
         Ok(None)
     }
 
-    /// Reads once; gives whether anything came soon enough. The end of what the client sends is the task's to meet.
-    fn read_waiting(&mut self) -> Result<bool, Ending> {
+    /// Reads once and returns whether data arrived in time. EOF is left to the async task.
+    fn read_blocking(&mut self) -> Result<bool, CloseReason> {
         let mut bytes = [0; 4096];
         match recv(self.stream.socket(), &mut bytes, RecvFlags::empty()) {
             Ok((_, read)) => {
                 self.inbound.take(&bytes[..read]);
-                self.note_received(read);
+                self.record_received(read);
                 Ok(read > 0)
             }
             Err(Errno::AGAIN | Errno::INTR) => Ok(false),
@@ -147,21 +149,21 @@ impl Connection {
         }
     }
 
-    fn answer_waiting(&mut self, mut call: Call, body: &ResponseBody) -> Result<(), Ending> {
+    fn respond_blocking(&mut self, mut call: Call, body: &ResponseBody) -> Result<(), CloseReason> {
         let mut sent = Sent::default();
         let result = call.pending.encode(body).and_then(|parts| {
-            let limits = (self.shared.max_idle, SLICE);
-            let goes_on = || !self.handle.slot.is_stopping();
-            Ok(send_parts_waiting(self.stream.socket(), parts, limits, &mut sent, goes_on)?)
+            let limits = (self.shared.max_idle, SEND_TIMEOUT);
+            let is_running = || !self.handle.slot.is_stopping();
+            Ok(send_parts_blocking(self.stream.socket(), parts, limits, &mut sent, is_running)?)
         });
-        call.laps.times.send = call.laps.lap();
+        call.timer.times.send = call.timer.end_phase();
         self.end(call, Some(body), &sent);
         result
     }
 }
 
-fn read_error(error: Errno) -> Ending {
-    Ending::Read(io::Error::from(error))
+fn read_error(error: Errno) -> CloseReason {
+    CloseReason::Read(io::Error::from(error))
 }
 
 #[cfg(test)]
@@ -169,21 +171,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_are_for_streaks_of_several_readers() {
+    fn threads_are_used_only_with_several_streaming_readers() {
         let streams = Arc::new(Streams::default());
         let mut readers = [Streak::new(&streams), Streak::new(&streams)];
         for _ in 0..STREAK {
-            readers[0].note(LARGE_ANSWER_BYTES);
+            readers[0].record(LARGE_RESPONSE_BYTES);
         }
-        assert!(!readers[0].is_worth_a_thread(), "it reads alone");
+        assert!(!readers[0].is_worth_a_thread(), "only one reader is streaming");
         for _ in 0..STREAK {
             assert!(!readers[1].is_worth_a_thread());
-            readers[1].note(LARGE_ANSWER_BYTES);
+            readers[1].record(LARGE_RESPONSE_BYTES);
         }
         assert!(readers.iter().all(Streak::is_worth_a_thread));
-        readers[0].note(LARGE_ANSWER_BYTES - 1);
+        readers[0].record(LARGE_RESPONSE_BYTES - 1);
         assert!(!readers.iter().any(Streak::is_worth_a_thread));
         drop(readers);
-        assert_eq!(streams.on_a_streak.load(Ordering::Relaxed), 0);
+        assert_eq!(streams.streaming.load(Ordering::Relaxed), 0);
     }
 }

@@ -1,10 +1,10 @@
-//! For tests of other modules that need what only the network makes.
+//! Test helpers that construct network types for other modules.
 
 use std::sync::Arc;
 
 use super::request_slot::{Cancellation, RequestSlot};
 
-/// The cancellation of a request that nobody cancels.
+/// A `Cancellation` that never fires.
 pub(crate) fn no_cancellation() -> Cancellation {
     let (reply, cancellation) = Arc::new(RequestSlot::default()).begin();
     reply.no_response();

@@ -1,40 +1,47 @@
-//! Sends an answer's parts: buffers by vectored writes, regions of files by `sendfile`, so that records
-//! never enter this process. Short regions are read and written with their neighbours, which costs less
-//! than a system call of their own. Before a `sendfile` the bytes written are marked "more follows",
-//! so that header and records share packets.
+//! Writes responses: buffers with vectored writes, file regions with `sendfile`, so that records
+//! are not copied into the process. Short regions are read and written with the adjacent buffers,
+//! which is cheaper than a separate send. Buffers that precede a region use `MSG_MORE` so that
+//! headers and records share packets. On platforms without `sendfile`, regions are copied in
+//! chunks.
 //!
-//! Rule F08: a region is sent from the file it was read from, which stays open though it be deleted.
-//! When the file is shorter than the region, or the disk fails, the connection must close: the frame's
-//! size was promised. Whose fault it was, the client's or the disk's, is in the error.
+//! A region is sent from the open file it was found in, even if that file is deleted (F08). If the
+//! file is too short or the disk fails, the connection must close, because the frame size has
+//! already been sent. The error distinguishes disk failures from client failures.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use protocol::{FileRegion, Part};
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags};
+use rustix::net::SendAncillaryBuffer;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
+
+use crate::platform;
 
 /// Regions shorter than this are read into memory instead.
 pub const SENDFILE_MIN_BYTES: usize = 16 * 1024;
 
-/// Buffers given to one system call.
+/// Maximum buffers per system call.
 const MAX_SLICES: usize = 64;
 
-/// Bytes asked of one `sendfile`, so that other connections of this thread get their turn.
+/// Maximum bytes per `sendfile` call, for fairness between the connections of a thread.
 const MAX_SENDFILE_BYTES: usize = 1024 * 1024;
 
-/// Bytes that went out, by the way they took.
+/// Bytes read from a file at a time on platforms without `sendfile`.
+const COPY_CHUNK_BYTES: usize = 128 * 1024;
+
+/// Byte counts for a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// All bytes.
+    /// Total bytes sent.
     pub bytes: u64,
-    /// Of these, the ones sent by `sendfile`.
+    /// The portion sent with `sendfile`.
     pub by_sendfile: u64,
 }
 
@@ -47,56 +54,56 @@ impl Sent {
     }
 }
 
-/// Why an answer broke off. The connection is of no more use in each case.
+/// A failure to send a response. The connection is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// The client went away or its network failed.
-    #[error("the client cannot be written to: {0}")]
+    /// The client disconnected or the network failed.
+    #[error("cannot write to the client: {0}")]
     Client(io::Error),
-    /// The client took no byte for so long.
-    #[error("the client took nothing for {0:?}")]
+    /// The client read nothing for this long.
+    #[error("the client stopped reading for {0:?}")]
     Stalled(Duration),
-    /// The records could not be read (rule F08).
-    #[error("records cannot be read: {error}")]
+    /// The records could not be read from disk (F08).
+    #[error("cannot read records from disk: {error}")]
     Disk {
         /// The region being sent.
         region: Arc<dyn FileRegion>,
-        /// What the system said; `UnexpectedEof` when the file is shorter than the region.
+        /// The I/O error; `UnexpectedEof` if the file is shorter than the region.
         error: io::Error,
     },
 }
 
-/// Sends all parts. `patience` is how long the client may take nothing at all.
+/// Sends all parts, failing if the client accepts no bytes for `timeout`.
 ///
-/// `sent` counts what went out even when this fails.
+/// `sent` is updated even on failure.
 pub async fn send_parts(
     stream: &TcpStream,
     parts: Vec<Part>,
-    patience: Duration,
+    timeout: Duration,
     sent: &mut Sent,
 ) -> Result<(), SendError> {
     let mut queue = Queue::new(parts)?;
     while !queue.send(sent, |step| try_step(stream, step))? {
-        wait_until_writable(stream, patience).await?;
+        wait_until_writable(stream, timeout).await?;
     }
     Ok(())
 }
 
-/// As [`send_parts`], on a socket whose calls wait for themselves, each for at most `slice`. Once `goes_on`
-/// says no, the answer has one more slice of time, however much the client takes.
-pub(super) fn send_parts_waiting(
+/// Like [`send_parts`], for a blocking socket whose send timeout is `slice`. Once `is_running` returns
+/// false, the response gets one more `slice` to finish, even if the client is still reading.
+pub(super) fn send_parts_blocking(
     stream: &TcpStream,
     parts: Vec<Part>,
-    (patience, slice): (Duration, Duration),
+    (timeout, slice): (Duration, Duration),
     sent: &mut Sent,
-    goes_on: impl Fn() -> bool,
+    is_running: impl Fn() -> bool,
 ) -> Result<(), SendError> {
     let mut queue = Queue::new(parts)?;
     let mut stalled = Duration::ZERO;
     let mut sent_before = sent.bytes;
-    let stops_since = OnceCell::new();
+    let stopping_since = OnceCell::new();
     let write = |step: &Step<'_>| {
-        if !goes_on() && stops_since.get_or_init(Instant::now).elapsed() > slice {
+        if !is_running() && stopping_since.get_or_init(Instant::now).elapsed() > slice {
             return Err(ErrorKind::WouldBlock.into());
         }
         write(stream, step)
@@ -106,33 +113,33 @@ pub(super) fn send_parts_waiting(
             (stalled, sent_before) = (Duration::ZERO, sent.bytes);
         }
         stalled += slice;
-        if stalled >= patience || !goes_on() {
+        if stalled >= timeout || !is_running() {
             return Err(SendError::Stalled(stalled));
         }
     }
     Ok(())
 }
 
-async fn wait_until_writable(stream: &TcpStream, patience: Duration) -> Result<(), SendError> {
-    match tokio::time::timeout(patience, stream.writable()).await {
+async fn wait_until_writable(stream: &TcpStream, timeout: Duration) -> Result<(), SendError> {
+    match tokio::time::timeout(timeout, stream.writable()).await {
         Ok(ready) => ready.map_err(SendError::Client),
-        Err(_) => Err(SendError::Stalled(patience)),
+        Err(_) => Err(SendError::Stalled(timeout)),
     }
 }
 
-/// One system call's worth of an answer.
+/// The data for one system call.
 enum Step<'a> {
     Buffers { slices: Vec<IoSlice<'a>>, more: bool },
     File { region: &'a Arc<dyn FileRegion>, position: u64, bytes: usize },
 }
 
-/// A piece not wholly sent yet.
+/// A part that has not been fully sent.
 enum Piece {
     Buffer(Bytes),
     File { region: Arc<dyn FileRegion>, done: usize },
 }
 
-/// What is left of an answer. No piece in it is empty.
+/// The unsent remainder of a response. No piece is empty.
 struct Queue {
     pieces: VecDeque<Piece>,
 }
@@ -153,7 +160,7 @@ impl Queue {
         Ok(Queue { pieces })
     }
 
-    /// Writes until a call would have to wait, or has waited in vain. Gives whether all is sent.
+    /// Writes until the socket would block or times out. Returns whether everything was sent.
     fn send(
         &mut self,
         sent: &mut Sent,
@@ -162,7 +169,7 @@ impl Queue {
         while let Some(step) = self.next_step()? {
             let written = match write(&step) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
-                result => result.map_err(|error| blame(&step, error))?,
+                result => result.map_err(|error| classify_error(&step, error))?,
             };
             sent.add(&step, written);
             self.advance(written);
@@ -170,13 +177,17 @@ impl Queue {
         Ok(true)
     }
 
-    /// What to write next, or `None` at the end. A long region that has no file is read when its turn comes.
+    /// The next write, or `None` when done. A long region with no backing file is read into memory
+    /// when it reaches the front.
     fn next_step(&mut self) -> Result<Option<Step<'_>>, SendError> {
         if let Some(Piece::File { region, .. }) = self.pieces.front()
             && region.file().is_none()
         {
             let bytes = read_whole(region)?;
             self.pieces[0] = Piece::Buffer(bytes);
+        }
+        if !platform::current().has_sendfile() {
+            self.buffer_next_chunk()?;
         }
         Ok(match self.pieces.front() {
             None => None,
@@ -187,6 +198,24 @@ impl Queue {
                 Some(Step::File { region, position, bytes })
             }
         })
+    }
+
+    /// If a file region is next, moves its first chunk into memory. A slow reader therefore holds
+    /// one chunk, however large the response is.
+    fn buffer_next_chunk(&mut self) -> Result<(), SendError> {
+        let Some(Piece::File { region, done }) = self.pieces.front() else { return Ok(()) };
+        let Some((file, start)) = region.file() else { return Ok(()) };
+        let disk = |error| SendError::Disk { region: Arc::clone(region), error };
+        let mut chunk = vec![0; (region.len() - done).min(COPY_CHUNK_BYTES)];
+        let position = start + *done as u64;
+        match retry_interrupted(|| rustix::io::pread(file, &mut chunk[..], position)) {
+            Ok(0) => return Err(disk(ErrorKind::UnexpectedEof.into())),
+            Ok(read) => chunk.truncate(read),
+            Err(error) => return Err(disk(error.into())),
+        }
+        self.advance(chunk.len());
+        self.pieces.push_front(Piece::Buffer(chunk.into()));
+        Ok(())
     }
 
     /// The buffers up to the next file.
@@ -205,7 +234,7 @@ impl Queue {
     fn advance(&mut self, mut written: usize) {
         while written > 0 {
             let Some(piece) = self.pieces.front_mut() else {
-                panic!("{written} bytes more were written than there were");
+                panic!("wrote {written} bytes more than were queued");
             };
             let left = match piece {
                 Piece::Buffer(bytes) => bytes.len(),
@@ -228,14 +257,14 @@ impl Queue {
 fn read_whole(region: &Arc<dyn FileRegion>) -> Result<Bytes, SendError> {
     let disk = |error| SendError::Disk { region: Arc::clone(region), error };
     let bytes = region.read().map_err(disk)?;
-    // The frame's size was computed from the region's: any other number of bytes would shift all that follows.
+    // The frame size was computed from the region's length; any other length corrupts the stream.
     if bytes.len() != region.len() {
         return Err(disk(io::Error::from(ErrorKind::UnexpectedEof)));
     }
     Ok(bytes)
 }
 
-/// One write that does not wait. At least one byte goes out unless it fails.
+/// Performs one non-blocking write. On success at least one byte was written.
 fn try_step(stream: &TcpStream, step: &Step<'_>) -> io::Result<usize> {
     stream.try_io(Interest::WRITABLE, || write(stream, step))
 }
@@ -243,8 +272,7 @@ fn try_step(stream: &TcpStream, step: &Step<'_>) -> io::Result<usize> {
 fn write(stream: &TcpStream, step: &Step<'_>) -> io::Result<usize> {
     match step {
         Step::Buffers { slices, more } => {
-            let flags =
-                if *more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
+            let flags = platform::current().send_flags(*more);
             let mut control = SendAncillaryBuffer::default();
             Ok(retry_interrupted(|| rustix::net::sendmsg(stream, slices, &mut control, flags))?)
         }
@@ -252,9 +280,8 @@ fn write(stream: &TcpStream, step: &Step<'_>) -> io::Result<usize> {
             let Some((file, _)) = region.file() else {
                 return Err(io::Error::from(ErrorKind::Unsupported));
             };
-            let mut position = *position;
             match retry_interrupted(|| {
-                rustix::fs::sendfile(stream, file, Some(&mut position), *bytes)
+                platform::current().sendfile(stream.as_fd(), file, *position, *bytes)
             })? {
                 0 => Err(io::Error::from(ErrorKind::UnexpectedEof)),
                 written => Ok(written),
@@ -272,13 +299,13 @@ fn retry_interrupted(mut call: impl FnMut() -> Result<usize, Errno>) -> Result<u
     }
 }
 
-/// Whose fault a failed step was. `sendfile` has one error for both of its ends: what sockets report of
-/// their peers and networks is the client's. Of the rest it shows when the bytes are read whether the disk is to
-/// blame: where the kernel does TLS, a client that sends something else has it fail with any error.
-fn blame(step: &Step<'_>, error: io::Error) -> SendError {
+/// Attributes a failed write to the disk or the client. `sendfile` does not indicate which end
+/// failed, and with kernel TLS invalid client input can produce any error code. The disk is at
+/// fault only if the error is not a socket error and rereading the bytes also fails.
+fn classify_error(step: &Step<'_>, error: io::Error) -> SendError {
     match step {
         Step::File { region, position, bytes }
-            if !is_of_the_socket(&error) && !is_readable(region, *position, *bytes) =>
+            if !is_socket_error(&error) && !is_readable(region, *position, *bytes) =>
         {
             SendError::Disk { region: Arc::clone(region), error }
         }
@@ -293,7 +320,7 @@ fn is_readable(region: &Arc<dyn FileRegion>, position: u64, bytes: usize) -> boo
     })
 }
 
-fn is_of_the_socket(error: &io::Error) -> bool {
+fn is_socket_error(error: &io::Error) -> bool {
     use ErrorKind::{
         BrokenPipe, ConnectionAborted, ConnectionReset, HostUnreachable, NetworkDown,
         NetworkUnreachable, NotConnected, TimedOut,
@@ -318,12 +345,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reader_that_takes_a_little_all_the_time_does_not_outlast_a_stop() {
+    async fn slow_but_steady_reader_does_not_block_shutdown() {
         let slice = Duration::from_millis(200);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
         let stream = TcpStream::connect(address).await.expect("connected");
-        rustix::io::ioctl_fionbio(&stream, false).expect("it waits");
+        rustix::io::ioctl_fionbio(&stream, false).expect("blocking mode");
         let (mut reader, _) = listener.accept().expect("accepted");
         std::thread::spawn(move || {
             while reader.read(&mut [0; 1 << 16]).is_ok_and(|read| read > 0) {
@@ -332,7 +359,7 @@ mod tests {
         });
         let parts = (0..1 << 16).map(|_| Part::Bytes(Bytes::from_static(&[0; 1024]))).collect();
         let sent =
-            send_parts_waiting(&stream, parts, (slice, slice), &mut Sent::default(), || false);
+            send_parts_blocking(&stream, parts, (slice, slice), &mut Sent::default(), || false);
         assert!(matches!(sent, Err(SendError::Stalled(_))), "{sent:?}");
     }
 }

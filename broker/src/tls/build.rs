@@ -1,4 +1,4 @@
-//! rustls configurations out of settings.
+//! Builds rustls configurations from [`TlsSettings`].
 
 use std::sync::Arc;
 
@@ -13,13 +13,14 @@ use rustls::{
     SupportedProtocolVersion,
 };
 
+use super::error::TlsError;
 use super::pem;
-use super::settings::{ClientAuth, TlsError, TlsSettings, cipher_suite_names, java_name};
+use super::settings::{ClientAuth, TlsSettings};
 
-/// What a listener accepts connections with.
+/// Builds the server configuration for a listener.
 ///
 /// # Errors
-/// A listener needs a key; keys and certificates must be readable and go together.
+/// The key store is missing, or the keys and certificates are invalid or do not match.
 pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsError> {
     let store = settings.key_store.as_ref().ok_or(TlsError::NoKey)?;
     let provider = provider(settings)?;
@@ -41,15 +42,16 @@ pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsErr
     };
     let chain = pem::certificates(&store.chain, pem::KEY_STORE)?;
     let mut config = builder.with_single_cert(chain, pem::private_key(store)?)?;
-    // For the kernel, where it has TLS; nothing else asks for them.
+    // Needed only to hand the session keys to kernel TLS.
     config.enable_secret_extraction = true;
     Ok(Arc::new(config))
 }
 
-/// What connections to other nodes are made with. Shows the node's own certificate where it has one.
+/// Builds the client configuration for connections to other nodes. The node's certificate, if any,
+/// is presented as the client certificate.
 ///
 /// # Errors
-/// The other nodes' certificates need something that is trusted.
+/// The trust store is missing, or the keys and certificates are invalid.
 pub fn client_config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider(settings)?;
     let text = settings.trusted.as_deref().ok_or(TlsError::NothingTrusted)?;
@@ -72,6 +74,32 @@ pub fn client_config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, TlsErr
         None => builder.with_no_client_auth(),
     };
     Ok(Arc::new(config))
+}
+
+/// Checks that `settings` can be used to accept connections, to open them, or both.
+pub(crate) fn validate(
+    settings: &TlsSettings,
+    accepts: bool,
+    connects: bool,
+) -> Result<(), TlsError> {
+    if accepts {
+        server_config(settings)?;
+    }
+    if connects {
+        client_config(settings)?;
+    }
+    Ok(())
+}
+
+/// The Java names of all supported cipher suites.
+pub fn cipher_suite_names() -> Vec<String> {
+    ring::ALL_CIPHER_SUITES.iter().map(|suite| java_name(suite.suite())).collect()
+}
+
+/// rustls prefixes TLS 1.3 suites with `TLS13_` where Java uses `TLS_`.
+fn java_name(suite: rustls::CipherSuite) -> String {
+    let name = format!("{suite:?}");
+    name.strip_prefix("TLS13_").map_or(name.clone(), |rest| format!("TLS_{rest}"))
 }
 
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
@@ -102,8 +130,8 @@ fn versions(settings: &TlsSettings) -> Result<Vec<&'static SupportedProtocolVers
     settings.protocols.iter().map(find).collect()
 }
 
-/// Trusts a certificate by who signed it, whatever name it bears: what an empty
-/// `ssl.endpoint.identification.algorithm` asks for.
+/// Verifies the certificate chain but not the host name, as an empty
+/// `ssl.endpoint.identification.algorithm` requires.
 #[derive(Debug)]
 struct AnyHostName {
     verifier: Arc<WebPkiServerVerifier>,
@@ -126,7 +154,7 @@ impl ServerCertVerifier for AnyHostName {
             now,
         );
         match verified {
-            // The name is looked at last, when all else is in order.
+            // rustls checks the name last, so every other check has passed.
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(ServerCertVerified::assertion()),

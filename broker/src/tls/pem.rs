@@ -1,4 +1,4 @@
-//! PEM texts into keys and certificates.
+//! Parses PEM keys and certificates.
 
 use pkcs8::EncryptedPrivateKeyInfo;
 use pkcs8::der::SecretDocument;
@@ -6,22 +6,23 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::settings::{KeyStore, TlsError};
+use super::error::TlsError;
+use super::settings::KeyStore;
 
-/// What messages call the texts.
+/// Store names for error messages.
 pub(super) const KEY_STORE: &str = "key store";
 pub(super) const TRUST_STORE: &str = "trust store";
 const ENCRYPTED_BEGINS: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
 const ENCRYPTED_ENDS: &str = "-----END ENCRYPTED PRIVATE KEY-----";
-/// Stands in keys that OpenSSL encrypted before PKCS#8.
-const OLD_ENCRYPTION: &str = "Proc-Type: 4,ENCRYPTED";
+/// The header of OpenSSL's legacy (pre-PKCS#8) encrypted keys.
+const LEGACY_ENCRYPTION: &str = "Proc-Type: 4,ENCRYPTED";
 
-/// All certificates of `store`'s text, in order; at least one.
+/// Parses all certificates in `text`, in order. Fails if there are none.
 pub(super) fn certificates(
     text: &str,
     store: &str,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    refuse_old_encryption(text)?;
+    reject_legacy_encryption(text)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found = found.map_err(|error| TlsError::Pem(format!("the {store} is not PEM: {error}")))?;
     if found.is_empty() {
@@ -30,17 +31,17 @@ pub(super) fn certificates(
     Ok(found)
 }
 
-fn refuse_old_encryption(text: &str) -> Result<(), TlsError> {
-    match text.contains(OLD_ENCRYPTION) {
+fn reject_legacy_encryption(text: &str) -> Result<(), TlsError> {
+    match text.contains(LEGACY_ENCRYPTION) {
         true => Err(TlsError::Password(
-            "it is encrypted in OpenSSL's old way, which `openssl pkcs8 -topk8` changes to PKCS#8"
+            "it uses OpenSSL's legacy encryption; convert it to PKCS#8 with `openssl pkcs8 -topk8`"
                 .to_owned(),
         )),
         false => Ok(()),
     }
 }
 
-/// The certificates of a text as those that are trusted.
+/// Parses the certificates in `text` as trust anchors.
 pub(super) fn trusted(text: &str) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(text, TRUST_STORE)? {
@@ -49,7 +50,7 @@ pub(super) fn trusted(text: &str) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-/// The private key, decrypted where it is encrypted.
+/// Parses the private key, decrypting it if necessary.
 pub(super) fn private_key(store: &KeyStore) -> Result<PrivateKeyDer<'static>, TlsError> {
     let encrypted = store.key.find(ENCRYPTED_BEGINS).and_then(|begin| {
         let end = begin + store.key[begin..].find(ENCRYPTED_ENDS)? + ENCRYPTED_ENDS.len();
@@ -58,7 +59,7 @@ pub(super) fn private_key(store: &KeyStore) -> Result<PrivateKeyDer<'static>, Tl
     match encrypted {
         Some(section) => decrypted(section, store.password.as_deref()),
         None => {
-            refuse_old_encryption(&store.key)?;
+            reject_legacy_encryption(&store.key)?;
             PrivateKeyDer::from_pem_slice(store.key.as_bytes()).map_err(|error| match error {
                 pem::Error::NoItemsFound => {
                     TlsError::Pem(format!("there is no PEM private key in the {KEY_STORE}"))
@@ -70,7 +71,8 @@ pub(super) fn private_key(store: &KeyStore) -> Result<PrivateKeyDer<'static>, Tl
 }
 
 fn decrypted(section: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let refused = |error: String| TlsError::Pem(format!("no encrypted private key: {error}"));
+    let refused =
+        |error: String| TlsError::Pem(format!("malformed encrypted private key: {error}"));
     let Some(password) = password else {
         return Err(TlsError::Password("ssl.key.password is not set".to_owned()));
     };
@@ -80,6 +82,6 @@ fn decrypted(section: &str, password: Option<&str>) -> Result<PrivateKeyDer<'sta
         .map_err(|error| refused(error.to_string()))?;
     let key = info
         .decrypt(password)
-        .map_err(|error| TlsError::Password(format!("is ssl.key.password right? {error}")))?;
+        .map_err(|error| TlsError::Password(format!("{error}; check ssl.key.password")))?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
 }

@@ -1,4 +1,4 @@
-//! Certificates that change while a node runs.
+//! Tests of certificate reloading.
 
 use std::path::Path;
 
@@ -10,9 +10,9 @@ use super::*;
 
 const STORE: &str = "listener.name.ssl.ssl.keystore.location";
 
-/// A node with a listener `SSL` whose key store is `node.pem`, and that file's folder.
-struct World {
-    folder: tempfile::TempDir,
+/// A node with an `SSL` listener whose key store is `node.pem` in a temporary directory.
+struct Fixture {
+    dir: tempfile::TempDir,
     security: NodeSecurity,
     image: ClusterImage,
 }
@@ -25,10 +25,10 @@ fn write(path: &Path, owner: &str) {
     std::fs::write(path, key.serialize_pem() + &chain).expect("written");
 }
 
-impl World {
-    fn new() -> World {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("node.pem");
+impl Fixture {
+    fn new() -> Fixture {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("node.pem");
         write(&file, "node");
         let file = file.display().to_string();
         let settings = [
@@ -43,20 +43,20 @@ impl World {
             ("ssl.keystore.location", &file),
         ];
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let (config, _) = BrokerConfig::from_settings(&settings.into()).expect("good settings");
-        let security = NodeSecurity::of(&config).expect("good certificates");
-        World { folder, security, image: ClusterImage::default() }
+        let (config, _) = BrokerConfig::from_settings(&settings.into()).expect("valid settings");
+        let security = NodeSecurity::of(&config).expect("valid certificates");
+        Fixture { dir, security, image: ClusterImage::default() }
     }
 
     fn file(&self, name: &str) -> String {
-        self.folder.path().join(name).display().to_string()
+        self.dir.path().join(name).display().to_string()
     }
 
     fn write(&self, name: &str, owner: &str) {
-        write(&self.folder.path().join(name), owner);
+        write(&self.dir.path().join(name), owner);
     }
 
-    /// Whether a request that sets a key of the broker's own would be taken.
+    /// Validates a change to a per-broker configuration key.
     fn check(&self, key: &str, value: &str) -> Result<(), String> {
         let own = ConfigResource::broker(NodeId(1));
         let mut configs = self.image.configs(&own).cloned().unwrap_or_default();
@@ -64,7 +64,7 @@ impl World {
         self.security.check(&configs, &[key])
     }
 
-    /// A committed config of a broker; whether new connections get another certificate by it.
+    /// Commits a broker configuration change and returns whether it replaced the certificate.
     fn commit(&mut self, broker: &str, key: &str, value: Option<&str>) -> bool {
         let record = Config {
             resource_type: 4,
@@ -76,7 +76,8 @@ impl World {
         let offset = self.image.offset().next();
         let record: MetadataRecord = record.into();
         self.image.apply_batch(offset, LeaderEpoch(1), &[record], &mut delta).expect("applied");
-        let sender = self.security.listeners["SSL"].server.as_ref().expect("it accepts");
+        let sender =
+            self.security.listeners["SSL"].server.as_ref().expect("a server configuration");
         let before = sender.subscribe();
         self.security.on_metadata(&self.image, &delta);
         before.has_changed().expect("a sender")
@@ -85,56 +86,56 @@ impl World {
 
 /// KIP-226.
 #[test]
-fn a_file_is_read_again_when_this_brokers_configs_change_or_are_set_to_what_they_are() {
-    let mut world = World::new();
-    let file = world.file("node.pem");
-    assert!(!world.commit("1", STORE, Some(&file)), "the same key");
-    world.write("node.pem", "node");
-    assert!(!world.commit("2", STORE, Some(&file)), "another broker's");
-    assert!(!world.commit("", "log.retention.ms", Some("9")), "those of all brokers");
-    assert!(world.commit("1", STORE, Some(&file)), "to the same value");
-    world.write("node.pem", "node");
-    assert!(world.commit("1", "log.retention.ms", Some("9")), "any of its own");
-    world.write("other.pem", "node");
-    assert!(world.commit("1", STORE, Some(&world.file("other.pem"))));
-    assert!(world.commit("1", STORE, None), "back to what it was started with");
-    assert!(world.image.offset() > Offset::ZERO);
+fn stores_are_reloaded_on_any_per_broker_config_change() {
+    let mut fixture = Fixture::new();
+    let file = fixture.file("node.pem");
+    assert!(!fixture.commit("1", STORE, Some(&file)), "the same key");
+    fixture.write("node.pem", "node");
+    assert!(!fixture.commit("2", STORE, Some(&file)), "another broker's config");
+    assert!(!fixture.commit("", "log.retention.ms", Some("9")), "cluster-wide config");
+    assert!(fixture.commit("1", STORE, Some(&file)), "to the same value");
+    fixture.write("node.pem", "node");
+    assert!(fixture.commit("1", "log.retention.ms", Some("9")), "any per-broker key");
+    fixture.write("other.pem", "node");
+    assert!(fixture.commit("1", STORE, Some(&fixture.file("other.pem"))));
+    assert!(fixture.commit("1", STORE, None), "back to the static config");
+    assert!(fixture.image.offset() > Offset::ZERO);
 }
 
 #[test]
-fn what_cannot_be_used_is_refused_and_changes_nothing() {
-    let mut world = World::new();
-    let file = world.file("node.pem");
-    world.write("other.pem", "other");
-    std::fs::write(world.file("empty.pem"), "").expect("written");
+fn unusable_store_is_rejected_and_never_activated() {
+    let mut fixture = Fixture::new();
+    let file = fixture.file("node.pem");
+    fixture.write("other.pem", "other");
+    std::fs::write(fixture.file("empty.pem"), "").expect("written");
     for (name, why) in [
         ("none.pem", "cannot be read"),
         ("empty.pem", "no PEM"),
         ("other.pem", "ssl.allow.dn.changes"),
     ] {
-        let refused = world.check(STORE, &world.file(name)).expect_err(name);
+        let refused = fixture.check(STORE, &fixture.file(name)).expect_err(name);
         assert!(refused.contains("SSL") && refused.contains(why), "{refused}");
-        assert!(!world.commit("1", STORE, Some(&world.file(name))), "{name} found later");
+        assert!(!fixture.commit("1", STORE, Some(&fixture.file(name))), "{name} after validation");
     }
-    assert_eq!(world.check(STORE, &file), Ok(()));
-    // The file is bad, and a key that has nothing to do with it changes.
+    assert_eq!(fixture.check(STORE, &file), Ok(()));
+    // A corrupt file must not block changes to unrelated keys.
     std::fs::write(&file, "no PEM").expect("written");
-    assert!(world.check(STORE, &file).is_err(), "to the same value");
-    assert_eq!(world.check("log.retention.ms", "9"), Ok(()));
-    assert_eq!(world.check("listener.name.plain.ssl.keystore.location", "/none"), Ok(()));
-    assert!(!world.commit("1", STORE, Some(&file)));
-    world.write("node.pem", "node");
-    assert!(world.commit("1", STORE, Some(&file)), "mended");
+    assert!(fixture.check(STORE, &file).is_err(), "to the same value");
+    assert_eq!(fixture.check("log.retention.ms", "9"), Ok(()));
+    assert_eq!(fixture.check("listener.name.plain.ssl.keystore.location", "/none"), Ok(()));
+    assert!(!fixture.commit("1", STORE, Some(&file)));
+    fixture.write("node.pem", "node");
+    assert!(fixture.commit("1", STORE, Some(&file)), "repaired");
 }
 
 #[test]
-fn names_may_change_where_the_properties_say_so() {
-    let world = World::new();
-    let mut properties = world.security.properties.clone();
+fn subject_may_change_if_configured() {
+    let fixture = Fixture::new();
+    let mut properties = fixture.security.properties.clone();
     properties.insert("listener.name.ssl.ssl.allow.dn.changes".into(), "true".into());
-    world.write("other.pem", "other");
-    let configs = ConfigMap::from([(STORE.to_owned(), world.file("other.pem"))]);
-    let listener = &world.security.listeners["SSL"];
+    fixture.write("other.pem", "other");
+    let configs = ConfigMap::from([(STORE.to_owned(), fixture.file("other.pem"))]);
+    let listener = &fixture.security.listeners["SSL"];
     assert!(listener.prepare(&properties, &configs, "SSL").is_ok_and(|found| found.is_some()));
-    assert!(listener.prepare(&world.security.properties, &configs, "SSL").is_err());
+    assert!(listener.prepare(&fixture.security.properties, &configs, "SSL").is_err());
 }

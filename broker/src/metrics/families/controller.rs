@@ -1,5 +1,5 @@
-//! The cluster as this node's controller has it, and the quorum. Every controller tells the cluster's
-//! gauges, as Kafka's do; which one decides is told by `activecontrollercount`.
+//! Controller and quorum metrics. As in Kafka, every controller reports the cluster gauges, and
+//! `activecontrollercount` identifies the active one.
 
 use controller::ClusterImage;
 use controller::node::NodeStatus;
@@ -7,51 +7,51 @@ use controller::quorum::QuorumRole;
 use protocol::NodeId;
 
 use crate::metrics::text::{Labels, Page};
-use crate::metrics::trace_counts::TraceNumbers;
+use crate::metrics::trace_counts::TraceCounters;
 
-/// A controller at one moment.
-pub(in crate::metrics) struct ControllerFacts {
+/// A snapshot of the local controller.
+pub(in crate::metrics) struct ControllerSnapshot {
     pub(in crate::metrics) status: NodeStatus,
-    /// `None` when the controller did not answer in time.
+    /// `None` if the controller did not respond in time.
     pub(in crate::metrics) image: Option<ClusterImage>,
 }
 
-pub(in crate::metrics) fn add(page: &mut Page, facts: &ControllerFacts, trace: &TraceNumbers) {
+pub(in crate::metrics) fn add(page: &mut Page, facts: &ControllerSnapshot, trace: &TraceCounters) {
     let controller = |name: &str| format!("kafka_controller_kafkacontroller_{name}");
     page.gauge(
         &controller("activecontrollercount"),
-        "Whether this controller decides.",
+        "1 if this is the active controller.",
         facts.status.is_active,
     );
     let committed = facts.status.high_watermark.get();
     page.gauge(
         &controller("lastappliedrecordoffset"),
-        "The last offset of the metadata that this controller applied.",
+        "Offset of the last metadata record applied by this controller.",
         committed,
     );
     page.gauge(
         &controller("lastcommittedrecordoffset"),
-        "The last offset that it knows to be committed; it applies each at once.",
+        "Offset of the last metadata record known to be committed.",
         committed,
     );
     page.counter(
         &controller("newactivecontrollerscount"),
-        "How often this controller became the one that decides.",
+        "Number of times this controller became active.",
         trace.new_active_controllers.get(),
     );
     page.counter(
         &controller("timedoutbrokerheartbeatcount"),
-        "Brokers fenced for their silence while this controller decided.",
+        "Brokers fenced by this controller after a heartbeat timeout.",
         trace.timed_out_heartbeats.get(),
     );
     page.meter(
         "kafka_controller_controllerstats_uncleanleaderelections",
-        "Leaders elected from outside the ISR while this controller decided.",
+        "Unclean leader elections by this controller.",
         trace.unclean_elections.get(),
     );
     page.meter(
         "kafka_controller_controllerstats_electionfromeligibleleaderreplicas",
-        "Leaders elected from the eligible leader replicas while this controller decided.",
+        "Leaders elected from the eligible leader replicas by this controller.",
         trace.eligible_elections.get(),
     );
     if let Some(image) = &facts.image {
@@ -73,12 +73,12 @@ fn add_cluster(page: &mut Page, image: &ClusterImage) {
     for (name, help, number) in [
         ("activebrokercount", "Brokers that are registered and not fenced.", active.len()),
         ("fencedbrokercount", "Brokers that are registered and fenced.", fenced.len()),
-        ("globaltopiccount", "Topics of the cluster.", image.topics().count()),
-        ("globalpartitioncount", "Partitions of the cluster.", partitions),
-        ("offlinepartitionscount", "Partitions that nobody leads.", offline),
+        ("globaltopiccount", "Topics in the cluster.", image.topics().count()),
+        ("globalpartitioncount", "Partitions in the cluster.", partitions),
+        ("offlinepartitionscount", "Partitions without a leader.", offline),
         (
             "preferredreplicaimbalancecount",
-            "Partitions that another replica than the preferred one leads.",
+            "Partitions not led by their preferred replica.",
             imbalanced,
         ),
     ] {
@@ -101,13 +101,13 @@ fn add_quorum(page: &mut Page, status: &NodeStatus) {
     );
     page.gauge(
         &raft("current_leader"),
-        "The quorum's leader; -1 when none is known.",
+        "Node ID of the quorum leader, or -1 if unknown.",
         status.leader.map_or(-1, NodeId::get),
     );
-    page.gauge(&raft("current_epoch"), "The quorum's epoch.", status.epoch);
+    page.gauge(&raft("current_epoch"), "Current quorum epoch.", status.epoch);
     page.gauge(
         &raft("high_watermark"),
-        "The offset after the last committed one.",
+        "High watermark of the metadata log.",
         status.high_watermark.get() + 1,
     );
 }

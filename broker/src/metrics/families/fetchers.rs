@@ -1,4 +1,4 @@
-//! The fetch loops of this broker as a follower: what they fetched and how far behind they are.
+//! Replica fetcher metrics: throughput and lag of this broker as a follower.
 
 use std::time::Duration;
 
@@ -8,31 +8,31 @@ use replication::time::Instant;
 use crate::metrics::recent::DecayingRates;
 use crate::metrics::text::{Labels, Page};
 
-/// One fetch loop at one moment.
+/// A snapshot of one replica fetcher.
 #[derive(Clone, Debug)]
 pub struct FetcherReport {
-    /// Whom it pulls from.
+    /// The leader it fetches from.
     pub leader: NodeId,
-    /// Which of the fetchers for that leader.
+    /// Its index among the fetchers for that leader.
     pub fetcher_id: u32,
-    /// Where the leader listens; `None` while that is not known.
+    /// The leader's address, if known.
     pub endpoint: Option<(String, u16)>,
-    /// Requests that were answered.
+    /// Completed fetch requests.
     pub requests: u64,
     /// Bytes of records fetched.
     pub bytes: u64,
-    /// Partitions that it gave up until they are assigned anew.
+    /// Partitions that failed and are not fetched until they are assigned again.
     pub failed_partitions: usize,
-    /// Whether it ended by itself.
+    /// Whether its task exited unexpectedly.
     pub is_dead: bool,
-    /// How many records each partition lacks; `None` before its first fetch.
+    /// Lag in records per partition; `None` before the first fetch.
     pub lags: Vec<(TopicPartition, Option<i64>)>,
 }
 
-/// Rates of requests by loop, kept between pages.
+/// Request rates per fetcher, kept between scrapes.
 pub type FetchRates = DecayingRates<(NodeId, u32)>;
 
-/// What the rates decay over: Kafka's least fetch rate is over one minute.
+/// Kafka's `MinFetchRate` is a one-minute rate.
 pub(in crate::metrics) fn fetch_rates() -> FetchRates {
     DecayingRates::over(Duration::from_secs(60))
 }
@@ -48,7 +48,7 @@ pub(in crate::metrics) fn add(
     let label = || Labels::of(&[("clientId", "Replica")]);
     let lags = reports.iter().flat_map(|report| &report.lags);
     let most = lags.filter_map(|(_, lag)| *lag).max().unwrap_or(0);
-    let help = "How many records the partition that lacks most lacks.";
+    let help = "Maximum lag of any follower replica on this broker, in records.";
     page.gauges(&manager("maxlag"), help, [(label(), most)]);
     rates.retain(|(leader, id)| {
         reports.iter().any(|report| (report.leader, report.fetcher_id) == (*leader, *id))
@@ -58,13 +58,17 @@ pub(in crate::metrics) fn add(
         .map(|report| rates.rate((report.leader, report.fetcher_id), report.requests, now, start));
     let least = per_second.fold(f64::INFINITY, f64::min);
     let least = if least.is_finite() { least } else { 0.0 };
-    let help = "Requests a second of the slowest fetcher, over about a minute.";
+    let help = "Requests per second of the slowest fetcher, one-minute average.";
     page.gauges(&manager("minfetchrate"), help, [(label(), least)]);
     let failed: usize = reports.iter().map(|report| report.failed_partitions).sum();
-    let help = "Partitions that are not fetched until they are assigned anew.";
+    let help = "Partitions that failed and are not being fetched.";
     page.gauges(&manager("failedpartitionscount"), help, [(label(), failed)]);
     let dead = reports.iter().filter(|report| report.is_dead).count();
-    page.gauges(&manager("deadthreadcount"), "Fetchers that failed.", [(label(), dead)]);
+    page.gauges(
+        &manager("deadthreadcount"),
+        "Fetchers that exited unexpectedly.",
+        [(label(), dead)],
+    );
     add_each(page, reports);
 }
 
@@ -85,7 +89,11 @@ fn add_each(page: &mut Page, reports: &[FetcherReport]) {
         known.collect()
     };
     let stats = "kafka_server_fetcherstats";
-    page.meters(&format!("{stats}_requests"), "Requests answered.", &of(|report| report.requests));
+    page.meters(
+        &format!("{stats}_requests"),
+        "Completed fetch requests.",
+        &of(|report| report.requests),
+    );
     page.meters(&format!("{stats}_bytes"), "Bytes of records fetched.", &of(|report| report.bytes));
     let lags = reports.iter().flat_map(|report| {
         let client = client(report);
@@ -100,7 +108,7 @@ fn add_each(page: &mut Page, reports: &[FetcherReport]) {
     });
     page.gauges(
         "kafka_server_fetcherlagmetrics_consumerlag",
-        "Records up to the leader's high watermark that this follower lacks.",
+        "Lag behind the leader's high watermark, in records.",
         lags.collect::<Vec<_>>(),
     );
 }

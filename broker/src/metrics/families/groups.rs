@@ -1,10 +1,9 @@
-//! The groups whose coordinator this broker is: by protocol and state, by the names of both of Kafka's
-//! generations of metrics.
+//! Group coordinator metrics, under both the old and the new Kafka names.
 
 use crate::core::groups::GroupCensus;
 use crate::metrics::text::{Labels, Page};
 
-/// States of classic groups, with the ending of Kafka's metric for each.
+/// Classic group states and their metric name suffixes.
 const CLASSIC_STATES: [(&str, &str); 5] = [
     ("PreparingRebalance", "preparingrebalance"),
     ("CompletingRebalance", "completingrebalance"),
@@ -25,15 +24,15 @@ pub(in crate::metrics) fn add(page: &mut Page, census: &GroupCensus, offsets_com
         groups.map(|(_, count)| *count).sum::<u64>()
     };
     let manager = "kafka_coordinator_group_groupmetadatamanager_numgroups";
-    page.gauge(manager, "Classic groups coordinated here.", all_of("classic"));
-    for (state, ending) in CLASSIC_STATES {
+    page.gauge(manager, "Classic groups coordinated by this broker.", all_of("classic"));
+    for (state, suffix) in CLASSIC_STATES {
         let help = format!("Classic groups in the state {state}.");
-        page.gauge(&format!("{manager}{ending}"), &help, of("classic", state));
+        page.gauge(&format!("{manager}{suffix}"), &help, of("classic", state));
     }
     let metrics = "kafka_server_group_coordinator_metrics";
     page.gauges(
         &format!("{metrics}_group_count"),
-        "Groups coordinated here, by protocol.",
+        "Groups coordinated by this broker, by protocol.",
         ["classic", "consumer"].map(|kind| (Labels::of(&[("protocol", kind)]), all_of(kind))),
     );
     let states = CONSUMER_STATES.map(|state| {
@@ -42,12 +41,12 @@ pub(in crate::metrics) fn add(page: &mut Page, census: &GroupCensus, offsets_com
     });
     page.gauges(
         &format!("{metrics}_consumer_group_count"),
-        "Groups of the consumer protocol, by state.",
+        "Consumer (KIP-848) groups, by state.",
         states,
     );
     page.gauges(
         &format!("{metrics}_num_partitions"),
-        "Partitions of __consumer_offsets led here, by whether they answer yet.",
+        "Partitions of __consumer_offsets led by this broker, by state.",
         [("active", census.active), ("loading", census.loading)]
             .map(|(state, count)| (Labels::of(&[("state", state)]), count)),
     );

@@ -1,7 +1,8 @@
 //! Connections and bytes on the broker's listeners.
 
-use crate::metrics::observer::{ListenerCounters, Observer};
+use crate::metrics::observer::Observer;
 use crate::metrics::text::{Labels, Page};
+use crate::network::ListenerCounters;
 
 pub(in crate::metrics) fn add(page: &mut Page, observer: &Observer) {
     let listeners = observer.listeners();
@@ -14,7 +15,7 @@ pub(in crate::metrics) fn add(page: &mut Page, observer: &Observer) {
     let prefix = "kafka_server_socketservermetrics_connection";
     page.gauges(
         &format!("{prefix}_count"),
-        "Connections open now.",
+        "Open connections.",
         of(|counters| counters.open.get()),
     );
     page.counters(
@@ -24,25 +25,25 @@ pub(in crate::metrics) fn add(page: &mut Page, observer: &Observer) {
     );
     page.counters(
         &format!("{prefix}_close_total"),
-        "Connections closed again, by either side.",
+        "Connections closed by either side.",
         of(|counters| counters.closed.get()),
     );
     page.counters(
         "highwater_connections_refused_total",
-        "Connections closed at once because their address had too many.",
+        "Connections rejected by a per-IP limit, a rate quota or file descriptor exhaustion.",
         of(|counters| counters.refused.get()),
     );
     let network = &observer.network;
     page.counter(
         "kafka_network_socketserver_expiredconnectionskilledcount",
-        "Connections closed because nothing moved on them for too long.",
+        "Connections closed by the idle timeout.",
         network.connections_expired.get(),
     );
     let by_sendfile = network.bytes_sent_by_sendfile.get();
     let by_write = network.bytes_sent_by_write.get();
     page.counters(
         "highwater_network_sent_bytes_total",
-        "Bytes sent to clients and followers: from file to socket in the kernel, or written from memory.",
+        "Bytes sent to clients and followers, with sendfile or from memory.",
         [("sendfile", by_sendfile), ("write", by_write)]
             .map(|(way, bytes)| (Labels::of(&[("way", way)]), bytes)),
     );
@@ -53,12 +54,12 @@ pub(in crate::metrics) fn add(page: &mut Page, observer: &Observer) {
     );
     page.counter(
         "highwater_requests_refused_total",
-        "Connections closed because of what the client sent.",
+        "Connections closed because of a malformed or unsupported request.",
         network.requests_refused.get(),
     );
     page.counter(
         "highwater_send_disk_errors_total",
-        "Answers that broke off because the disk failed.",
+        "Responses aborted by a disk error.",
         network.disk_errors.get(),
     );
 }

@@ -1,4 +1,4 @@
-//! The node, its threads and the request log.
+//! Metrics for node identity and state, worker threads and the request log.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::core::lifecycle::LifecycleState;
 use crate::metrics::line_log::LineLog;
 use crate::metrics::text::{Labels, Page};
 
-/// Kafka's numbers of a broker's states.
+/// Maps to Kafka's `BrokerState` values.
 fn state_number(state: LifecycleState) -> i32 {
     match state {
         LifecycleState::Registering => 1,
@@ -25,18 +25,22 @@ fn state_number(state: LifecycleState) -> i32 {
 pub(in crate::metrics) fn add_info(page: &mut Page, node: &str, cluster_id: &str) {
     let version = env!("CARGO_PKG_VERSION");
     let labels = [("node_id", node), ("cluster_id", cluster_id), ("version", version)];
-    page.gauges("highwater_node_info", "This node.", [(Labels::of(&labels), 1)]);
+    page.gauges(
+        "highwater_node_info",
+        "Node ID, cluster ID and version.",
+        [(Labels::of(&labels), 1)],
+    );
 }
 
 pub(in crate::metrics) fn add_broker<D: Disk>(page: &mut Page, core: &BrokerCore<D>) {
     page.gauge(
         "kafka_server_kafkaserver_brokerstate",
-        "1 starting, 2 fenced, 3 running, 6 and 7 stopping.",
+        "Broker state: 1 starting, 2 fenced, 3 running, 6 and 7 shutting down.",
         state_number(core.lifecycle.state()),
     );
     page.gauge(
         "kafka_server_broker_metadata_metrics_last_applied_record_offset",
-        "The last offset of the metadata that this broker applied.",
+        "Offset of the last metadata record applied by this broker.",
         core.directory().offset().get(),
     );
 }
@@ -47,20 +51,21 @@ pub(in crate::metrics) fn add_request_log(page: &mut Page, log: &LineLog) {
     page.counter("highwater_request_log_lines_total", "Requests logged.", written);
     page.counter(
         "highwater_request_log_dropped_total",
-        "Lines of the request log that were dropped since writing them was too slow or failed.",
+        "Request log lines dropped because the queue was full or the write failed.",
         dropped,
     );
 }
 
-/// How long the threads were busy up to a moment.
+/// Cumulative worker busy time at one scrape.
 #[derive(Clone, Copy, Debug)]
 pub struct BusySince {
     at: Instant,
     busy: Duration,
 }
 
-/// The idle part of the threads since the page before. One pool does the work of Kafka's network threads
-/// and request handlers, so both metrics tell of it; nodes that share a process share it too.
+/// Exports the idle fraction of the workers since the previous scrape. One pool does the work of
+/// Kafka's network and request handler threads, so both metrics have the same value. Nodes that
+/// share a runtime also share the value.
 pub(in crate::metrics) fn add_idle(
     page: &mut Page,
     runtime: &RuntimeMetrics,
@@ -75,7 +80,7 @@ pub(in crate::metrics) fn add_idle(
     if available > 0.0 {
         let busy_part = busy.saturating_sub(since.busy).as_secs_f64() / available;
         let idle = (1.0 - busy_part).clamp(0.0, 1.0);
-        let help = "The idle part of the node's threads since the last scrape.";
+        let help = "Idle fraction of the worker threads since the last scrape.";
         page.gauge("kafka_network_socketserver_networkprocessoravgidlepercent", help, idle);
         let handlers = "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent";
         page.gauge(handlers, help, idle);

@@ -1,7 +1,6 @@
-//! Every partition that has a replica here: its replication as its leader sees it (0 on followers, as with
-//! Kafka), its log, and what Kafka has no name for.
+//! Per-partition metrics for every local replica. As in Kafka, the ISR metrics are 0 on followers.
 //!
-//! Each partition is looked at once, under its lock, and for no longer than its numbers take.
+//! Each partition is locked once per scrape, just long enough to copy its values.
 
 use std::time::Duration;
 
@@ -14,15 +13,15 @@ use crate::core::BrokerCore;
 use crate::core::replicas::Partition;
 use crate::metrics::text::{Labels, Page, Value};
 
-/// A follower as its leader knows it.
+/// The leader's view of a follower.
 struct Follower {
     id: NodeId,
     fetch_offset: i64,
     caught_up_ms_ago: Option<u64>,
 }
 
-/// A partition at one moment.
-pub(in crate::metrics) struct PartitionFacts {
+/// A snapshot of one partition.
+pub(in crate::metrics) struct PartitionSnapshot {
     labels: Labels,
     pub(in crate::metrics) is_leader: bool,
     pub(in crate::metrics) is_under_replicated: bool,
@@ -44,25 +43,28 @@ pub(in crate::metrics) struct PartitionFacts {
     followers: Vec<Follower>,
 }
 
-/// A transaction may end so long after its timeout before it is told to hang.
+/// A transaction is reported as late once it exceeds the maximum timeout by this much.
 const LATE: Duration = Duration::from_secs(5 * 60);
 
-/// Looks at every partition that works.
-pub(in crate::metrics) fn look<D: Disk>(core: &BrokerCore<D>, now: Instant) -> Vec<PartitionFacts> {
+/// Takes a snapshot of every online partition.
+pub(in crate::metrics) fn snapshot_all<D: Disk>(
+    core: &BrokerCore<D>,
+    now: Instant,
+) -> Vec<PartitionSnapshot> {
     let longest_ms = core.transactions.settings().shard.max_timeout_ms;
     let late = LATE + Duration::from_millis(u64::try_from(longest_ms).unwrap_or(0));
     let wall_clock_ms = core.host.clock.now().wall_clock_ms;
     let has_late =
         |producers: &ProducerStateManager| producers.has_late_transaction(late, wall_clock_ms);
     let partitions = core.replicas.online_partitions();
-    partitions.iter().map(|partition| look_at(partition, now, has_late)).collect()
+    partitions.iter().map(|partition| snapshot(partition, now, has_late)).collect()
 }
 
-fn look_at<D: Disk>(
+fn snapshot<D: Disk>(
     partition: &Partition<D>,
     now: Instant,
     has_late: impl Fn(&ProducerStateManager) -> bool,
-) -> PartitionFacts {
+) -> PartitionSnapshot {
     let name = &partition.id().topic_partition;
     let index = name.partition.to_string();
     let labels = Labels::of(&[("topic", &name.topic), ("partition", &index)]);
@@ -76,7 +78,7 @@ fn look_at<D: Disk>(
             .map(|at| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX)),
     });
     let is_leader = state.is_leader();
-    PartitionFacts {
+    PartitionSnapshot {
         labels,
         is_leader,
         is_under_replicated: state.is_under_replicated(),
@@ -99,12 +101,14 @@ fn look_at<D: Disk>(
     }
 }
 
-type Number = fn(&PartitionFacts) -> Value;
+type Number = fn(&PartitionSnapshot) -> Value;
 
 const GAUGES: [(&str, &str, Number); 16] = [
-    ("kafka_cluster_partition_underreplicated", "Whether the ISR lacks replicas.", |facts| {
-        facts.is_under_replicated.into()
-    }),
+    (
+        "kafka_cluster_partition_underreplicated",
+        "Whether the ISR is smaller than the replica set.",
+        |facts| facts.is_under_replicated.into(),
+    ),
     (
         "kafka_cluster_partition_underminisr",
         "Whether the ISR is smaller than min.insync.replicas.",
@@ -116,41 +120,41 @@ const GAUGES: [(&str, &str, Number); 16] = [
         |facts| facts.is_at_min_isr.into(),
     ),
     ("kafka_cluster_partition_insyncreplicascount", "Size of the ISR.", |facts| facts.isr.into()),
-    ("kafka_cluster_partition_replicascount", "How many replicas.", |facts| facts.replicas.into()),
+    ("kafka_cluster_partition_replicascount", "Number of assigned replicas.", |facts| {
+        facts.replicas.into()
+    }),
     (
         "kafka_cluster_partition_laststableoffsetlag",
         "How far the last stable offset is behind the high watermark.",
         |facts| (facts.high_watermark - facts.last_stable_offset).into(),
     ),
-    ("kafka_log_log_logstartoffset", "The first offset of the log.", |facts| {
-        facts.log_start.into()
-    }),
-    ("kafka_log_log_logendoffset", "The offset after the log's last.", |facts| {
-        facts.log_end.into()
-    }),
-    ("kafka_log_log_numlogsegments", "How many segments.", |facts| facts.segments.into()),
-    ("kafka_log_log_size", "Bytes of all segments.", |facts| facts.size_bytes.into()),
-    ("highwater_replica_high_watermark", "The high watermark as this replica knows it.", |facts| {
+    ("kafka_log_log_logstartoffset", "Log start offset.", |facts| facts.log_start.into()),
+    ("kafka_log_log_logendoffset", "Log end offset.", |facts| facts.log_end.into()),
+    ("kafka_log_log_numlogsegments", "Number of log segments.", |facts| facts.segments.into()),
+    ("kafka_log_log_size", "Size of the log, in bytes.", |facts| facts.size_bytes.into()),
+    ("highwater_replica_high_watermark", "High watermark of this replica.", |facts| {
         facts.high_watermark.into()
     }),
-    ("highwater_replica_last_stable_offset", "The last stable offset, likewise.", |facts| {
+    ("highwater_replica_last_stable_offset", "Last stable offset of this replica.", |facts| {
         facts.last_stable_offset.into()
     }),
-    ("highwater_replica_leader_epoch", "The leader epoch this replica is in.", |facts| {
+    ("highwater_replica_leader_epoch", "Leader epoch known to this replica.", |facts| {
         facts.leader_epoch.into()
     }),
-    ("highwater_partition_epoch", "The partition epoch this replica is in.", |facts| {
+    ("highwater_partition_epoch", "Partition epoch known to this replica.", |facts| {
         facts.partition_epoch.into()
     }),
-    ("highwater_partition_is_leader", "Whether this broker leads.", |facts| facts.is_leader.into()),
+    ("highwater_partition_is_leader", "Whether this broker is the leader.", |facts| {
+        facts.is_leader.into()
+    }),
     (
         "highwater_partition_isr_pending",
-        "Whether an ISR change waits for the controller.",
+        "Whether an AlterPartition request is in flight.",
         |facts| facts.isr_is_pending.into(),
     ),
 ];
 
-pub(in crate::metrics) fn add(page: &mut Page, all: &[PartitionFacts]) {
+pub(in crate::metrics) fn add(page: &mut Page, all: &[PartitionSnapshot]) {
     for (name, help, number) in GAUGES {
         page.gauges(name, help, all.iter().map(|facts| (facts.labels.clone(), number(facts))));
     }
@@ -163,12 +167,12 @@ pub(in crate::metrics) fn add(page: &mut Page, all: &[PartitionFacts]) {
     };
     page.gauges(
         "highwater_follower_fetch_offset",
-        "The log end of a follower, as its leader here knows it.",
+        "Log end offset of a follower, as known to the leader.",
         followers().map(|(labels, follower)| (labels, follower.fetch_offset)),
     );
     page.gauges(
         "highwater_follower_caught_up_ms_ago",
-        "How long ago a follower had all that its leader had, in milliseconds.",
+        "Time since a follower was last caught up, in milliseconds.",
         followers().filter_map(|(labels, follower)| Some((labels, follower.caught_up_ms_ago?))),
     );
 }

@@ -1,25 +1,25 @@
-//! The replica manager as a whole: how many partitions in which state, ISR changes and truncations,
-//! purgatories, fetch sessions, log directories and the log cleaner.
+//! Broker-wide replica metrics: partition counts, ISR changes, truncations, purgatories, fetch
+//! sessions, log directories and the log cleaner.
 
 use std::time::Duration;
 
 use replication::time::Instant;
 use storage::Disk;
 
-use super::partitions::PartitionFacts;
-use super::{ShownHistogram, add_histograms};
+use super::partitions::PartitionSnapshot;
+use super::{HistogramSeries, add_histograms};
 use crate::core::BrokerCore;
 use crate::core::replicas::ReplicaManager;
 use crate::metrics::recent::RecentQuantiles;
 use crate::metrics::syncs;
 use crate::metrics::text::{Labels, Page};
-use crate::metrics::trace_counts::TraceNumbers;
+use crate::metrics::trace_counts::TraceCounters;
 
 pub(in crate::metrics) fn add<D: Disk>(
     page: &mut Page,
     core: &BrokerCore<D>,
-    partitions: &[PartitionFacts],
-    trace: &TraceNumbers,
+    partitions: &[PartitionSnapshot],
+    trace: &TraceCounters,
     now: Instant,
 ) {
     let replicas = &core.replicas;
@@ -34,10 +34,11 @@ pub(in crate::metrics) fn add<D: Disk>(
 fn add_partition_counts<D: Disk>(
     page: &mut Page,
     replicas: &ReplicaManager<D>,
-    partitions: &[PartitionFacts],
+    partitions: &[PartitionSnapshot],
 ) {
     let manager = |name: &str| format!("kafka_server_replicamanager_{name}");
-    let count = |is: fn(&PartitionFacts) -> bool| partitions.iter().filter(|one| is(one)).count();
+    let count =
+        |is: fn(&PartitionSnapshot) -> bool| partitions.iter().filter(|one| is(one)).count();
     let offline = replicas.offline_count();
     let node = replicas.node();
     let directory = replicas.directory();
@@ -46,33 +47,33 @@ fn add_partition_counts<D: Disk>(
         image.leader == node && moves
     });
     for (name, help, number) in [
-        ("partitioncount", "Partitions that have a replica here.", partitions.len() + offline),
-        ("leadercount", "Partitions led here.", count(|one| one.is_leader)),
+        ("partitioncount", "Partitions with a replica on this broker.", partitions.len() + offline),
+        ("leadercount", "Partitions led by this broker.", count(|one| one.is_leader)),
         ("offlinereplicacount", "Replicas whose log directory failed.", offline),
         (
             "underreplicatedpartitions",
-            "Partitions led here whose ISR lacks replicas.",
+            "Leader partitions whose ISR is smaller than the replica set.",
             count(|one| one.is_under_replicated),
         ),
         (
             "underminisrpartitioncount",
-            "Partitions led here whose ISR is smaller than min.insync.replicas.",
+            "Leader partitions whose ISR is smaller than min.insync.replicas.",
             count(|one| one.is_under_min_isr),
         ),
         (
             "atminisrpartitioncount",
-            "Partitions led here whose ISR is exactly min.insync.replicas.",
+            "Leader partitions whose ISR size equals min.insync.replicas.",
             count(|one| one.is_at_min_isr),
         ),
-        ("reassigningpartitions", "Partitions led here that are moving.", reassigning.count()),
+        ("reassigningpartitions", "Leader partitions being reassigned.", reassigning.count()),
         (
             "produceridcount",
-            "Producer ids that the logs here remember.",
+            "Producer IDs tracked by the logs on this broker.",
             partitions.iter().map(|one| one.producers).sum(),
         ),
         (
             "partitionswithlatetransactionscount",
-            "Partitions with a transaction that should have ended by its timeout long ago.",
+            "Partitions with a transaction open 5 minutes past transaction.max.timeout.ms.",
             count(|one| one.has_late_transaction),
         ),
     ] {
@@ -80,13 +81,13 @@ fn add_partition_counts<D: Disk>(
     }
 }
 
-fn add_isr_changes(page: &mut Page, trace: &TraceNumbers) {
+fn add_isr_changes(page: &mut Page, trace: &TraceCounters) {
     let manager = |name: &str| format!("kafka_server_replicamanager_{name}");
-    page.meter(&manager("isrshrinks"), "ISRs that became smaller.", trace.isr_shrinks.get());
-    page.meter(&manager("isrexpands"), "ISRs that became larger.", trace.isr_expands.get());
+    page.meter(&manager("isrshrinks"), "ISR shrinks.", trace.isr_shrinks.get());
+    page.meter(&manager("isrexpands"), "ISR expansions.", trace.isr_expands.get());
     page.meter(
         &manager("failedisrupdates"),
-        "ISR changes that the controller did not take.",
+        "ISR changes rejected by the controller.",
         trace.failed_isr_updates.get(),
     );
     let truncations = trace.truncations();
@@ -97,12 +98,12 @@ fn add_isr_changes(page: &mut Page, trace: &TraceNumbers) {
     });
     page.counters(
         "highwater_truncations_total",
-        "Logs cut by a follower: where the leader's epochs end, or up to its log start.",
+        "Follower log truncations, to a diverging epoch or to the leader's log start offset.",
         samples,
     );
     page.counter(
         "highwater_records_truncated_total",
-        "Records cut off that the leader does not have.",
+        "Divergent records removed by truncation.",
         trace.records_truncated.get(),
     );
 }
@@ -112,12 +113,12 @@ fn add_purgatories<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
     let of = |name: &str| Labels::of(&[("delayedOperation", name)]);
     page.gauges(
         "kafka_server_delayedoperationpurgatory_numdelayedoperations",
-        "Requests that wait.",
+        "Delayed operations in the purgatory.",
         purgatories.iter().map(|(name, numbers)| (of(name), numbers.delayed)),
     );
     page.gauges(
         "kafka_server_delayedoperationpurgatory_purgatorysize",
-        "Places in the watch lists, of requests that are over as well.",
+        "Watch list entries, including those of completed operations.",
         purgatories.iter().map(|(name, numbers)| (of(name), numbers.watched)),
     );
     let completed = purgatories.iter().flat_map(|(name, numbers)| {
@@ -130,7 +131,7 @@ fn add_purgatories<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
     });
     page.counters(
         "highwater_purgatory_completed_total",
-        "Requests that waited, by what ended it.",
+        "Completed delayed operations, by cause.",
         completed.collect::<Vec<_>>(),
     );
 }
@@ -140,17 +141,17 @@ fn add_sessions<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
     let sessions = replicas.sessions();
     page.gauge(
         &cache("numincrementalfetchsessions"),
-        "Fetch sessions that are open.",
+        "Cached fetch sessions.",
         sessions.session_count(),
     );
     page.gauge(
         &cache("numincrementalfetchpartitionscached"),
-        "Partitions in them.",
+        "Partitions in cached fetch sessions.",
         sessions.partition_count(),
     );
     page.meter(
         &cache("incrementalfetchsessionevictions"),
-        "Fetch sessions that made way for others.",
+        "Fetch sessions evicted from the cache.",
         sessions.eviction_count(),
     );
 }
@@ -160,23 +161,23 @@ fn add_dirs<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
     let offline = dirs.iter().filter(|dir| dir.is_offline).count();
     page.gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",
-        "Log directories that failed.",
+        "Offline log directories.",
         offline,
     );
     let of = |path: &str| Labels::of(&[("logDirectory", path)]);
     page.gauges(
         "kafka_log_logmanager_logdirectoryoffline",
-        "Whether a log directory failed.",
+        "Whether the log directory is offline.",
         dirs.iter().map(|dir| (of(&dir.path), dir.is_offline)),
     );
     page.gauges(
         "highwater_log_directory_usable_bytes",
-        "The room left on a log directory's volume.",
+        "Usable space on the log directory's volume, in bytes.",
         dirs.iter().filter_map(|dir| Some((of(&dir.path), dir.space?.usable_bytes))),
     );
 }
 
-/// How long the disk takes.
+/// Exports `fsync` latency.
 pub(in crate::metrics) fn add_syncs(
     page: &mut Page,
     recent: &mut RecentQuantiles<()>,
@@ -187,9 +188,9 @@ pub(in crate::metrics) fn add_syncs(
     add_histograms(
         page,
         "kafka_log_logflushstats_logflushrateandtimems",
-        "Times to make a file durable, in milliseconds, for the whole process.",
+        "Latency of fsync across the whole process, in milliseconds.",
         1000.0,
-        &[ShownHistogram { labels: Labels::none(), all, recent }],
+        &[HistogramSeries { labels: Labels::none(), all, recent }],
     );
 }
 
@@ -204,39 +205,39 @@ fn add_cleaner<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>, now: Inst
     });
     page.gauges(
         &manager("uncleanable_partitions_count"),
-        "Damaged logs that the cleaner leaves alone.",
+        "Corrupt logs that the cleaner skips.",
         of_dir.collect::<Vec<_>>(),
     );
     page.gauge(
         &manager("max_dirty_percent"),
-        "The dirty part of the dirtiest log when the cleaner last looked, in percent.",
+        "Highest dirty ratio at the last cleaner run, in percent.",
         counts.max_dirty_percent.get(),
     );
     let ran = Instant(Duration::from_millis(counts.last_run_ms.get()));
     page.gauge(
         &manager("time_since_last_run_ms"),
-        "How long ago the cleaner looked for work, in milliseconds.",
+        "Time since the last cleaner run, in milliseconds.",
         now.since(ran).as_millis() as u64,
     );
     let cleaner = |name: &str| format!("kafka_log_logcleaner_{name}");
     page.gauge(
         &cleaner("cleaner_recopy_percent"),
-        "How much of what the last cleaning read was written again, in percent.",
+        "Share of the bytes read that the last cleaning rewrote, in percent.",
         counts.recopy_percent.get(),
     );
     page.gauge(
         &cleaner("max_clean_time_secs"),
-        "How long the last cleaning took, in seconds.",
+        "Duration of the last cleaning, in seconds.",
         counts.last_clean_ms.get() / 1000,
     );
     page.gauge(
         &cleaner("max_compaction_delay_secs"),
-        "By how much the most overdue log had passed max.compaction.lag.ms, in seconds.",
+        "Longest compaction delay beyond max.compaction.lag.ms, in seconds.",
         counts.max_compaction_delay_ms.get() / 1000,
     );
     page.gauge(
         &cleaner("deadthreadcount"),
-        "Cleaners that failed and do no more until the next start.",
+        "Cleaner threads that have died. Restart the broker to recover.",
         counts.dead.get(),
     );
     page.counter("highwater_logs_cleaned_total", "Logs cleaned.", counts.cleaned.get());

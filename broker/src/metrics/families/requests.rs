@@ -1,20 +1,21 @@
-//! Requests by API. `Fetch` is told three times: those of consumers, those of followers, and both.
+//! Per-API request metrics. Fetches are reported as `FetchConsumer` or `FetchFollower`, and
+//! together as `Fetch`.
 
 use protocol::ApiKey;
 use replication::time::Instant;
 
-use super::{ShownHistogram, add_histograms};
+use super::{HistogramSeries, add_histograms};
 use crate::counting::Snapshot;
 use crate::metrics::observer::Observer;
 use crate::metrics::recent::RecentQuantiles;
-use crate::metrics::requests::{KindNumbers, Measure, RequestKind};
+use crate::metrics::requests::{KindSnapshot, Measure, RequestKind};
 use crate::metrics::text::{Labels, Page};
 
-/// What of the recent past is kept between pages, by the request's name and the measure.
+/// Quantile windows by request name and measure, kept between scrapes.
 pub type RecentRequests = RecentQuantiles<(&'static str, Measure)>;
 
-/// A kind of request as it is shown.
-struct Shown {
+/// The statistics for one value of the `request` label.
+struct RequestSeries {
     name: &'static str,
     versions: Vec<(i16, u64)>,
     errors: Vec<(&'static str, u64)>,
@@ -28,33 +29,33 @@ pub(in crate::metrics) fn add(
     now: Instant,
 ) {
     let numbers = observer.requests.numbers();
-    let shown = shown(&numbers);
-    let of = |shown: &Shown| Labels::of(&[("request", shown.name)]);
-    let requests: Vec<(Labels, u64)> = shown
+    let series = series(&numbers);
+    let of = |series: &RequestSeries| Labels::of(&[("request", series.name)]);
+    let requests: Vec<(Labels, u64)> = series
         .iter()
-        .flat_map(|shown| {
-            let versions = shown.versions.iter();
+        .flat_map(|series| {
+            let versions = series.versions.iter();
             versions
-                .map(|(version, count)| (of(shown).and("version", &version.to_string()), *count))
+                .map(|(version, count)| (of(series).and("version", &version.to_string()), *count))
         })
         .collect();
-    page.meters("kafka_network_requestmetrics_requests", "Requests that are over.", &requests);
-    let errors: Vec<(Labels, u64)> = shown
+    page.meters("kafka_network_requestmetrics_requests", "Completed requests.", &requests);
+    let errors: Vec<(Labels, u64)> = series
         .iter()
-        .flat_map(|shown| {
-            let errors = shown.errors.iter();
-            errors.map(|(error, count)| (of(shown).and("error", error), *count))
+        .flat_map(|series| {
+            let errors = series.errors.iter();
+            errors.map(|(error, count)| (of(series).and("error", error), *count))
         })
         .collect();
-    let help = "Errors in answers and their parts, success among them.";
+    let help = "Error codes in responses, at any nesting level, including NONE.";
     page.meters("kafka_network_requestmetrics_errors", help, &errors);
     for measure in Measure::ALL {
-        add_measure(page, &shown, measure, recent, now);
+        add_measure(page, &series, measure, recent, now);
     }
     add_sessions(page, &numbers);
 }
 
-/// What each measure is called, what it tells, and by what its numbers are divided.
+/// The metric name, help text and unit divisor of a measure.
 fn facts(measure: Measure) -> (&'static str, &'static str, f64) {
     let prefix = |name| (name, 1000.0);
     let (name, divisor) = match measure {
@@ -69,56 +70,54 @@ fn facts(measure: Measure) -> (&'static str, &'static str, f64) {
         Measure::ResponseBytes => ("highwater_request_response_bytes", 1.0),
     };
     let help = match measure {
-        Measure::Total => "The whole time of requests, in milliseconds.",
-        Measure::Queue => "Time from a request's arrival to its handler, in milliseconds.",
-        Measure::Local => "Time within the handlers, in milliseconds.",
+        Measure::Total => "Total request time, in milliseconds.",
+        Measure::Queue => "Time spent decoding the request, in milliseconds.",
+        Measure::Local => "Time spent in the handler, in milliseconds.",
         Measure::Remote => {
-            "Time of waiting for other brokers, for records or for deadlines, in milliseconds."
+            "Time spent waiting for other brokers, records or a deadline, in milliseconds."
         }
         Measure::ResponseQueue => {
-            "Time until an answer was taken up by its connection, in milliseconds."
+            "Time the response waited for its connection task, in milliseconds."
         }
-        Measure::Send => "Time of encoding and sending answers, in milliseconds.",
-        Measure::Throttle => {
-            "Time that clients are held back after an answer because of quotas, in milliseconds."
-        }
-        Measure::RequestBytes => "Sizes of requests, in bytes.",
-        Measure::ResponseBytes => "Sizes of answers, in bytes.",
+        Measure::Send => "Time spent encoding and sending the response, in milliseconds.",
+        Measure::Throttle => "Throttle time imposed by quotas, in milliseconds.",
+        Measure::RequestBytes => "Request size, in bytes.",
+        Measure::ResponseBytes => "Response size, in bytes.",
     };
     (name, help, divisor)
 }
 
 fn add_measure(
     page: &mut Page,
-    shown: &[Shown],
+    series: &[RequestSeries],
     measure: Measure,
     recent: &mut RecentRequests,
     now: Instant,
 ) {
     let (name, help, divisor) = facts(measure);
-    let histograms = shown.iter().map(|shown| {
-        let all = shown.measures[measure as usize].clone();
-        let recent = recent.recent((shown.name, measure), &all, now);
-        ShownHistogram { labels: Labels::of(&[("request", shown.name)]), all, recent }
+    let histograms = series.iter().map(|series| {
+        let all = series.measures[measure as usize].clone();
+        let recent = recent.recent((series.name, measure), &all, now);
+        HistogramSeries { labels: Labels::of(&[("request", series.name)]), all, recent }
     });
     add_histograms(page, name, help, divisor, &histograms.collect::<Vec<_>>());
 }
 
-fn shown(numbers: &[KindNumbers]) -> Vec<Shown> {
-    let mut all: Vec<Shown> = Vec::new();
+fn series(numbers: &[KindSnapshot]) -> Vec<RequestSeries> {
+    let mut all: Vec<RequestSeries> = Vec::new();
     for numbers in numbers {
         for name in names_of(numbers.kind) {
-            match all.iter_mut().find(|shown| shown.name == name) {
-                Some(shown) => shown.add(numbers),
+            match all.iter_mut().find(|series| series.name == name) {
+                Some(series) => series.add(numbers),
                 None => {
-                    let mut shown = Shown {
+                    let mut series = RequestSeries {
                         name,
                         versions: Vec::new(),
                         errors: Vec::new(),
                         measures: vec![Snapshot::default(); Measure::ALL.len()],
                     };
-                    shown.add(numbers);
-                    all.push(shown);
+                    series.add(numbers);
+                    all.push(series);
                 }
             }
         }
@@ -126,18 +125,18 @@ fn shown(numbers: &[KindNumbers]) -> Vec<Shown> {
     all
 }
 
-/// The names that a kind is shown under.
+/// The `request` label values that a kind contributes to.
 fn names_of(kind: RequestKind) -> impl Iterator<Item = &'static str> {
-    let whose = match (kind.api_key, kind.from_follower) {
+    let origin = match (kind.api_key, kind.from_follower) {
         (ApiKey::Fetch, true) => Some("FetchFollower"),
         (ApiKey::Fetch, false) => Some("FetchConsumer"),
         _ => None,
     };
-    [kind.api_key.name()].into_iter().chain(whose)
+    [kind.api_key.name()].into_iter().chain(origin)
 }
 
-impl Shown {
-    fn add(&mut self, numbers: &KindNumbers) {
+impl RequestSeries {
+    fn add(&mut self, numbers: &KindSnapshot) {
         add_counts(&mut self.versions, numbers.versions.iter().copied());
         let errors = numbers.errors.iter();
         add_counts(&mut self.errors, errors.map(|(error, count)| (error.kafka_name(), *count)));
@@ -156,28 +155,28 @@ fn add_counts<K: PartialEq>(counts: &mut Vec<(K, u64)>, more: impl Iterator<Item
     }
 }
 
-fn add_sessions(page: &mut Page, numbers: &[KindNumbers]) {
-    let sum = |incremental: bool, number: fn(&KindNumbers) -> u64| -> u64 {
+fn add_sessions(page: &mut Page, numbers: &[KindSnapshot]) {
+    let sum = |incremental: bool, number: fn(&KindSnapshot) -> u64| -> u64 {
         let fetches = numbers.iter().filter(|numbers| numbers.kind.api_key == ApiKey::Fetch);
         fetches.filter(|numbers| numbers.kind.is_incremental == incremental).map(number).sum()
     };
-    let of = |number: fn(&KindNumbers) -> u64| {
+    let of = |number: fn(&KindSnapshot) -> u64| {
         [("full", false), ("incremental", true)]
             .map(|(kind, is)| (Labels::of(&[("kind", kind)]), sum(is, number)))
     };
     page.counters(
         "highwater_fetch_session_requests_total",
-        "Fetch requests that name every partition, and those that name what changed.",
+        "Full and incremental fetch requests.",
         of(|numbers| numbers.measures[Measure::RequestBytes as usize].count()),
     );
     page.counters(
         "highwater_fetch_session_request_bytes_total",
-        "Bytes of these requests.",
+        "Bytes in full and incremental fetch requests.",
         of(|numbers| numbers.measures[Measure::RequestBytes as usize].sum()),
     );
     page.counters(
         "highwater_fetch_session_response_bytes_total",
-        "Bytes of the answers to them.",
+        "Bytes in responses to full and incremental fetch requests.",
         of(|numbers| numbers.measures[Measure::ResponseBytes as usize].sum()),
     );
 }

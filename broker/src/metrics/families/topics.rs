@@ -1,6 +1,6 @@
-//! Messages and bytes: Kafka's `BrokerTopicMetrics`, one series for all topics without a label and one
-//! for each topic that has a replica here. For the traffic columns of kafka-ui the rates of bytes over
-//! fifteen minutes are told in the one spelling that it looks for.
+//! Kafka's `BrokerTopicMetrics`: an unlabelled total and one series per topic with a local replica.
+//! Fifteen-minute byte rates are also exported under the exact name that kafka-ui reads for its
+//! traffic columns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use crate::core::counts::{ReplicaCounts, TopicTotals};
 use crate::metrics::recent::DecayingRates;
 use crate::metrics::text::{Labels, Page};
 
-/// Rates of bytes by topic (none: all) and direction, kept between pages.
+/// Byte rates by topic (`None` for the total) and direction, kept between scrapes.
 pub type ByteRates = DecayingRates<(Option<Arc<str>>, &'static str)>;
 
 type Number = fn(&TopicTotals) -> u64;
 
 const METERS: [(&str, &str, Number); 8] = [
-    ("messagesin", "Records appended here as the leader.", |totals| totals.messages_in),
-    ("bytesin", "Bytes of these records.", |totals| totals.bytes_in),
-    ("bytesout", "Bytes given to consumers.", |totals| totals.bytes_out),
-    ("bytesrejected", "Bytes of batches that were too large.", |totals| totals.bytes_rejected),
-    ("totalproducerequests", "Partitions that producers wrote to.", |totals| {
+    ("messagesin", "Records appended as the leader.", |totals| totals.messages_in),
+    ("bytesin", "Bytes appended as the leader.", |totals| totals.bytes_in),
+    ("bytesout", "Bytes fetched by consumers.", |totals| totals.bytes_out),
+    ("bytesrejected", "Bytes in batches rejected as too large.", |totals| totals.bytes_rejected),
+    ("totalproducerequests", "Produce requests, counted per partition.", |totals| {
         totals.produce_requests
     }),
-    ("totalfetchrequests", "Partitions that consumers and followers read.", |totals| {
+    ("totalfetchrequests", "Fetch requests, counted per partition.", |totals| {
         totals.fetch_requests
     }),
     ("failedproducerequests", "Writes that failed unexpectedly.", |totals| {
@@ -55,12 +55,12 @@ pub(in crate::metrics) fn add(
     }
     page.meter(
         "kafka_server_brokertopicmetrics_replicationbytesin",
-        "Bytes appended here as a follower.",
+        "Bytes appended as a follower.",
         counts.replication_bytes_in.get(),
     );
     page.meter(
         "kafka_server_brokertopicmetrics_replicationbytesout",
-        "Bytes given to followers.",
+        "Bytes fetched by followers.",
         counts.replication_bytes_out.get(),
     );
     add_rates(page, &topics, &all, rates, now, start);
@@ -86,7 +86,7 @@ fn add_rates(
     }
     page.gauges(
         "kafka_server_BrokerTopicMetrics_FifteenMinuteRate",
-        "Bytes a second, over about fifteen minutes.",
+        "Bytes per second, fifteen-minute average.",
         samples,
     );
 }

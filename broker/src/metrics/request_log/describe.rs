@@ -1,6 +1,6 @@
-//! What a line of the request log says of a request and its answer. Fetch and Produce are told with their
-//! partitions, as these are what one looks for; of other APIs the answer's errors are told. Records and
-//! other bytes are told by their size alone, and what may be secret (config values) not at all.
+//! Summarizes requests and responses for the request log. Fetch and Produce are logged per
+//! partition; other APIs only by their response error codes. Records are logged by size, and
+//! possible secrets such as config values are never logged.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use protocol::messages::{
 use protocol::{ErrorCode, Records, Uuid};
 use serde_json::{Value, json};
 
-/// Partitions told in one line; more are only counted.
-const MOST_PARTITIONS: usize = 100;
+/// Partitions beyond this limit are only counted.
+const MAX_PARTITIONS: usize = 100;
 
-/// The request, in the names of Kafka's schemas.
+/// Summarizes a request, using the field names of Kafka's schemas.
 pub(super) fn request(body: &RequestBody, version: i16) -> Value {
     match body {
         RequestBody::Fetch(request) => fetch_request(request, version),
@@ -22,7 +22,7 @@ pub(super) fn request(body: &RequestBody, version: i16) -> Value {
     }
 }
 
-/// The answer, likewise.
+/// Summarizes a response.
 pub(super) fn response(body: &ResponseBody) -> Value {
     match body {
         ResponseBody::Fetch(response) => fetch_response(response),
@@ -31,7 +31,7 @@ pub(super) fn response(body: &ResponseBody) -> Value {
     }
 }
 
-/// How often which error, by name; the same place for every API without a form of its own.
+/// Counts error codes by name, for APIs without a dedicated summary.
 fn errors(response: &ResponseBody) -> Value {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     response.visit_errors(&mut |code| {
@@ -40,19 +40,19 @@ fn errors(response: &ResponseBody) -> Value {
     json!({ "errorCounts": counts })
 }
 
-/// Lists topics with their partitions, up to the bound, and says how many were left out.
+/// Lists topics and partitions up to the limit. Also returns the number of partitions omitted.
 fn topics<'a, T: 'a, P: 'a>(
     topics: impl IntoIterator<Item = &'a T>,
     name: impl Fn(&T) -> (&str, &Uuid),
     partitions: impl Fn(&'a T) -> &'a [P],
     describe: impl Fn(&P) -> Value,
 ) -> (Vec<Value>, usize) {
-    let (mut told, mut left, mut left_out) = (Vec::new(), MOST_PARTITIONS, 0);
+    let (mut summaries, mut left, mut omitted) = (Vec::new(), MAX_PARTITIONS, 0);
     for topic in topics {
         let all = partitions(topic);
         let some = &all[..all.len().min(left)];
         left -= some.len();
-        left_out += all.len() - some.len();
+        omitted += all.len() - some.len();
         if some.is_empty() && !all.is_empty() {
             continue;
         }
@@ -61,14 +61,14 @@ fn topics<'a, T: 'a, P: 'a>(
             (_, id) => json!({ "topicId": id.to_base64() }),
         };
         value["partitions"] = some.iter().map(&describe).collect();
-        told.push(value);
+        summaries.push(value);
     }
-    (told, left_out)
+    (summaries, omitted)
 }
 
-fn with_left_out(mut value: Value, left_out: usize) -> Value {
-    if left_out > 0 {
-        value["partitionsLeftOut"] = left_out.into();
+fn with_omitted(mut value: Value, omitted: usize) -> Value {
+    if omitted > 0 {
+        value["partitionsLeftOut"] = omitted.into();
     }
     value
 }
@@ -78,7 +78,7 @@ fn size_of(records: Option<&Records>) -> usize {
 }
 
 fn fetch_request(request: &FetchRequest, version: i16) -> Value {
-    let (told, left_out) = topics(
+    let (summaries, omitted) = topics(
         &request.topics,
         |topic| (topic.topic.as_str(), &topic.topic_id),
         |topic| &topic.partitions,
@@ -94,7 +94,7 @@ fn fetch_request(request: &FetchRequest, version: i16) -> Value {
     );
     let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
     let replica = if version >= 15 { request.replica_state.replica_id } else { request.replica_id };
-    with_left_out(
+    with_omitted(
         json!({
             "replicaId": replica,
             "maxWaitMs": request.max_wait_ms,
@@ -103,16 +103,16 @@ fn fetch_request(request: &FetchRequest, version: i16) -> Value {
             "isolationLevel": request.isolation_level,
             "sessionId": request.session_id,
             "sessionEpoch": request.session_epoch,
-            "topics": told,
+            "topics": summaries,
             "forgottenPartitions": forgotten.sum::<usize>(),
             "rackId": request.rack_id,
         }),
-        left_out,
+        omitted,
     )
 }
 
 fn fetch_response(response: &FetchResponse) -> Value {
-    let (told, left_out) = topics(
+    let (summaries, omitted) = topics(
         &response.responses,
         |topic| (topic.topic.as_str(), &topic.topic_id),
         |topic| &topic.partitions,
@@ -128,18 +128,18 @@ fn fetch_response(response: &FetchResponse) -> Value {
             })
         },
     );
-    with_left_out(
+    with_omitted(
         json!({
             "errorCode": response.error_code,
             "sessionId": response.session_id,
-            "responses": told,
+            "responses": summaries,
         }),
-        left_out,
+        omitted,
     )
 }
 
 fn produce_request(request: &ProduceRequest) -> Value {
-    let (told, left_out) = topics(
+    let (summaries, omitted) = topics(
         &request.topic_data,
         |topic| (topic.name.as_str(), &topic.topic_id),
         |topic| &topic.partition_data,
@@ -150,19 +150,19 @@ fn produce_request(request: &ProduceRequest) -> Value {
             })
         },
     );
-    with_left_out(
+    with_omitted(
         json!({
             "transactionalId": request.transactional_id,
             "acks": request.acks,
             "timeoutMs": request.timeout_ms,
-            "topicData": told,
+            "topicData": summaries,
         }),
-        left_out,
+        omitted,
     )
 }
 
 fn produce_response(response: &ProduceResponse) -> Value {
-    let (told, left_out) = topics(
+    let (summaries, omitted) = topics(
         &response.responses,
         |topic| (topic.name.as_str(), &topic.topic_id),
         |topic| &topic.partition_responses,
@@ -176,5 +176,5 @@ fn produce_response(response: &ProduceResponse) -> Value {
             })
         },
     );
-    with_left_out(json!({ "responses": told }), left_out)
+    with_omitted(json!({ "responses": summaries }), omitted)
 }

@@ -1,5 +1,4 @@
-//! Lines of the request log: what they say, that they are JSON whatever a client calls itself, and that
-//! nobody waits for a disk that does not write.
+//! Tests of the request log: contents, JSON escaping, and behaviour with a stalled or failing disk.
 
 use std::io::{self, Write};
 use std::sync::Condvar;
@@ -15,9 +14,8 @@ use protocol::messages::{
 use protocol::{ApiKey, Records};
 
 use super::*;
-use crate::metrics::line_log::{LineLog, QUEUED_LINES};
-use crate::metrics::requests::Times;
-use crate::network::{ConnectionInfo, testing};
+use crate::metrics::line_log::{LineLog, MAX_QUEUED_LINES};
+use crate::network::{ConnectionInfo, RequestTimings, testing};
 
 fn context(api_key: ApiKey, client_id: &str) -> RequestContext {
     RequestContext {
@@ -36,20 +34,20 @@ fn context(api_key: ApiKey, client_id: &str) -> RequestContext {
     }
 }
 
-fn ended(response: &ResponseBody) -> Ended<'_> {
+fn ended(response: &ResponseBody) -> CompletedRequest<'_> {
     let millis = Duration::from_millis;
-    let times = Times {
+    let times = RequestTimings {
         queue: Duration::from_micros(1500),
         local: millis(2),
         remote: millis(3000),
         response_queue: millis(4),
         send: millis(5),
-        ..Times::default()
+        ..RequestTimings::default()
     };
-    Ended { times, response: Some(response), response_bytes: 200 }
+    CompletedRequest { times, response: Some(response), response_bytes: 200 }
 }
 
-/// A fetch as the first example of its kind shows it: a session is asked for, some bytes come.
+/// A fetch that creates a session and returns some records.
 fn fetch(partitions: i32) -> (RequestBody, ResponseBody) {
     let wanted =
         |partition| FetchPartition { partition, fetch_offset: 10, ..FetchPartition::default() };
@@ -82,23 +80,23 @@ fn fetch(partitions: i32) -> (RequestBody, ResponseBody) {
 }
 
 fn line(body: &RequestBody, response: &ResponseBody, client_id: &str) -> Value {
-    let draft = Draft::new(&context(body.api_key(), client_id), body);
-    let text = draft.line(&ended(response));
+    let pending = PendingEntry::new(&context(body.api_key(), client_id), body);
+    let text = pending.line(&ended(response));
     assert_eq!(text.lines().count(), 1, "one line: {text}");
     serde_json::from_str(&text).expect("JSON")
 }
 
 #[test]
-fn a_fetch_is_told_with_its_times_sizes_session_and_offsets() {
+fn fetch_entry_has_timings_sizes_session_and_offsets() {
     let (request, response) = fetch(1);
-    let told = line(&request, &response, "u08-b");
+    let entry = line(&request, &response, "u08-b");
     let header = json!({
         "requestApiKey": 1, "requestApiVersion": 12, "correlationId": 42, "clientId": "u08-b",
         "requestApiKeyName": "FETCH",
     });
-    assert_eq!(told["requestHeader"], header);
-    assert_eq!(told["connection"], "10.0.0.1:9092-10.0.0.2:5000-7");
-    assert_eq!(told["listener"], "EXTERNAL");
+    assert_eq!(entry["requestHeader"], header);
+    assert_eq!(entry["connection"], "10.0.0.1:9092-10.0.0.2:5000-7");
+    assert_eq!(entry["listener"], "EXTERNAL");
     for (field, value) in [
         ("totalTimeMs", 3012.5),
         ("requestQueueTimeMs", 1.5),
@@ -107,16 +105,16 @@ fn a_fetch_is_told_with_its_times_sizes_session_and_offsets() {
         ("responseQueueTimeMs", 4.0),
         ("sendTimeMs", 5.0),
     ] {
-        assert_eq!(told[field], value, "{field}");
+        assert_eq!(entry[field], value, "{field}");
     }
-    assert_eq!((&told["throttleTimeMs"], &told["requestBytes"]), (&json!(9), &json!(100)));
-    assert_eq!(told["responseBytes"], 200);
-    let request = &told["request"];
+    assert_eq!((&entry["throttleTimeMs"], &entry["requestBytes"]), (&json!(9), &json!(100)));
+    assert_eq!(entry["responseBytes"], 200);
+    let request = &entry["request"];
     assert_eq!((&request["maxWaitMs"], &request["minBytes"]), (&json!(3000), &json!(1_048_576)));
     assert_eq!((&request["sessionId"], &request["sessionEpoch"]), (&json!(0), &json!(0)));
     assert_eq!(request["topics"][0]["topic"], "u08");
     assert_eq!(request["topics"][0]["partitions"][0]["fetchOffset"], 10);
-    let response = &told["response"];
+    let response = &entry["response"];
     assert_eq!(response["sessionId"], 371_989_317);
     let partition = &response["responses"][0]["partitions"][0];
     assert_eq!(
@@ -126,16 +124,16 @@ fn a_fetch_is_told_with_its_times_sizes_session_and_offsets() {
 }
 
 #[test]
-fn a_line_is_json_whatever_the_client_is_called_and_has_a_bound_however_much_is_asked() {
+fn entry_escapes_the_client_id_and_limits_partitions() {
     let (request, response) = fetch(5000);
-    let told = line(&request, &response, "a\"b\\c\nd\u{0}\u{1f980}");
-    assert_eq!(told["requestHeader"]["clientId"], "a\"b\\c\nd\u{0}\u{1f980}");
-    let partitions = told["request"]["topics"][0]["partitions"].as_array().expect("a list");
-    assert_eq!((partitions.len(), &told["request"]["partitionsLeftOut"]), (100, &json!(4900)));
+    let entry = line(&request, &response, "a\"b\\c\nd\u{0}\u{1f980}");
+    assert_eq!(entry["requestHeader"]["clientId"], "a\"b\\c\nd\u{0}\u{1f980}");
+    let partitions = entry["request"]["topics"][0]["partitions"].as_array().expect("a list");
+    assert_eq!((partitions.len(), &entry["request"]["partitionsLeftOut"]), (100, &json!(4900)));
 }
 
 #[test]
-fn config_values_are_not_told_and_errors_are_counted_by_name() {
+fn config_values_are_omitted_and_errors_are_counted_by_name() {
     use protocol::messages::incremental_alter_configs_request::{
         AlterConfigsResource, AlterableConfig,
     };
@@ -156,38 +154,38 @@ fn config_values_are_not_told_and_errors_are_counted_by_name() {
         responses: vec![refused.clone(), refused, AlterConfigsResourceResponse::default()],
         ..IncrementalAlterConfigsResponse::default()
     };
-    let told = line(&request.into(), &response.into(), "c");
-    assert!(!told.to_string().contains("secret"), "{told}");
-    assert_eq!(told["response"]["errorCounts"], json!({ "INVALID_REQUEST": 2, "NONE": 1 }));
+    let entry = line(&request.into(), &response.into(), "c");
+    assert!(!entry.to_string().contains("secret"), "{entry}");
+    assert_eq!(entry["response"]["errorCounts"], json!({ "INVALID_REQUEST": 2, "NONE": 1 }));
 }
 
-/// A file whose writes wait until they are let through.
+/// A writer that blocks until it is opened.
 #[derive(Clone, Default)]
 struct Gate(Arc<GateState>);
 
 #[derive(Default)]
 struct GateState {
-    /// Whether writes are let through, and what was written.
+    /// Whether the gate is open, and the bytes written.
     state: StdMutex<(bool, Vec<u8>)>,
     opened: Condvar,
 }
 
 impl Gate {
     fn open(&self) {
-        self.0.state.lock().expect("sound").0 = true;
+        self.0.state.lock().expect("not poisoned").0 = true;
         self.0.opened.notify_all();
     }
 
     fn written(&self) -> usize {
-        let bytes = &self.0.state.lock().expect("sound").1;
+        let bytes = &self.0.state.lock().expect("not poisoned").1;
         bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).count()
     }
 }
 
 impl Write for Gate {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let state = self.0.state.lock().expect("sound");
-        let mut state = self.0.opened.wait_while(state, |state| !state.0).expect("sound");
+        let state = self.0.state.lock().expect("not poisoned");
+        let mut state = self.0.opened.wait_while(state, |state| !state.0).expect("not poisoned");
         state.1.extend_from_slice(bytes);
         Ok(bytes.len())
     }
@@ -198,18 +196,18 @@ impl Write for Gate {
 }
 
 #[test]
-fn a_disk_that_hangs_makes_lines_be_dropped_and_counted_and_no_request_wait() {
+fn stalled_disk_drops_and_counts_lines_without_blocking() {
     let gate = Gate::default();
     let log = LineLog::to(Box::new(gate.clone()));
     log.set_on(true);
     let (request, response) = fetch(1);
-    let draft = Draft::new(&context(ApiKey::Fetch, "c"), &request);
-    let sent = 3 * QUEUED_LINES;
+    let pending = PendingEntry::new(&context(ApiKey::Fetch, "c"), &request);
+    let sent = 3 * MAX_QUEUED_LINES;
     for _ in 0..sent {
-        log.write(|| draft.line(&ended(&response)));
+        log.write(|| pending.line(&ended(&response)));
     }
     let (_, dropped) = log.counts();
-    assert!(dropped >= QUEUED_LINES as u64, "{dropped} dropped");
+    assert!(dropped >= MAX_QUEUED_LINES as u64, "{dropped} dropped");
     gate.open();
     while log.counts().0 + dropped < sent as u64 {
         std::thread::yield_now();
@@ -219,38 +217,38 @@ fn a_disk_that_hangs_makes_lines_be_dropped_and_counted_and_no_request_wait() {
 }
 
 #[test]
-fn it_is_off_until_it_is_turned_on_and_again_when_it_is_turned_off() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("requests.log");
+fn log_starts_disabled_and_can_be_toggled() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("requests.log");
     let log = LineLog::open(Some(&path)).expect("a file");
     assert!(!log.is_on());
     log.set_on(true);
     assert!(log.is_on());
     let (request, response) = fetch(1);
-    log.write(|| Draft::new(&context(ApiKey::Fetch, "c"), &request).line(&ended(&response)));
+    log.write(|| PendingEntry::new(&context(ApiKey::Fetch, "c"), &request).line(&ended(&response)));
     log.flush();
     log.set_on(false);
     assert!(!log.is_on());
     assert_eq!(std::fs::read_to_string(&path).expect("text").lines().count(), 1);
-    assert!(LineLog::open(Some(&folder.path().join("no/such"))).is_err());
+    assert!(LineLog::open(Some(&dir.path().join("no/such"))).is_err());
     let nowhere = LineLog::default();
     nowhere.set_on(true);
     assert!(!nowhere.is_on());
 }
 
 #[test]
-fn nodes_that_share_a_file_do_not_cut_each_others_lines() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("requests.log");
+fn nodes_sharing_a_file_write_whole_lines() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("requests.log");
     let logs = [(); 3].map(|()| LineLog::open(Some(&path)).expect("a file"));
     std::thread::scope(|scope| {
         for log in &logs {
             scope.spawn(|| {
                 log.set_on(true);
                 let (request, response) = fetch(50);
-                let draft = Draft::new(&context(ApiKey::Fetch, "c"), &request);
+                let pending = PendingEntry::new(&context(ApiKey::Fetch, "c"), &request);
                 for _ in 0..200 {
-                    log.write(|| draft.line(&ended(&response)));
+                    log.write(|| pending.line(&ended(&response)));
                 }
                 log.flush();
             });
@@ -261,4 +259,28 @@ fn nodes_that_share_a_file_do_not_cut_each_others_lines() {
         serde_json::from_str::<Value>(line).expect("a whole line");
     }
     assert_eq!(text.lines().count(), 600);
+}
+
+#[test]
+fn queue_is_limited_in_bytes() {
+    let gate = Gate::default();
+    let log = LineLog::to(Box::new(gate.clone()));
+    log.set_on(true);
+    for _ in 0..20 {
+        log.write(|| "x".repeat(1024 * 1024));
+    }
+    assert_eq!(log.counts(), (0, 4));
+    gate.open();
+}
+
+#[test]
+fn failed_writes_count_as_dropped() {
+    let full_disk = io::Cursor::new([0; 0]);
+    let log = LineLog::to(Box::new(full_disk));
+    log.set_on(true);
+    log.write(|| "lost".to_owned());
+    while log.counts() == (0, 0) {
+        log.flush();
+    }
+    assert_eq!(log.counts(), (0, 1));
 }

@@ -1,7 +1,5 @@
-//! Answers that hold regions of files, over real sockets: every byte in its place whatever the reader's
-//! pace, and rule F08: files deleted, cut short or unreadable while they are being sent.
-
-mod support;
+//! Tests of responses with file regions: exact bytes at any read rate, and files that are deleted,
+//! truncated or unreadable during a send (F08).
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -19,9 +17,9 @@ use protocol::{ApiKey, FileRegion, Part, Records};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 
-use support::{Client, LONG, start};
+use crate::support::{Client, TIMEOUT, start, uses_sendfile};
 
-/// A region of a real file, or one that only `read` knows.
+/// A file region that either exposes its file or supports only `read`.
 #[derive(Debug)]
 struct Region {
     file: Arc<File>,
@@ -48,25 +46,25 @@ impl FileRegion for Region {
 }
 
 struct Disk {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     file: Arc<File>,
     content: Vec<u8>,
 }
 
 impl Disk {
     fn with_bytes(length: usize) -> Disk {
-        let folder = tempfile::tempdir().expect("a folder");
-        // No short period, so that a byte sent twice or left out cannot go unseen.
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        // The pattern does not repeat, so a duplicated or missing byte is detected.
         let mut content = Vec::with_capacity(length + 8);
         while content.len() < length {
             let number = (content.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             content.extend_from_slice(&number.to_le_bytes());
         }
         content.truncate(length);
-        let path = folder.path().join("00000000000000000000.log");
+        let path = dir.path().join("00000000000000000000.log");
         File::create(&path).and_then(|mut file| file.write_all(&content)).expect("written");
         let file = File::options().read(true).write(true).open(&path).expect("opened");
-        Disk { folder, file: Arc::new(file), content }
+        Disk { dir, file: Arc::new(file), content }
     }
 
     fn region(&self, start: usize, length: usize) -> Part {
@@ -93,16 +91,16 @@ async fn socket_pair() -> (TcpStream, TcpStream) {
 fn spawn_send(
     stream: TcpStream,
     parts: Vec<Part>,
-    patience: Duration,
+    timeout: Duration,
 ) -> tokio::task::JoinHandle<(Result<(), SendError>, Sent)> {
     tokio::spawn(async move {
         let mut sent = Sent::default();
-        let result = send_parts(&stream, parts, patience, &mut sent).await;
+        let result = send_parts(&stream, parts, timeout, &mut sent).await;
         (result, sent)
     })
 }
 
-/// Reads to the end in small, delayed steps at first, so that the sender meets full buffers.
+/// Reads to EOF, slowly at first so that the sender's buffer fills up.
 async fn read_slowly(stream: &mut TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
     let mut chunk = vec![0; 50_021];
@@ -140,20 +138,20 @@ async fn buffers_and_regions_arrive_byte_exact_at_a_slow_reader() {
     {
         parts.push(disk.any_region(start, length, has_file));
         expected.extend_from_slice(&disk.content[start..start + length]);
-        if has_file && length >= 16 * 1024 {
+        if uses_sendfile() && has_file && length >= 16 * 1024 {
             by_sendfile += length as u64;
         }
         let between = vec![index as u8; index * 1000];
         expected.extend_from_slice(&between);
         parts.push(Part::Bytes(between.into()));
     }
-    // More buffers in a row than one system call takes.
+    // More consecutive buffers than fit in one system call.
     for index in 0..200u8 {
         parts.push(Part::Bytes(vec![index; usize::from(index) * 7].into()));
         expected.extend(vec![index; usize::from(index) * 7]);
     }
     let (server, mut client) = socket_pair().await;
-    let sending = spawn_send(server, parts, LONG);
+    let sending = spawn_send(server, parts, TIMEOUT);
     let received = read_slowly(&mut client).await;
     let (result, sent) = sending.await.expect("no panic");
     result.expect("all sent");
@@ -166,53 +164,53 @@ async fn buffers_and_regions_arrive_byte_exact_at_a_slow_reader() {
 async fn f08_a_file_deleted_while_it_is_sent_is_sent_to_its_end() {
     let disk = Disk::with_bytes(16_000_000);
     let (server, mut client) = socket_pair().await;
-    let sending = spawn_send(server, vec![disk.region(0, 16_000_000)], LONG);
+    let sending = spawn_send(server, vec![disk.region(0, 16_000_000)], TIMEOUT);
     let mut first = vec![0; 1000];
     client.read_exact(&mut first).await.expect("the first bytes");
     assert!(!sending.is_finished(), "the socket's buffers hold less than the region");
-    std::fs::remove_file(disk.folder.path().join("00000000000000000000.log")).expect("deleted");
+    std::fs::remove_file(disk.dir.path().join("00000000000000000000.log")).expect("deleted");
     first.extend(read_slowly(&mut client).await);
     sending.await.expect("no panic").0.expect("all sent");
     assert!(first == disk.content, "the bytes differ");
 }
 
 #[tokio::test]
-async fn f08_a_file_cut_short_while_it_is_sent_is_the_disks_fault() {
+async fn f08_file_truncated_during_send_is_a_disk_error() {
     let disk = Disk::with_bytes(16_000_000);
     let (server, mut client) = socket_pair().await;
-    let sending = spawn_send(server, vec![disk.region(0, 16_000_000)], LONG);
+    let sending = spawn_send(server, vec![disk.region(0, 16_000_000)], TIMEOUT);
     let mut first = vec![0; 1000];
     client.read_exact(&mut first).await.expect("the first bytes");
-    disk.file.set_len(15_999_999).expect("cut");
+    disk.file.set_len(15_999_999).expect("truncated");
     first.extend(read_slowly(&mut client).await);
     let (result, sent) = sending.await.expect("no panic");
     let Err(SendError::Disk { error, .. }) = result else {
-        panic!("not the disk's fault: {result:?}")
+        panic!("expected a disk error: {result:?}")
     };
     assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     assert_eq!(sent.bytes, 15_999_999);
-    assert!(first == disk.content[..15_999_999], "no byte was made up");
+    assert!(first == disk.content[..15_999_999], "only bytes from the file were sent");
 }
 
 #[tokio::test]
-async fn f08_a_short_region_beyond_the_end_of_its_file_is_the_disks_fault() {
+async fn f08_short_region_past_eof_is_a_disk_error() {
     let disk = Disk::with_bytes(1000);
     for has_file in [true, false] {
         let (server, _client) = socket_pair().await;
-        let (result, sent) = spawn_send(server, vec![disk.any_region(500, 501, has_file)], LONG)
+        let (result, sent) = spawn_send(server, vec![disk.any_region(500, 501, has_file)], TIMEOUT)
             .await
             .expect("no panic");
         assert!(matches!(result, Err(SendError::Disk { .. })), "{result:?}");
-        assert_eq!(sent.bytes, 0, "nothing goes out before it was read");
+        assert_eq!(sent.bytes, 0, "nothing is sent if the read fails");
     }
 }
 
 #[tokio::test]
-async fn f08_a_reader_that_goes_away_is_the_clients_fault() {
+async fn f08_disconnect_during_send_is_a_client_error() {
     let disk = Disk::with_bytes(16_000_000);
     for reset in [false, true] {
         let (server, mut client) = socket_pair().await;
-        let sending = spawn_send(server, vec![disk.region(0, 16_000_000)], LONG);
+        let sending = spawn_send(server, vec![disk.region(0, 16_000_000)], TIMEOUT);
         let mut first = vec![0; 1000];
         client.read_exact(&mut first).await.expect("the first bytes");
         if reset {
@@ -225,16 +223,16 @@ async fn f08_a_reader_that_goes_away_is_the_clients_fault() {
 }
 
 #[tokio::test]
-async fn a_reader_that_takes_nothing_is_given_up_on() {
+async fn stalled_reader_times_out() {
     let disk = Disk::with_bytes(16_000_000);
     let (server, _client) = socket_pair().await;
-    let patience = Duration::from_millis(100);
+    let timeout = Duration::from_millis(100);
     let (result, _) =
-        spawn_send(server, vec![disk.region(0, 16_000_000)], patience).await.expect("no panic");
+        spawn_send(server, vec![disk.region(0, 16_000_000)], timeout).await.expect("no panic");
     assert!(matches!(result, Err(SendError::Stalled(_))), "{result:?}");
 }
 
-/// Answers every fetch with one region, and keeps what it is told about disks.
+/// Responds to every fetch with one region and records reported disk errors.
 struct Fetching {
     region: Arc<Region>,
     disk_errors: Mutex<Vec<io::ErrorKind>>,
@@ -271,7 +269,7 @@ fn fetch_request() -> Bytes {
 }
 
 #[tokio::test]
-async fn a_fetch_answer_carries_the_bytes_of_its_file() {
+async fn fetch_response_contains_the_file_region() {
     let disk = Disk::with_bytes(3_000_000);
     let region = Arc::new(Region {
         file: Arc::clone(&disk.file),
@@ -284,14 +282,15 @@ async fn a_fetch_answer_carries_the_bytes_of_its_file() {
     let mut client = Client::connect(&server).await;
     client.send(&[fetch_request(), fetch_request()].concat()).await;
     for _ in 0..2 {
-        let frame = client.receive().await.expect("an answer");
-        let answer =
+        let frame = client.receive().await.expect("a response");
+        let response =
             protocol::frame::decode_response(frame.into(), 1, ApiKey::Fetch, 13).expect("readable");
-        let ResponseBody::Fetch(answer) = answer else { panic!("not a fetch answer") };
-        let records = answer.responses[0].partitions[0].records.as_ref().expect("records");
+        let ResponseBody::Fetch(response) = response else { panic!("expected a fetch response") };
+        let records = response.responses[0].partitions[0].records.as_ref().expect("records");
         assert!(records.read().expect("in memory") == disk.content[100..2_000_100]);
     }
-    assert_eq!(server.counters().bytes_sent_by_sendfile.get(), 4_000_000);
+    let by_sendfile = if uses_sendfile() { 4_000_000 } else { 0 };
+    assert_eq!(server.counters().bytes_sent_by_sendfile.get(), by_sendfile);
 }
 
 #[tokio::test]
@@ -311,7 +310,7 @@ async fn f08_a_failing_disk_closes_the_connection_and_is_reported() {
     let mut received = Vec::new();
     client.stream.read_to_end(&mut received).await.expect("closed");
     let promised = i32::from_be_bytes(received[..4].try_into().expect("a size")) as usize;
-    assert!(received.len() < 4 + promised, "no frame is filled up with other bytes");
+    assert!(received.len() < 4 + promised, "the frame is not padded");
     assert_eq!(*service.disk_errors.lock(), [io::ErrorKind::UnexpectedEof]);
     assert_eq!(server.counters().disk_errors.get(), 1);
 }
@@ -320,12 +319,12 @@ fn large_region(disk: &Disk) -> Arc<Region> {
     Arc::new(Region { file: Arc::clone(&disk.file), start: 7, length: 1_000_000, has_file: true })
 }
 
-/// Many fetches, a few at a time, and what their answers hold.
-async fn read_much(client: &mut Client, expected: &[u8]) {
+/// Sends many fetches, two at a time, and verifies the responses.
+async fn fetch_repeatedly(client: &mut Client, expected: &[u8]) {
     for _ in 0..15 {
         client.send(&[fetch_request(), fetch_request()].concat()).await;
         for _ in 0..2 {
-            let frame = client.receive().await.expect("an answer");
+            let frame = client.receive().await.expect("a response");
             let at = frame.len() - expected.len() - 3;
             assert!(frame[at..][..expected.len()] == *expected, "the bytes differ");
         }
@@ -333,7 +332,7 @@ async fn read_much(client: &mut Client, expected: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_of_many_large_answers_get_threads_and_every_byte() {
+async fn streaming_readers_get_threads_and_exact_bytes() {
     let disk = Disk::with_bytes(1_100_000);
     let service = Arc::new(Fetching { region: large_region(&disk), disk_errors: Mutex::default() });
     let server = start(service, NetworkSettings::default()).await;
@@ -342,23 +341,24 @@ async fn readers_of_many_large_answers_get_threads_and_every_byte() {
         let (mut client, expected) =
             (Client::connect(&server).await, disk.content[7..1_000_007].to_vec());
         readers.push(tokio::spawn(async move {
-            read_much(&mut client, &expected).await;
-            // The connection is as good as before when it reads slowly, and when it ends.
+            fetch_repeatedly(&mut client, &expected).await;
+            // The connection must keep working after a pause, and close cleanly.
             tokio::time::sleep(Duration::from_millis(20)).await;
-            read_much(&mut client, &expected).await;
+            fetch_repeatedly(&mut client, &expected).await;
         }));
     }
     for reader in readers {
-        reader.await.expect("every answer is right");
+        reader.await.expect("every response is correct");
     }
-    assert!(server.counters().threads_lent.get() > 0, "no reader got a thread");
+    let got_threads = server.counters().threads_lent.get() > 0;
+    assert_eq!(got_threads, uses_sendfile(), "dedicated threads are used only with sendfile");
     while server.counters().connections_open.get() > 0 {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_with_a_thread_that_takes_nothing_does_not_keep_the_server_from_stopping() {
+async fn stalled_streaming_reader_does_not_block_shutdown() {
     let disk = Disk::with_bytes(1_100_000);
     let service = Arc::new(Fetching { region: large_region(&disk), disk_errors: Mutex::default() });
     let server = start(service, NetworkSettings::default()).await;
@@ -367,9 +367,9 @@ async fn a_reader_with_a_thread_that_takes_nothing_does_not_keep_the_server_from
     for client in &mut clients {
         client.send(&requests).await;
     }
-    while server.counters().threads_lent.get() == 0 {
+    while uses_sendfile() && server.counters().threads_lent.get() == 0 {
         for client in &mut clients {
-            client.receive().await.expect("an answer");
+            client.receive().await.expect("a response");
         }
     }
     let counters = Arc::clone(server.counters());
@@ -379,5 +379,5 @@ async fn a_reader_with_a_thread_that_takes_nothing_does_not_keep_the_server_from
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LONG, all_closed).await.expect("connections end soon after the server");
+    tokio::time::timeout(TIMEOUT, all_closed).await.expect("connections end soon after the server");
 }

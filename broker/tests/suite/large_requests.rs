@@ -1,6 +1,4 @@
-//! Requests that take long to work on leave the threads to the other connections (P05).
-
-mod support;
+//! Slow, large requests must not starve other connections of worker threads (P05).
 
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -10,9 +8,9 @@ use broker::network::{NetworkSettings, Reply, RequestContext};
 use parking_lot::Mutex;
 use protocol::messages::{HeartbeatRequest, HeartbeatResponse, RequestBody, ResponseBody};
 
-use support::{Client, LONG, Service, framed, heartbeat, start};
+use crate::support::{Client, Service, TIMEOUT, framed, heartbeat, start};
 
-/// A heartbeat with a megabyte behind it, which is ignored.
+/// A heartbeat followed by a megabyte of ignored padding.
 fn large_heartbeat() -> Vec<u8> {
     let whole = heartbeat(1);
     let mut content = whole[4..].to_vec();
@@ -36,12 +34,12 @@ fn p05_large_requests_on_every_thread_do_not_keep_a_small_one_waiting() {
             panic!("unexpected request")
         };
         if context.size_bytes > 1024 * 1024 {
-            large_came.send(()).expect("the test listens");
-            // Works until a small request was served.
-            let came = wait_for_small.lock().recv_timeout(LONG / 2);
+            large_came.send(()).expect("the receiver is alive");
+            // Block until a small request has been served.
+            let came = wait_for_small.lock().recv_timeout(TIMEOUT / 2);
             came.expect("a small request is served meanwhile");
         } else {
-            (0..THREADS).for_each(|_| small_came.send(()).expect("large ones wait"));
+            (0..THREADS).for_each(|_| small_came.send(()).expect("the large requests are waiting"));
         }
         reply.send(ResponseBody::Heartbeat(HeartbeatResponse {
             throttle_time_ms: generation_id,
@@ -54,7 +52,7 @@ fn p05_large_requests_on_every_thread_do_not_keep_a_small_one_waiting() {
         for _ in 0..THREADS {
             let mut client = Client::connect(&server).await;
             client.send(&large_heartbeat()).await;
-            larges.recv().await.expect("it is being worked on");
+            larges.recv().await.expect("the handler has started");
             clients.push(client);
         }
         let mut small = Client::connect(&server).await;

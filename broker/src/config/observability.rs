@@ -1,4 +1,4 @@
-//! Keys of our own, for seeing what a node does: where its metrics are and whether requests are logged.
+//! The `highwater.*` keys for metrics, the request log and the trace file.
 
 use std::path::PathBuf;
 
@@ -7,27 +7,26 @@ use super::reader::Reader;
 
 /// Metrics, the request log and the trace, `highwater.*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SeeingConfig {
-    /// `highwater.metrics.listener`: where `/metrics` is served; an empty host is every address. Nowhere
-    /// unless it is set.
+pub struct ObservabilityConfig {
+    /// `highwater.metrics.listener`: the address of `/metrics`, disabled by default. An empty host
+    /// means all interfaces.
     pub metrics_listener: Option<HostAndPort>,
-    /// `highwater.request.log.enable`, as in force at the start.
+    /// The initial value of `highwater.request.log.enable`.
     pub log_requests: bool,
-    /// `highwater.request.log.file`; standard error unless it is set.
+    /// `highwater.request.log.file`; standard error by default.
     pub request_log_file: Option<PathBuf>,
-    /// `highwater.trace.file`: where every decision is written; nowhere unless it is set.
+    /// `highwater.trace.file`: the output for trace events, disabled by default.
     pub trace_file: Option<PathBuf>,
 }
 
-/// Reads them all.
-pub(super) fn read(reader: &mut Reader<'_>) -> SeeingConfig {
+pub(super) fn read(reader: &mut Reader<'_>) -> ObservabilityConfig {
     const LISTENER: &str = "highwater.metrics.listener";
     let text = reader.text(LISTENER);
     let metrics_listener = text.as_deref().and_then(HostAndPort::parse);
     if let (Some(text), None) = (text, &metrics_listener) {
-        reader.refuse(LISTENER, text, "it must be host:port, or :port for every address");
+        reader.reject(LISTENER, text, "it must be host:port, or :port for all interfaces");
     }
-    SeeingConfig {
+    ObservabilityConfig {
         metrics_listener,
         log_requests: reader.flag("highwater.request.log.enable"),
         request_log_file: reader.text("highwater.request.log.file").map(PathBuf::from),

@@ -1,7 +1,4 @@
-//! What the network tests share: a server on a loopback port with a service made for the test, and a
-//! client that speaks in raw bytes.
-
-#![allow(dead_code)]
+//! Shared fixtures: a loopback server with a stub service, and a raw byte client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +14,16 @@ use protocol::{ApiKey, join_parts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Longer than any of these tests may take; a test that hangs fails here.
-pub const LONG: Duration = Duration::from_secs(60);
+/// A generous timeout that turns a hang into a failure.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A service made of one function. Every API but DescribeCluster is served.
+/// Whether this process is expected to use `sendfile` rather than the portable path.
+pub fn uses_sendfile() -> bool {
+    let switch = std::env::var_os("HIGHWATER_PORTABLE_IO");
+    cfg!(target_os = "linux") && switch.is_none_or(|value| value.is_empty() || value == "0")
+}
+
+/// A service backed by a closure. It supports every API except DescribeCluster.
 pub struct Service<F>(pub F);
 
 impl<F> RequestService for Service<F>
@@ -36,7 +39,7 @@ where
     }
 }
 
-/// Answers heartbeats with their generation id as throttle time, so that answers can be told apart.
+/// Echoes a heartbeat's generation ID as the throttle time, to make responses distinguishable.
 pub fn echo(body: &RequestBody) -> ResponseBody {
     let RequestBody::Heartbeat(request) = body else { panic!("unexpected {:?}", body.api_key()) };
     ResponseBody::Heartbeat(HeartbeatResponse {
@@ -45,11 +48,11 @@ pub fn echo(body: &RequestBody) -> ResponseBody {
     })
 }
 
-/// A service that answers every request at once.
+/// A service that echoes every request inline.
 pub fn echoing() -> Arc<dyn RequestService> {
     Arc::new(Service(|_: RequestContext, body: RequestBody, reply: Reply| {
-        let answer = echo(&body);
-        reply.send(answer);
+        let response = echo(&body);
+        reply.send(response);
     }))
 }
 
@@ -70,7 +73,7 @@ pub async fn start(service: Arc<dyn RequestService>, settings: NetworkSettings) 
     bound.serve(service)
 }
 
-/// A heartbeat in its frame; `number` is correlation id and generation.
+/// A framed heartbeat with `number` as its correlation ID and generation ID.
 pub fn heartbeat(number: i32) -> Bytes {
     let body = RequestBody::Heartbeat(HeartbeatRequest {
         group_id: "g".to_owned(),
@@ -82,7 +85,7 @@ pub fn heartbeat(number: i32) -> Bytes {
     join_parts(encode_request(header, &body).expect("writable")).expect("in memory")
 }
 
-/// A frame around these bytes.
+/// Prepends the size prefix.
 pub fn framed(content: &[u8]) -> Vec<u8> {
     let mut frame = (content.len() as i32).to_be_bytes().to_vec();
     frame.extend_from_slice(content);
@@ -121,26 +124,26 @@ impl Client {
 
     /// The next frame without its size; `None` when the server closed the connection.
     pub async fn receive(&mut self) -> Option<Vec<u8>> {
-        tokio::time::timeout(LONG, async {
+        tokio::time::timeout(TIMEOUT, async {
             let size = self.stream.read_i32().await.ok()?;
             let mut frame = vec![0; size as usize];
             self.stream.read_exact(&mut frame).await.expect("a whole frame");
             Some(frame)
         })
         .await
-        .expect("the server answers or closes")
+        .expect("the server responds or closes")
     }
 
-    /// The correlation id of the next answer.
+    /// The correlation ID of the next response.
     pub async fn receive_id(&mut self) -> i32 {
-        let frame = self.receive().await.expect("an answer");
+        let frame = self.receive().await.expect("a response");
         i32::from_be_bytes(frame[..4].try_into().expect("four bytes"))
     }
 
     /// Whether the server closes without sending another byte.
     pub async fn is_closed(&mut self) -> bool {
         let mut rest = Vec::new();
-        let read = tokio::time::timeout(LONG, self.stream.read_to_end(&mut rest)).await;
+        let read = tokio::time::timeout(TIMEOUT, self.stream.read_to_end(&mut rest)).await;
         match read.expect("the server closes") {
             Ok(bytes) => bytes == 0,
             Err(_) => rest.is_empty(),

@@ -1,5 +1,4 @@
-//! TLS that the kernel does. Kernels without it have nothing to show here: the tests say so and end, unless
-//! `HIGHWATER_KERNEL_TLS` is set, as it is in the virtual machine of `.ci/kernel-tls`.
+//! Tests that need kernel TLS. `.ci/kernel-tls` runs them in a virtual machine.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream as StdTcpStream;
@@ -13,15 +12,11 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use tokio::io::AsyncWriteExt;
 
-use super::support::{LONG, Service, echo, echoing, heartbeat};
-use super::{Authority, LENGTH, Served, connect, fetch, kernel, receive, serve_with};
+use super::{Authority, LENGTH, Served, connect, fetch, receive, serve_with};
+use crate::support::{Service, TIMEOUT, echo, echoing, heartbeat};
 
-fn kernel_or_say_so() -> Option<Arc<KernelTls>> {
-    let kernel = kernel();
-    if kernel.is_none() {
-        eprintln!("skipped: this kernel has no TLS");
-    }
-    kernel
+fn require_kernel_tls() -> Arc<KernelTls> {
+    Arc::new(KernelTls::probe().expect("kernel TLS is required; run .ci/kernel-tls"))
 }
 
 /// Cipher suites by the protocol they belong to.
@@ -40,48 +35,49 @@ fn only((protocol, suite): (&str, &str), settings: TlsSettings) -> TlsSettings {
 }
 
 #[tokio::test]
-async fn f08_the_kernel_sends_records_from_their_file_under_every_cipher_suite_it_takes() {
-    let Some(kernel) = kernel_or_say_so() else { return };
+#[ignore = "needs kernel TLS"]
+async fn f08_sendfile_works_with_every_offloaded_cipher_suite() {
+    let kernel = require_kernel_tls();
     let ours = Authority::new("ours");
     for suite in SUITES {
         let node = only(suite, ours.node("localhost"));
         let served = Served::start(&node, Some(Arc::clone(&kernel))).await;
-        let mut stream = connect(&served.server, &ours.client()).await.expect("let in");
+        let mut stream = connect(&served.server, &ours.client()).await.expect("handshake succeeds");
         served.fetch(&mut stream).await;
         served.fetch(&mut stream).await;
         let by_sendfile = served.server.counters().bytes_sent_by_sendfile.get();
         assert_eq!(by_sendfile, 2 * LENGTH as u64, "{suite:?}");
-        served.cut_short(&mut stream).await;
+        served.fetch_truncated(&mut stream).await;
     }
 }
 
-/// A client that holds the bytes of its records in hand.
+/// A TLS client that controls exactly when its record bytes are sent.
 struct Raw {
     socket: StdTcpStream,
     connection: ClientConnection,
 }
 
 impl Raw {
-    /// Agrees on keys, but keeps its last records of that to itself.
-    fn agree(server: &NetworkServer, settings: &TlsSettings) -> Raw {
-        let config = client_config(settings).expect("good settings");
+    /// Performs the handshake but leaves its final records unsent.
+    fn handshake(server: &NetworkServer, settings: &TlsSettings) -> Raw {
+        let config = client_config(settings).expect("valid settings");
         let name = ServerName::try_from("localhost").expect("a name");
         let connection = ClientConnection::new(config, name).expect("a connection");
         let socket = StdTcpStream::connect(server.address("SSL").expect("the listener"));
         let mut raw = Raw { socket: socket.expect("connected"), connection };
-        raw.socket.set_read_timeout(Some(LONG)).expect("set");
+        raw.socket.set_read_timeout(Some(TIMEOUT)).expect("set");
         while raw.connection.is_handshaking() {
             let records = raw.records();
             raw.socket.write_all(&records).expect("sent");
             if raw.connection.is_handshaking() {
                 assert_ne!(raw.connection.read_tls(&mut raw.socket).expect("read"), 0);
-                raw.connection.process_new_packets().expect("a server");
+                raw.connection.process_new_packets().expect("valid handshake records");
             }
         }
         raw
     }
 
-    /// What is to be sent.
+    /// Takes the pending outgoing records.
     fn records(&mut self) -> Vec<u8> {
         let mut records = Vec::new();
         while self.connection.wants_write() {
@@ -95,42 +91,42 @@ impl Raw {
         self.records()
     }
 
-    /// The next answer's correlation id; an error at an end.
-    fn answer(self) -> (io::Result<i32>, Raw) {
+    /// The correlation ID of the next response, or an error if the connection has closed.
+    fn response(self) -> (io::Result<i32>, Raw) {
         let Raw { socket, connection } = self;
         let mut stream = StreamOwned::new(connection, socket);
-        let mut answer = || {
+        let mut response = || {
             let mut size = [0; 4];
             stream.read_exact(&mut size)?;
             let mut frame = vec![0; i32::from_be_bytes(size) as usize];
             stream.read_exact(&mut frame)?;
             Ok(i32::from_be_bytes(frame[..4].try_into().expect("four bytes")))
         };
-        let answer = answer();
+        let response = response();
         let (connection, socket) = stream.into_parts();
-        (answer, Raw { socket, connection })
+        (response, Raw { socket, connection })
     }
 }
 
-/// Lets a client loose on a server.
+/// Runs a client script against `server`.
 async fn with_client(
     server: NetworkServer,
     client: TlsSettings,
     script: impl FnOnce(Raw) + Send + 'static,
 ) -> NetworkServer {
-    let (server, told) = tokio::task::spawn_blocking(move || {
-        let told = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            script(Raw::agree(&server, &client));
+    let (server, result) = tokio::task::spawn_blocking(move || {
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            script(Raw::handshake(&server, &client));
         }));
-        (server, told)
+        (server, result)
     })
     .await
     .expect("ended");
-    told.expect("as it should be");
+    result.expect("the client script passes");
     server
 }
 
-/// Serves echoes under one cipher suite and lets a client loose on them.
+/// Runs a client script against an echo server that allows one cipher suite.
 async fn with_echoes(
     suite: (&str, &str),
     kernel: &Arc<KernelTls>,
@@ -143,12 +139,12 @@ async fn with_echoes(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_come_with_the_end_of_the_handshake_are_read_before_the_kernel_has_the_keys()
-{
-    let Some(kernel) = kernel_or_say_so() else { return };
+#[ignore = "needs kernel TLS"]
+async fn requests_sent_with_the_last_handshake_record_survive_the_handover() {
+    let kernel = require_kernel_tls();
     for suite in [SUITES[0], SUITES[3], SUITES[5]] {
-        // How much of the second request comes with the end of the handshake: nothing, a part of a record's
-        // header, a part of its body, all of it.
+        // How much of the second request accompanies the handshake: none, part of the record
+        // header, part of the body, or all of it.
         for part in [0, 3, 20, usize::MAX] {
             let script = move |mut raw: Raw| {
                 let mut first = raw.records();
@@ -160,20 +156,20 @@ async fn requests_that_come_with_the_end_of_the_handshake_are_read_before_the_ke
                 std::thread::sleep(Duration::from_millis(20));
                 raw.socket.write_all(&second[part..]).expect("sent");
                 for expected in 1..=2 {
-                    let (answer, after) = raw.answer();
-                    assert_eq!(answer.expect("an answer"), expected, "{suite:?} {part}");
+                    let (response, after) = raw.response();
+                    assert_eq!(response.expect("a response"), expected, "{suite:?} {part}");
                     raw = after;
                 }
                 let third = raw.encrypted(&heartbeat(3));
                 raw.socket.write_all(&third).expect("sent");
-                assert_eq!(raw.answer().0.expect("an answer"), 3);
+                assert_eq!(raw.response().0.expect("a response"), 3);
             };
             with_echoes(suite, &kernel, script).await;
         }
     }
 }
 
-/// Answers once its client had time to say goodbye.
+/// Delays its response so that the client's `close_notify` arrives first.
 fn slow() -> Arc<dyn RequestService> {
     Arc::new(Service(|_: RequestContext, body: RequestBody, reply: Reply| {
         std::thread::spawn(move || {
@@ -184,54 +180,58 @@ fn slow() -> Arc<dyn RequestService> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_says_goodbye_is_answered_first() {
-    let Some(kernel) = kernel_or_say_so() else { return };
+#[ignore = "needs kernel TLS"]
+async fn request_before_close_notify_gets_its_response() {
+    let kernel = require_kernel_tls();
     let ours = Authority::new("ours");
     let server = serve_with(slow(), &only(SUITES[3], ours.node("localhost")), Some(kernel)).await;
-    let goodbye = |mut raw: Raw| {
+    let close_notify = |mut raw: Raw| {
         let mut records = raw.encrypted(&heartbeat(1));
         raw.connection.send_close_notify();
         records.extend(raw.records());
         raw.socket.write_all(&records).expect("sent");
-        let (answer, raw) = raw.answer();
-        assert_eq!(answer.expect("an answer"), 1);
-        raw.answer().0.expect_err("the end");
+        let (response, raw) = raw.response();
+        assert_eq!(response.expect("a response"), 1);
+        raw.response().0.expect_err("the connection closes");
     };
-    with_client(server, ours.client(), goodbye).await;
+    with_client(server, ours.client(), close_notify).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_wants_other_keys_has_to_connect_again() {
-    let Some(kernel) = kernel_or_say_so() else { return };
-    let other_keys = |mut raw: Raw| {
+#[ignore = "needs kernel TLS"]
+async fn key_update_closes_the_connection() {
+    let kernel = require_kernel_tls();
+    let key_update = |mut raw: Raw| {
         let mut records = raw.encrypted(&heartbeat(1));
         raw.connection.refresh_traffic_keys().expect("TLS 1.3");
         records.extend(raw.encrypted(&heartbeat(2)));
         raw.socket.write_all(&records).expect("sent");
-        let (answer, raw) = raw.answer();
-        assert_eq!(answer.expect("an answer"), 1);
-        raw.answer().0.expect_err("the end");
+        let (response, raw) = raw.response();
+        assert_eq!(response.expect("a response"), 1);
+        raw.response().0.expect_err("the connection closes");
     };
-    let server = with_echoes(SUITES[3], &kernel, other_keys).await;
+    let server = with_echoes(SUITES[3], &kernel, key_update).await;
     assert_eq!(server.counters().requests.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_cannot_be_decrypted_ends_the_connection_and_the_disk_is_not_to_blame() {
-    let Some(kernel) = kernel_or_say_so() else { return };
+#[ignore = "needs kernel TLS"]
+async fn undecryptable_record_closes_the_connection_without_a_disk_error() {
+    let kernel = require_kernel_tls();
     for suite in [SUITES[0], SUITES[3]] {
         let ours = Authority::new("ours");
         let node = only(suite, ours.node("localhost"));
         let served = Served::start(&node, Some(Arc::clone(&kernel))).await;
         let script = |mut raw: Raw| {
-            // In one piece: the kernel meets the damage before the records of the first are sent.
+            // One write, so that the kernel sees the corrupt record before the fetch response is
+            // sent.
             let mut records = raw.encrypted(&fetch());
             let mut damaged = raw.encrypted(&heartbeat(2));
             *damaged.last_mut().expect("a record") ^= 1;
             records.extend(damaged);
             raw.socket.write_all(&records).expect("sent");
-            let (first, after) = raw.answer();
-            assert!(first.is_err() || after.answer().0.is_err(), "the end");
+            let (first, after) = raw.response();
+            assert!(first.is_err() || after.response().0.is_err(), "the connection closes");
         };
         let server = with_client(served.server, ours.client(), script).await;
         assert_eq!(server.counters().requests.get(), 1);
@@ -240,8 +240,9 @@ async fn a_record_that_cannot_be_decrypted_ends_the_connection_and_the_disk_is_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_sends_no_tls_while_records_go_out_is_to_blame_and_the_disk_is_not() {
-    let Some(kernel) = kernel_or_say_so() else { return };
+#[ignore = "needs kernel TLS"]
+async fn garbage_received_during_sendfile_is_not_a_disk_error() {
+    let kernel = require_kernel_tls();
     for suite in [SUITES[0], SUITES[3]] {
         let ours = Authority::new("ours");
         let node = only(suite, ours.node("localhost"));
@@ -249,10 +250,11 @@ async fn a_client_that_sends_no_tls_while_records_go_out_is_to_blame_and_the_dis
         let script = |mut raw: Raw| {
             let records = raw.encrypted(&fetch());
             raw.socket.write_all(&records).expect("sent");
-            // More than fits on the way goes out, so the server waits for room in the middle of the file.
+            // The response exceeds the socket buffers, so the server blocks in the middle of the
+            // file.
             std::thread::sleep(Duration::from_millis(100));
             raw.socket.write_all(&[0xff; 64]).expect("sent");
-            raw.answer().0.expect_err("the end");
+            raw.response().0.expect_err("the connection closes");
         };
         let server = with_client(served.server, ours.client(), script).await;
         assert!(server.counters().bytes_sent_by_sendfile.get() > 0);
@@ -261,11 +263,12 @@ async fn a_client_that_sends_no_tls_while_records_go_out_is_to_blame_and_the_dis
 }
 
 #[tokio::test]
-async fn many_requests_on_one_connection_are_answered_in_order_by_the_kernels_tls() {
-    let Some(kernel) = kernel_or_say_so() else { return };
+#[ignore = "needs kernel TLS"]
+async fn pipelined_responses_keep_their_order() {
+    let kernel = require_kernel_tls();
     let ours = Authority::new("ours");
     let server = serve_with(echoing(), &ours.node("localhost"), Some(kernel)).await;
-    let mut stream = connect(&server, &ours.client()).await.expect("let in");
+    let mut stream = connect(&server, &ours.client()).await.expect("handshake succeeds");
     let requests: Vec<u8> = (2..2000).flat_map(heartbeat).collect();
     let (mut reading, mut writing) = tokio::io::split(stream);
     let write = async {
@@ -282,8 +285,8 @@ async fn many_requests_on_one_connection_are_answered_in_order_by_the_kernels_tl
         io::Result::Ok(())
     };
     let ((), read) = tokio::join!(write, read);
-    read.expect("all of them");
+    read.expect("all responses arrive");
     stream = reading.unsplit(writing);
     stream.shutdown().await.expect("ended");
-    receive(&mut stream).await.expect_err("the end");
+    receive(&mut stream).await.expect_err("the connection closes");
 }

@@ -1,4 +1,4 @@
-//! What certificates say about themselves: how long they are valid, and whose they are.
+//! Checks the validity periods and identities of certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,14 +8,15 @@ use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::time::Time;
 
+use super::error::TlsError;
 use super::pem;
-use super::settings::{TlsError, TlsSettings};
+use super::settings::TlsSettings;
 
-/// Certificates that end sooner are told of.
-const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Certificates that expire within this period cause a warning.
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// A line for each certificate of the key store and the trust store that is not valid at `now`, or will not
-/// be in thirty days: which file, whose certificate, what date.
+/// Returns a warning for each certificate in the key or trust store that is invalid at `now` or
+/// expires within 30 days. Each names the file, the subject and the date.
 pub fn date_warnings(settings: &TlsSettings, now: SystemTime) -> Vec<String> {
     let key_store = settings.key_store.as_ref().map(|store| store.chain.as_str());
     let stores = [
@@ -40,27 +41,28 @@ fn date_warning(certificate: &Certificate, now: SystemTime) -> Option<String> {
     let (begin, end) = (&validity.not_before, &validity.not_after);
     let date = |time: &Time| time.to_date_time().to_string();
     if now < begin.to_system_time() {
-        Some(format!("is not valid before {}; are the clocks right?", date(begin)))
+        Some(format!("is not valid before {}; check the system clock", date(begin)))
     } else if now > end.to_system_time() {
-        Some(format!("has expired at {}: others will refuse it", date(end)))
-    } else if now + SOON > end.to_system_time() {
+        Some(format!("has expired at {}; peers will reject it", date(end)))
+    } else if now + EXPIRY_WARNING_PERIOD > end.to_system_time() {
         Some(format!("expires at {}", date(end)))
     } else {
         None
     }
 }
 
-/// The certificates of a text; those that are something else were refused by whoever uses them.
+/// Parses the certificates in `text`. Invalid ones are skipped; building the configuration reports
+/// them.
 fn parsed(text: &str) -> Vec<Certificate> {
     let found = pem::certificates(text, "").unwrap_or_default();
     found.iter().filter_map(|der| Certificate::from_der(der).ok()).collect()
 }
 
-/// Whether a key store may take the place of another while the node runs: its owner keeps the name and all
-/// the alternative names, unless `ssl.allow.dn.changes` and `ssl.allow.san.changes` say otherwise (KIP-978).
+/// Checks that a reloaded certificate keeps its distinguished name and all its subject alternative
+/// names, unless `ssl.allow.dn.changes` or `ssl.allow.san.changes` is set (KIP-978).
 ///
 /// # Errors
-/// Which of them it loses.
+/// [`TlsError::Names`], describing the change.
 pub fn check_names_kept(old: &TlsSettings, new: &TlsSettings) -> Result<(), TlsError> {
     let first = |settings: &TlsSettings| {
         let store = settings.key_store.as_ref()?;
@@ -70,13 +72,13 @@ pub fn check_names_kept(old: &TlsSettings, new: &TlsSettings) -> Result<(), TlsE
     let (was, is) = (&old.tbs_certificate.subject, &changed.tbs_certificate.subject);
     if was != is && !new.may_change_dn {
         return Err(TlsError::Names(format!(
-            "the new certificate is of {is}, that in force of {was}; ssl.allow.dn.changes=true allows it"
+            "the certificate subject changed from {was} to {is}; set ssl.allow.dn.changes=true to allow this"
         )));
     }
     let kept = alternative_names(&changed);
     if !new.may_change_san && !alternative_names(&old).iter().all(|name| kept.contains(name)) {
         return Err(TlsError::Names(
-            "the new certificate lacks a subjectAltName of that in force; ssl.allow.san.changes=true allows it"
+            "the new certificate drops a subjectAltName of the current one; set ssl.allow.san.changes=true to allow this"
                 .to_owned(),
         ));
     }
@@ -96,7 +98,7 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    /// Valid in 2030, from the first of January to the last day of December.
+    /// Settings with a certificate valid from 2030-01-01 to 2030-12-31.
     fn settings(name: &str, hosts: &[&str]) -> TlsSettings {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).expect("names");
@@ -113,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_told_of_before_its_time_after_it_and_in_the_last_thirty_days() {
+    fn warns_when_not_yet_valid_expiring_or_expired() {
         let node = settings("node", &["localhost"]);
         let begin = SystemTime::from(date_time_ymd(2030, 1, 1));
         let end = SystemTime::from(date_time_ymd(2030, 12, 31));
@@ -127,9 +129,9 @@ mod tests {
             (end + second, "has expired at 2030-12-31T00:00:00Z"),
         ];
         for (now, words) in cases {
-            let told = date_warnings(&node, now);
-            assert_eq!(told.len(), usize::from(!words.is_empty()), "{told:?}");
-            for line in told {
+            let reported = date_warnings(&node, now);
+            assert_eq!(reported.len(), usize::from(!words.is_empty()), "{reported:?}");
+            for line in reported {
                 assert!(line.contains(words) && line.contains("/node.pem"), "{line}");
                 assert!(line.contains("node in the key store"), "{line}");
             }
@@ -137,19 +139,22 @@ mod tests {
     }
 
     #[test]
-    fn every_certificate_of_both_stores_is_looked_at() {
+    fn checks_every_certificate_in_both_stores() {
         let mut node = settings("node", &["localhost"]);
         let chain = node.key_store.as_ref().expect("a key").chain.clone();
         node.trusted = Some(format!("{chain}{chain}"));
         node.trust_source = "/trusted.pem".into();
-        let told = date_warnings(&node, SystemTime::UNIX_EPOCH);
-        assert_eq!(told.iter().filter(|line| line.contains("trust store /trusted.pem")).count(), 2);
-        assert_eq!(told.len(), 3);
+        let reported = date_warnings(&node, SystemTime::UNIX_EPOCH);
+        assert_eq!(
+            reported.iter().filter(|line| line.contains("Encodes the response frame.")).count(),
+            2
+        );
+        assert_eq!(reported.len(), 3);
     }
 
     /// KIP-978.
     #[test]
-    fn a_certificate_keeps_its_names_unless_they_may_change() {
+    fn name_changes_are_rejected_unless_allowed() {
         let old = settings("node", &["a", "b"]);
         let kept = |name: &str, hosts: &[&str], may: [bool; 2]| {
             let [may_change_dn, may_change_san] = may;

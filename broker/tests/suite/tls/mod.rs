@@ -1,9 +1,6 @@
-//! TLS over real sockets: who is let in, what goes through, and what a client that cannot or will not
-//! agree on keys costs the others.
+//! Tests of TLS listeners: authentication, data transfer and isolation from failed handshakes.
 
-mod kernel;
-#[path = "../support/mod.rs"]
-mod support;
+mod ktls_vm;
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -30,9 +27,9 @@ use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use support::{Client, LONG, echoing, heartbeat, loopback};
+use crate::support::{self, Client, TIMEOUT, echoing, heartbeat, loopback};
 
-/// Somebody who signs certificates.
+/// A certificate authority.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
@@ -55,7 +52,7 @@ impl Authority {
         KeyStore { key: key.serialize_pem(), chain, password: None }
     }
 
-    /// The settings of a node called `name` that trusts whom this authority signed for.
+    /// Settings for a node named `name` that trusts this CA.
     fn node(&self, name: &str) -> TlsSettings {
         TlsSettings {
             key_store: Some(self.sign(name)),
@@ -71,13 +68,9 @@ impl Authority {
     }
 }
 
-/// What the kernel does of TLS. Where it must be able to, the variable says so, lest nothing be proved.
+/// Kernel TLS if available, as a real node would use. These tests must pass either way.
 fn kernel() -> Option<Arc<KernelTls>> {
-    let kernel = KernelTls::probe();
-    if std::env::var_os("HIGHWATER_KERNEL_TLS").is_some() {
-        return Some(Arc::new(kernel.expect("this kernel has TLS")));
-    }
-    kernel.ok().map(Arc::new)
+    KernelTls::probe().ok().map(Arc::new)
 }
 
 async fn serve(service: Arc<dyn RequestService>, settings: &TlsSettings) -> NetworkServer {
@@ -91,13 +84,13 @@ async fn serve_with(
 ) -> NetworkServer {
     let bound = BoundListeners::bind(&[loopback("SSL")], NetworkSettings::default()).await;
     let mut bound = bound.expect("a free port");
-    let config = server_config(settings).expect("good settings");
+    let config = server_config(settings).expect("valid settings");
     bound.encrypt("SSL", &Acceptor::new(watch::channel(config).1), kernel.as_ref());
     bound.serve(service)
 }
 
-/// Connects to the server under the name `localhost`, and shows by one request that it is let in: under
-/// TLS 1.3 a client hears only then that its certificate was refused.
+/// Connects as to `localhost` and sends one request. With TLS 1.3, a client learns only at that
+/// point that its certificate was rejected.
 async fn connect(
     server: &NetworkServer,
     settings: &TlsSettings,
@@ -107,9 +100,10 @@ async fn connect(
     let name = ServerName::try_from("localhost").expect("a name");
     let mut stream = TlsConnector::from(config).connect(name, socket).await?;
     stream.write_all(&heartbeat(1)).await?;
-    let answer =
-        tokio::time::timeout(LONG, receive(&mut stream)).await.expect("an answer or an end")?;
-    assert_eq!(answer[..4], [0, 0, 0, 1]);
+    let response = tokio::time::timeout(TIMEOUT, receive(&mut stream))
+        .await
+        .expect("a response or a close")?;
+    assert_eq!(response[..4], [0, 0, 0, 1]);
     Ok(stream)
 }
 
@@ -119,26 +113,24 @@ async fn receive(stream: &mut TlsStream<TcpStream>) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-async fn is_let_in(server: &TlsSettings, client: &TlsSettings) -> bool {
+async fn can_connect(server: &TlsSettings, client: &TlsSettings) -> bool {
     connect(&serve(echoing(), server).await, client).await.is_ok()
 }
 
 #[tokio::test]
-async fn a_client_is_served_when_it_trusts_the_node_and_the_node_bears_the_name_it_was_reached_by()
-{
+async fn client_verifies_the_issuer_and_host_name() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    assert!(is_let_in(&ours.node("localhost"), &ours.client()).await);
-    assert!(!is_let_in(&ours.node("localhost"), &theirs.client()).await, "an unknown signer");
-    assert!(!is_let_in(&ours.node("elsewhere"), &ours.client()).await, "another name");
+    assert!(can_connect(&ours.node("localhost"), &ours.client()).await);
+    assert!(!can_connect(&ours.node("localhost"), &theirs.client()).await, "unknown CA");
+    assert!(!can_connect(&ours.node("elsewhere"), &ours.client()).await, "wrong host name");
     let any_name = TlsSettings { checks_host_names: false, ..ours.client() };
-    assert!(is_let_in(&ours.node("elsewhere"), &any_name).await, "any name will do");
+    assert!(can_connect(&ours.node("elsewhere"), &any_name).await, "host name is not verified");
     let any_name = TlsSettings { checks_host_names: false, ..theirs.client() };
-    assert!(!is_let_in(&ours.node("elsewhere"), &any_name).await, "but not any signer");
+    assert!(!can_connect(&ours.node("elsewhere"), &any_name).await, "the CA is still verified");
 }
 
 #[tokio::test]
-async fn clients_show_a_certificate_where_it_is_required_and_a_bad_one_is_refused_where_it_is_not()
-{
+async fn client_auth_modes_are_enforced() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let known = ours.node("a client");
     let unknown =
@@ -151,13 +143,13 @@ async fn clients_show_a_certificate_where_it_is_required_and_a_bad_one_is_refuse
     for (client_auth, expected) in cases {
         let node = TlsSettings { client_auth, ..ours.node("localhost") };
         for (client, expected) in [&known, &ours.client(), &unknown].into_iter().zip(expected) {
-            assert_eq!(is_let_in(&node, client).await, expected, "{client_auth:?}, {client:?}");
+            assert_eq!(can_connect(&node, client).await, expected, "{client_auth:?}, {client:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn protocols_and_cipher_suites_are_those_of_the_settings() {
+async fn configured_protocols_and_cipher_suites_are_enforced() {
     let ours = Authority::new("ours");
     let with = |protocol: &str, suite: &str, settings: TlsSettings| TlsSettings {
         protocols: vec![protocol.to_owned()],
@@ -171,7 +163,7 @@ async fn protocols_and_cipher_suites_are_those_of_the_settings() {
             let node_settings = with(node.0, node.1, ours.node("localhost"));
             let client_settings = with(client.0, client.1, ours.client());
             let expected = node == client;
-            assert_eq!(is_let_in(&node_settings, &client_settings).await, expected);
+            assert_eq!(can_connect(&node_settings, &client_settings).await, expected);
         }
     }
     let none = with("TLSv1.3", "TLS_NONE", ours.node("localhost"));
@@ -184,7 +176,7 @@ async fn protocols_and_cipher_suites_are_those_of_the_settings() {
 }
 
 #[tokio::test]
-async fn an_encrypted_key_opens_with_its_password_only() {
+async fn encrypted_key_needs_the_correct_password() {
     let ours = Authority::new("ours");
     let plain = ours.node("localhost");
     let store = plain.key_store.clone().expect("a key");
@@ -199,20 +191,20 @@ async fn an_encrypted_key_opens_with_its_password_only() {
         .to_string();
     let with = |password: Option<&str>| TlsSettings {
         key_store: Some(KeyStore {
-            // As in one file with the certificates.
+            // The key and certificates share one file.
             key: format!("{}\n{encrypted}", store.chain),
             chain: format!("{}\n{encrypted}", store.chain),
             password: password.map(str::to_owned),
         }),
         ..plain.clone()
     };
-    assert!(is_let_in(&with(Some("secret")), &ours.client()).await);
+    assert!(can_connect(&with(Some("secret")), &ours.client()).await);
     assert!(matches!(server_config(&with(Some("wrong"))), Err(TlsError::Password(_))));
     assert!(matches!(server_config(&with(None)), Err(TlsError::Password(_))));
 }
 
 #[test]
-fn settings_that_cannot_work_say_why() {
+fn invalid_settings_return_specific_errors() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let node = ours.node("localhost");
     assert!(matches!(server_config(&ours.client()), Err(TlsError::NoKey)));
@@ -230,24 +222,24 @@ fn settings_that_cannot_work_say_why() {
 }
 
 #[tokio::test]
-async fn what_is_put_in_force_later_is_for_new_connections_and_open_ones_stay() {
+async fn reloaded_certificate_affects_only_new_connections() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let bound = BoundListeners::bind(&[loopback("SSL")], NetworkSettings::default()).await;
     let mut bound = bound.expect("a free port");
     let config = |authority: &Authority| server_config(&authority.node("localhost")).expect("good");
-    let (in_force, config_in_force) = watch::channel(config(&ours));
-    bound.encrypt("SSL", &Acceptor::new(config_in_force), kernel().as_ref());
+    let (sender, receiver) = watch::channel(config(&ours));
+    bound.encrypt("SSL", &Acceptor::new(receiver), kernel().as_ref());
     let server = bound.serve(echoing());
     let mut open = connect(&server, &ours.client()).await.expect("trusted");
-    in_force.send_replace(config(&theirs));
-    connect(&server, &ours.client()).await.expect_err("signed by somebody else now");
+    sender.send_replace(config(&theirs));
+    connect(&server, &ours.client()).await.expect_err("the CA has changed");
     connect(&server, &theirs.client()).await.expect("trusted");
     open.write_all(&heartbeat(2)).await.expect("sent");
-    assert_eq!(receive(&mut open).await.expect("an answer")[..4], [0, 0, 0, 2]);
+    assert_eq!(receive(&mut open).await.expect("a response")[..4], [0, 0, 0, 2]);
 }
 
 #[tokio::test]
-async fn a_client_that_speaks_no_tls_is_closed_and_one_that_says_nothing_holds_nobody_up() {
+async fn plaintext_client_is_closed_and_stalled_handshakes_block_nothing() {
     let ours = Authority::new("ours");
     let server = serve(echoing(), &ours.node("localhost")).await;
     let mut silent = Client::connect_to(&server, "SSL").await;
@@ -255,15 +247,16 @@ async fn a_client_that_speaks_no_tls_is_closed_and_one_that_says_nothing_holds_n
     half.send(&[22, 3, 1, 2, 0, 1]).await;
     let mut plain = Client::connect_to(&server, "SSL").await;
     plain.send(&heartbeat(1)).await;
-    // An alert may come before the end; no answer does.
+    // A TLS alert may precede the close, but no response.
     let mut rest = Vec::new();
-    let _ = tokio::time::timeout(LONG, plain.stream.read_to_end(&mut rest)).await.expect("closed");
+    let _ =
+        tokio::time::timeout(TIMEOUT, plain.stream.read_to_end(&mut rest)).await.expect("closed");
     assert!(rest.len() < 16, "{rest:?}");
-    connect(&server, &ours.client()).await.expect("served beside them");
+    connect(&server, &ours.client()).await.expect("other clients are served");
     assert_eq!(server.counters().handshakes_failed.get(), 1);
     assert_eq!(server.counters().requests.get(), 1);
-    // Stopping waits for none of them.
-    tokio::time::timeout(LONG, server.shutdown(LONG)).await.expect("stopped");
+    // Shutdown does not wait for the stalled handshakes.
+    tokio::time::timeout(TIMEOUT, server.shutdown(TIMEOUT)).await.expect("stopped");
     assert!(silent.is_closed().await && half.is_closed().await);
 }
 
@@ -281,7 +274,7 @@ impl FileRegion for Region {
     }
 
     fn read(&self) -> io::Result<Bytes> {
-        Err(io::Error::other("a large region is read a piece at a time"))
+        Err(io::Error::other("a large region must be read in chunks"))
     }
 
     fn file(&self) -> Option<(&File, u64)> {
@@ -295,7 +288,7 @@ fn content() -> Vec<u8> {
     (0..LENGTH as u64 + 77).map(|at| (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8).collect()
 }
 
-/// Answers every fetch with all but the first 77 bytes of the file; any other request as an echo.
+/// Responds to fetches with the file from byte 77 on, and echoes heartbeats.
 struct Fetches {
     path: std::path::PathBuf,
 }
@@ -327,9 +320,9 @@ fn fetch() -> Bytes {
     join_parts(parts.expect("writable")).expect("in memory")
 }
 
-/// A file of records and a server that answers fetches with all but the first 77 bytes of it.
+/// A record file and a [`Fetches`] server for it.
 struct Served {
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     path: std::path::PathBuf,
     content: Vec<u8>,
     server: NetworkServer,
@@ -337,41 +330,41 @@ struct Served {
 
 impl Served {
     async fn start(settings: &TlsSettings, kernel: Option<Arc<KernelTls>>) -> Served {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("0.log");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("0.log");
         let content = content();
         File::create(&path).and_then(|mut file| file.write_all(&content)).expect("written");
         let server = serve_with(Arc::new(Fetches { path: path.clone() }), settings, kernel).await;
-        Served { _folder: folder, path, content, server }
+        Served { _dir: dir, path, content, server }
     }
 
-    /// Fetches and sees the records whole and in order.
+    /// Fetches and verifies the records.
     async fn fetch(&self, stream: &mut TlsStream<TcpStream>) {
         stream.write_all(&fetch()).await.expect("sent");
-        let frame = receive(stream).await.expect("an answer");
+        let frame = receive(stream).await.expect("a response");
         let begin = &self.content[77..141];
         let at = frame.windows(64).position(|window| window == begin).expect("the records");
         assert!(frame[at..at + LENGTH] == self.content[77..], "the records, whole and in order");
     }
 
-    /// Cuts the file short: the connection ends within the answer, and the disk is to blame.
-    async fn cut_short(&self, stream: &mut TlsStream<TcpStream>) {
+    /// Truncates the file and expects the connection to close mid-response with a disk error.
+    async fn fetch_truncated(&self, stream: &mut TlsStream<TcpStream>) {
         let file = File::options().write(true).open(&self.path).expect("opened");
-        file.set_len(1_000_000).expect("cut");
+        file.set_len(1_000_000).expect("truncated");
         stream.write_all(&fetch()).await.expect("sent");
         let error = receive(stream).await.expect_err("the frame cannot be finished");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
-        assert_eq!(self.server.counters().disk_errors.get(), 1, "not the client's fault");
+        assert_eq!(self.server.counters().disk_errors.get(), 1, "counted as a disk error");
     }
 }
 
 #[tokio::test]
-async fn f08_records_come_whole_under_tls_and_a_file_that_is_cut_short_closes_the_connection() {
+async fn f08_userspace_tls_sends_all_records_and_closes_on_a_truncated_file() {
     let ours = Authority::new("ours");
     let served = Served::start(&ours.node("localhost"), None).await;
-    let mut stream = connect(&served.server, &ours.client()).await.expect("let in");
+    let mut stream = connect(&served.server, &ours.client()).await.expect("handshake succeeds");
     served.fetch(&mut stream).await;
     let by_sendfile = served.server.counters().bytes_sent_by_sendfile.get();
-    assert_eq!(by_sendfile, 0, "they had to be encrypted");
-    served.cut_short(&mut stream).await;
+    assert_eq!(by_sendfile, 0, "userspace TLS cannot use sendfile");
+    served.fetch_truncated(&mut stream).await;
 }

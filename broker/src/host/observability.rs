@@ -1,5 +1,5 @@
-//! Metrics, request log and trace of a node: what they need is made before anything else starts, the port
-//! bound among it, and they serve once the node does.
+//! Sets up a node's metrics, request log and trace file. Files and the port are opened before
+//! anything else starts, and metrics are served once the node is running.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,48 +15,48 @@ use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
 
 use super::errors::StartError;
-use super::fetchers::FetcherBoard;
-use super::node::NodeOptions;
+use super::fetchers::FetcherRegistry;
+use super::options::NodeOptions;
 use crate::config::BrokerConfig;
 use crate::core::BrokerCore;
 use crate::core::settings::{StaticConfigs, broker_layers};
 use crate::metrics::{
-    BrokerSource, CountedTrace, Exporter, LineLog, Observer, Sources, Teller, TraceFile,
-    TraceNumbers, http, syncs,
+    BrokerSource, CountedTrace, Exporter, LineLog, Observer, Sources, TraceCounters, TraceFile,
+    TraceRole, http, syncs,
 };
 
 const LOG_ENABLED: &str = "highwater.request.log.enable";
-/// How long the end of a node waits for the last lines of the request log.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
+/// How long shutdown waits for the request log and trace file to be flushed.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What sees a node.
-pub(super) struct Observing {
+/// The observability components of one node.
+pub(super) struct Observability {
     node: NodeId,
-    /// Whether metrics are served: otherwise nothing is counted that costs anything.
+    /// Whether metrics are served. If not, costly measurements are skipped.
     has_metrics: bool,
     trace: Arc<LineLog>,
     sources: Arc<Sources<RealDisk>>,
 }
 
-impl Observing {
-    /// Everything that does not need the node.
+impl Observability {
+    /// Opens the output files and creates the counters.
     pub(super) fn prepare(
         config: &BrokerConfig,
         cluster_id: &str,
         clock: MonotonicClock,
     ) -> Result<Arc<Self>, StartError> {
-        let seeing = &config.seeing;
+        let settings = &config.seeing;
         let open = |key, path: Option<&Path>| {
             LineLog::open(path).map_err(|source| {
                 let path = path.unwrap_or("stderr".as_ref()).to_owned();
                 StartError::LineLog { key, path, source }
             })
         };
-        let trace = Arc::new(open("highwater.trace.file", seeing.trace_file.as_deref())?);
-        trace.set_on(seeing.trace_file.is_some());
-        let log = open("highwater.request.log.file", seeing.request_log_file.as_deref())?;
-        log.set_on(seeing.log_requests && config.roles.broker);
-        let has_metrics = seeing.metrics_listener.is_some();
+        let trace = Arc::new(open("highwater.trace.file", settings.trace_file.as_deref())?);
+        trace.set_on(settings.trace_file.is_some());
+        let log = open("highwater.request.log.file", settings.request_log_file.as_deref())?;
+        log.set_on(settings.log_requests && config.roles.broker);
+        let has_metrics = settings.metrics_listener.is_some();
         if has_metrics {
             storage::watch_syncs(syncs::record);
         }
@@ -65,27 +65,27 @@ impl Observing {
             cluster_id: cluster_id.to_owned(),
             clock,
             observer: Arc::new(Observer::new(has_metrics, log)),
-            trace: Arc::new(TraceNumbers::default()),
+            trace: Arc::new(TraceCounters::default()),
             broker: OnceCell::new(),
             controller: OnceCell::new(),
         };
         Ok(Arc::new(Self { node: config.node_id, has_metrics, trace, sources: Arc::new(sources) }))
     }
 
-    /// The node's options with what listens to its trace: a file, and a counter if anybody can see the counts.
-    pub(super) fn listening(&self, teller: Teller, options: &NodeOptions) -> NodeOptions {
+    /// Returns `options` with the trace file and trace counters, if enabled, chained onto its sink.
+    pub(super) fn with_trace_sinks(&self, role: TraceRole, options: &NodeOptions) -> NodeOptions {
         let mut options = options.clone();
         if self.trace.is_on() {
             options.trace = Arc::new(TraceFile { lines: self.trace.clone(), next: options.trace });
         }
         if self.has_metrics {
             let numbers = self.sources.trace.clone();
-            options.trace = Arc::new(CountedTrace::new(teller, numbers, options.trace));
+            options.trace = Arc::new(CountedTrace::new(role, numbers, options.trace));
         }
         options
     }
 
-    /// Binds the metrics' port.
+    /// Binds the metrics listener, if one is configured.
     pub(super) async fn bind(
         &self,
         config: &BrokerConfig,
@@ -94,29 +94,29 @@ impl Observing {
             return Ok(None);
         };
         let bound = http::bind(&address.host, address.port).await;
-        let told = |source| StartError::MetricsListen { address: address.to_string(), source };
-        bound.map(Some).map_err(told)
+        let to_error = |source| StartError::MetricsListen { address: address.to_string(), source };
+        bound.map(Some).map_err(to_error)
     }
 
-    /// What the network tells of requests.
+    /// The request observer for the network layer.
     pub(super) fn observer(&self) -> Arc<Observer> {
         self.sources.observer.clone()
     }
 
-    /// The broker is there.
-    pub(super) fn see_broker(
+    /// Adds the started broker to the metrics sources.
+    pub(super) fn register_broker(
         &self,
         core: &Arc<BrokerCore<RealDisk>>,
-        board: &Arc<FetcherBoard<RealDisk>>,
+        registry: &Arc<FetcherRegistry<RealDisk>>,
     ) {
-        let board = Arc::downgrade(board);
-        let fetchers = Arc::new(move || board.upgrade().map_or(Vec::new(), |all| all.reports()));
+        let registry = Arc::downgrade(registry);
+        let fetchers = Arc::new(move || registry.upgrade().map_or(Vec::new(), |all| all.reports()));
         let source = BrokerSource { core: Arc::downgrade(core), fetchers };
-        // Set once, in the one start of a node.
+        // Cannot fail: a node starts its broker only once.
         let _ = self.sources.broker.set(source);
     }
 
-    /// Committed metadata is applied: the request log may be wanted, or not any more.
+    /// Enables or disables the request log according to the dynamic broker configuration.
     pub(super) fn on_metadata(&self, image: &ClusterImage, static_configs: &StaticConfigs) {
         let value = broker_layers(image, self.node, static_configs).broker_value(LOG_ENABLED);
         let wanted = value.and_then(|value| value.as_bool()).unwrap_or(false);
@@ -125,7 +125,7 @@ impl Observing {
         }
     }
 
-    /// Begins to serve the metrics, if there is a port for them.
+    /// Starts serving metrics on `listener`, if there is one.
     pub(super) fn serve(
         &self,
         listener: Option<TcpListener>,
@@ -145,28 +145,31 @@ impl Observing {
         Some(Endpoint { address, task: tokio::spawn(http::serve(listener, render)) })
     }
 
-    /// Waits until what was logged so far is written, but not for long.
+    /// Flushes the request log and trace file, waiting at most `FLUSH_TIMEOUT`.
     pub(super) async fn flush(&self) {
         let (observer, trace) = (self.observer(), self.trace.clone());
         let flushed = tokio::task::spawn_blocking(move || {
             observer.log.flush();
             trace.flush();
         });
-        let _ = tokio::time::timeout(FLUSH_PATIENCE, flushed).await;
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
         if let (_, dropped @ 1..) = self.trace.counts() {
-            tracing::warn!(dropped, "highwater.trace.file lacks events: its disk did not keep up");
+            tracing::warn!(
+                dropped,
+                "highwater.trace.file is incomplete: writes failed or were too slow"
+            );
         }
     }
 }
 
-/// The metrics' endpoint; dropping it stops it.
+/// The running metrics endpoint. Stops on drop.
 pub(super) struct Endpoint {
     address: SocketAddr,
     task: JoinHandle<()>,
 }
 
 impl Endpoint {
-    /// Where it listens.
+    /// The bound address.
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }

@@ -1,7 +1,5 @@
-//! The TCP server over real sockets on loopback: rules P01, P02, P03, P04 (acks=0) and P05, limits,
-//! idle connections and stopping.
-
-mod support;
+//! Tests of the TCP server: version negotiation (P01), unsupported requests (P02), malformed frames
+//! (P03), `acks=0` (P04), response order (P05), connection limits, idle timeouts and shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,37 +13,39 @@ use protocol::messages::RequestBody;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 
-use support::{Client, Service, echo, echoing, framed, heartbeat, loopback, raw_request, start};
+use crate::support::{
+    self, Client, Service, echo, echoing, framed, heartbeat, loopback, raw_request, start,
+};
 
 #[tokio::test]
-async fn p01_an_unknown_api_versions_version_is_answered_in_version_0_with_error_35() {
+async fn p01_unknown_api_versions_version_gets_unsupported_version_in_v0() {
     let server = start(echoing(), NetworkSettings::default()).await;
     let mut client = Client::connect(&server).await;
-    // Version 99 has a flexible header (an empty tag section) and a body nobody can read.
+    // Version 99 has a flexible header (an empty tag section) and an undecodable body.
     client.send(&raw_request(18, 99, 7, &[0, 0xde, 0xad, 0xbe, 0xef])).await;
     let newest = *protocol::ApiKey::ApiVersions.served_versions().end() as u8;
     let expected = [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, newest];
-    assert_eq!(client.receive().await.expect("an answer"), expected);
-    // The connection is still good.
+    assert_eq!(client.receive().await.expect("a response"), expected);
+    // The connection remains usable.
     client.send(&heartbeat(8)).await;
     assert_eq!(client.receive_id().await, 8);
 }
 
 #[tokio::test]
-async fn p02_a_request_nobody_serves_closes_the_connection_after_the_earlier_answers() {
+async fn p02_unsupported_request_closes_the_connection_after_earlier_responses() {
     let server = start(echoing(), NetworkSettings::default()).await;
     let unknown_key = raw_request(9999, 0, 3, &[]);
     let unknown_version = raw_request(3, 99, 3, &[]);
     let negative_version = raw_request(3, -1, 3, &[]);
     let not_served_here = raw_request(60, 0, 3, &[0, 0, 0]);
-    let mut cut_short = heartbeat(3)[4..].to_vec();
-    cut_short.pop();
+    let mut truncated = heartbeat(3)[4..].to_vec();
+    truncated.pop();
     let bad = [
         unknown_key,
         unknown_version,
         negative_version,
         not_served_here,
-        framed(&cut_short),
+        framed(&truncated),
         framed(&[0, 12]),
     ];
     let mut bystander = Client::connect(&server).await;
@@ -53,7 +53,7 @@ async fn p02_a_request_nobody_serves_closes_the_connection_after_the_earlier_ans
         let mut client = Client::connect(&server).await;
         let mut bytes = [heartbeat(1), heartbeat(2)].concat();
         bytes.extend(bad);
-        // What comes after the refused request is never looked at.
+        // Nothing after the rejected request is processed.
         bytes.extend(heartbeat(4));
         bytes.extend([0; 100_000]);
         client.send(&bytes).await;
@@ -66,7 +66,7 @@ async fn p02_a_request_nobody_serves_closes_the_connection_after_the_earlier_ans
 }
 
 #[tokio::test]
-async fn p03_sizes_that_cannot_be_close_the_connection() {
+async fn p03_invalid_frame_sizes_close_the_connection() {
     let settings = NetworkSettings { max_request_bytes: 1000, ..Default::default() };
     let server = start(echoing(), settings).await;
     for size in [-1, i32::MIN, 0, 1001, i32::MAX] {
@@ -89,7 +89,7 @@ async fn p03_a_huge_array_in_a_small_frame_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn p03_a_client_that_sends_byte_by_byte_is_served_and_blocks_nobody() {
+async fn p03_byte_by_byte_client_is_served_without_blocking_others() {
     let server = start(echoing(), NetworkSettings::default()).await;
     let mut slow = Client::connect(&server).await;
     let mut never = Client::connect(&server).await;
@@ -107,7 +107,7 @@ async fn p03_a_client_that_sends_byte_by_byte_is_served_and_blocks_nobody() {
 }
 
 #[tokio::test]
-async fn p05_pipelined_requests_are_answered_in_order_however_long_one_waits() {
+async fn p05_pipelined_responses_keep_their_order_when_one_is_delayed() {
     let (parked, mut parked_replies) = mpsc::unbounded_channel::<(RequestBody, Reply)>();
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&calls);
@@ -115,10 +115,10 @@ async fn p05_pipelined_requests_are_answered_in_order_however_long_one_waits() {
         counted.fetch_add(1, Ordering::SeqCst);
         let RequestBody::Heartbeat(heartbeat) = &body else { panic!("unexpected request") };
         if heartbeat.generation_id % 3 == 0 {
-            parked.send((body, reply)).expect("the test listens");
+            parked.send((body, reply)).expect("the receiver is alive");
         } else {
-            let answer = echo(&body);
-            reply.send(answer);
+            let response = echo(&body);
+            reply.send(response);
         }
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
@@ -131,10 +131,10 @@ async fn p05_pipelined_requests_are_answered_in_order_however_long_one_waits() {
             assert_eq!(
                 calls.load(Ordering::SeqCst),
                 number as usize + 1,
-                "nothing behind it has begun"
+                "no later request has started"
             );
-            let answer = echo(&body);
-            std::thread::spawn(move || reply.send(answer)).join().expect("answered");
+            let response = echo(&body);
+            std::thread::spawn(move || reply.send(response)).join().expect("answered");
         }
         assert_eq!(client.receive_id().await, number);
     }
@@ -144,7 +144,7 @@ async fn p05_pipelined_requests_are_answered_in_order_however_long_one_waits() {
 async fn p05_a_closed_connection_cancels_its_request_in_flight() {
     let (parked, mut parked_requests) = mpsc::unbounded_channel::<(RequestContext, Reply)>();
     let service = Service(move |context: RequestContext, _: RequestBody, reply: Reply| {
-        parked.send((context, reply)).expect("the test listens");
+        parked.send((context, reply)).expect("the receiver is alive");
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
 
@@ -175,13 +175,13 @@ async fn p05_a_closed_connection_cancels_its_request_in_flight() {
     drop(reply);
 }
 
-/// More than is read ahead lies before the end, so that only the socket tells of it. Where more lies there than
-/// the system's own buffer takes, the end does not get here at all.
+/// The input exceeds the read-ahead limit, so the close is visible only through socket readiness.
+/// If it also exceeded the OS receive buffer, the close would never arrive.
 #[tokio::test]
-async fn p05_a_client_that_left_behind_many_bytes_cancels_its_request_too() {
+async fn p05_disconnect_behind_unread_input_cancels_the_request() {
     let (parked, mut parked_requests) = mpsc::unbounded_channel::<(RequestContext, Reply)>();
     let service = Service(move |context: RequestContext, _: RequestBody, reply: Reply| {
-        parked.send((context, reply)).expect("the test listens");
+        parked.send((context, reply)).expect("the receiver is alive");
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
     for is_reset in [false, true] {
@@ -189,7 +189,7 @@ async fn p05_a_client_that_left_behind_many_bytes_cancels_its_request_too() {
         client.send(&heartbeat(1)).await;
         let (context, reply) = parked_requests.recv().await.expect("the request");
         let many: Vec<u8> = (2..3_600).flat_map(heartbeat).collect();
-        // More than is read ahead, and no more than the system takes besides.
+        // More than the read-ahead limit, but the excess fits in the OS receive buffer.
         assert!((80_000..120_000).contains(&many.len()), "{}", many.len());
         client.send(&many).await;
         assert!(!context.cancellation.is_cancelled());
@@ -204,21 +204,21 @@ async fn p05_a_client_that_left_behind_many_bytes_cancels_its_request_too() {
 }
 
 #[tokio::test]
-async fn a_client_that_only_stopped_sending_still_gets_its_answers() {
+async fn half_closed_client_still_gets_its_responses() {
     let (parked, mut parked_requests) =
         mpsc::unbounded_channel::<(RequestContext, RequestBody, Reply)>();
     let service = Service(move |context: RequestContext, body: RequestBody, reply: Reply| {
-        parked.send((context, body, reply)).expect("the test listens");
+        parked.send((context, body, reply)).expect("the receiver is alive");
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
     let mut client = Client::connect(&server).await;
     client.send(&[heartbeat(1), heartbeat(2)].concat()).await;
-    client.stream.shutdown().await.expect("no more to send");
+    client.stream.shutdown().await.expect("half-closed");
     for number in [1, 2] {
         let (context, body, reply) = parked_requests.recv().await.expect("the request");
         until(|| context.cancellation.is_cancelled()).await;
-        let answer = echo(&body);
-        reply.send(answer);
+        let response = echo(&body);
+        reply.send(response);
         assert_eq!(client.receive_id().await, number);
     }
     assert!(client.is_closed().await);
@@ -233,8 +233,8 @@ async fn p04_no_response_sends_no_byte_and_an_error_closes() {
             4 => reply.close(),
             5 => drop(reply),
             _ => {
-                let answer = echo(&body);
-                reply.send(answer);
+                let response = echo(&body);
+                reply.send(response);
             }
         }
     });
@@ -242,18 +242,18 @@ async fn p04_no_response_sends_no_byte_and_an_error_closes() {
     for last in [4, 5] {
         let mut client = Client::connect(&server).await;
         client.send(&[heartbeat(1), heartbeat(2), heartbeat(3), heartbeat(last)].concat()).await;
-        assert_eq!(client.receive_id().await, 3, "the first bytes answer the third request");
+        assert_eq!(client.receive_id().await, 3, "the first response is for the third request");
         assert!(client.is_closed().await);
     }
 }
 
 #[tokio::test]
-async fn the_context_says_who_asks() {
+async fn request_context_identifies_the_client() {
     let (seen, mut contexts) = mpsc::unbounded_channel();
     let service = Service(move |context: RequestContext, body: RequestBody, reply: Reply| {
-        let answer = echo(&body);
-        seen.send(context).expect("the test listens");
-        reply.send(answer);
+        let response = echo(&body);
+        seen.send(context).expect("the receiver is alive");
+        reply.send(response);
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
     let mut client = Client::connect(&server).await;
@@ -273,10 +273,10 @@ async fn counters_count_bytes_requests_and_connections() {
     let server = start(echoing(), NetworkSettings::default()).await;
     let mut client = Client::connect(&server).await;
     client.send(&[heartbeat(1), heartbeat(2)].concat()).await;
-    let answered = client.receive().await.expect("an answer").len() + 4;
-    client.receive().await.expect("an answer");
+    let response_bytes = client.receive().await.expect("a response").len() + 4;
+    client.receive().await.expect("a response");
     let counters = server.counters();
-    until(|| counters.bytes_sent() == 2 * answered as u64).await;
+    until(|| counters.bytes_sent() == 2 * response_bytes as u64).await;
     assert_eq!(counters.bytes_received.get(), 2 * heartbeat(1).len() as u64);
     assert_eq!(counters.requests.get(), 2);
     assert_eq!((counters.connections_accepted.get(), counters.connections_open.get()), (1, 1));
@@ -288,7 +288,7 @@ async fn counters_count_bytes_requests_and_connections() {
 async fn an_idle_connection_is_closed_and_a_waiting_request_is_not_idle() {
     let (parked, mut parked_requests) = mpsc::unbounded_channel::<(RequestBody, Reply)>();
     let service = Service(move |_: RequestContext, body: RequestBody, reply: Reply| {
-        parked.send((body, reply)).expect("the test listens");
+        parked.send((body, reply)).expect("the receiver is alive");
     });
     let settings = NetworkSettings { max_idle: Duration::from_millis(200), ..Default::default() };
     let server = start(Arc::new(service), settings).await;
@@ -298,13 +298,13 @@ async fn an_idle_connection_is_closed_and_a_waiting_request_is_not_idle() {
     let mut idle = Client::connect(&server).await;
     assert!(idle.is_closed().await);
     assert_eq!(server.counters().connections_expired.get(), 1);
-    let answer = echo(&body);
-    reply.send(answer);
+    let response = echo(&body);
+    reply.send(response);
     assert_eq!(waiting.receive_id().await, 1);
 }
 
 #[tokio::test]
-async fn an_address_with_too_many_connections_is_turned_away() {
+async fn connection_over_the_per_ip_limit_is_rejected() {
     let limits = ConnectionLimits { per_ip: 2, ..Default::default() };
     let server = start(echoing(), NetworkSettings { limits, ..Default::default() }).await;
     let mut first = Client::connect(&server).await;
@@ -323,7 +323,7 @@ async fn an_address_with_too_many_connections_is_turned_away() {
 }
 
 #[tokio::test]
-async fn a_full_server_lets_clients_wait_but_not_brokers() {
+async fn max_connections_delays_clients_but_not_brokers() {
     let settings = NetworkSettings {
         limits: ConnectionLimits { total: 1, ..Default::default() },
         ..Default::default()
@@ -337,7 +337,7 @@ async fn a_full_server_lets_clients_wait_but_not_brokers() {
     assert_eq!(first.receive_id().await, 1);
     let mut second = Client::connect(&server).await;
     second.send(&heartbeat(2)).await;
-    // A broker comes in at once; the longest idle client makes way for it.
+    // A broker is admitted immediately, evicting the longest-idle client.
     let mut broker = Client::connect_to(&server, "BROKER").await;
     broker.send(&heartbeat(3)).await;
     assert_eq!(broker.receive_id().await, 3);
@@ -348,10 +348,10 @@ async fn a_full_server_lets_clients_wait_but_not_brokers() {
 }
 
 #[tokio::test]
-async fn stopping_closes_idle_connections_and_lets_answers_out() {
+async fn shutdown_closes_idle_connections_and_completes_in_flight_requests() {
     let (parked, mut parked_requests) = mpsc::unbounded_channel::<(RequestBody, Reply)>();
     let service = Service(move |_: RequestContext, body: RequestBody, reply: Reply| {
-        parked.send((body, reply)).expect("the test listens");
+        parked.send((body, reply)).expect("the receiver is alive");
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
     let address = server.address("PLAINTEXT").expect("the listener");
@@ -360,21 +360,21 @@ async fn stopping_closes_idle_connections_and_lets_answers_out() {
     busy.send(&[heartbeat(1), heartbeat(2)].concat()).await;
     let (body, reply) = parked_requests.recv().await.expect("the request");
     until(|| server.counters().connections_open.get() == 2).await;
-    let stopping = tokio::spawn(server.shutdown(support::LONG));
+    let stopping = tokio::spawn(server.shutdown(support::TIMEOUT));
     assert!(idle.is_closed().await);
-    let answer = echo(&body);
-    reply.send(answer);
-    assert_eq!(busy.receive_id().await, 1, "the request in flight is answered");
-    assert!(busy.is_closed().await, "the one behind it is not begun");
-    stopping.await.expect("the server stops");
-    assert!(tokio::net::TcpStream::connect(address).await.is_err(), "nobody listens any more");
+    let response = echo(&body);
+    reply.send(response);
+    assert_eq!(busy.receive_id().await, 1, "the in-flight request completes");
+    assert!(busy.is_closed().await, "the next request is not started");
+    stopping.await.expect("server shutdown");
+    assert!(tokio::net::TcpStream::connect(address).await.is_err(), "the listener is closed");
 }
 
 #[tokio::test]
-async fn stopping_does_not_wait_longer_than_its_grace() {
+async fn shutdown_ends_after_the_grace_period() {
     let (parked, mut parked_requests) = mpsc::unbounded_channel::<Reply>();
     let service = Service(move |_: RequestContext, _: RequestBody, reply: Reply| {
-        parked.send(reply).expect("the test listens");
+        parked.send(reply).expect("the receiver is alive");
     });
     let server = start(Arc::new(service), NetworkSettings::default()).await;
     let mut client = Client::connect(&server).await;
@@ -386,7 +386,7 @@ async fn stopping_does_not_wait_longer_than_its_grace() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_named() {
+async fn bind_error_names_the_listener_and_port() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("bound").port();
     let address = ListenerAddress { port, ..loopback("CLIENTS") };
@@ -409,15 +409,17 @@ async fn an_empty_host_listens_on_every_address() {
     let mut client = Client { stream };
     client.send(&heartbeat(1)).await;
     assert_eq!(client.receive_id().await, 1);
-    assert!(server.connections()[0].peer.is_ipv4(), "an IPv4 client is shown as one");
+    assert!(server.connections()[0].peer.is_ipv4(), "the address is not IPv4-mapped");
 }
 
-/// Waits for something that another task does; ends the test if it never happens.
+/// Polls `condition` until it holds. Panics on timeout.
 async fn until(condition: impl Fn() -> bool) {
     let waiting = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(support::LONG, waiting).await.expect("it happens");
+    tokio::time::timeout(support::TIMEOUT, waiting)
+        .await
+        .expect("the condition holds before the timeout");
 }

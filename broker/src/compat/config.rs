@@ -1,0 +1,3 @@
+//! Released names in `config`.
+
+pub use crate::config::ObservabilityConfig as SeeingConfig;

@@ -1,0 +1,294 @@
+//! Starts and stops the broker role of a node: builds the core and spawns the tasks that drive it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::client::ControllerClient;
+use controller::rpc::MonotonicClock;
+use fetcher::FetcherConfig;
+use fetcher::host::ConnectionConfig;
+use protocol::Offset;
+use rand::RngCore;
+use storage::RealDisk;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+
+use super::drive;
+use super::errors::{DirsFailure, StartError};
+use super::fetchers::{self, FetcherRegistry, FetcherSettings, RealFetcherLink};
+use super::links::{RealClock, RealControllerLink, WakeUp};
+use super::log_dirs::new_uuid;
+use super::observability::Observability;
+use super::options::NodeOptions;
+use super::peers::{RealPeerLink, RealPeers};
+use super::quorum::client_config;
+use super::security::NodeSecurity;
+use super::service::CoreService;
+use crate::config::BrokerConfig;
+use crate::core::host::Host;
+use crate::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
+use crate::core::replicas::{
+    DirToLoad, OpenReplicas, ReplicaManager, ReplicaManagerConfig, previous_broker_epoch,
+};
+use crate::core::{BrokerCore, HandlerConfig};
+use crate::metrics::Observer;
+use crate::network::{BoundListeners, NetworkServer};
+use crate::open_files;
+
+/// How long to wait for the controller to approve a controlled shutdown.
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long in-flight requests get to complete during shutdown.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+
+/// Maximum interval between checks of whether the broker has caught up with the metadata.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Node-level services that the broker uses.
+#[derive(Clone, Copy)]
+pub(super) struct NodeServices<'a> {
+    pub(super) security: &'a Arc<NodeSecurity>,
+    pub(super) observability: &'a Arc<Observability>,
+}
+
+pub(super) struct RunningBroker {
+    pub(super) core: Arc<BrokerCore<RealDisk>>,
+    pub(super) addresses: BTreeMap<String, SocketAddr>,
+    server: JoinHandle<NetworkServer>,
+    pub(super) applied: watch::Receiver<Offset>,
+    pub(super) dirs_failed: watch::Receiver<Option<DirsFailure>>,
+    stop_ticks: watch::Sender<bool>,
+    ticks: JoinHandle<()>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl RunningBroker {
+    pub(super) async fn start(
+        config: &BrokerConfig,
+        options: &NodeOptions,
+        services: NodeServices<'_>,
+        clock: MonotonicClock,
+        dirs: Vec<DirToLoad<RealDisk>>,
+    ) -> Result<Self, StartError> {
+        let NodeServices { security, observability } = services;
+        let mut listeners =
+            BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
+        security.encrypt(&mut listeners);
+        let client = client_config(config, &options.cluster_id, security);
+        let client =
+            ControllerClient::new(client).map_err(|error| StartError::Voters(error.to_string()))?;
+        let wake_up = WakeUp::new();
+        let (change_sender, changes) = mpsc::unbounded_channel();
+        let wake = wake_up.clone();
+        let peers = RealPeers::new(config.node_id, security.inter_broker_dialer());
+        let host = Host {
+            clock: Arc::new(RealClock(clock)),
+            peers: Arc::new(RealPeerLink(peers.clone())),
+            controller: Arc::new(RealControllerLink::new(client.clone())),
+            fetchers: Arc::new(RealFetcherLink(change_sender)),
+            certificates: security.clone(),
+            trace: options.trace.clone(),
+            wake_by: Arc::new(move |at| wake.by(at)),
+        };
+        let advertised = advertised(config, &listeners);
+        let core = open_core(config, &options.cluster_id, host, advertised, dirs)?;
+        let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
+        peers.set_endpoints(Box::new(move |node| {
+            let (host, port) = weak.upgrade()?.directory().endpoint(node, &listener)?;
+            Some((host.to_string(), port))
+        }));
+        let mut addresses = BTreeMap::new();
+        for listener in config.listener_addresses() {
+            addresses.extend(listeners.address(&listener.name).map(|bound| (listener.name, bound)));
+        }
+        let registry = Arc::new(FetcherRegistry::default());
+        observability.register_broker(&core, &registry);
+        let observer = observability.observer();
+        let server = tokio::spawn(serve_once_caught_up(core.clone(), listeners, observer));
+        let (applied_sender, applied) = watch::channel(Offset::NONE);
+        let (stop_ticks, ticks_stopped) = watch::channel(false);
+        let (dirs_sender, dirs_failed) = watch::channel(None);
+        let metadata_dir = config.roles.controller.then(|| config.log.metadata_dir.clone());
+        let dirs = drive::LogDirMonitor { metadata_dir, failed: dirs_sender };
+        let cleaning = drive::clean(core.clone(), ticks_stopped.clone());
+        let beating = drive::beat(core.clone(), ticks_stopped.clone());
+        let ticking = drive::tick(core.clone(), wake_up, ticks_stopped, dirs);
+        let ticks = tokio::spawn(async move {
+            let others = [tokio::spawn(cleaning), tokio::spawn(beating)];
+            ticking.await;
+            for other in others {
+                let _ = other.await;
+            }
+        });
+        let tasks = vec![
+            tokio::spawn(fetchers::run(
+                core.clone(),
+                fetcher_settings(config, security),
+                changes,
+                registry,
+            )),
+            tokio::spawn(drive::apply_metadata(
+                core.clone(),
+                client,
+                applied_sender,
+                drive::Observers {
+                    security: security.clone(),
+                    observability: observability.clone(),
+                },
+            )),
+        ];
+        Ok(Self { core, addresses, server, applied, dirs_failed, stop_ticks, ticks, tasks })
+    }
+
+    pub(super) async fn stop(self) {
+        self.core.begin_stop();
+        let deadline = tokio::time::Instant::now() + CONTROLLED_SHUTDOWN_TIMEOUT;
+        while !self.core.may_stop() {
+            if tokio::time::Instant::now() > deadline {
+                tracing::warn!("controlled shutdown timed out; shutting down anyway");
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        self.server.abort();
+        if let Ok(server) = self.server.await {
+            server.shutdown(SHUTDOWN_GRACE).await;
+        }
+        let _ = self.stop_ticks.send(true);
+        let _ = self.ticks.await;
+        for task in &self.tasks {
+            task.abort();
+        }
+        for task in self.tasks {
+            let _ = task.await;
+        }
+        self.core.shut_down();
+    }
+}
+
+/// Starts serving once the broker has applied the metadata up to its own registration. Older
+/// metadata is stale, and may show a previous incarnation as alive. Clients that connect earlier
+/// wait in the listen backlog.
+async fn serve_once_caught_up(
+    core: Arc<BrokerCore<RealDisk>>,
+    listeners: BoundListeners,
+    observer: Arc<Observer>,
+) -> NetworkServer {
+    let mut pause = Duration::from_millis(1);
+    while !core.lifecycle.has_caught_up() {
+        tokio::time::sleep(pause).await;
+        pause = (pause + pause / 4).min(MAX_POLL_INTERVAL);
+    }
+    listeners.serve_with(Arc::new(CoreService(core)), Some(observer))
+}
+
+fn advertised(config: &BrokerConfig, listeners: &BoundListeners) -> Vec<AdvertisedListener> {
+    let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let bound = |listener: &str| listeners.address(listener).map(|address| address.port());
+    let endpoints = config.listeners.effective_advertised(&host_name, bound);
+    let endpoints = endpoints.into_iter().map(|endpoint| AdvertisedListener {
+        name: endpoint.listener,
+        host: endpoint.host,
+        port: endpoint.port,
+        security_protocol: endpoint.protocol.code(),
+    });
+    endpoints.collect()
+}
+
+fn open_core(
+    config: &BrokerConfig,
+    cluster_id: &str,
+    host: Host,
+    listeners: Vec<AdvertisedListener>,
+    dirs: Vec<DirToLoad<RealDisk>>,
+) -> Result<Arc<BrokerCore<RealDisk>>, StartError> {
+    let incarnation = new_uuid();
+    let previous_broker_epoch = previous_broker_epoch(&dirs);
+    let replicas = ReplicaManager::open(
+        OpenReplicas {
+            disk: &RealDisk,
+            dirs,
+            recovery_threads: config.log.recovery_threads_per_dir,
+        },
+        replica_manager_config(config),
+        host.clone(),
+    )?;
+    open_files::log_limit(replicas.open_log_files());
+    let lifecycle = BrokerLifecycle::new(
+        LifecycleConfig {
+            node: config.node_id,
+            cluster_id: cluster_id.to_owned(),
+            incarnation,
+            listeners,
+            rack: config.rack.clone(),
+            log_dirs: replicas.online_dirs(),
+            dir_failure_timeout: config.log.dir_failure_timeout,
+            heartbeat_interval: config.liveness.heartbeat_interval,
+            session_timeout: config.liveness.session_timeout,
+            previous_broker_epoch,
+        },
+        host.clone(),
+    );
+    let handlers = handler_config(config);
+    Ok(BrokerCore::new(cluster_id.to_owned(), handlers, host, replicas, lifecycle))
+}
+
+fn replica_manager_config(config: &BrokerConfig) -> ReplicaManagerConfig {
+    ReplicaManagerConfig {
+        replication_quota_window: config.replication_quota_window,
+        node: config.node_id,
+        replica_lag_time_max: config.replication.lag_time_max,
+        fetch_max_bytes: config.fetch.max_bytes,
+        high_watermark_checkpoint_interval: config.replication.high_watermark_checkpoint_interval,
+        recovery_point_checkpoint_interval: config.log.recovery_point_checkpoint_interval,
+        log_start_checkpoint_interval: config.log.start_offset_checkpoint_interval,
+        retention_check_interval: config.log.retention_check_interval,
+        rack_aware_selector: config
+            .replication
+            .selector_class
+            .as_deref()
+            .is_some_and(|class| class.ends_with("RackAwareReplicaSelector")),
+        static_configs: Arc::new(config.properties.clone()),
+        fetch_session_slots: config.fetch.session_cache_slots,
+        seed: rand::rng().next_u64(),
+    }
+}
+
+fn handler_config(config: &BrokerConfig) -> HandlerConfig {
+    HandlerConfig {
+        auto_create_topics: config.topics.auto_create,
+        num_partitions: config.topics.partitions,
+        default_replication_factor: config.topics.replication_factor,
+        offsets_topic_partitions: config.topics.offsets_partitions,
+        offsets_topic_replication_factor: config.topics.offsets_replication_factor,
+        transaction_topic_partitions: config.topics.transaction_state_partitions,
+        transaction_topic_replication_factor: config.topics.transaction_state_replication_factor,
+        max_request_partitions: config.fetch.max_partitions_per_page,
+        quota_window: config.quota_window,
+        groups: config.groups.clone(),
+        transactions: config.transactions.clone(),
+        request_timeout: config.liveness.request_timeout,
+    }
+}
+
+fn fetcher_settings(config: &BrokerConfig, security: &NodeSecurity) -> FetcherSettings {
+    let replication = &config.replication;
+    FetcherSettings {
+        fetcher: FetcherConfig {
+            max_wait: replication.fetch_wait_max,
+            min_bytes: replication.fetch_min_bytes,
+            response_max_bytes: replication.fetch_response_max_bytes,
+            partition_max_bytes: replication.fetch_max_bytes,
+            backoff: replication.fetch_backoff,
+            ..FetcherConfig::new(config.node_id)
+        },
+        connection: ConnectionConfig {
+            timeout: replication.socket_timeout,
+            tls: security.inter_broker_dialer(),
+            ..ConnectionConfig::default()
+        },
+        fetchers_per_leader: u32::try_from(replication.fetchers).unwrap_or(1),
+        inter_broker_listener: config.listeners.inter_broker_name.clone(),
+    }
+}

@@ -1,0 +1,10 @@
+//! Integration tests of the network layer over loopback sockets.
+
+mod large_requests;
+mod network;
+#[cfg(target_os = "linux")]
+mod portable;
+mod send_parts;
+mod support;
+mod throttling;
+mod tls;
