@@ -1,9 +1,8 @@
-//! What a fetcher needs of this broker's replicas. The replica manager implements it; the fetcher
-//! decides when to call what.
+//! The fetcher's interface to local replicas, implemented by the broker's replica manager.
 //!
-//! Every call names the leader epoch the fetcher acts for. An implementation refuses a write
-//! ([`ReplicaError::NotFollower`]) when the partition has moved on to another epoch or role, so that
-//! nothing of an earlier leader can reach the log (rules T09, T10).
+//! Every write carries the leader epoch that the fetcher is following. An implementation must
+//! reject it with [`ReplicaError::NotFollower`] if the partition's epoch or role has changed, so
+//! that data from a previous leader never reaches the log (T09, T10).
 
 use std::time::Duration;
 
@@ -12,27 +11,27 @@ use replication::EpochEndOffset;
 use replication::trace::Event;
 use replication::truncation::Truncation;
 
-/// A follower's log at one moment.
+/// A snapshot of a follower's log offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaLog {
     /// First offset.
     pub log_start_offset: Offset,
     /// Next offset to append.
     pub log_end_offset: Offset,
-    /// High watermark as last heard.
+    /// The follower's high watermark.
     pub high_watermark: Offset,
     /// Epoch of the last batch, from the epoch cache; `None` when the cache is empty.
     pub latest_epoch: Option<LeaderEpoch>,
 }
 
-/// What a leader answered for one partition, to be appended.
+/// One partition's data from a fetch response.
 #[derive(Clone, Debug)]
 pub struct LeaderData {
     /// The epoch the fetcher follows.
     pub leader_epoch: LeaderEpoch,
-    /// The offset that was asked for: must be the log's end.
+    /// The requested offset, which must equal the log end offset.
     pub fetch_offset: Offset,
-    /// Whole batches; may be empty, then only the marks below count.
+    /// Complete batches. If empty, only the offsets below are applied.
     pub records: Records,
     /// The leader's high watermark.
     pub high_watermark: Offset,
@@ -40,58 +39,60 @@ pub struct LeaderData {
     pub log_start_offset: Offset,
 }
 
-/// Why a replica did not do what it was asked.
+/// The reason an operation on a local replica failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicaError {
-    /// The bytes are not good batches. Perhaps they were cut while being read: worth another try.
+    /// The batches are invalid. The leader may have truncated during the read, so the fetch is
+    /// retried.
     #[error("corrupt records from the leader: {0}")]
     Corrupt(String),
-    /// The records do not continue the log; the fetcher's idea of its end is out of date (T10).
-    #[error("the log ends at {log_end_offset}, not where the fetch began")]
+    /// The fetch offset is stale and does not match the log end offset (T10).
+    #[error("the fetch offset does not match log end offset {log_end_offset}")]
     UnexpectedOffset {
-        /// Where it ends.
+        /// The actual log end offset.
         log_end_offset: Offset,
     },
-    /// The partition is gone, leads, or follows another epoch. New orders are on their way.
+    /// The replica was removed, became leader or has a different epoch. A new assignment will
+    /// follow.
     #[error("not a follower at this leader epoch")]
     NotFollower,
-    /// No file could be opened. The log is whole, and the same may be asked again after a pause.
-    #[error("not now: {0}")]
+    /// File descriptors are exhausted. The log is intact and the operation can be retried.
+    #[error("temporarily unavailable: {0}")]
     NotNow(String),
     /// The disk failed.
     #[error("storage: {0}")]
     Storage(String),
-    /// Anything else; the partition is not fetched any more until it is assigned anew.
+    /// Any other error. Fetching stops until the partition is assigned again.
     #[error("{0}")]
     Other(String),
 }
 
-/// Why a partition is not fetched any more until it is assigned anew.
+/// The reason fetching stopped for a partition until its next assignment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionFailure {
-    /// The leader has a newer epoch than ours: metadata will tell (T09).
+    /// The leader has a newer epoch, which a metadata update will deliver (T09).
     #[error("fenced by the leader: it has a newer epoch than {0}")]
     Fenced(LeaderEpoch),
-    /// The replica refused.
+    /// A local replica operation failed.
     #[error(transparent)]
     Replica(ReplicaError),
 }
 
-/// The replicas of this broker, as the fetchers use them.
+/// The operations that fetchers perform on this broker's replicas.
 pub trait ReplicaAccess {
-    /// The log as it is now.
+    /// Returns the log's current offsets.
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError>;
 
-    /// Where to cut when the leader says that the logs diverge: the answer of
-    /// [`replication::truncation::decide_truncation`] over this log and its epoch cache (T03, T04).
+    /// Applies [`replication::truncation::decide_truncation`] to this log and its epoch cache (T03,
+    /// T04).
     fn decide_truncation(
         &self,
         partition: &TopicIdPartition,
         diverging: EpochEndOffset,
     ) -> Result<Truncation, ReplicaError>;
 
-    /// Cuts the log so that it ends at `offset`, if it ends beyond. Its epoch cache is cut to that
-    /// even when the log is not (KAFKA-10706), and the high watermark comes down if it must.
+    /// Truncates the log to `offset` and lowers the high watermark if necessary. The epoch cache is
+    /// truncated even if no records are removed (KAFKA-10706).
     fn truncate_to(
         &self,
         partition: &TopicIdPartition,
@@ -99,7 +100,7 @@ pub trait ReplicaAccess {
         offset: Offset,
     ) -> Result<(), ReplicaError>;
 
-    /// Empties the log and has it start at `offset`, with an empty epoch cache (T11).
+    /// Removes all records and epochs and restarts the log at `offset` (T11).
     fn truncate_fully_and_start_at(
         &self,
         partition: &TopicIdPartition,
@@ -107,23 +108,78 @@ pub trait ReplicaAccess {
         offset: Offset,
     ) -> Result<(), ReplicaError>;
 
-    /// Appends, then takes over the leader's high watermark (up to the own log end) and log start.
-    /// Answers with the log after that.
+    /// Appends the records, then adopts the leader's log start offset and high watermark, capped at
+    /// the local log end. Returns the resulting offsets.
     fn append_from_leader(
         &self,
         partition: &TopicIdPartition,
         data: LeaderData,
     ) -> Result<ReplicaLog, ReplicaError>;
 
-    /// For how long a partition that lags is not to be fetched, because what lags is fetched too fast
-    /// already (KIP-73).
+    /// The throttle time for a lagging partition under the follower replication quota (KIP-73).
     fn hold(&self, _partition: &TopicIdPartition) -> Duration {
         Duration::ZERO
     }
 
-    /// Takes an event of the fetcher's own for the trace: a dropped answer, a pause.
+    /// Emits a fetcher trace event, such as a discarded response or a backoff.
     fn trace(&self, event: Event);
 
-    /// The partition is not fetched any more until it is assigned anew.
+    /// Reports that fetching has stopped until the partition is assigned again.
     fn on_partition_failed(&self, partition: &TopicIdPartition, failure: &PartitionFailure);
+}
+
+/// Lets a possibly unsized `&A` coerce to `&dyn ReplicaAccess`, so that the fetcher's logic is
+/// compiled once rather than once per implementation.
+pub(crate) struct ByRef<'a, A: ?Sized>(pub(crate) &'a A);
+
+impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
+    fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
+        self.0.log(partition)
+    }
+
+    fn decide_truncation(
+        &self,
+        partition: &TopicIdPartition,
+        diverging: EpochEndOffset,
+    ) -> Result<Truncation, ReplicaError> {
+        self.0.decide_truncation(partition, diverging)
+    }
+
+    fn truncate_to(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        self.0.truncate_to(partition, leader_epoch, offset)
+    }
+
+    fn truncate_fully_and_start_at(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        self.0.truncate_fully_and_start_at(partition, leader_epoch, offset)
+    }
+
+    fn append_from_leader(
+        &self,
+        partition: &TopicIdPartition,
+        data: LeaderData,
+    ) -> Result<ReplicaLog, ReplicaError> {
+        self.0.append_from_leader(partition, data)
+    }
+
+    fn hold(&self, partition: &TopicIdPartition) -> Duration {
+        self.0.hold(partition)
+    }
+
+    fn trace(&self, event: Event) {
+        self.0.trace(event)
+    }
+
+    fn on_partition_failed(&self, partition: &TopicIdPartition, failure: &PartitionFailure) {
+        self.0.on_partition_failed(partition, failure)
+    }
 }

@@ -1,16 +1,16 @@
-//! The follower side of replication for one leader: which request goes out next (rules T07, T09 to
-//! T11; KIP-227, KIP-320, KIP-595). What an answer means is in `response.rs` and `offsets.rs`.
+//! The fetcher state machine for one leader: partition state, backoff and the choice of the next
+//! request (T07, T09 to T11; KIP-227, KIP-320, KIP-595). Responses are handled in `response.rs` and
+//! `offsets.rs`.
 //!
 //! Invariants:
-//! - one request at a time; its answer or its failure must come back before the next;
-//! - a partition's fetch offset is its log's end. Both move together, in one call to the replica;
-//! - an answer counts for a partition only while that stands as it was asked: same leader epoch,
-//!   same offset, fetching (T10);
-//! - the session names exactly the partitions that are ready; a request costs what changed.
+//! - At most one request is in flight.
+//! - A partition's fetch offset equals its log end offset; one replica call updates both.
+//! - A response applies only if the partition is still fetching at the same epoch and offset (T10).
+//! - The session contains exactly the ready partitions, so a request costs only the changes.
 
-use crate::access::{PartitionFailure, ReplicaAccess, ReplicaError};
+use crate::access::{ByRef, PartitionFailure, ReplicaAccess, ReplicaError};
 use crate::partition::{FetchState, FollowAssignment, Phase, key_of};
-use crate::request::{self, AskedOffset};
+use crate::request::{self, OffsetQuery};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use replication::bugs::{self, Bug};
@@ -20,10 +20,10 @@ use replication::trace::{Event, Why};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How many partitions are looked at per request for a log start that moved by itself (retention).
+/// The number of partitions checked per request for a log start offset moved by retention.
 const LOG_START_SWEEP: usize = 256;
-/// The first pause for a leader that does not know yet that it leads.
-const FIRST_EARLY_PAUSE: Duration = Duration::from_millis(20);
+/// The initial backoff when the leader's metadata may be stale.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Settings of the fetchers of a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,28 +59,28 @@ impl FetcherConfig {
 /// A request for the leader, in version [`request::FETCH_VERSION`] or [`request::LIST_OFFSETS_VERSION`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum FetcherRequest {
-    /// The ordinary pull.
+    /// A replica fetch.
     Fetch(FetchRequest),
-    /// The leader's log ends or starts, for partitions out of its range.
+    /// A lookup of the leader's log end or start offsets, for out-of-range partitions.
     ListOffsets(ListOffsetsRequest),
 }
 
-/// The leader's answer.
+/// The leader's response to a [`FetcherRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum FetcherResponse {
-    /// To a fetch.
+    /// A Fetch response.
     Fetch(FetchResponse),
-    /// To a question for offsets.
+    /// A ListOffsets response.
     ListOffsets(ListOffsetsResponse),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum InFlight {
     Fetch,
-    ListOffsets(Vec<AskedOffset>),
+    ListOffsets(Vec<OffsetQuery>),
 }
 
-/// The pull loop of one leader and fetcher id, without the loop.
+/// The state machine of one fetcher, identified by leader and fetcher id. It does no network I/O.
 #[derive(Debug)]
 pub struct FetcherCore {
     leader: NodeId,
@@ -88,14 +88,14 @@ pub struct FetcherCore {
     pub(crate) config: FetcherConfig,
     pub(crate) partitions: BTreeMap<PartitionKey, FetchState>,
     pub(crate) session: FetchSessionHandler,
-    /// Partitions backing off, by when that ends.
+    /// Partitions in backoff, ordered by deadline.
     delayed: BTreeSet<(Instant, PartitionKey)>,
-    /// Partitions to ask the leader's offsets for.
-    asking: BTreeSet<PartitionKey>,
+    /// Partitions that need a ListOffsets request.
+    needs_offsets: BTreeSet<PartitionKey>,
     pub(crate) in_flight: Option<InFlight>,
-    /// The whole fetcher backs off: the leader cannot be reached, or refuses everything.
+    /// Set while the whole fetcher backs off after a connection failure or a top-level error.
     backoff_until: Option<Instant>,
-    pub(crate) resets_in_a_row: u32,
+    pub(crate) consecutive_resets: u32,
     sweep_from: Option<PartitionKey>,
 }
 
@@ -109,40 +109,41 @@ impl FetcherCore {
             partitions: BTreeMap::new(),
             session: FetchSessionHandler::new(),
             delayed: BTreeSet::new(),
-            asking: BTreeSet::new(),
+            needs_offsets: BTreeSet::new(),
             in_flight: None,
             backoff_until: None,
-            resets_in_a_row: 0,
+            consecutive_resets: 0,
             sweep_from: None,
         }
     }
 
-    /// Who is pulled from.
+    /// The broker that this fetcher replicates from.
     pub fn leader(&self) -> NodeId {
         self.leader
     }
 
-    /// Which of the leader's fetchers this is.
+    /// This fetcher's index among those for the same leader.
     pub fn fetcher_id(&self) -> u32 {
         self.fetcher_id
     }
 
-    /// Changes `replica.fetch.backoff.ms`, for pauses that begin from now on.
+    /// Sets `replica.fetch.backoff.ms` for subsequent backoffs.
     pub fn set_backoff(&mut self, backoff: Duration) {
         self.config.backoff = backoff;
     }
 
-    /// Starts following. The fetch offset is read from the log here and now, so the fetcher that had
-    /// the partition before must have released it (T10).
+    /// Starts fetching these partitions. The fetch offset is read from the log during this call, so
+    /// the previous fetcher must already have released them (T10).
     ///
-    /// A partition followed at this epoch already stays as it is, unless it had failed. A higher
-    /// epoch starts it over even from the same leader (T07); a lower one is old news.
+    /// A higher epoch restarts a partition even with the same leader (T07). An equal epoch restarts
+    /// it only if it has failed, and a lower epoch is ignored.
     pub fn add_partitions<A: ReplicaAccess + ?Sized>(
         &mut self,
         access: &A,
         assignments: impl IntoIterator<Item = FollowAssignment>,
         now: Instant,
     ) {
+        let access = &ByRef(access);
         for assignment in assignments {
             let key = key_of(&assignment.partition);
             if let Some(known) = self.partitions.get(&key) {
@@ -152,7 +153,7 @@ impl FetcherCore {
                 if !newer && !again {
                     continue;
                 }
-                self.forget(&key);
+                self.remove_partition(&key);
             }
             let state = FetchState {
                 partition: assignment.partition,
@@ -170,46 +171,49 @@ impl FetcherCore {
         }
     }
 
-    /// Stops following. Once this returns, no answer still on its way can touch the log (T10).
-    /// Returns the partitions that were followed here.
+    /// Stops fetching these partitions and returns the state of those that were assigned. After
+    /// this returns, no in-flight response can modify their logs (T10).
     pub fn remove_partitions<'a>(
         &mut self,
         partitions: impl IntoIterator<Item = &'a TopicIdPartition>,
     ) -> Vec<FetchState> {
-        partitions.into_iter().filter_map(|partition| self.forget(&key_of(partition))).collect()
+        partitions
+            .into_iter()
+            .filter_map(|partition| self.remove_partition(&key_of(partition)))
+            .collect()
     }
 
-    fn forget(&mut self, key: &PartitionKey) -> Option<FetchState> {
+    fn remove_partition(&mut self, key: &PartitionKey) -> Option<FetchState> {
         let state = self.partitions.remove(key)?;
         if let Some(until) = state.delayed_until {
             self.delayed.remove(&(until, key.clone()));
         }
-        self.asking.remove(key);
+        self.needs_offsets.remove(key);
         self.session.remove(key);
         Some(state)
     }
 
-    /// Whether nothing is followed here any more.
+    /// Whether no partition is assigned.
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
-    /// How many partitions are followed, failed ones included.
+    /// The number of assigned partitions, including failed ones.
     pub fn len(&self) -> usize {
         self.partitions.len()
     }
 
-    /// What is known of a partition.
+    /// The fetch state of a partition.
     pub fn partition(&self, partition: &TopicIdPartition) -> Option<&FetchState> {
         self.partitions.get(&key_of(partition))
     }
 
-    /// The partitions followed.
+    /// The fetch states of all assigned partitions.
     pub fn partitions(&self) -> impl Iterator<Item = &FetchState> {
         self.partitions.values()
     }
 
-    /// How many partitions failed (`FailedPartitionsCount`).
+    /// The number of failed partitions (`FailedPartitionsCount`).
     pub fn failed_count(&self) -> usize {
         self.partitions.values().filter(|state| matches!(state.phase, Phase::Failed(_))).count()
     }
@@ -219,21 +223,22 @@ impl FetcherCore {
         self.partitions.values().filter_map(|state| state.lag).max().unwrap_or(0)
     }
 
-    /// The next request, if there is something to ask and nothing in flight. Its answer goes to
-    /// [`Self::on_response`], its failure to [`Self::on_request_failed`].
+    /// Returns the next request, if one is due and none is in flight. The host must report the
+    /// result to [`Self::on_response`] or [`Self::on_request_failed`].
     pub fn poll<A: ReplicaAccess + ?Sized>(
         &mut self,
         access: &A,
         broker_epoch: BrokerEpoch,
         now: Instant,
     ) -> Option<FetcherRequest> {
+        let access = &ByRef(access);
         if self.in_flight.is_some() || self.backoff_until.is_some_and(|until| until > now) {
             return None;
         }
         self.backoff_until = None;
         self.wake_delayed(access, now);
-        if !self.asking.is_empty() {
-            return Some(self.ask_offsets());
+        if !self.needs_offsets.is_empty() {
+            return Some(self.build_list_offsets());
         }
         if self.session.is_empty() {
             return None;
@@ -244,27 +249,28 @@ impl FetcherCore {
         Some(FetcherRequest::Fetch(request::fetch_request(&self.config, broker_epoch, fetch)))
     }
 
-    /// When to call [`Self::poll`] again if nothing else happens: `now` when a request is due. `None`
-    /// while one is in flight or there is nothing to follow.
+    /// The next time to call [`Self::poll`], which is `now` if a request is due. `None` while a
+    /// request is in flight or there is nothing to fetch.
     pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         if self.in_flight.is_some() {
             return None;
         }
-        let ready = !self.asking.is_empty() || !self.session.is_empty();
+        let ready = !self.needs_offsets.is_empty() || !self.session.is_empty();
         let earliest =
             if ready { Some(now) } else { self.delayed.first().map(|(until, _)| *until) };
         earliest.map(|at| at.max(self.backoff_until.unwrap_or(at)))
     }
 
-    /// The request was not answered: the connection failed, or the answer could not be read.
+    /// Handles a connection failure or an undecodable response.
     pub fn on_request_failed<A: ReplicaAccess + ?Sized>(&mut self, access: &A, now: Instant) {
+        let access = &ByRef(access);
         if self.in_flight.take() == Some(InFlight::Fetch) {
             self.session.on_failure();
         }
         self.back_off(access, now);
     }
 
-    pub(crate) fn back_off<A: ReplicaAccess + ?Sized>(&mut self, access: &A, now: Instant) {
+    pub(crate) fn back_off(&mut self, access: &dyn ReplicaAccess, now: Instant) {
         self.backoff_until = Some(now + self.config.backoff);
         access.trace(Event::FetcherBackedOff {
             leader: self.leader,
@@ -273,7 +279,7 @@ impl FetcherCore {
         });
     }
 
-    fn wake_delayed<A: ReplicaAccess + ?Sized>(&mut self, access: &A, now: Instant) {
+    fn wake_delayed(&mut self, access: &dyn ReplicaAccess, now: Instant) {
         while let Some((until, key)) = self.delayed.pop_first() {
             if until > now {
                 self.delayed.insert((until, key));
@@ -285,26 +291,28 @@ impl FetcherCore {
             state.delayed_until = None;
             match state.phase {
                 Phase::Starting => self.start(access, &key, now),
-                Phase::Fetching => self.offer(&key),
+                Phase::Fetching => self.sync_session(&key),
                 Phase::AskingLatest | Phase::AskingEarliest { .. } => {
-                    self.asking.insert(key);
+                    self.needs_offsets.insert(key);
                 }
                 Phase::Failed(_) => {}
             }
         }
     }
 
-    /// Reads where to fetch from out of the log. A log that has records but no epoch history cannot
-    /// be compared with the leader's: it is cut to its high watermark, which no leader lacks.
-    fn start<A: ReplicaAccess + ?Sized>(&mut self, access: &A, key: &PartitionKey, now: Instant) {
+    /// Initializes the fetch position from the log. A log with records but no epoch history cannot
+    /// be checked for divergence, so it is truncated to its high watermark, which every leader has.
+    fn start(&mut self, access: &dyn ReplicaAccess, key: &PartitionKey, now: Instant) {
         let Some(state) = self.partitions.get(key) else {
             return;
         };
         let partition = &state.partition;
         let log = access.log(partition).and_then(|log| {
-            // With the bug on wrong (KIP-101): what is above may be committed, and we the last to have it.
-            let mistrusts = log.latest_epoch.is_none() || bugs::is_on(Bug::TruncateToHighWatermark);
-            if mistrusts && log.high_watermark < log.log_end_offset {
+            // Bug (KIP-101): this may be the last copy of committed records above the high
+            // watermark.
+            let use_high_watermark =
+                log.latest_epoch.is_none() || bugs::is_on(Bug::TruncateToHighWatermark);
+            if use_high_watermark && log.high_watermark < log.log_end_offset {
                 access.truncate_to(partition, state.leader_epoch, log.high_watermark)?;
                 return access.log(partition);
             }
@@ -316,7 +324,7 @@ impl FetcherCore {
         }
     }
 
-    /// Fetches from the end of the log, whatever was going on before.
+    /// Resumes fetching from the log end offset, from any phase.
     pub(crate) fn resume_at(&mut self, key: &PartitionKey, log: &crate::access::ReplicaLog) {
         let Some(state) = self.partitions.get_mut(key) else {
             return;
@@ -325,23 +333,23 @@ impl FetcherCore {
         state.log_start_offset = log.log_start_offset;
         state.last_fetched_epoch = log.latest_epoch.unwrap_or(LeaderEpoch::NONE);
         state.phase = Phase::Fetching;
-        self.offer(key);
+        self.sync_session(key);
     }
 
-    /// Has the session name the partition as it stands, if it is ready; and not otherwise.
-    pub(crate) fn offer(&mut self, key: &PartitionKey) {
+    /// Updates the partition in the session if it is ready to fetch, and removes it otherwise.
+    pub(crate) fn sync_session(&mut self, key: &PartitionKey) {
         match self.partitions.get(key) {
             Some(state) if state.is_ready_for_fetch() => {
-                self.session.set(key.clone(), state.wish(self.config.partition_max_bytes));
+                self.session.set(key.clone(), state.fetch_params(self.config.partition_max_bytes));
             }
             _ => self.session.remove(key),
         }
     }
 
-    /// Leaves the partition alone for the back-off after `error`, then goes on where it stands.
-    pub(crate) fn delay<A: ReplicaAccess + ?Sized>(
+    /// Suspends the partition for the configured backoff, keeping its phase.
+    pub(crate) fn delay(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         error: ErrorCode,
         now: Instant,
@@ -349,11 +357,11 @@ impl FetcherCore {
         self.delay_for(access, key, (error, self.config.backoff), now);
     }
 
-    /// The same for a leader that may learn of its part in a moment: the pauses begin short and double
-    /// up to the back-off.
-    pub(crate) fn delay_early<A: ReplicaAccess + ?Sized>(
+    /// Backs off exponentially up to the configured backoff, because a leader with stale metadata
+    /// usually catches up quickly.
+    pub(crate) fn delay_exponentially(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         error: ErrorCode,
         now: Instant,
@@ -361,14 +369,14 @@ impl FetcherCore {
         let Some(state) = self.partitions.get_mut(key) else {
             return;
         };
-        let pause = FIRST_EARLY_PAUSE * (1 << state.early_tries.min(10));
+        let pause = INITIAL_BACKOFF * (1 << state.early_tries.min(10));
         state.early_tries += 1;
         self.delay_for(access, key, (error, pause.min(self.config.backoff)), now);
     }
 
-    pub(crate) fn delay_for<A: ReplicaAccess + ?Sized>(
+    pub(crate) fn delay_for(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         (error, pause): (ErrorCode, Duration),
         now: Instant,
@@ -385,46 +393,46 @@ impl FetcherCore {
                 why: Why::LeaderNotReady,
             });
             self.delayed.insert((until, key.clone()));
-            self.asking.remove(key);
+            self.needs_offsets.remove(key);
             self.session.remove(key);
         }
     }
 
-    /// Leaves the partition alone until it is assigned anew.
-    pub(crate) fn fail<A: ReplicaAccess + ?Sized>(
+    /// Stops fetching the partition until it is assigned again.
+    pub(crate) fn fail(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         failure: PartitionFailure,
     ) {
         let Some(state) = self.partitions.get_mut(key) else {
             return;
         };
-        tracing::warn!(partition = %state.partition.topic_partition, %failure, "not fetched any more");
+        tracing::warn!(partition = %state.partition.topic_partition, %failure, "stopped fetching");
         access.on_partition_failed(&state.partition, &failure);
         state.phase = Phase::Failed(failure);
         state.lag = None;
         if let Some(until) = state.delayed_until.take() {
             self.delayed.remove(&(until, key.clone()));
         }
-        self.asking.remove(key);
+        self.needs_offsets.remove(key);
         self.session.remove(key);
     }
 
-    pub(crate) fn on_replica_error<A: ReplicaAccess + ?Sized>(
+    pub(crate) fn on_replica_error(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         error: ReplicaError,
         now: Instant,
     ) {
         match error {
             ReplicaError::Corrupt(_) | ReplicaError::NotFollower => {
-                tracing::info!(?key, %error, "backing off");
+                tracing::info!(?key, %error, "local replica operation failed; backing off");
                 self.delay(access, key, ErrorCode::None, now);
             }
             ReplicaError::UnexpectedOffset { .. } | ReplicaError::NotNow(_) => {
-                // The log moved under us: read its end again, after a pause so as not to spin.
+                // The log end may have changed. Read it again after a backoff, to avoid spinning.
                 if let Some(state) = self.partitions.get_mut(key) {
                     state.phase = Phase::Starting;
                 }
@@ -436,29 +444,30 @@ impl FetcherCore {
         }
     }
 
-    pub(crate) fn ask(&mut self, key: &PartitionKey, phase: Phase) {
+    pub(crate) fn queue_offset_query(&mut self, key: &PartitionKey, phase: Phase) {
         if let Some(state) = self.partitions.get_mut(key) {
             state.phase = phase;
-            self.asking.insert(key.clone());
+            self.needs_offsets.insert(key.clone());
             self.session.remove(key);
         }
     }
 
-    pub(crate) fn done_asking(&mut self, key: &PartitionKey) {
-        self.asking.remove(key);
+    pub(crate) fn dequeue_offset_query(&mut self, key: &PartitionKey) {
+        self.needs_offsets.remove(key);
     }
 
-    fn ask_offsets(&mut self) -> FetcherRequest {
+    fn build_list_offsets(&mut self) -> FetcherRequest {
         let states = &self.partitions;
-        let asked = self.asking.iter().filter_map(|key| states.get(key).map(|state| (key, state)));
-        let (request, asked) = request::list_offsets_request(&self.config, asked);
-        self.in_flight = Some(InFlight::ListOffsets(asked));
+        let queries =
+            self.needs_offsets.iter().filter_map(|key| states.get(key).map(|state| (key, state)));
+        let (request, queries) = request::list_offsets_request(&self.config, queries);
+        self.in_flight = Some(InFlight::ListOffsets(queries));
         FetcherRequest::ListOffsets(request)
     }
 
-    /// Looks at some partitions for a log start that retention moved, in turns, so that every one
-    /// is seen without a walk over all at each request.
-    fn sweep_log_starts<A: ReplicaAccess + ?Sized>(&mut self, access: &A) {
+    /// Detects log start offsets moved by retention. Each request checks a bounded number of
+    /// partitions in round-robin order, to avoid scanning them all.
+    fn sweep_log_starts(&mut self, access: &dyn ReplicaAccess) {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = match self.sweep_from.take() {
             Some(key) => Excluded(key),
@@ -480,7 +489,7 @@ impl FetcherCore {
             if let Some(state) = self.partitions.get_mut(&key) {
                 state.log_start_offset = log_start_offset;
             }
-            self.offer(&key);
+            self.sync_session(&key);
         }
     }
 }

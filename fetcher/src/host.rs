@@ -1,11 +1,11 @@
-//! Drives one [`FetcherCore`] over TCP: connect to the leader's inter-broker listener, send what the
-//! core wants, hand back what comes. Decides nothing about replication.
+//! Runs a [`FetcherCore`] over a TCP connection to the leader's inter-broker listener. This module
+//! makes no replication decisions.
 //!
-//! The core sits behind a lock that is held while an answer is appended, so that
-//! [`Fetcher::remove_partitions`] returns only when no answer can touch the log any more (T10).
-//! A large answer is applied on a blocking thread, since appending writes to disk; a small one at once,
-//! as the leader's own appends are, for the way to another thread and back would cost more than the
-//! write. The bytes appended are slices of the frame as it was read.
+//! The core's lock is held while a response is appended, so after [`Fetcher::remove_partitions`]
+//! returns no response can modify the log (T10). Large responses are applied on a blocking thread
+//! because they write to disk. Small ones are applied inline, like leader appends, because the
+//! thread handoff would cost more than the write. Appended records are slices of the received
+//! frame.
 
 use crate::access::ReplicaAccess;
 use crate::core::{FetcherCore, FetcherRequest, FetcherResponse};
@@ -19,10 +19,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// The most bytes that are appended without another thread.
-const APPLIED_AT_ONCE_BYTES: usize = 1024 * 1024;
+/// The largest record payload that is appended on the async task.
+const MAX_INLINE_APPEND_BYTES: usize = 1024 * 1024;
 
-/// What the loop needs of the broker around it.
+/// The broker services that the fetch loop depends on.
 pub trait FetcherEnvironment: Send + Sync {
     /// Host and port of a node's inter-broker listener; `None` while the metadata lacks it.
     fn endpoint(&self, node: NodeId) -> Option<(String, u16)>;
@@ -35,12 +35,12 @@ pub trait FetcherEnvironment: Send + Sync {
 /// Settings of the connection.
 #[derive(Clone, Debug)]
 pub struct ConnectionConfig {
-    /// `replica.socket.timeout.ms`: how long to wait for a connection, and for an answer beyond the
-    /// time that the leader may hold it back.
+    /// `replica.socket.timeout.ms`: the connect timeout, and the response timeout on top of the
+    /// fetch's maximum wait.
     pub timeout: Duration,
-    /// The largest answer accepted, in bytes.
+    /// The maximum response size.
     pub max_frame_bytes: usize,
-    /// The TLS of the inter-broker listener, if it has any.
+    /// The TLS connector, if the inter-broker listener uses TLS.
     pub tls: Option<Arc<dyn Dial>>,
 }
 
@@ -50,7 +50,7 @@ impl Default for ConnectionConfig {
     }
 }
 
-/// What a fetcher has fetched so far.
+/// A fetcher's cumulative counters.
 #[derive(Debug, Default)]
 pub struct FetcherCounts {
     requests: AtomicU64,
@@ -58,12 +58,12 @@ pub struct FetcherCounts {
 }
 
 impl FetcherCounts {
-    /// Requests that were answered.
+    /// The number of responses received.
     pub fn requests(&self) -> u64 {
         self.requests.load(Ordering::Relaxed)
     }
 
-    /// Bytes of records in the answers.
+    /// The total size of the records received.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -91,7 +91,7 @@ where
     A: ReplicaAccess + Send + Sync + 'static,
     E: FetcherEnvironment + 'static,
 {
-    /// A fetcher around `core`; [`Fetcher::run`] drives it.
+    /// Wraps `core`. Call [`Fetcher::run`] to start fetching.
     pub fn new(
         core: FetcherCore,
         access: Arc<A>,
@@ -123,23 +123,23 @@ where
         self.core().remove_partitions(partitions)
     }
 
-    /// What it has fetched so far.
+    /// The request and byte counters.
     pub fn counts(&self) -> &FetcherCounts {
         &self.counts
     }
 
-    /// Looks at the core, for metrics and the trace.
-    pub fn inspect<T>(&self, look: impl FnOnce(&FetcherCore) -> T) -> T {
-        look(&self.core())
+    /// Gives read access to the core under its lock, for metrics and tracing.
+    pub fn inspect<T>(&self, read: impl FnOnce(&FetcherCore) -> T) -> T {
+        read(&self.core())
     }
 
-    /// A thread that panicked while it held the core has left it in some state between two inputs;
-    /// every input checks what it relies on, so the loop goes on.
+    /// Ignores lock poisoning. Every input validates the state it relies on, so the loop can
+    /// continue after a panic.
     fn core(&self) -> MutexGuard<'_, FetcherCore> {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs until `shutdown` turns true or its sender is gone.
+    /// Runs until `shutdown` becomes true or its sender is dropped.
     pub async fn run(self: Arc<Self>, mut shutdown: watch::Receiver<bool>) {
         let mut stream: Option<Box<dyn Wire>> = None;
         let mut correlation_id: i32 = 0;
@@ -159,11 +159,11 @@ where
                 continue;
             };
             correlation_id = correlation_id.wrapping_add(1);
-            let answer = tokio::select! {
-                answer = self.round_trip(&mut stream, request, correlation_id) => answer,
+            let result = tokio::select! {
+                result = self.round_trip(&mut stream, request, correlation_id) => result,
                 _ = shutdown.changed() => return,
             };
-            match answer {
+            match result {
                 Ok(response) => {
                     self.counts.add(&response);
                     self.apply(response).await;
@@ -179,11 +179,12 @@ where
     fn on_failure(&self, error: &RoundTripError) {
         let now = self.environment.now();
         let mut core = self.core();
-        tracing::info!(leader = %core.leader(), %error, "no answer from the leader, backing off");
+        tracing::info!(leader = %core.leader(), %error, "request to the leader failed; backing off");
         core.on_request_failed(&*self.access, now);
     }
 
-    /// Waits for new partitions or the next deadline. Answers false on shutdown.
+    /// Waits for new partitions or the next deadline. Returns false if the shutdown sender is
+    /// dropped.
     async fn pause(&self, at_most: Option<Duration>, shutdown: &mut watch::Receiver<bool>) -> bool {
         let sleep = async {
             match at_most {
@@ -200,7 +201,7 @@ where
 
     async fn apply(self: &Arc<Self>, response: FetcherResponse) {
         let is_small = match &response {
-            FetcherResponse::Fetch(fetch) => records_bytes(fetch) <= APPLIED_AT_ONCE_BYTES,
+            FetcherResponse::Fetch(fetch) => records_bytes(fetch) <= MAX_INLINE_APPEND_BYTES,
             FetcherResponse::ListOffsets(_) => false,
         };
         let fetcher = self.clone();
@@ -211,7 +212,7 @@ where
         if is_small {
             apply();
         } else if let Err(error) = tokio::task::spawn_blocking(apply).await {
-            tracing::error!(%error, "an answer of the leader could not be applied");
+            tracing::error!(%error, "failed to apply the leader's response");
             let now = self.environment.now();
             self.core().on_request_failed(&*self.access, now);
         }
@@ -254,7 +255,7 @@ where
     }
 }
 
-/// The bytes of all records in an answer.
+/// The total size of the records in a response.
 fn records_bytes(fetch: &FetchResponse) -> usize {
     let partitions = fetch.responses.iter().flat_map(|topic| &topic.partitions);
     partitions.filter_map(|partition| partition.records.as_ref()).map(Records::len).sum()

@@ -1,23 +1,23 @@
-//! Which fetcher follows which partition (`num.replica.fetchers`), as a plan of removals and
-//! additions.
+//! Assigns partitions to fetchers (`num.replica.fetchers`) and returns each change as a [`Plan`].
 //!
-//! Invariant (I12): a partition is in at most one fetcher. A plan's removals are to be carried out
-//! before its additions, so that the new fetcher reads the log's end after the old one let go (T10).
+//! A partition belongs to at most one fetcher (INV-I12). Apply a plan's removals before its
+//! additions, so that the new fetcher reads the log end offset after the old one has stopped
+//! appending (T10).
 
 use crate::partition::FollowAssignment;
 use protocol::{LeaderEpoch, NodeId, TopicIdPartition, TopicPartition};
 use std::collections::BTreeMap;
 
-/// Names a fetcher of this broker.
+/// Identifies a fetcher on this broker.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FetcherKey {
-    /// The leader it pulls from.
+    /// The leader it fetches from.
     pub leader: NodeId,
-    /// Which of the fetchers for that leader, below `num.replica.fetchers`.
+    /// The index among that leader's fetchers; less than `num.replica.fetchers`.
     pub fetcher_id: u32,
 }
 
-/// The fetcher id of a partition: Kafka's hash, so that a partition's place is predictable.
+/// Maps a partition to a fetcher id with Kafka's hash, which keeps the assignment predictable.
 pub fn fetcher_id(partition: &TopicPartition, fetchers: u32) -> u32 {
     let hash = partition
         .topic
@@ -29,7 +29,7 @@ pub fn fetcher_id(partition: &TopicPartition, fetchers: u32) -> u32 {
     absolute % fetchers.max(1)
 }
 
-/// A partition to be followed, and whom.
+/// A partition to fetch and its leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Follow {
     /// The partition.
@@ -40,14 +40,14 @@ pub struct Follow {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// What to tell the fetchers, removals first.
+/// Changes to apply to the fetchers, removals first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
-    /// Partitions to take out.
+    /// The partitions to remove from each fetcher.
     pub removals: BTreeMap<FetcherKey, Vec<TopicIdPartition>>,
-    /// Partitions to put in; a fetcher that does not exist yet is to be started.
+    /// The partitions to add to each fetcher. The host starts fetchers that do not exist yet.
     pub additions: BTreeMap<FetcherKey, Vec<FollowAssignment>>,
-    /// Fetchers that have no partition left once the plan is carried out; they may be shut down.
+    /// Fetchers left with no partitions, which the host may shut down.
     pub idle: Vec<FetcherKey>,
 }
 
@@ -59,41 +59,41 @@ impl Plan {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct Assigned {
     fetcher: FetcherKey,
     leader_epoch: LeaderEpoch,
 }
 
-/// Who follows what.
+/// The assignment of partitions to fetchers.
 #[derive(Clone, Debug)]
 pub struct FetcherManager {
     fetchers_per_leader: u32,
-    places: BTreeMap<TopicIdPartition, Place>,
+    assignments: BTreeMap<TopicIdPartition, Assigned>,
     sizes: BTreeMap<FetcherKey, usize>,
 }
 
 impl FetcherManager {
-    /// No partition yet. `fetchers_per_leader` is `num.replica.fetchers`.
+    /// Creates an empty manager. `fetchers_per_leader` is `num.replica.fetchers`.
     pub fn new(fetchers_per_leader: u32) -> Self {
         let fetchers_per_leader = fetchers_per_leader.max(1);
-        Self { fetchers_per_leader, places: BTreeMap::new(), sizes: BTreeMap::new() }
+        Self { fetchers_per_leader, assignments: BTreeMap::new(), sizes: BTreeMap::new() }
     }
 
-    /// Partitions that this broker follows now, at these leaders and epochs. A partition already
-    /// followed at this leader and epoch is left alone; one at a lower epoch than before too.
+    /// Assigns partitions to their leaders' fetchers. An already assigned partition is reassigned
+    /// only if its leader epoch has increased.
     pub fn follow(&mut self, follows: impl IntoIterator<Item = Follow>) -> Plan {
         let mut plan = Plan::default();
         for follow in follows {
             let id = fetcher_id(&follow.partition.topic_partition, self.fetchers_per_leader);
             let fetcher = FetcherKey { leader: follow.leader, fetcher_id: id };
-            if let Some(place) = self.places.get(&follow.partition).copied() {
-                if follow.leader_epoch <= place.leader_epoch {
+            if let Some(assigned) = self.assignments.get(&follow.partition).copied() {
+                if follow.leader_epoch <= assigned.leader_epoch {
                     continue;
                 }
-                self.take_out(&follow.partition, &mut plan);
+                self.unassign(&follow.partition, &mut plan);
             }
-            let place = Place { fetcher, leader_epoch: follow.leader_epoch };
-            self.places.insert(follow.partition.clone(), place);
+            let assigned = Assigned { fetcher, leader_epoch: follow.leader_epoch };
+            self.assignments.insert(follow.partition.clone(), assigned);
             *self.sizes.entry(fetcher).or_insert(0) += 1;
             plan.additions.entry(fetcher).or_default().push(FollowAssignment {
                 partition: follow.partition,
@@ -103,31 +103,31 @@ impl FetcherManager {
         self.finish(plan)
     }
 
-    /// Partitions that this broker does not follow any more: it leads them, lost them, or their
-    /// leader is unknown.
+    /// Unassigns partitions, because this broker became their leader, is no longer a replica or
+    /// does not know their leader.
     pub fn unfollow<'a>(
         &mut self,
         partitions: impl IntoIterator<Item = &'a TopicIdPartition>,
     ) -> Plan {
         let mut plan = Plan::default();
         for partition in partitions {
-            self.take_out(partition, &mut plan);
+            self.unassign(partition, &mut plan);
         }
         self.finish(plan)
     }
 
-    fn take_out(&mut self, partition: &TopicIdPartition, plan: &mut Plan) {
-        let Some(place) = self.places.remove(partition) else {
+    fn unassign(&mut self, partition: &TopicIdPartition, plan: &mut Plan) {
+        let Some(assigned) = self.assignments.remove(partition) else {
             return;
         };
-        if let Some(size) = self.sizes.get_mut(&place.fetcher) {
+        if let Some(size) = self.sizes.get_mut(&assigned.fetcher) {
             *size -= 1;
         }
-        // Put in by this very plan: then the fetcher has never heard of it.
-        if let Some(added) = plan.additions.get_mut(&place.fetcher) {
+        // Cancel an addition from this same plan, which the fetcher has not seen.
+        if let Some(added) = plan.additions.get_mut(&assigned.fetcher) {
             added.retain(|assignment| assignment.partition != *partition);
         }
-        plan.removals.entry(place.fetcher).or_default().push(partition.clone());
+        plan.removals.entry(assigned.fetcher).or_default().push(partition.clone());
     }
 
     fn finish(&mut self, mut plan: Plan) -> Plan {
@@ -141,18 +141,18 @@ impl FetcherManager {
         plan
     }
 
-    /// The fetcher that follows a partition.
+    /// The fetcher that a partition is assigned to.
     pub fn fetcher_of(&self, partition: &TopicIdPartition) -> Option<FetcherKey> {
-        self.places.get(partition).map(|place| place.fetcher)
+        self.assignments.get(partition).map(|assigned| assigned.fetcher)
     }
 
-    /// How many partitions are followed.
+    /// The number of assigned partitions.
     pub fn len(&self) -> usize {
-        self.places.len()
+        self.assignments.len()
     }
 
-    /// Whether none is.
+    /// Whether no partition is assigned.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.assignments.is_empty()
     }
 }

@@ -1,83 +1,84 @@
-//! A follower outside its leader's range (rule T11): first the leader's log end is asked for, then,
-//! if our log does not reach beyond it, the leader's log start.
+//! Recovery from `OFFSET_OUT_OF_RANGE` (T11). The follower requests the leader's log end offset and
+//! then, if necessary, its log start offset.
 //!
-//! - our end above the leader's end: we have what an unclean election threw away; cut to its end;
-//! - our end below the leader's start: nothing joins up; empty the log and start at its start;
-//! - otherwise the leader moved meanwhile: just fetch again from our end.
+//! - If the local log ends after the leader's, an unclean election discarded records. Truncate to
+//!   the leader's log end.
+//! - If it ends before the leader's log start, truncate fully and restart there.
+//! - Otherwise the leader's log has changed since the error. Resume from the local log end.
 
 use crate::access::{ReplicaAccess, ReplicaError, ReplicaLog};
 use crate::core::FetcherCore;
 use crate::partition::Phase;
-use crate::request::AskedOffset;
+use crate::request::OffsetQuery;
 use protocol::messages::ListOffsetsResponse;
 use protocol::{ErrorCode, Offset};
 use replication::time::Instant;
 use replication::truncation::OutOfRangeStep;
 use std::collections::BTreeMap;
 
-/// What an answered offset leads to.
+/// The next step after a ListOffsets result.
 enum Step {
-    /// Fetch from the end of this log; behind the leader's end by so much.
+    /// Resume from the end of this log, with this lag behind the leader's log end.
     Resume(ReplicaLog, i64),
-    /// Ask for the leader's start as well.
-    AskEarliest(Offset),
+    /// Request the leader's log start offset; carries its log end offset.
+    QueryEarliest(Offset),
 }
 
 impl FetcherCore {
-    pub(crate) fn on_list_offsets_response<A: ReplicaAccess + ?Sized>(
+    pub(crate) fn on_list_offsets_response(
         &mut self,
-        access: &A,
-        asked: Vec<AskedOffset>,
+        access: &dyn ReplicaAccess,
+        queries: Vec<OffsetQuery>,
         response: ListOffsetsResponse,
         now: Instant,
     ) {
-        let mut answers = BTreeMap::new();
+        let mut results = BTreeMap::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
-                let answer = (partition.error_code, Offset(partition.offset));
-                answers.insert((topic.name.as_str(), partition.partition_index), answer);
+                let result = (partition.error_code, Offset(partition.offset));
+                results.insert((topic.name.as_str(), partition.partition_index), result);
             }
         }
-        for question in asked {
-            if !self.stands_as_questioned(&question) {
+        for query in queries {
+            if !self.is_query_current(&query) {
                 continue;
             }
-            self.done_asking(&question.key);
-            match answers.get(&(&*question.name.topic, question.name.partition)) {
+            self.dequeue_offset_query(&query.key);
+            match results.get(&(&*query.name.topic, query.name.partition)) {
                 Some((error_code, offset)) => {
-                    self.on_offset(access, &question, *error_code, *offset, now);
+                    self.on_offset(access, &query, *error_code, *offset, now);
                 }
-                None => self.delay(access, &question.key, ErrorCode::None, now),
+                None => self.delay(access, &query.key, ErrorCode::None, now),
             }
         }
     }
 
-    /// Rule T10 for questions: the partition must still be at the same epoch and in the same step.
-    fn stands_as_questioned(&self, question: &AskedOffset) -> bool {
-        self.partitions.get(&question.key).is_some_and(|state| {
-            state.leader_epoch == question.leader_epoch && state.phase == question.phase
+    /// Whether the partition still has the epoch and phase it had when the query was sent (T10).
+    fn is_query_current(&self, query: &OffsetQuery) -> bool {
+        self.partitions.get(&query.key).is_some_and(|state| {
+            state.leader_epoch == query.leader_epoch && state.phase == query.phase
         })
     }
 
-    fn on_offset<A: ReplicaAccess + ?Sized>(
+    fn on_offset(
         &mut self,
-        access: &A,
-        question: &AskedOffset,
+        access: &dyn ReplicaAccess,
+        query: &OffsetQuery,
         error_code: i16,
         offset: Offset,
         now: Instant,
     ) {
-        let key = &question.key;
+        let key = &query.key;
         match ErrorCode::from_code(error_code) {
             ErrorCode::None if offset >= Offset::ZERO => {}
             ErrorCode::FencedLeaderEpoch => return self.on_fenced(access, key),
             error => return self.delay(access, key, error, now),
         }
-        let step = match question.phase {
+        let step = match query.phase {
             Phase::AskingEarliest { leader_end } => {
-                self.on_leader_start(access, question, offset, leader_end)
+                self.on_leader_start(access, query, offset, leader_end)
             }
-            _ => self.on_leader_end(access, question, offset),
+            _ => self.on_leader_end(access, query, offset),
         };
         match step {
             Ok(Step::Resume(log, lag)) => {
@@ -86,52 +87,52 @@ impl FetcherCore {
                 }
                 self.resume_at(key, &log);
             }
-            Ok(Step::AskEarliest(leader_end)) => {
-                self.ask(key, Phase::AskingEarliest { leader_end });
+            Ok(Step::QueryEarliest(leader_end)) => {
+                self.queue_offset_query(key, Phase::AskingEarliest { leader_end });
             }
             Err(error) => self.on_replica_error(access, key, error, now),
         }
     }
 
-    fn on_leader_end<A: ReplicaAccess + ?Sized>(
+    fn on_leader_end(
         &self,
-        access: &A,
-        question: &AskedOffset,
+        access: &dyn ReplicaAccess,
+        query: &OffsetQuery,
         leader_end: Offset,
     ) -> Result<Step, ReplicaError> {
-        let Some(state) = self.partitions.get(&question.key) else {
+        let Some(state) = self.partitions.get(&query.key) else {
             return Err(ReplicaError::NotFollower);
         };
         let log = access.log(&state.partition)?;
         let OutOfRangeStep::TruncateTo(offset) =
             OutOfRangeStep::on_leader_latest(leader_end, log.log_end_offset)
         else {
-            return Ok(Step::AskEarliest(leader_end));
+            return Ok(Step::QueryEarliest(leader_end));
         };
         tracing::warn!(
-            partition = %question.name, from = %log.log_end_offset, to = %offset,
-            "cutting the log to the leader's end"
+            partition = %query.name, from = %log.log_end_offset, to = %offset,
+            "truncating to the leader's log end offset"
         );
         access.truncate_to(&state.partition, state.leader_epoch, offset)?;
         Ok(Step::Resume(access.log(&state.partition)?, 0))
     }
 
-    fn on_leader_start<A: ReplicaAccess + ?Sized>(
+    fn on_leader_start(
         &self,
-        access: &A,
-        question: &AskedOffset,
+        access: &dyn ReplicaAccess,
+        query: &OffsetQuery,
         leader_start: Offset,
         leader_end: Offset,
     ) -> Result<Step, ReplicaError> {
-        let Some(state) = self.partitions.get(&question.key) else {
+        let Some(state) = self.partitions.get(&query.key) else {
             return Err(ReplicaError::NotFollower);
         };
         let mut log = access.log(&state.partition)?;
         let step = OutOfRangeStep::on_leader_earliest(leader_start, log.log_end_offset);
         if let OutOfRangeStep::StartAt(offset) = step {
             tracing::warn!(
-                partition = %question.name, end = %log.log_end_offset, start = %offset,
-                "emptying the log: it ends before the leader's begins"
+                partition = %query.name, end = %log.log_end_offset, start = %offset,
+                "fully truncating the log because it ends before the leader's log start offset"
             );
             let partition = &state.partition;
             access.truncate_fully_and_start_at(partition, state.leader_epoch, offset)?;

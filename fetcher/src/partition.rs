@@ -1,11 +1,11 @@
-//! What a fetcher keeps of one partition.
+//! A fetcher's per-partition state.
 
 use crate::access::PartitionFailure;
 use protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use replication::fetch_session::{PartitionFetch, PartitionKey};
 use replication::time::Instant;
 
-/// An order to follow a leader.
+/// The assignment of a partition to a fetcher.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FollowAssignment {
     /// The partition; its topic id must be known.
@@ -14,28 +14,29 @@ pub struct FollowAssignment {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// What the fetcher is doing with a partition.
+/// The phase of a partition in the fetcher's state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Phase {
-    /// The log could not be read yet; it is tried again after the back-off.
+    /// The log's offsets have not been read yet. A failed read is retried after the backoff.
     Starting,
-    /// Named in fetch requests.
+    /// The partition is included in fetch requests.
     Fetching,
-    /// Out of the leader's range: asking for the leader's log end (T11).
+    /// The offset is out of range; requesting the leader's log end offset (T11).
     AskingLatest,
-    /// Out of the leader's range and not above its end: asking for its log start (T11).
+    /// The offset is out of range but not above the leader's log end; requesting its log start
+    /// offset (T11).
     AskingEarliest {
-        /// The leader's log end as answered before.
+        /// The leader's log end offset, from the previous response.
         leader_end: Offset,
     },
-    /// Not fetched until it is assigned anew.
+    /// Fetching has stopped until the partition is assigned again.
     Failed(PartitionFailure),
 }
 
-/// One partition of a fetcher.
+/// The fetch state of one partition.
 #[derive(Clone, Debug)]
 pub struct FetchState {
-    /// Which.
+    /// The partition and its topic id.
     pub partition: TopicIdPartition,
     /// The leader epoch that is followed.
     pub leader_epoch: LeaderEpoch,
@@ -43,25 +44,25 @@ pub struct FetchState {
     pub fetch_offset: Offset,
     /// Epoch of the record before it, -1 for none.
     pub last_fetched_epoch: LeaderEpoch,
-    /// The own log start, as last told to the leader.
+    /// The local log start offset reported to the leader.
     pub log_start_offset: Offset,
-    /// Records between here and the leader's high watermark, once a fetch told.
+    /// The number of offsets behind the leader's high watermark; `None` until a response arrives.
     pub lag: Option<i64>,
-    /// What is going on.
+    /// The current phase.
     pub phase: Phase,
     /// Set while backing off.
     pub delayed_until: Option<Instant>,
-    /// How often in a row the leader did not know yet that it leads; makes the pauses longer.
+    /// Consecutive errors that suggest stale metadata on the leader. Each doubles the backoff.
     pub early_tries: u32,
 }
 
 impl FetchState {
-    /// Whether the next fetch request names it.
+    /// Whether the next fetch request covers this partition.
     pub fn is_ready_for_fetch(&self) -> bool {
         self.phase == Phase::Fetching && self.delayed_until.is_none()
     }
 
-    pub(crate) fn wish(&self, max_bytes: i32) -> PartitionFetch {
+    pub(crate) fn fetch_params(&self, max_bytes: i32) -> PartitionFetch {
         PartitionFetch {
             fetch_offset: self.fetch_offset,
             log_start_offset: self.log_start_offset,
@@ -72,7 +73,7 @@ impl FetchState {
     }
 }
 
-/// How requests name the partition: by its topic's id.
+/// The partition's session key, which uses the topic id.
 pub(crate) fn key_of(partition: &TopicIdPartition) -> PartitionKey {
     PartitionKey::by_id(partition.topic_id, partition.topic_partition.partition)
 }

@@ -1,4 +1,4 @@
-//! The requests of a fetcher as messages.
+//! Builds the fetcher's Fetch and ListOffsets requests.
 
 use crate::core::FetcherConfig;
 use crate::partition::{FetchState, Phase};
@@ -8,10 +8,10 @@ use protocol::messages::{FetchRequest, ListOffsetsRequest};
 use protocol::{BrokerEpoch, LeaderEpoch, TopicPartition, Uuid};
 use replication::fetch_session::{PartitionFetch, PartitionKey, SessionFetch, TopicKey};
 
-/// Version of the fetch requests between our brokers: topic ids, replica state, sessions.
+/// The inter-broker Fetch version. It supports topic ids, replica state and sessions.
 pub const FETCH_VERSION: i16 = 18;
 
-/// Version of the ListOffsets requests between our brokers.
+/// The inter-broker ListOffsets version.
 pub const LIST_OFFSETS_VERSION: i16 = 11;
 
 /// ListOffsets' timestamp for the log end.
@@ -19,9 +19,9 @@ const LATEST: i64 = -1;
 /// ListOffsets' timestamp for the log start.
 const EARLIEST: i64 = -2;
 
-/// A question for an offset that is on its way; the answer names the topic only.
+/// One partition of an in-flight ListOffsets request. The response identifies topics only by name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct AskedOffset {
+pub(crate) struct OffsetQuery {
     pub(crate) name: TopicPartition,
     pub(crate) key: PartitionKey,
     pub(crate) leader_epoch: LeaderEpoch,
@@ -50,8 +50,8 @@ pub(crate) fn fetch_request(
     }
 }
 
-/// Neighbours of one topic share an entry; the order of the partitions stays, as it is the order in
-/// which the leader reads.
+/// Groups adjacent partitions by topic, preserving their order because the leader reads in that
+/// order.
 fn fetch_topics(partitions: Vec<(PartitionKey, PartitionFetch)>) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for (key, fetch) in partitions {
@@ -96,17 +96,17 @@ fn forgotten_topics(partitions: &[PartitionKey]) -> Vec<ForgottenTopic> {
 fn id_of(key: &PartitionKey) -> Uuid {
     match &key.topic {
         TopicKey::Id(id) => *id,
-        // Fetchers name partitions by id alone (`partition::key_of`).
-        TopicKey::Name(name) => unreachable!("a fetcher named topic {name} without its id"),
+        // `partition::key_of` always uses the topic id.
+        TopicKey::Name(name) => unreachable!("the session key for topic {name} has no topic id"),
     }
 }
 
 pub(crate) fn list_offsets_request<'a>(
     config: &FetcherConfig,
     partitions: impl Iterator<Item = (&'a PartitionKey, &'a FetchState)>,
-) -> (ListOffsetsRequest, Vec<AskedOffset>) {
+) -> (ListOffsetsRequest, Vec<OffsetQuery>) {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    let mut asked = Vec::new();
+    let mut queries = Vec::new();
     for (key, state) in partitions {
         let name = &state.partition.topic_partition;
         let timestamp = match state.phase {
@@ -127,7 +127,7 @@ pub(crate) fn list_offsets_request<'a>(
                 ..Default::default()
             }),
         }
-        asked.push(AskedOffset {
+        queries.push(OffsetQuery {
             name: name.clone(),
             key: key.clone(),
             leader_epoch: state.leader_epoch,
@@ -136,5 +136,5 @@ pub(crate) fn list_offsets_request<'a>(
     }
     let request =
         ListOffsetsRequest { replica_id: config.replica_id.get(), topics, ..Default::default() };
-    (request, asked)
+    (request, queries)
 }

@@ -1,24 +1,17 @@
-//! What the answer to a fetch does, per partition.
+//! Applies a fetch response by executing, for each partition, the step that
+//! [`replication::truncation::on_fetch_response`] chooses.
 //!
-//! | error | what happens |
-//! |---|---|
-//! | 0, diverging epoch | the log is cut (T03, T04); its marks stay until the next answer (T08) |
-//! | 0 | append, then high watermark and log start of the leader |
-//! | 1 OFFSET_OUT_OF_RANGE | ask for the leader's offsets (T11) |
-//! | 74 FENCED_LEADER_EPOCH | stop until assigned anew: the leader knows a newer epoch (T09) |
-//! | 75 UNKNOWN_LEADER_EPOCH | back off: the leader has not heard of our epoch yet (T09) |
-//! | 6, 3, 100 | the same: most often the leader has not heard yet that it leads |
-//! | 103, 56, 78, 2 and all others | back off and try again |
+//! `UNKNOWN_LEADER_EPOCH`, `NOT_LEADER_OR_FOLLOWER`, `UNKNOWN_TOPIC_OR_PARTITION` and
+//! `UNKNOWN_TOPIC_ID` usually mean that the leader has not applied the latest metadata yet (T09).
+//! For these errors the backoff starts short and doubles. Kafka waits the full
+//! `replica.fetch.backoff.ms`, which delays acks=all on a new topic by that long.
 //!
-//! Where the leader has not heard yet, the pauses begin short and double up to the back-off; Kafka waits
-//! the whole `replica.fetch.backoff.ms`, which holds acks=all of a new topic up for that long.
-//!
-//! And of the session as a whole: 70 and 71 start a new session at once (S01); 106, and a second
-//! failure in a row, only after the back-off.
+//! `FETCH_SESSION_ID_NOT_FOUND` and `INVALID_FETCH_SESSION_EPOCH` start a new session immediately
+//! (S01). Other top-level errors, and consecutive resets, back off first.
 
 use std::time::Duration;
 
-use crate::access::{LeaderData, PartitionFailure, ReplicaAccess};
+use crate::access::{ByRef, LeaderData, PartitionFailure, ReplicaAccess};
 use crate::core::{FetcherCore, FetcherResponse, InFlight};
 use crate::partition::Phase;
 use protocol::messages::FetchResponse;
@@ -29,24 +22,25 @@ use replication::bugs::{self, Bug};
 use replication::fetch_session::{PartitionKey, ResponseVerdict};
 use replication::time::Instant;
 use replication::trace::{Event, Why};
-use replication::truncation::{FetchPoint, is_answer_current};
+use replication::truncation::{self, FetchOutcome, FetchPoint, FetchResponseStep, Truncation};
 
 impl FetcherCore {
-    /// Takes the answer to the request that [`FetcherCore::poll`] gave.
+    /// Handles the response to the request returned by [`FetcherCore::poll`].
     ///
-    /// An answer of the other kind than the request counts as a failure.
+    /// A response for a different API is treated as a failed request.
     pub fn on_response<A: ReplicaAccess + ?Sized>(
         &mut self,
         access: &A,
         response: FetcherResponse,
         now: Instant,
     ) {
+        let access = &ByRef(access);
         match (self.in_flight.take(), response) {
             (Some(InFlight::Fetch), FetcherResponse::Fetch(response)) => {
                 self.on_fetch_response(access, response, now);
             }
-            (Some(InFlight::ListOffsets(asked)), FetcherResponse::ListOffsets(response)) => {
-                self.on_list_offsets_response(access, asked, response, now);
+            (Some(InFlight::ListOffsets(queries)), FetcherResponse::ListOffsets(response)) => {
+                self.on_list_offsets_response(access, queries, response, now);
             }
             (in_flight, _) => {
                 self.in_flight = in_flight;
@@ -55,75 +49,59 @@ impl FetcherCore {
         }
     }
 
-    fn on_fetch_response<A: ReplicaAccess + ?Sized>(
+    fn on_fetch_response(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         response: FetchResponse,
         now: Instant,
     ) {
-        let mut answered = Vec::new();
+        let mut partitions = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
-                answered.push((PartitionKey::by_id(topic.topic_id, data.partition_index), data));
+                partitions.push((PartitionKey::by_id(topic.topic_id, data.partition_index), data));
             }
         }
         let verdict = self.session.on_response(
             response.error_code,
             SessionId(response.session_id),
             response.throttle_time_ms > 0,
-            answered.iter().map(|(key, _)| key),
+            partitions.iter().map(|(key, _)| key),
         );
         if verdict == ResponseVerdict::Reset {
             self.on_session_reset(access, ErrorCode::from_code(response.error_code), now);
             return;
         }
-        self.resets_in_a_row = 0;
-        for (key, data) in answered {
-            if self.stands_as_asked(&key) {
-                self.on_partition_data(access, &key, data, now);
-            } else {
-                self.note_dropped(access, &key);
-            }
+        self.consecutive_resets = 0;
+        for (key, data) in partitions {
+            self.on_partition_data(access, &key, data, now);
         }
     }
 
-    /// An answer to what is not asked any more changes nothing (T10).
-    fn note_dropped<A: ReplicaAccess + ?Sized>(&self, access: &A, key: &PartitionKey) {
-        if let (Some(state), Some(sent)) = (self.partitions.get(key), self.session.sent(key)) {
-            access.trace(Event::FetchAnswerDropped {
-                partition: state.partition.topic_partition.clone(),
-                request_offset: sent.fetch_offset,
-                fetch_offset: state.fetch_offset,
-                why: Why::StaleFetchAnswer,
-            });
-        }
-    }
-
-    fn on_session_reset<A: ReplicaAccess + ?Sized>(
-        &mut self,
-        access: &A,
-        error: ErrorCode,
-        now: Instant,
-    ) {
-        tracing::info!(leader = %self.leader(), %error, "the fetch session starts over");
-        self.resets_in_a_row = self.resets_in_a_row.saturating_add(1);
-        let at_once = matches!(
+    fn on_session_reset(&mut self, access: &dyn ReplicaAccess, error: ErrorCode, now: Instant) {
+        tracing::info!(leader = %self.leader(), %error, "resetting the fetch session");
+        self.consecutive_resets = self.consecutive_resets.saturating_add(1);
+        let retry_immediately = matches!(
             error,
             ErrorCode::None
                 | ErrorCode::FetchSessionIdNotFound
                 | ErrorCode::InvalidFetchSessionEpoch
         );
-        if !at_once || self.resets_in_a_row > 1 {
+        if !retry_immediately || self.consecutive_resets > 1 {
             self.back_off(access, now);
         }
     }
 
-    /// Rule T10: whether the partition still is what the answer is about.
-    fn stands_as_asked(&self, key: &PartitionKey) -> bool {
+    fn on_partition_data(
+        &mut self,
+        access: &dyn ReplicaAccess,
+        key: &PartitionKey,
+        data: PartitionData,
+        now: Instant,
+    ) {
         let (Some(state), Some(sent)) = (self.partitions.get(key), self.session.sent(key)) else {
-            return false;
+            return;
         };
-        let asked = FetchPoint {
+        let requested = FetchPoint {
             fetch_offset: sent.fetch_offset,
             leader_epoch: sent.current_leader_epoch,
             last_fetched_epoch: sent.last_fetched_epoch,
@@ -133,56 +111,72 @@ impl FetcherCore {
             leader_epoch: state.leader_epoch,
             last_fetched_epoch: state.last_fetched_epoch,
         });
-        is_answer_current(asked, current)
+        let diverging = EpochEndOffset {
+            epoch: LeaderEpoch(data.diverging_epoch.epoch),
+            end_offset: Offset(data.diverging_epoch.end_offset),
+        };
+        let outcome = FetchOutcome {
+            error: ErrorCode::from_code(data.error_code),
+            diverging: (diverging.epoch > LeaderEpoch::NONE).then_some(diverging),
+        };
+        let decide = |diverging| access.decide_truncation(&state.partition, diverging);
+        match truncation::on_fetch_response(requested, current, &outcome, decide) {
+            Ok(FetchResponseStep::Drop) => access.trace(Event::FetchAnswerDropped {
+                partition: state.partition.topic_partition.clone(),
+                request_offset: requested.fetch_offset,
+                fetch_offset: state.fetch_offset,
+                why: Why::StaleFetchAnswer,
+            }),
+            Ok(FetchResponseStep::Truncate(truncation)) => {
+                if bugs::is_on(Bug::WatermarkFromDivergingAnswer)
+                    && self.adopt_watermark_before_truncating(access, key, &data, now)
+                {
+                    return; // Bug (KAFKA-14704): that high watermark describes a different log.
+                }
+                self.on_diverging(access, key, diverging, truncation, now);
+            }
+            Ok(FetchResponseStep::Append) => self.on_data(access, key, data, now),
+            Ok(FetchResponseStep::ResolveOutOfRange) => {
+                self.queue_offset_query(key, Phase::AskingLatest)
+            }
+            Ok(FetchResponseStep::StopUntilMetadata) => self.on_fenced(access, key),
+            Ok(FetchResponseStep::BackOff) => self.on_retriable(access, key, outcome.error, now),
+            Err(error) => self.on_replica_error(access, key, error, now),
+        }
     }
 
-    fn on_partition_data<A: ReplicaAccess + ?Sized>(
+    fn on_retriable(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
-        data: PartitionData,
+        error: ErrorCode,
         now: Instant,
     ) {
-        match ErrorCode::from_code(data.error_code) {
-            ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
-                let diverging = EpochEndOffset {
-                    epoch: LeaderEpoch(data.diverging_epoch.epoch),
-                    end_offset: Offset(data.diverging_epoch.end_offset),
-                };
-                if bugs::is_on(Bug::WatermarkFromDivergingAnswer)
-                    && self.takes_marks_first(access, key, &data, now)
-                {
-                    return; // wrong (KAFKA-14704): these marks are of a log that we do not have
-                }
-                self.on_diverging(access, key, diverging, now);
-            }
-            ErrorCode::None => self.on_data(access, key, data, now),
-            ErrorCode::OffsetOutOfRange => self.ask(key, Phase::AskingLatest),
-            ErrorCode::FencedLeaderEpoch => self.on_fenced(access, key),
-            error @ (ErrorCode::UnknownLeaderEpoch
+        match error {
+            ErrorCode::UnknownLeaderEpoch
             | ErrorCode::NotLeaderOrFollower
             | ErrorCode::UnknownTopicOrPartition
-            | ErrorCode::UnknownTopicId) => {
-                tracing::debug!(?key, %error, "the leader does not know yet that it leads");
-                self.delay_early(access, key, error, now);
+            | ErrorCode::UnknownTopicId => {
+                tracing::debug!(?key, %error, "leader metadata may be stale; retrying the fetch");
+                self.delay_exponentially(access, key, error, now);
             }
-            error => {
-                tracing::debug!(?key, %error, "the leader refuses, backing off");
+            _ => {
+                tracing::debug!(?key, %error, "fetch failed for the partition; backing off");
                 self.delay(access, key, error, now);
             }
         }
     }
 
-    pub(crate) fn on_fenced<A: ReplicaAccess + ?Sized>(&mut self, access: &A, key: &PartitionKey) {
+    pub(crate) fn on_fenced(&mut self, access: &dyn ReplicaAccess, key: &PartitionKey) {
         if let Some(state) = self.partitions.get(key) {
             let failure = PartitionFailure::Fenced(state.leader_epoch);
             self.fail(access, key, failure);
         }
     }
 
-    fn on_data<A: ReplicaAccess + ?Sized>(
+    fn on_data(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         data: PartitionData,
         now: Instant,
@@ -210,21 +204,21 @@ impl FetcherCore {
                     self.session.move_to_end(key);
                 }
                 let lags = state.lag.is_some_and(|lag| lag > 0);
-                let hold = if lags { access.hold(&state.partition) } else { Duration::ZERO };
+                let throttle = if lags { access.hold(&state.partition) } else { Duration::ZERO };
                 self.resume_at(key, &log);
-                if !hold.is_zero() {
-                    self.delay_for(access, key, (ErrorCode::None, hold), now);
+                if !throttle.is_zero() {
+                    self.delay_for(access, key, (ErrorCode::None, throttle), now);
                 }
             }
             Err(error) => self.on_replica_error(access, key, error, now),
         }
     }
 
-    /// The bug of KAFKA-14704: the high watermark moves now, and the log is cut when the answer comes
-    /// again. Gives whether it moved.
-    fn takes_marks_first<A: ReplicaAccess + ?Sized>(
+    /// Reproduces KAFKA-14704 by adopting the high watermark and deferring truncation to the next
+    /// response. Returns whether the high watermark advanced.
+    fn adopt_watermark_before_truncating(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         data: &PartitionData,
         now: Instant,
@@ -235,14 +229,14 @@ impl FetcherCore {
         let Ok(before) = access.log(&state.partition) else {
             return false;
         };
-        let marks = LeaderData {
+        let offsets_only = LeaderData {
             leader_epoch: state.leader_epoch,
             fetch_offset: state.fetch_offset,
             records: Default::default(),
             high_watermark: Offset(data.high_watermark),
             log_start_offset: before.log_start_offset,
         };
-        let after = access.append_from_leader(&state.partition, marks);
+        let after = access.append_from_leader(&state.partition, offsets_only);
         let moved = after.is_ok_and(|after| after.high_watermark > before.high_watermark);
         if moved {
             self.delay(access, key, ErrorCode::None, now);
@@ -250,34 +244,28 @@ impl FetcherCore {
         moved
     }
 
-    /// Cuts the log to where the leader's history and ours may agree. The answer's high watermark
-    /// and log start are left alone: they hold for a log that we do not have yet (T08).
-    fn on_diverging<A: ReplicaAccess + ?Sized>(
+    /// Truncates a diverging log. The response's high watermark and log start offset are ignored,
+    /// because they describe records that this replica does not have yet (T08).
+    fn on_diverging(
         &mut self,
-        access: &A,
+        access: &dyn ReplicaAccess,
         key: &PartitionKey,
         diverging: EpochEndOffset,
+        truncation: Truncation,
         now: Instant,
     ) {
         let Some(state) = self.partitions.get(key) else {
             return;
         };
-        if diverging.end_offset < Offset::ZERO {
-            self.delay(access, key, ErrorCode::None, now);
-            return;
-        }
         let partition = &state.partition;
-        let truncated = access.decide_truncation(partition, diverging).and_then(|cut| {
-            tracing::info!(
-                partition = %partition.topic_partition, from = %state.fetch_offset, to = %cut.to,
-                leader_epoch = %diverging.epoch, leader_end = %diverging.end_offset,
-                below_high_watermark = cut.below_high_watermark,
-                "cutting the log: it diverges from the leader's"
-            );
-            access.truncate_to(partition, state.leader_epoch, cut.to)?;
-            access.log(partition)
-        });
-        match truncated {
+        tracing::info!(
+            partition = %partition.topic_partition, from = %state.fetch_offset, to = %truncation.to,
+            leader_epoch = %diverging.epoch, leader_end = %diverging.end_offset,
+            below_high_watermark = truncation.below_high_watermark,
+            "truncating the log because it diverges from the leader's"
+        );
+        let truncated = access.truncate_to(partition, state.leader_epoch, truncation.to);
+        match truncated.and_then(|()| access.log(partition)) {
             Ok(log) => self.resume_at(key, &log),
             Err(error) => self.on_replica_error(access, key, error, now),
         }

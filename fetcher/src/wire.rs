@@ -1,5 +1,4 @@
-//! The bytes between a fetcher and its leader: a TCP connection, under TLS where the inter-broker
-//! listener has it, and one request with its answer.
+//! The inter-broker connection: TCP or TLS, with one request in flight at a time.
 
 use std::fmt;
 use std::future::Future;
@@ -15,53 +14,53 @@ use tokio::net::TcpStream;
 use crate::core::{FetcherRequest, FetcherResponse};
 use crate::request::{FETCH_VERSION, LIST_OFFSETS_VERSION};
 
-/// Room for an answer's size and a small body.
+/// The initial read size, enough for the size prefix and a small response.
 const FIRST_READ_BYTES: usize = 16 * 1024;
 
-/// Why a round trip failed. The core backs off; the next one connects anew.
+/// The reason a round trip failed. The fetcher backs off and then reconnects.
 #[derive(Debug, thiserror::Error)]
 pub enum RoundTripError {
     /// The metadata lacks the address.
     #[error("the leader's address is not known")]
     NoEndpoint,
-    /// No connection, or no answer, in time.
+    /// The connection attempt or the request timed out.
     #[error("timed out")]
     TimedOut,
-    /// The connection broke.
+    /// An I/O error on the connection.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// What came is no answer.
+    /// The response could not be decoded.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// The request cannot be written.
+    /// The request could not be encoded.
     #[error(transparent)]
     Encode(#[from] EncodeError),
-    /// An answer to something else.
-    #[error("an answer of another API")]
+    /// The response is for a different API.
+    #[error("received a response for a different API")]
     WrongApi,
-    /// More than the answer.
-    #[error("more bytes than the one answer asked for")]
+    /// Extra bytes followed the response frame.
+    #[error("received unexpected bytes after the response")]
     Surplus,
 }
 
-/// Bytes both ways, whatever is between.
+/// A bidirectional byte stream, plaintext or TLS.
 pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-/// A connection that is made.
+/// A connection attempt in progress.
 pub type Dialing<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Wire>>> + Send + 'a>>;
 
-/// Makes connections under TLS; who runs the fetchers knows how.
+/// A TLS connector supplied by the host.
 pub trait Dial: fmt::Debug + Send + Sync {
-    /// Connects to a leader and agrees on keys.
+    /// Connects to a broker and completes the TLS handshake.
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> Dialing<'a>;
 }
 
-/// Connects, and agrees on keys where there is TLS.
+/// Connects to a broker, over TLS if `tls` is set.
 ///
 /// # Errors
-/// When the connection cannot be made.
+/// Fails if the connection or the handshake fails.
 pub async fn connect(
     host: &str,
     port: u16,
@@ -75,7 +74,7 @@ pub async fn connect(
     Ok(Box::new(stream))
 }
 
-/// Sends one request and reads its answer.
+/// Sends a fetcher request and reads its response.
 pub(crate) async fn exchange(
     stream: &mut dyn Wire,
     request: FetcherRequest,
@@ -91,29 +90,29 @@ pub(crate) async fn exchange(
     };
     debug_assert_eq!(body.api_key(), api_key);
     let caller = Caller { client_id, correlation_id, max_frame_bytes };
-    match ask(stream, version, &body, caller).await? {
+    match send_request(stream, version, &body, caller).await? {
         ResponseBody::Fetch(fetch) => Ok(FetcherResponse::Fetch(fetch)),
         ResponseBody::ListOffsets(list) => Ok(FetcherResponse::ListOffsets(list)),
         _ => Err(RoundTripError::WrongApi),
     }
 }
 
-/// Who sends a request, and how much of an answer it takes.
+/// The header fields and response size limit for one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller<'a> {
     /// `client.id` of the header.
     pub client_id: &'a str,
-    /// Comes back with the answer.
+    /// The correlation id that the response must echo.
     pub correlation_id: i32,
-    /// The largest answer accepted, in bytes.
+    /// The maximum response size.
     pub max_frame_bytes: usize,
 }
 
-/// Sends any request and reads its answer.
+/// Sends a request of any API and reads its response.
 ///
 /// # Errors
-/// After any the connection is of no more use.
-pub async fn ask(
+/// The connection must not be reused after an error.
+pub async fn send_request(
     stream: &mut dyn Wire,
     version: i16,
     body: &RequestBody,
@@ -129,8 +128,8 @@ pub async fn ask(
     Ok(frame::decode_response(frame, correlation_id, api_key, version)?)
 }
 
-/// Reads one frame; what is decoded from it are slices of the buffer. With one request in flight nothing
-/// follows the frame, so its size and a small body come with one read.
+/// Reads one frame, which decoded messages slice without copying. Only one request is in flight, so
+/// nothing follows the frame and a single read can return both the size and a small body.
 async fn read_frame(stream: &mut dyn Wire, max_bytes: usize) -> Result<Bytes, RoundTripError> {
     let mut buffer = BytesMut::with_capacity(FIRST_READ_BYTES);
     let size = loop {
@@ -139,23 +138,23 @@ async fn read_frame(stream: &mut dyn Wire, max_bytes: usize) -> Result<Bytes, Ro
         }
         read_some(stream, &mut buffer, FIRST_READ_BYTES).await?;
     };
-    let whole = SIZE_PREFIX_BYTES + size;
-    // Grown as bytes arrive: a size that is not true costs no memory.
-    buffer.reserve(whole.min(16 * 1024 * 1024).saturating_sub(buffer.len()));
-    while buffer.len() < whole {
-        let missing = whole - buffer.len();
+    let frame_bytes = SIZE_PREFIX_BYTES + size;
+    // Grow the buffer as data arrives, so that a bogus size cannot force a huge allocation.
+    buffer.reserve(frame_bytes.min(16 * 1024 * 1024).saturating_sub(buffer.len()));
+    while buffer.len() < frame_bytes {
+        let missing = frame_bytes - buffer.len();
         if buffer.capacity() == buffer.len() {
             buffer.reserve(buffer.len().min(missing));
         }
         read_some(stream, &mut buffer, missing).await?;
     }
-    if buffer.len() > whole {
+    if buffer.len() > frame_bytes {
         return Err(RoundTripError::Surplus);
     }
     Ok(buffer.freeze().split_off(SIZE_PREFIX_BYTES))
 }
 
-/// Reads at least a byte and at most so many.
+/// Reads between 1 and `at_most` bytes.
 async fn read_some(
     stream: &mut dyn Wire,
     buffer: &mut BytesMut,

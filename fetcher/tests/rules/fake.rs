@@ -1,4 +1,4 @@
-//! A replica's log and a leader's log as lists of batches, and a pump between them.
+//! In-memory follower and leader logs, and helpers that run round trips between them.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use fetcher::{
@@ -117,7 +117,7 @@ impl Replicas {
         self.logs.lock().unwrap()[partition].clone()
     }
 
-    /// What the fetcher told the trace since the last time, each as its line.
+    /// Takes the trace events emitted since the last call, as display lines.
     pub fn take_events(&self) -> Vec<String> {
         let events = std::mem::take(&mut *self.events.lock().unwrap());
         events.iter().map(ToString::to_string).collect()
@@ -239,49 +239,53 @@ impl Leader {
         Leader { epoch, logs }
     }
 
-    pub fn answer(&self, request: &FetcherRequest) -> FetcherResponse {
+    pub fn respond(&self, request: &FetcherRequest) -> FetcherResponse {
         match request {
             FetcherRequest::Fetch(fetch) => FetcherResponse::Fetch(self.fetch(fetch)),
             FetcherRequest::ListOffsets(list) => FetcherResponse::ListOffsets(self.list(list)),
         }
     }
 
-    /// Answers all that the request names; without a session, so every request is full.
+    /// Serves every requested partition. No session is created, so every request is full.
     pub fn fetch(&self, request: &FetchRequest) -> FetchResponse {
         let responses = request
             .topics
             .iter()
             .map(|topic| FetchableTopicResponse {
                 topic_id: topic.topic_id,
-                partitions: topic.partitions.iter().map(|asked| self.partition(asked)).collect(),
+                partitions: topic
+                    .partitions
+                    .iter()
+                    .map(|requested| self.partition(requested))
+                    .collect(),
                 ..Default::default()
             })
             .collect();
         FetchResponse { responses, ..Default::default() }
     }
 
-    fn partition(&self, asked: &FetchPartition) -> PartitionData {
-        let log = &self.logs[asked.partition as usize];
+    fn partition(&self, requested: &FetchPartition) -> PartitionData {
+        let log = &self.logs[requested.partition as usize];
         let mut data = PartitionData {
-            partition_index: asked.partition,
+            partition_index: requested.partition,
             high_watermark: log.high_watermark,
             log_start_offset: log.start,
             records: Some(Records::empty()),
             ..Default::default()
         };
-        let error = match asked.current_leader_epoch.cmp(&self.epoch) {
+        let error = match requested.current_leader_epoch.cmp(&self.epoch) {
             std::cmp::Ordering::Less => 74,
             std::cmp::Ordering::Greater => 75,
-            std::cmp::Ordering::Equal if asked.fetch_offset < log.start => 1,
+            std::cmp::Ordering::Equal if requested.fetch_offset < log.start => 1,
             std::cmp::Ordering::Equal => 0,
         };
         if error != 0 {
-            return error_data(asked.partition, error);
+            return error_data(requested.partition, error);
         }
-        if asked.last_fetched_epoch >= 0 {
-            let asked_epoch = LeaderEpoch(asked.last_fetched_epoch);
+        if requested.last_fetched_epoch >= 0 {
+            let asked_epoch = LeaderEpoch(requested.last_fetched_epoch);
             let own = log.cache().end_offset_for(asked_epoch, Offset(log.end));
-            if own.epoch < asked_epoch || own.end_offset.get() < asked.fetch_offset {
+            if own.epoch < asked_epoch || own.end_offset.get() < requested.fetch_offset {
                 data.diverging_epoch = WireEnd {
                     epoch: own.epoch.get(),
                     end_offset: own.end_offset.get(),
@@ -290,17 +294,17 @@ impl Leader {
                 return data;
             }
         }
-        if asked.fetch_offset > log.end {
-            return error_data(asked.partition, 1);
+        if requested.fetch_offset > log.end {
+            return error_data(requested.partition, 1);
         }
         let batches: Vec<Batch> =
-            log.batches.iter().filter(|batch| batch.1 >= asked.fetch_offset).copied().collect();
+            log.batches.iter().filter(|batch| batch.1 >= requested.fetch_offset).copied().collect();
         data.records = Some(Records::Bytes(encode(&batches)));
         data
     }
 
     pub fn list(&self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
-        let answer =
+        let respond =
             |partition: &protocol::messages::list_offsets_request::ListOffsetsPartition| {
                 let log = &self.logs[partition.partition_index as usize];
                 ListOffsetsPartitionResponse {
@@ -315,7 +319,7 @@ impl Leader {
             .iter()
             .map(|topic| ListOffsetsTopicResponse {
                 name: topic.name.clone(),
-                partitions: topic.partitions.iter().map(answer).collect(),
+                partitions: topic.partitions.iter().map(respond).collect(),
                 ..Default::default()
             })
             .collect();
@@ -345,12 +349,12 @@ pub fn poll(core: &mut FetcherCore, replicas: &Replicas, now: Instant) -> Option
 pub fn poll_fetch(core: &mut FetcherCore, replicas: &Replicas, now: Instant) -> FetchRequest {
     match poll(core, replicas, now) {
         Some(FetcherRequest::Fetch(fetch)) => fetch,
-        other => panic!("a fetch was due, not {other:?}"),
+        other => panic!("expected a fetch, got {other:?}"),
     }
 }
 
 /// (partition, fetch offset, last fetched epoch) of all partitions of a request.
-pub fn asked(request: &FetchRequest) -> Vec<(i32, i64, i32)> {
+pub fn requested(request: &FetchRequest) -> Vec<(i32, i64, i32)> {
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|p| (p.partition, p.fetch_offset, p.last_fetched_epoch)).collect()
 }
@@ -363,6 +367,6 @@ pub fn round(
     now: Instant,
 ) -> FetcherRequest {
     let request = poll(core, replicas, now).expect("a request is due");
-    core.on_response(replicas, leader.answer(&request), now);
+    core.on_response(replicas, leader.respond(&request), now);
     request
 }

@@ -1,15 +1,15 @@
-//! Requests, sessions, stale answers (T10) and errors.
+//! Requests, sessions, stale responses (T10) and errors.
 
 use super::fake::{
-    Leader, Log, Replicas, TOPIC, asked, assignment, at, core, error_data, poll, poll_fetch, round,
-    tip,
+    Leader, Log, Replicas, TOPIC, assignment, at, core, error_data, poll, poll_fetch, requested,
+    round, tip,
 };
-use super::truncating::answer;
+use super::truncating::respond;
 use fetcher::{FetcherResponse, Phase, ReplicaError};
 use protocol::messages::FetchResponse;
 
 #[test]
-fn a_request_says_who_fetches_what_and_how_far_it_is() {
+fn a_request_carries_the_replica_state_limits_and_position() {
     let replicas = Replicas::with(vec![Log { start: 2, ..Log::of(&[(3, 7)]) }]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 4)], at(0));
@@ -28,7 +28,7 @@ fn a_request_says_who_fetches_what_and_how_far_it_is() {
 }
 
 #[test]
-fn an_idle_session_sends_empty_requests_and_then_only_what_moved() {
+fn an_idle_session_sends_empty_requests_and_then_only_changes() {
     let replicas = Replicas::with(vec![Log::default(), Log::default()]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 0), assignment(1, 0)], at(0));
@@ -40,13 +40,13 @@ fn an_idle_session_sends_empty_requests_and_then_only_what_moved() {
     assert_eq!((idle.session_id, idle.session_epoch, idle.topics.len()), (33, 1, 0));
 
     leader.logs[1] = Log { high_watermark: 2, ..Log::of(&[(0, 2)]) };
-    let mut news = leader.fetch(&first);
-    news.session_id = 33;
-    news.responses[0].partitions.retain(|data| data.partition_index == 1);
-    core.on_response(&replicas, FetcherResponse::Fetch(news), at(0));
+    let mut update = leader.fetch(&first);
+    update.session_id = 33;
+    update.responses[0].partitions.retain(|data| data.partition_index == 1);
+    core.on_response(&replicas, FetcherResponse::Fetch(update), at(0));
     assert_eq!(replicas.log_of(1).end, 2);
     let next = poll_fetch(&mut core, &replicas, at(0));
-    assert_eq!((next.session_epoch, asked(&next)), (2, vec![(1, 2, 0)]));
+    assert_eq!((next.session_epoch, requested(&next)), (2, vec![(1, 2, 0)]));
     let empty = FetchResponse { session_id: 33, ..Default::default() };
     core.on_response(&replicas, FetcherResponse::Fetch(empty), at(0));
     core.remove_partitions([&tip(0)]);
@@ -55,7 +55,7 @@ fn an_idle_session_sends_empty_requests_and_then_only_what_moved() {
 }
 
 #[test]
-fn a_log_start_that_retention_moved_is_told_to_the_leader() {
+fn a_log_start_moved_by_retention_is_reported_to_the_leader() {
     let replicas = Replicas::with(vec![Log::of(&[(0, 5)])]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 0)], at(0));
@@ -64,46 +64,46 @@ fn a_log_start_that_retention_moved_is_told_to_the_leader() {
     let opened = FetchResponse { session_id: 33, ..leader.fetch(&first) };
     core.on_response(&replicas, FetcherResponse::Fetch(opened), at(0));
     replicas.logs.lock().unwrap()[0].start = 3;
-    let told = (0..3).any(|_| {
+    let reported = (0..3).any(|_| {
         let request = poll_fetch(&mut core, &replicas, at(0));
         let empty = FetchResponse { session_id: 33, ..Default::default() };
         core.on_response(&replicas, FetcherResponse::Fetch(empty), at(0));
         request.topics.iter().any(|topic| topic.partitions[0].log_start_offset == 3)
     });
-    assert!(told);
+    assert!(reported);
 }
 
 #[test]
-fn t10_an_answer_for_a_partition_removed_or_moved_meanwhile_is_dropped() {
+fn t10_a_response_for_a_removed_or_moved_partition_is_discarded() {
     let leader = Leader::new(0, vec![Log::of(&[(0, 5)])]);
     let replicas = Replicas::with(vec![Log::default()]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 0)], at(0));
     let request = poll(&mut core, &replicas, at(0)).unwrap();
     core.remove_partitions([&tip(0)]);
-    core.on_response(&replicas, leader.answer(&request), at(0));
+    core.on_response(&replicas, leader.respond(&request), at(0));
     assert_eq!(replicas.log_of(0).end, 0);
     assert!(core.is_empty());
 
     core.add_partitions(&replicas, [assignment(0, 0)], at(0));
     let request = poll(&mut core, &replicas, at(0)).unwrap();
-    // Another fetcher had it meanwhile and appended two records.
+    // Another fetcher owned the partition in the meantime and appended two records.
     core.remove_partitions([&tip(0)]);
     replicas.logs.lock().unwrap()[0] = Log::of(&[(0, 2)]);
     core.add_partitions(&replicas, [assignment(0, 0)], at(0));
-    core.on_response(&replicas, leader.answer(&request), at(0));
-    assert_eq!(replicas.log_of(0).end, 2, "no gap and no repeat");
-    let told = replicas.take_events();
+    core.on_response(&replicas, leader.respond(&request), at(0));
+    assert_eq!(replicas.log_of(0).end, 2, "no gap and no duplicate");
+    let reported = replicas.take_events();
     assert!(
-        matches!(&told[..], [one] if one.contains("dropped an answer for 0, fetching at 2")),
-        "{told:?}"
+        matches!(&reported[..], [one] if one.contains("stale response for offset 0, fetching at 2")),
+        "{reported:?}"
     );
     round(&mut core, &replicas, &leader, at(0));
     assert_eq!(replicas.log_of(0).batches, leader.logs[0].batches);
 }
 
 #[test]
-fn t10_a_log_that_moved_under_the_fetcher_is_read_again() {
+fn t10_an_offset_mismatch_rereads_the_log_end() {
     let leader = Leader::new(0, vec![Log::of(&[(0, 5)])]);
     let replicas = Replicas::with(vec![Log::default()]);
     let mut core = core();
@@ -118,7 +118,7 @@ fn t10_a_log_that_moved_under_the_fetcher_is_read_again() {
 }
 
 #[test]
-fn retriable_errors_back_off_and_leave_the_others_alone() {
+fn retriable_errors_delay_only_the_affected_partition() {
     for error in [2, 3, 6, 56, 75, 78, 100, 103, -1] {
         let replicas = Replicas::with(vec![Log::default(), Log::default()]);
         let leader = Leader::new(0, vec![Log::of(&[(0, 1)]), Log::of(&[(0, 1)])]);
@@ -130,15 +130,15 @@ fn retriable_errors_back_off_and_leave_the_others_alone() {
         core.on_response(&replicas, FetcherResponse::Fetch(response), at(0));
         assert_eq!(replicas.log_of(1).end, 1, "error {error}");
         let next = poll_fetch(&mut core, &replicas, at(1));
-        assert_eq!(asked(&next), [(1, 1, 0)], "error {error}");
+        assert_eq!(requested(&next), [(1, 1, 0)], "error {error}");
         core.on_response(&replicas, FetcherResponse::Fetch(leader.fetch(&next)), at(1));
         let later = poll_fetch(&mut core, &replicas, at(1000));
-        assert!(asked(&later).contains(&(0, 0, -1)), "error {error}");
+        assert!(requested(&later).contains(&(0, 0, -1)), "error {error}");
     }
 }
 
 #[test]
-fn a_leader_that_has_not_heard_yet_is_asked_again_soon_and_ever_later_up_to_the_back_off() {
+fn stale_leader_metadata_causes_exponential_backoff() {
     for error in [3, 6, 75, 100] {
         let replicas = Replicas::with(vec![Log::default()]);
         let leader = Leader::new(0, vec![Log::of(&[(0, 1)])]);
@@ -159,12 +159,12 @@ fn a_leader_that_has_not_heard_yet_is_asked_again_soon_and_ever_later_up_to_the_
         let mut response = leader.fetch(&request);
         response.responses[0].partitions = vec![error_data(0, error)];
         core.on_response(&replicas, FetcherResponse::Fetch(response), at(now));
-        assert_eq!(core.next_wakeup(at(now)), Some(at(now + 20)), "a success makes it short again");
+        assert_eq!(core.next_wakeup(at(now)), Some(at(now + 20)), "success resets the backoff");
     }
 }
 
 #[test]
-fn a_failing_disk_stops_the_partition_and_bad_bytes_are_fetched_again() {
+fn a_storage_error_fails_the_partition_and_corrupt_records_are_refetched() {
     let replicas = Replicas::with(vec![Log::default()]);
     let leader = Leader::new(0, vec![Log::of(&[(0, 1)])]);
     let mut core = core();
@@ -178,11 +178,11 @@ fn a_failing_disk_stops_the_partition_and_bad_bytes_are_fetched_again() {
     assert_eq!(core.next_wakeup(at(1000)), None);
     core.add_partitions(&replicas, [assignment(0, 0)], at(2000));
     round(&mut core, &replicas, &leader, at(2000));
-    assert_eq!(replicas.log_of(0).end, 1, "assigned anew at the same epoch");
+    assert_eq!(replicas.log_of(0).end, 1, "reassigned at the same epoch");
 }
 
 #[test]
-fn a_lost_session_is_opened_again_at_once_and_a_refusing_leader_after_a_pause() {
+fn a_lost_session_is_recreated_immediately_and_other_errors_back_off() {
     let replicas = Replicas::with(vec![Log::default()]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 0)], at(0));
@@ -193,10 +193,10 @@ fn a_lost_session_is_opened_again_at_once_and_a_refusing_leader_after_a_pause() 
     core.on_response(&replicas, top(70), at(0));
     assert_eq!(poll_fetch(&mut core, &replicas, at(0)).session_epoch, 0);
     core.on_response(&replicas, top(71), at(0));
-    assert_eq!(poll(&mut core, &replicas, at(0)), None, "twice in a row is not at once");
+    assert_eq!(poll(&mut core, &replicas, at(0)), None, "a second consecutive reset backs off");
     assert_eq!(core.next_wakeup(at(0)), Some(at(1000)));
     poll_fetch(&mut core, &replicas, at(1000));
-    core.on_response(&replicas, answer(error_data(0, 6)), at(1000));
+    core.on_response(&replicas, respond(error_data(0, 6)), at(1000));
     poll_fetch(&mut core, &replicas, at(2000));
     core.on_response(&replicas, top(106), at(2000));
     assert_eq!(poll(&mut core, &replicas, at(2999)), None);
@@ -218,5 +218,5 @@ fn a_failed_request_backs_off_and_the_next_one_is_full() {
     assert_eq!(poll(&mut core, &replicas, at(999)), None);
     let again = poll_fetch(&mut core, &replicas, at(1000));
     assert_eq!((again.session_id, again.session_epoch), (33, 0));
-    assert_eq!(asked(&again), [(0, 0, -1)]);
+    assert_eq!(requested(&again), [(0, 0, -1)]);
 }

@@ -1,4 +1,4 @@
-//! The loop over real sockets: connects, fetches, survives a leader that hangs up.
+//! The fetch loop over real sockets, including reconnection after the leader disconnects.
 
 use super::fake::{Leader, Log, Replicas, assignment, core, tip};
 use fetcher::FetcherRequest;
@@ -13,12 +13,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-struct Surroundings {
+struct TestEnvironment {
     port: u16,
     start: std::time::Instant,
 }
 
-impl FetcherEnvironment for Surroundings {
+impl FetcherEnvironment for TestEnvironment {
     fn endpoint(&self, node: NodeId) -> Option<(String, u16)> {
         (node == NodeId(1)).then(|| ("127.0.0.1".to_owned(), self.port))
     }
@@ -37,7 +37,7 @@ async fn read_request(stream: &mut TcpStream) -> Option<RequestStart> {
     Some(RequestStart::read(bytes.into()).unwrap())
 }
 
-/// Answers every request; the first connection is cut after its first request.
+/// Serves fetches, but closes the first connection after reading one request.
 async fn serve(listener: TcpListener, leader: Leader, connections: Arc<AtomicUsize>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let is_first = connections.fetch_add(1, Ordering::SeqCst) == 0;
@@ -52,7 +52,7 @@ async fn serve(listener: TcpListener, leader: Leader, connections: Arc<AtomicUsi
             };
             let body = ResponseBody::Fetch(leader.fetch(&fetch));
             assert!(matches!(
-                leader.answer(&FetcherRequest::Fetch(fetch)),
+                leader.respond(&FetcherRequest::Fetch(fetch)),
                 fetcher::FetcherResponse::Fetch(_)
             ));
             let parts = frame::encode_response(correlation_id, ApiKey::Fetch, 18, &body).unwrap();
@@ -78,8 +78,8 @@ async fn the_loop_reconnects_and_copies_the_leaders_log() {
     let mut core = core();
     core.set_backoff(Duration::from_millis(5));
     let replicas = Arc::new(Replicas::with(vec![Log::default()]));
-    let surroundings = Arc::new(Surroundings { port, start: std::time::Instant::now() });
-    let fetcher = Fetcher::new(core, replicas.clone(), surroundings, ConnectionConfig::default());
+    let environment = Arc::new(TestEnvironment { port, start: std::time::Instant::now() });
+    let fetcher = Fetcher::new(core, replicas.clone(), environment, ConnectionConfig::default());
     let (stop, stopped) = watch::channel(false);
     let running = tokio::spawn(fetcher.clone().run(stopped));
     fetcher.add_partitions([assignment(0, 0)]);
@@ -90,7 +90,7 @@ async fn the_loop_reconnects_and_copies_the_leaders_log() {
         }
     };
     tokio::time::timeout(Duration::from_secs(20), copied).await.expect("the log is copied");
-    assert!(connections.load(Ordering::SeqCst) >= 2, "the first connection was cut");
+    assert!(connections.load(Ordering::SeqCst) >= 2, "the fetcher reconnected");
     assert_eq!(fetcher.inspect(|core| core.len()), 1);
     assert_eq!(fetcher.remove_partitions([&tip(0)]).len(), 1);
     stop.send(true).unwrap();

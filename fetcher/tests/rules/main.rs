@@ -1,7 +1,8 @@
-//! The follower's rules, by id, against a leader and replicas held in memory.
+//! Tests of the follower rules against an in-memory leader and replicas.
 
 mod fake;
 mod fetching;
+#[cfg(feature = "host")]
 mod host;
 mod manager;
 mod truncating;

@@ -1,14 +1,15 @@
-//! Rules T03, T04, T05, T07, T08, T09 and T11.
+//! Divergence (T03, T04, T05, T08), epoch changes (T07, T09) and out-of-range offsets (T11).
 
 use super::fake::{
-    Leader, Log, Replicas, asked, assignment, at, core, error_data, poll, poll_fetch, round, tip,
+    Leader, Log, Replicas, assignment, at, core, error_data, poll, poll_fetch, requested, round,
+    tip,
 };
 use fetcher::{FetcherRequest, FetcherResponse, PartitionFailure, Phase};
 use protocol::LeaderEpoch;
 use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::FetchableTopicResponse;
 
-/// Fetches until the logs agree; the (offset, epoch) of each fetch.
+/// Fetches until the logs match, and returns the (offset, epoch) of each fetch.
 fn converge(follower: Log, leader: &Leader) -> (Vec<(i64, i32)>, Replicas) {
     let replicas = Replicas::with(vec![follower]);
     let mut core = core();
@@ -18,17 +19,17 @@ fn converge(follower: Log, leader: &Leader) -> (Vec<(i64, i32)>, Replicas) {
         let FetcherRequest::Fetch(request) = round(&mut core, &replicas, leader, at(0)) else {
             panic!("only fetches here");
         };
-        let (_, offset, epoch) = asked(&request)[0];
+        let (_, offset, epoch) = requested(&request)[0];
         fetches.push((offset, epoch));
         if replicas.log_of(0).batches == leader.logs[0].batches {
             return (fetches, replicas);
         }
     }
-    panic!("no agreement after {fetches:?}: {:?}", replicas.log_of(0));
+    panic!("the logs still differ after {fetches:?}: {:?}", replicas.log_of(0));
 }
 
 #[test]
-fn t03_an_epoch_unknown_here_cuts_to_the_one_below_and_asks_again() {
+fn t03_an_unknown_epoch_truncates_to_the_previous_one_and_refetches() {
     let leader = Leader::new(4, vec![Log::of(&[(1, 10), (2, 10)])]);
     let (fetches, replicas) = converge(Log::of(&[(1, 10), (3, 5)]), &leader);
     assert_eq!(fetches, [(15, 3), (10, 1)]);
@@ -36,7 +37,7 @@ fn t03_an_epoch_unknown_here_cuts_to_the_one_below_and_asks_again() {
 }
 
 #[test]
-fn t04_a_chain_of_forks_is_cut_epoch_by_epoch() {
+fn t04_a_chain_of_divergent_epochs_is_truncated_one_by_one() {
     let leader = Leader::new(8, vec![Log::of(&[(1, 10), (2, 1), (4, 2), (6, 2)])]);
     let follower = Log::of(&[(1, 10), (3, 2), (5, 2), (7, 2)]);
     let (fetches, replicas) = converge(follower, &leader);
@@ -45,7 +46,7 @@ fn t04_a_chain_of_forks_is_cut_epoch_by_epoch() {
 }
 
 #[test]
-fn t02_records_of_the_same_epoch_beyond_the_leaders_are_cut() {
+fn t02_records_beyond_the_leaders_epoch_end_are_truncated() {
     let mut leader_log = Log::of(&[(1, 1), (2, 2)]);
     leader_log.high_watermark = 3;
     let leader = Leader::new(2, vec![leader_log]);
@@ -56,7 +57,7 @@ fn t02_records_of_the_same_epoch_beyond_the_leaders_are_cut() {
 }
 
 #[test]
-fn t05_logs_without_a_common_epoch_are_cut_to_the_start() {
+fn t05_a_log_without_a_common_epoch_is_truncated_to_the_start() {
     let leader = Leader::new(5, vec![Log::of(&[(2, 3), (4, 3)])]);
     let (fetches, _) = converge(Log::of(&[(1, 2), (3, 2)]), &leader);
     assert_eq!(fetches.last(), Some(&(0, -1)));
@@ -70,8 +71,8 @@ fn t07_a_higher_epoch_starts_over_even_with_the_same_leader() {
     let stale = poll(&mut core, &replicas, at(0)).unwrap();
     core.add_partitions(&replicas, [assignment(0, 7)], at(0));
     let leader5 = Leader::new(5, vec![Log::of(&[(5, 20)])]);
-    core.on_response(&replicas, leader5.answer(&stale), at(0));
-    assert_eq!(replicas.log_of(0).end, 13, "the answer of epoch 5 is not for epoch 7");
+    core.on_response(&replicas, leader5.respond(&stale), at(0));
+    assert_eq!(replicas.log_of(0).end, 13, "the response from epoch 5 is stale in epoch 7");
 
     let leader7 = Leader::new(7, vec![Log::of(&[(5, 10), (6, 2)])]);
     for _ in 0..2 {
@@ -79,11 +80,15 @@ fn t07_a_higher_epoch_starts_over_even_with_the_same_leader() {
     }
     assert_eq!(replicas.log_of(0).batches, leader7.logs[0].batches);
     core.add_partitions(&replicas, [assignment(0, 6)], at(0));
-    assert_eq!(core.partition(&tip(0)).unwrap().leader_epoch, LeaderEpoch(7), "old news");
+    assert_eq!(
+        core.partition(&tip(0)).unwrap().leader_epoch,
+        LeaderEpoch(7),
+        "a lower epoch is ignored"
+    );
 }
 
 #[test]
-fn t08_a_diverging_answer_moves_no_mark() {
+fn t08_a_diverging_response_does_not_move_the_watermark() {
     let leader_log = Log { high_watermark: 18, ..Log::of(&[(1, 10), (2, 10)]) };
     let leader = Leader::new(2, vec![leader_log]);
     let replicas = Replicas::with(vec![Log { high_watermark: 10, ..Log::of(&[(1, 15)]) }]);
@@ -107,16 +112,19 @@ fn t09_a_newer_leader_stops_the_partition_and_an_older_one_delays_it() {
     assert_eq!(core.partition(&tip(0)).unwrap().phase, fenced);
     assert_eq!(core.failed_count(), 1);
     assert_eq!(core.partition(&tip(1)).unwrap().delayed_until, Some(at(20)));
-    let told = replicas.take_events();
-    assert!(matches!(&told[..], [one] if one.contains("waits 20 ms after error 75")), "{told:?}");
+    let reported = replicas.take_events();
+    assert!(
+        matches!(&reported[..], [one] if one.contains("by 20 ms, error UNKNOWN_LEADER_EPOCH")),
+        "{reported:?}"
+    );
     assert_eq!(core.next_wakeup(at(0)), Some(at(20)));
     assert_eq!(poll(&mut core, &replicas, at(19)), None);
     let request = poll_fetch(&mut core, &replicas, at(20));
-    assert_eq!(asked(&request), [(1, 4, 6)], "the fenced one waits for metadata");
+    assert_eq!(requested(&request), [(1, 4, 6)], "the fenced one waits for metadata");
     assert!(replicas.take_calls().iter().all(|call| call.starts_with("failed 0")));
     core.on_request_failed(&replicas, at(20));
     core.add_partitions(&replicas, [assignment(0, 9)], at(20));
-    assert_eq!(asked(&poll_fetch(&mut core, &replicas, at(1020))), [(1, 4, 6), (0, 4, 6)]);
+    assert_eq!(requested(&poll_fetch(&mut core, &replicas, at(1020))), [(1, 4, 6), (0, 4, 6)]);
 }
 
 #[test]
@@ -131,7 +139,7 @@ fn t11_a_follower_below_the_leaders_start_begins_there_with_a_whole_batch() {
     round(&mut core, &replicas, &leader, at(0));
     for timestamp in [-1, -2] {
         let FetcherRequest::ListOffsets(list) = round(&mut core, &replicas, &leader, at(0)) else {
-            panic!("the leader's offsets were due");
+            panic!("expected a ListOffsets request");
         };
         assert_eq!(list.topics[0].partitions[0].timestamp, timestamp);
         assert_eq!(list.topics[0].partitions[0].current_leader_epoch, 3);
@@ -140,22 +148,22 @@ fn t11_a_follower_below_the_leaders_start_begins_there_with_a_whole_batch() {
     let log = replicas.log_of(0);
     assert_eq!((log.start, log.end, log.high_watermark), (15, 15, 15));
     let FetcherRequest::Fetch(fetch) = round(&mut core, &replicas, &leader, at(0)) else {
-        panic!("a fetch was due");
+        panic!("expected a fetch");
     };
-    assert_eq!(asked(&fetch), [(0, 15, -1)]);
+    assert_eq!(requested(&fetch), [(0, 15, -1)]);
     assert_eq!(replicas.log_of(0).end, 20);
     assert_eq!(replicas.take_calls(), ["start at 15", "append [(10, 19, 3)]"]);
 }
 
 #[test]
-fn t11_a_follower_above_the_leaders_end_is_cut_to_it() {
+fn t11_a_follower_above_the_leaders_log_end_truncates_to_it() {
     let leader = Leader::new(2, vec![Log::of(&[(2, 20)])]);
     let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 2)], at(0));
     // Range errors come from leaders that do not compare epochs.
     poll(&mut core, &replicas, at(0)).unwrap();
-    core.on_response(&replicas, answer(error_data(0, 1)), at(0));
+    core.on_response(&replicas, respond(error_data(0, 1)), at(0));
     round(&mut core, &replicas, &leader, at(0));
     assert_eq!(replicas.log_of(0).end, 20);
     assert_eq!(replicas.take_calls(), ["truncate 20"]);
@@ -163,12 +171,12 @@ fn t11_a_follower_above_the_leaders_end_is_cut_to_it() {
 }
 
 #[test]
-fn t11_a_leader_that_fences_the_question_stops_the_partition() {
+fn t11_a_fenced_list_offsets_request_stops_the_partition() {
     let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 2)], at(0));
     poll(&mut core, &replicas, at(0)).unwrap();
-    core.on_response(&replicas, answer(error_data(0, 1)), at(0));
+    core.on_response(&replicas, respond(error_data(0, 1)), at(0));
     let leader = Leader::new(3, vec![Log::of(&[(2, 20)])]);
     round(&mut core, &replicas, &leader, at(0));
     assert_eq!(core.failed_count(), 1);
@@ -176,30 +184,43 @@ fn t11_a_leader_that_fences_the_question_stops_the_partition() {
 }
 
 #[test]
-fn t10_an_offset_asked_for_under_an_earlier_epoch_cuts_nothing() {
+fn t10_a_list_offsets_response_from_an_earlier_epoch_does_not_truncate() {
     let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 2)], at(0));
     poll(&mut core, &replicas, at(0)).unwrap();
-    core.on_response(&replicas, answer(error_data(0, 1)), at(0));
-    let question = poll(&mut core, &replicas, at(0)).unwrap();
+    core.on_response(&replicas, respond(error_data(0, 1)), at(0));
+    let request = poll(&mut core, &replicas, at(0)).unwrap();
     core.add_partitions(&replicas, [assignment(0, 3)], at(0));
     let leader = Leader::new(2, vec![Log::of(&[(2, 20)])]);
-    core.on_response(&replicas, leader.answer(&question), at(0));
+    core.on_response(&replicas, leader.respond(&request), at(0));
     assert_eq!(replicas.log_of(0).end, 30);
-    assert_eq!(asked(&poll_fetch(&mut core, &replicas, at(0))), [(0, 30, 2)]);
+    assert_eq!(requested(&poll_fetch(&mut core, &replicas, at(0))), [(0, 30, 2)]);
 }
 
 #[test]
-fn a_log_without_epochs_is_cut_to_its_high_watermark_first() {
+fn a_log_without_epochs_is_truncated_to_its_high_watermark() {
     let log = Log { end: 9, high_watermark: 4, ..Default::default() };
     let replicas = Replicas::with(vec![log]);
     let mut core = core();
     core.add_partitions(&replicas, [assignment(0, 2)], at(0));
-    assert_eq!(asked(&poll_fetch(&mut core, &replicas, at(0))), [(0, 4, -1)]);
+    assert_eq!(requested(&poll_fetch(&mut core, &replicas, at(0))), [(0, 4, -1)]);
 }
 
-pub fn answer(data: protocol::messages::fetch_response::PartitionData) -> FetcherResponse {
+#[test]
+fn t05_a_diverging_epoch_without_an_end_offset_backs_off_without_truncating() {
+    let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
+    let mut core = core();
+    core.add_partitions(&replicas, [assignment(0, 2)], at(0));
+    poll_fetch(&mut core, &replicas, at(0));
+    let mut data = error_data(0, 0);
+    (data.diverging_epoch.epoch, data.diverging_epoch.end_offset) = (1, -1);
+    core.on_response(&replicas, respond(data), at(0));
+    assert!(replicas.take_calls().is_empty());
+    assert_eq!(core.next_wakeup(at(0)), Some(at(1000)));
+}
+
+pub fn respond(data: protocol::messages::fetch_response::PartitionData) -> FetcherResponse {
     FetcherResponse::Fetch(FetchResponse {
         responses: vec![FetchableTopicResponse {
             topic_id: super::fake::TOPIC,
