@@ -12,6 +12,7 @@ mod files;
 mod index_file;
 mod log;
 pub mod log_dir;
+pub mod memory;
 mod offset_index;
 mod patch;
 mod place;
@@ -37,3 +38,10 @@ pub use log::{
 pub use log_dir::{Identity, LoadOptions, LoadedLogs, LogDir, LogDirError, choose_dir};
 pub use slice::LogSlice;
 pub use txn_index::AbortedTransaction;
+
+#[doc(hidden)]
+impl memory::SimDisk {
+    pub fn fail_folder(&self, dir: &std::path::Path) {
+        self.fail_dir(dir);
+    }
+}

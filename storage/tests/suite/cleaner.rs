@@ -5,6 +5,7 @@ use std::path::Path;
 use protocol::records::{BatchBuilder, BatchViews, Compression, TimestampType};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 use storage::cleaner::{CleaningStep, OffsetMap};
+use storage::memory::{Crash, SimDisk};
 use storage::{
     BatchTimestamp, Disk, DiskFile, LeaderAppend, LeaderAppendOptions, LogConfig, LogError,
     OpenMode,
@@ -12,7 +13,6 @@ use storage::{
 
 use crate::cleaner_world::{World, Write, names};
 use crate::common::{DIR, Given, now, read_all, records, small};
-use crate::mem_disk::{Crash, MemDisk};
 
 fn compacted() -> LogConfig {
     LogConfig {
@@ -347,7 +347,7 @@ fn a_damaged_segment_is_told_and_the_log_stays_as_it_is() {
 fn a_follower_copies_a_cleaned_log_to_its_end_and_recovers_it_whole() {
     let mut world = eventful();
     world.clean(100).expect("cleans");
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut config = LogConfig { segment_bytes: 400, ..compacted() };
     let mut follower = Given::new(&disk, Path::new(DIR), config.clone()).open();
     let mut fetches = 0;
@@ -368,7 +368,7 @@ fn a_follower_copies_a_cleaned_log_to_its_end_and_recovers_it_whole() {
     // The topic's configs are not known when a broker opens its logs.
     config.compact = false;
     for crash in [Crash::KeepAll, Crash::LoseUnsynced, Crash::Torn(5)] {
-        let log = Given::new(&disk.crash(crash), Path::new(DIR), config.clone()).open();
+        let log = Given::new(&disk.after_crash(crash), Path::new(DIR), config.clone()).open();
         assert_eq!(log.log_end_offset(), end);
         assert_eq!(read_all(&log, Offset(0)), all);
     }
@@ -469,16 +469,16 @@ fn a_crash_at_any_change_of_the_recovery_of_a_swap_leaves_whole_data() {
         if world.clean(100).is_ok() {
             break;
         }
-        let first = world.disk.crash(Crash::KeepAll);
+        let first = world.disk.after_crash(Crash::KeepAll);
         if !names(&first).iter().any(|name| name.ends_with(".log.swap")) {
             continue;
         }
         for again in 0.. {
-            let disk = first.crash(Crash::KeepAll);
+            let disk = first.after_crash(Crash::KeepAll);
             disk.fail_after(again);
             let opened = world.try_reopen(&disk).is_ok();
             for seed in 0..6 {
-                let disk = disk.crash(Crash::Torn(seed));
+                let disk = disk.after_crash(Crash::Torn(seed));
                 world.log = world.try_reopen(&disk).expect("the log opens");
                 world.after_reopening(Crash::LoseUnsynced);
                 world.check();

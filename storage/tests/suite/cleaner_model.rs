@@ -6,11 +6,11 @@ use proptest::prelude::*;
 use protocol::Offset;
 use protocol::records::Compression;
 use storage::cleaner::OffsetMap;
+use storage::memory::Crash;
 use storage::{Disk, LogConfig};
 
 use crate::cleaner_world::{World, Write};
 use crate::common::{DIR, now, small};
-use crate::mem_disk::Crash;
 
 #[derive(Clone, Debug)]
 enum Action {
@@ -133,13 +133,13 @@ fn take(world: &mut World, action: &Action) {
         Action::CrashTwice(at, crash, again, second) => {
             world.disk.fail_after(*at);
             let _ = world.clean(8);
-            let disk = world.disk.crash(*crash);
+            let disk = world.disk.after_crash(*crash);
             disk.fail_after(*again);
             let _ = world.try_reopen(&disk);
             world.disk = disk;
             // Both crashes together may have kept less than a killed process would.
             let kept = *crash == Crash::KeepAll && *second == Crash::KeepAll;
-            world.disk = world.disk.crash(*second);
+            world.disk = world.disk.after_crash(*second);
             world.log = world.try_reopen(&world.disk).expect("the log opens");
             world.after_reopening(if kept { Crash::KeepAll } else { Crash::LoseUnsynced });
         }

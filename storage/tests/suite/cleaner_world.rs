@@ -9,10 +9,10 @@ use protocol::records::{
 };
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use storage::cleaner::{Cleaning, CleaningStep, OffsetMap};
+use storage::memory::{Crash, SimDisk};
 use storage::{Disk, LeaderAppend, LeaderAppendOptions, Log, LogConfig};
 
 use crate::common::{DIR, Given, now, read_all};
-use crate::mem_disk::{Crash, MemDisk};
 
 pub const EPOCH: i32 = 1;
 
@@ -86,8 +86,8 @@ impl Model {
 }
 
 pub struct World {
-    pub disk: MemDisk,
-    pub log: Log<MemDisk>,
+    pub disk: SimDisk,
+    pub log: Log<SimDisk>,
     pub config: LogConfig,
     pub model: Model,
     pub high_watermark: i64,
@@ -102,7 +102,7 @@ pub struct World {
 
 impl World {
     pub fn new(config: LogConfig) -> Self {
-        let disk = MemDisk::default();
+        let disk = SimDisk::unordered();
         let log = Given::new(&disk, Path::new(DIR), config.clone()).open();
         let clock_ms = 10_000;
         Self {
@@ -187,7 +187,7 @@ impl World {
     }
 
     /// Begins a cleaning if there is anything to clean.
-    pub fn begin(&mut self) -> storage::Result<Option<Cleaning<MemDisk>>> {
+    pub fn begin(&mut self) -> storage::Result<Option<Cleaning<SimDisk>>> {
         let now = now(self.clock_ms);
         let cleanable = self.log.cleanable(self.last_stable_offset(), now)?.expect("compacted");
         assert!(
@@ -203,7 +203,7 @@ impl World {
     /// One step; gives whether the cleaning goes on.
     pub fn step(
         &mut self,
-        cleaning: &mut Cleaning<MemDisk>,
+        cleaning: &mut Cleaning<SimDisk>,
         map: &mut OffsetMap,
     ) -> storage::Result<bool> {
         match cleaning.step(map, 150)? {
@@ -228,7 +228,7 @@ impl World {
         Ok(())
     }
 
-    pub fn try_reopen(&self, disk: &MemDisk) -> storage::Result<Log<MemDisk>> {
+    pub fn try_reopen(&self, disk: &SimDisk) -> storage::Result<Log<SimDisk>> {
         let mut given = Given::new(disk, Path::new(DIR), self.config.clone());
         // The topic's configs are not known when a broker opens its logs.
         given.config.compact = false;
@@ -242,7 +242,7 @@ impl World {
     }
 
     pub fn crash(&mut self, crash: Crash) {
-        self.disk = self.disk.crash(crash);
+        self.disk = self.disk.after_crash(crash);
         self.log = self.try_reopen(&self.disk).expect("the log opens");
         self.after_reopening(crash);
     }
@@ -433,6 +433,6 @@ impl World {
 }
 
 /// The names in the log's folder.
-pub fn names(disk: &MemDisk) -> Vec<String> {
+pub fn names(disk: &SimDisk) -> Vec<String> {
     disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| entry.name).collect()
 }

@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use protocol::{Offset, Records};
+use storage::memory::SimDisk;
 use storage::{Log, LogConfig, RealDisk};
 
 use crate::common::{DIR, Given, append, append_records, batch, now, read_all, small, temporary};
-use crate::mem_disk::MemDisk;
 
 /// Counts this process's open file descriptors for paths under `dir`.
 #[cfg(target_os = "linux")]
@@ -68,7 +68,7 @@ fn an_idle_partition_holds_one_descriptor() {
 
 #[test]
 fn only_a_group_of_entries_opens_the_index_of_the_active_segment() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = Given::new(&disk, Path::new(DIR), dense()).open();
     append_records(&mut log, 1, 0, 0);
     let before = disk.opens();
@@ -87,7 +87,7 @@ fn only_a_group_of_entries_opens_the_index_of_the_active_segment() {
 
 #[test]
 fn a_sealed_index_is_opened_once_for_a_read() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = Given::new(&disk, Path::new(DIR), dense()).open();
     for at in 0..3_000 {
         append_records(&mut log, 1, at, 0);

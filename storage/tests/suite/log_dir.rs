@@ -4,13 +4,13 @@ use std::path::Path;
 
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use storage::checkpoint::{self, PartitionOffsets};
+use storage::memory::{Crash, SimDisk};
 use storage::{
     Disk, Identity, LeaderAppendOptions, LoadOptions, Log, LogConfig, LogDir, LogDirError,
     OpenMode, RealDisk, choose_dir,
 };
 
 use crate::common::{DIR, Given, append_records, batch, now, read_all, small};
-use crate::mem_disk::{Crash, MemDisk};
 
 fn identity() -> Identity {
     Identity { cluster_id: "a-cluster".into(), node_id: NodeId(3) }
@@ -118,30 +118,31 @@ fn a_new_partition_goes_to_the_directory_with_the_fewest() {
 
 #[test]
 fn a_log_that_was_only_made_is_closed_without_waiting_for_the_disk() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = Given::new(&disk, Path::new(DIR), small()).open();
     disk.fail_after(0);
     log.close().expect("nothing to make durable");
     // Neither is there after a kill, when it is empty still.
-    let killed = disk.crash(Crash::KeepAll);
+    let killed = disk.after_crash(Crash::KeepAll);
     let mut again = Given::new(&killed, Path::new(DIR), small()).open();
     killed.fail_after(0);
     again.close().expect("nothing to make durable");
     // Whatever of its empty files a power cut leaves, the next start finds the same log.
     for crash in (0..20).map(Crash::Torn).chain([Crash::LoseUnsynced, Crash::KeepAll]) {
-        let log = Given::new(&disk.crash(crash), Path::new(DIR), small()).clean().open();
+        let log = Given::new(&disk.after_crash(crash), Path::new(DIR), small()).clean().open();
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(0)));
     }
 }
 
 #[test]
 fn a_log_that_held_records_is_made_durable_when_it_closes_also_when_it_is_empty_again() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = Given::new(&disk, Path::new(DIR), small()).open();
     append_records(&mut log, 9, 5, 1);
     log.truncate_to(Offset(0), now(2)).expect("cut");
     log.close().expect("closes");
-    let log = Given::new(&disk.crash(Crash::LoseUnsynced), Path::new(DIR), small()).clean().open();
+    let log =
+        Given::new(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR), small()).clean().open();
     assert_eq!(log.log_end_offset(), Offset(0));
     append_records(&mut { log }, 3, 5, 1);
 }
@@ -220,13 +221,13 @@ fn a_log_that_was_set_aside_is_left_alone_by_starts_and_taken_back_by_its_own_to
     assert!(!aside.exists());
 }
 
-fn open_in_memory(disk: &MemDisk) -> LogDir<MemDisk> {
+fn open_in_memory(disk: &SimDisk) -> LogDir<SimDisk> {
     LogDir::open(disk, Path::new("/data"), &identity(), ID).expect("ours")
 }
 
 #[test]
 fn many_new_partitions_share_the_sync_of_their_directory() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let dir = open_in_memory(&disk);
     let before = disk.syncs();
     let mut logs = Vec::new();
@@ -248,7 +249,7 @@ fn many_new_partitions_share_the_sync_of_their_directory() {
         log.sync_names().expect("synced");
     }
     assert_eq!(disk.syncs() - before, 201);
-    let found = open_in_memory(&disk.crash(Crash::LoseUnsynced));
+    let found = open_in_memory(&disk.after_crash(Crash::LoseUnsynced));
     let config_of = |_: &TopicPartition| small();
     let loaded = found.load(options(&config_of), now(1)).expect("loads");
     assert_eq!(loaded.logs.len(), 100);
@@ -257,7 +258,7 @@ fn many_new_partitions_share_the_sync_of_their_directory() {
 
 #[test]
 fn a_crash_anywhere_in_the_making_of_a_partition_leaves_a_directory_that_opens() {
-    let make = |dir: &LogDir<MemDisk>, number| -> Result<(), LogDirError> {
+    let make = |dir: &LogDir<SimDisk>, number| -> Result<(), LogDirError> {
         let mut log = dir.create_log(&TopicPartition::new("t", number), ID, small(), now(1))?;
         dir.sync_names()?;
         log.assign_leader_epoch(LeaderEpoch(0))?;
@@ -267,14 +268,14 @@ fn a_crash_anywhere_in_the_making_of_a_partition_leaves_a_directory_that_opens()
     };
     let mut changes = 0;
     loop {
-        let disk = MemDisk::default();
+        let disk = SimDisk::unordered();
         let dir = open_in_memory(&disk);
         make(&dir, 0).expect("made");
         disk.fail_after(changes);
         let whole = make(&dir, 1).is_ok();
         for seed in 0..20 {
             let kind = if seed == 0 { Crash::LoseUnsynced } else { Crash::Torn(seed) };
-            let found = open_in_memory(&disk.crash(kind));
+            let found = open_in_memory(&disk.after_crash(kind));
             let config_of = |_: &TopicPartition| small();
             let loaded = found.load(options(&config_of), now(1)).expect("loads");
             for log in &loaded.logs {

@@ -11,7 +11,6 @@ mod descriptors;
 mod golden;
 mod live_kafka;
 mod log_dir;
-mod mem_disk;
 mod model;
 mod recovery;
 mod retention;

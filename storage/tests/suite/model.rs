@@ -9,9 +9,9 @@ use proptest::prelude::*;
 use protocol::records::{BatchViews, patch};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 use storage::Log;
+use storage::memory::{Crash, SimDisk};
 
 use crate::common::{Given, append, append_records, now, producer_batch, read_all, small};
-use crate::mem_disk::{Crash, MemDisk};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -97,7 +97,7 @@ impl Model {
     }
 }
 
-fn open(disk: &MemDisk, model: &Model, recovery_point: i64, clean: bool) -> Log<MemDisk> {
+fn open(disk: &SimDisk, model: &Model, recovery_point: i64, clean: bool) -> Log<SimDisk> {
     let mut given = Given::new(disk, Path::new("/data/t-0"), small());
     given.start = model.start;
     given.recovery_point = recovery_point;
@@ -105,7 +105,7 @@ fn open(disk: &MemDisk, model: &Model, recovery_point: i64, clean: bool) -> Log<
     given.open()
 }
 
-fn check(log: &Log<MemDisk>, model: &Model) {
+fn check(log: &Log<SimDisk>, model: &Model) {
     assert_eq!(log.log_start_offset().0, model.start);
     assert_eq!(log.log_end_offset().0, model.end);
     assert!(log.recovery_point() <= log.log_end_offset());
@@ -139,8 +139,8 @@ fn check(log: &Log<MemDisk>, model: &Model) {
 }
 
 struct Run {
-    disk: MemDisk,
-    log: Log<MemDisk>,
+    disk: SimDisk,
+    log: Log<SimDisk>,
     model: Model,
     /// What the checkpoint file says, at least.
     flushed: i64,
@@ -210,7 +210,7 @@ impl Run {
     }
 
     fn crash(&mut self, crash: Crash) {
-        self.disk = self.disk.crash(crash);
+        self.disk = self.disk.after_crash(crash);
         self.log = open(&self.disk, &self.model, self.flushed, false);
         let end = self.log.log_end_offset().0;
         assert!(end <= self.model.end.max(self.model.start), "nothing comes from nowhere");
@@ -235,7 +235,7 @@ proptest! {
 
     #[test]
     fn a_log_holds_what_a_list_of_batches_would(steps in steps()) {
-        let disk = MemDisk::default();
+        let disk = SimDisk::unordered();
         let model = Model::default();
         let log = open(&disk, &model, 0, false);
         let mut run = Run { disk, log, model, flushed: 0 };
@@ -248,13 +248,13 @@ proptest! {
 
 #[test]
 fn a_killed_process_loses_no_batch_that_reached_the_page_cache() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let model = Model::default();
     let mut log = open(&disk, &model, 0, false);
     for at in 0..50 {
         append_records(&mut log, 3, at * 10, 1);
     }
     let before = read_all(&log, Offset(0));
-    let log = open(&disk.crash(Crash::KeepAll), &model, 0, false);
+    let log = open(&disk.after_crash(Crash::KeepAll), &model, 0, false);
     assert_eq!(read_all(&log, Offset(0)), before);
 }

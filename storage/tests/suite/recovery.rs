@@ -5,18 +5,18 @@ use std::path::Path;
 use protocol::records::BATCH_HEADER_BYTES;
 use protocol::{LeaderEpoch, Offset};
 use replication::{FetchPosition, validate_fetch_position};
+use storage::memory::{Crash, SimDisk, SimFile};
 use storage::{Disk, DiskFile, Log, OpenMode, checkpoint};
 
 use crate::common::{
     DIR, Given, append, append_records, batch, epochs, marker, producer_batch, read_all, small,
 };
-use crate::mem_disk::{Crash, MemDisk, MemFile};
 
-fn fresh(disk: &MemDisk) -> Log<MemDisk> {
+fn fresh(disk: &SimDisk) -> Log<SimDisk> {
     Given::new(disk, Path::new(DIR), small()).open()
 }
 
-fn file(disk: &MemDisk, name: &str) -> MemFile {
+fn file(disk: &SimDisk, name: &str) -> SimFile {
     disk.open(&Path::new(DIR).join(name), OpenMode::ReadWrite).expect("there")
 }
 
@@ -24,7 +24,7 @@ const FIRST_LOG: &str = "00000000000000000000.log";
 
 #[test]
 fn t12_a_tail_torn_at_any_byte_is_cut_at_the_last_whole_batch() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..4 {
         append_records(&mut log, 2, at * 10, 1);
@@ -33,7 +33,7 @@ fn t12_a_tail_torn_at_any_byte_is_cut_at_the_last_whole_batch() {
     let last = append_records(&mut log, 2, 90, 2);
     drop(log);
     for torn in 0..last.size_bytes {
-        let disk = disk.crash(Crash::KeepAll);
+        let disk = disk.after_crash(Crash::KeepAll);
         let length = (kept.len() + torn) as u64;
         file(&disk, FIRST_LOG).set_len(length).expect("cut");
         let mut log = fresh(&disk);
@@ -48,7 +48,7 @@ fn t12_a_tail_torn_at_any_byte_is_cut_at_the_last_whole_batch() {
 
 #[test]
 fn t12_any_flipped_byte_of_the_last_batch_costs_that_batch_alone() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append_records(&mut log, 2, 10, 1);
     let kept = read_all(&log, Offset(0));
@@ -58,7 +58,7 @@ fn t12_any_flipped_byte_of_the_last_batch_costs_that_batch_alone() {
         if at < 8 || (12..16).contains(&at) {
             continue;
         }
-        let disk = disk.crash(Crash::KeepAll);
+        let disk = disk.after_crash(Crash::KeepAll);
         let log_file = file(&disk, FIRST_LOG);
         let position = (kept.len() + at) as u64;
         let mut byte = [0];
@@ -71,7 +71,7 @@ fn t12_any_flipped_byte_of_the_last_batch_costs_that_batch_alone() {
 
 #[test]
 fn t12_stale_epochs_go_and_the_divergence_table_holds_after_a_hard_restart() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for epoch in [1, 2] {
         for at in 0..5 {
@@ -108,7 +108,7 @@ fn t12_stale_epochs_go_and_the_divergence_table_holds_after_a_hard_restart() {
 
 #[test]
 fn t12_epochs_below_the_log_start_collapse_into_one() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for epoch in 1..=3 {
         append_records(&mut log, 10, 5, epoch);
@@ -121,23 +121,25 @@ fn t12_epochs_below_the_log_start_collapse_into_one() {
 
 #[test]
 fn t12_an_epoch_is_on_disk_before_its_first_batch() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append_records(&mut log, 2, 1, 4);
-    let on_disk = checkpoint::read_leader_epochs(&disk.crash(Crash::LoseUnsynced), Path::new(DIR));
+    let on_disk =
+        checkpoint::read_leader_epochs(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR));
     assert_eq!(on_disk.expect("read"), [(LeaderEpoch(4), Offset(0))]);
     // One without a batch would be forgotten by a start, and costs a new leader no sync.
     let before = disk.syncs();
     log.assign_leader_epoch(LeaderEpoch(6)).expect("noted");
     assert_eq!((log.latest_epoch(), disk.syncs()), (Some(LeaderEpoch(6)), before));
     append_records(&mut log, 2, 1, 6);
-    let on_disk = checkpoint::read_leader_epochs(&disk.crash(Crash::LoseUnsynced), Path::new(DIR));
+    let on_disk =
+        checkpoint::read_leader_epochs(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR));
     assert_eq!(on_disk.expect("read").last(), Some(&(LeaderEpoch(6), Offset(2))));
 }
 
 #[test]
 fn t12_what_was_flushed_survives_the_loss_of_the_page_cache() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..20 {
         append_records(&mut log, 2, at, 1);
@@ -145,7 +147,7 @@ fn t12_what_was_flushed_survives_the_loss_of_the_page_cache() {
     log.flush().expect("flushed");
     let flushed = read_all(&log, Offset(0));
     append_records(&mut log, 2, 50, 1);
-    let disk = disk.crash(Crash::LoseUnsynced);
+    let disk = disk.after_crash(Crash::LoseUnsynced);
     let mut given = Given::new(&disk, Path::new(DIR), small());
     given.recovery_point = 40;
     assert_eq!(read_all(&given.open(), Offset(0)), flushed);
@@ -153,7 +155,7 @@ fn t12_what_was_flushed_survives_the_loss_of_the_page_cache() {
 
 #[test]
 fn a_segment_that_lost_its_end_takes_the_later_ones_with_it() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..30 {
         append_records(&mut log, 2, at, 1);
@@ -171,7 +173,7 @@ fn a_segment_that_lost_its_end_takes_the_later_ones_with_it() {
 
 #[test]
 fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append(&mut log, &producer_batch(1, 0, 2, true), 1);
     append(&mut log, &marker(1, false), 1);
@@ -184,7 +186,7 @@ fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
     let base = Path::new(DIR).join("00000000000000000000");
     for extension in ["index", "timeindex", "txnindex"] {
         for lost in [true, false] {
-            let disk = disk.crash(Crash::KeepAll);
+            let disk = disk.after_crash(Crash::KeepAll);
             let path = base.with_extension(extension);
             let original =
                 disk.open(&path, OpenMode::Read).expect("there").read_all().expect("read");
@@ -209,7 +211,7 @@ fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
 
 #[test]
 fn x02_a_damaged_snapshot_is_replaced_by_the_log() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..20 {
         append(&mut log, &producer_batch(9, at * 2, 2, false), 1);
@@ -228,10 +230,10 @@ fn x02_a_damaged_snapshot_is_replaced_by_the_log() {
 
 #[test]
 fn c08_a_full_disk_is_a_storage_failure_with_its_path() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append_records(&mut log, 1, 1, 1);
-    disk.fail_writes(true);
+    disk.set_full(true);
     let options = storage::LeaderAppendOptions::CLIENT;
     let now = crate::common::now(1);
     let error = log.append_as_leader(&batch(&[1]), LeaderEpoch(1), options, now).expect_err("full");

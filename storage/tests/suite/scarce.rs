@@ -6,6 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
 use storage::cleaner::{CleaningStep, OffsetMap};
+use storage::memory::{Crash, SimDisk};
 use storage::{
     AbortedTransaction, LeaderAppend, LeaderAppendOptions, Log, LogConfig, LogError, Result,
 };
@@ -13,9 +14,8 @@ use storage::{
 use crate::common::{
     DIR, Given, batch, epochs, marker, now, producer_batch, read_all, records, small,
 };
-use crate::mem_disk::{Crash, MemDisk};
 
-type MemLog = Log<MemDisk>;
+type MemLog = Log<SimDisk>;
 
 /// One thing that is done to a log; it may be asked for again until it is done.
 enum Step {
@@ -176,7 +176,7 @@ fn check_refuses_everything(log: &mut MemLog) {
 
 fn check_every_point(config: &LogConfig, steps: &[Step]) {
     let dir = Path::new(DIR);
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = Given::new(&disk, dir, config.clone()).open();
     let before = disk.descriptors();
     assert_eq!(play(&mut log, steps), 0);
@@ -185,7 +185,7 @@ fn check_every_point(config: &LogConfig, steps: &[Step]) {
     let mut refused = 0;
     for at in 0..needed {
         for times in [1, 4] {
-            let disk = MemDisk::default();
+            let disk = SimDisk::unordered();
             let mut log = Given::new(&disk, dir, config.clone()).open();
             disk.run_out_of_descriptors(at, times);
             refused += play(&mut log, steps);
@@ -194,7 +194,7 @@ fn check_every_point(config: &LogConfig, steps: &[Step]) {
             let mut killed = Given::new(&disk, dir, config.clone());
             (killed.start, killed.recovery_point) = (expected.start.0, log.recovery_point().0);
             killed.cleaner_offset = log.cleaner_offset();
-            let copy = disk.crash(Crash::KeepAll);
+            let copy = disk.after_crash(Crash::KeepAll);
             killed.disk = &copy;
             let killed = killed.open();
             assert_eq!(see(&killed).records, expected.records, "killed after {at}, {times} times");
@@ -234,7 +234,7 @@ fn a_cleaning_that_stopped_half_way_for_want_of_a_descriptor_is_mended() {
 
 #[test]
 fn names_that_change_during_a_flush_are_synced_by_the_next_one() {
-    let disk = MemDisk::default();
+    let disk = SimDisk::unordered();
     let mut log = Given::new(&disk, Path::new(DIR), small()).open();
     take(&mut log, &Step::Append(batch(&[1]), 1)).expect("appended");
     let ticket = log.begin_flush().expect("begun").expect("something to flush");
@@ -245,7 +245,7 @@ fn names_that_change_during_a_flush_are_synced_by_the_next_one() {
     log.flush().expect("flushed");
     let mut given = Given::new(&disk, Path::new(DIR), small());
     given.recovery_point = log.recovery_point().0;
-    let after = disk.crash(Crash::LoseUnsynced);
+    let after = disk.after_crash(Crash::LoseUnsynced);
     given.disk = &after;
     assert_eq!(given.open().log_end_offset(), Offset(2), "both batches were flushed");
 }

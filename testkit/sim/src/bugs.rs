@@ -1,25 +1,25 @@
-//! The switch of the historical bugs ([`replication::bugs`]), which only some builds have.
+//! Enables historical bugs ([`replication::bugs`]) in builds with the `historical-bugs` feature.
 
 use anyhow::{Result, ensure};
 use replication::bugs::Bug;
 
-/// Whether this build can have these bugs on.
+/// Checks that this build can enable `bugs`.
 ///
 /// # Errors
-/// When it cannot, with how to make one that can.
+/// If `bugs` is not empty and the `historical-bugs` feature is off.
 pub fn ensure_built_in(bugs: &[Bug]) -> Result<()> {
     ensure!(
         bugs.is_empty() || cfg!(feature = "historical-bugs"),
-        "this build has no historical bugs; build one that has: \
+        "this build has no historical bugs; rebuild with: \
          cargo build --release --features historical-bugs"
     );
     Ok(())
 }
 
-/// Has these bugs on in this thread from now on, and no others.
+/// Enables exactly these bugs on the current thread.
 ///
 /// # Errors
-/// As [`ensure_built_in`].
+/// See [`ensure_built_in`].
 pub fn switch_on(bugs: &[Bug]) -> Result<()> {
     #[cfg(feature = "historical-bugs")]
     replication::bugs::set(bugs);

@@ -1,85 +1,87 @@
-//! Simulated clients: producers, with transactions and without, consumers and members of groups as real ones behave (metadata, leaders, retries), each
-//! with one request at a time. What they learned goes to the invariants.
+//! Simulated producers, consumers and group members.
+//!
+//! Each client is a state machine with one request in flight. It refreshes metadata and retries
+//! like a real client, and reports what it observes to the invariant checker.
 
 mod consumer;
+mod kip848_member;
 mod member;
 mod producer;
 mod recording;
 mod requests;
-mod subscriber;
+mod transactional_producer;
 mod transactions;
-mod transactor;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{MetadataRequest, MetadataResponse};
+use protocol::messages::MetadataResponse;
 use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition};
 use replication::time::{Instant, Now};
-
-pub use consumer::{ConsumerSettings, SimConsumer};
-pub use member::{Language, MemberSettings, SimMember};
-pub use producer::{ProducerSettings, SimProducer};
-pub use subscriber::{SimSubscriber, SubscriberSettings};
-pub use transactor::{SimTransactor, TransactorSettings};
-
-use super::network::{Address, RpcAnswer, RpcRequest};
-use super::world::{Purpose, Simulation, WorldEvent};
 use testkit_checker::invariants::{
     Checker, GroupEvent, ReadCheck, SendOutcome, SendRecord, TxnEvent, TxnName,
 };
+use testkit_client::metadata_request;
 
-/// The client that sends single requests for stories.
+pub use consumer::{ConsumerSettings, SimConsumer};
+pub use kip848_member::{Kip848MemberSettings, SimKip848Member};
+pub use member::{EmbeddedProtocol, MemberSettings, SimMember};
+pub use producer::{ProducerSettings, SimProducer};
+pub use transactional_producer::{SimTransactionalProducer, TransactionalProducerSettings};
+
+use super::network::{Address, RpcRequest, RpcResponse};
+use super::world::{Purpose, Simulation, WorldEvent};
+
+/// Client id of the individual requests sent by scenarios and tests.
 pub const RAW_CLIENT: u32 = 0;
-/// The version of Metadata that clients send.
+/// Version of the Metadata requests that clients send.
 pub(super) const METADATA_VERSION: i16 = 12;
-/// How long clients wait for an answer beyond what the broker may hold it back.
-pub(super) const PATIENCE: Duration = Duration::from_millis(1500);
+/// Client request timeout, on top of any time the request allows the broker to wait.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// What a client wants.
+/// An output of a client state machine.
 #[derive(Clone, Debug)]
 pub(super) enum Effect {
-    /// Send this and wait.
+    /// Send a request and wait for its response.
     Send { to: NodeId, version: i16, body: RequestBody, timeout: Duration },
-    /// Wake it up after so long.
+    /// Wake the client after this delay.
     Sleep(Duration),
-    /// A write came to its end.
+    /// A send completed, successfully or not.
     Sent(SendRecord),
-    /// An answer to a fetch.
+    /// A Fetch response was consumed.
     Read {
         consumer: (u32, u32),
-        /// The last stable offset for who reads committed transactions only.
+        /// For `read_committed` consumers, this is the last stable offset.
         high_watermark: Offset,
         /// See [`ReadCheck::committed_within`].
         committed_within: Option<(Offset, Offset)>,
         batch_bases: Vec<Offset>,
         records: Vec<(Offset, Bytes)>,
     },
-    /// An answer to "latest".
+    /// ListOffsets returned this latest offset.
     Latest(LeaderEpoch, Offset),
-    /// An offset that came from reading is out of range.
+    /// A position that the consumer reached by reading is no longer in the log.
     OutOfRange(Offset),
-    /// What a member of a group learned or did.
+    /// A group membership or offset event.
     Group(GroupEvent),
-    /// What a producer of transactions learned or did.
+    /// A transaction event.
     Transaction(TxnName, TxnEvent),
-    /// What a member reads just now. It may go on for the lease, from when it asked, if the group's
-    /// coordinator has answered.
-    Holds { partitions: Vec<i32>, answered_by: Option<NodeId>, asked_at: Instant, lease: Duration },
+    /// The partitions a member currently owns. A successful response from the group's coordinator
+    /// extends ownership until `sent_at + lease`.
+    Holds { partitions: Vec<i32>, responder: Option<NodeId>, sent_at: Instant, lease: Duration },
 }
 
-/// What a member has of its group's work: generation or epoch, and partitions, once it is settled; and how
-/// many partitions there are.
-pub(super) struct Share {
+/// A member's generation (or epoch) and partitions once it is stable, and the topic's partition
+/// count.
+pub(super) struct Ownership {
     assignment: Option<(i32, Vec<i32>)>,
     partitions: i32,
 }
 
-impl Share {
-    /// Whether these, a whole group, have all partitions among them in one generation.
-    fn divide_everything(shares: &[Share]) -> bool {
+impl Ownership {
+    /// Whether the members are in one generation and own every partition exactly once.
+    fn covers_all_partitions(shares: &[Ownership]) -> bool {
         let assigned: Option<Vec<_>> =
             shares.iter().map(|share| share.assignment.as_ref()).collect();
         let Some(assigned) = assigned else {
@@ -94,78 +96,78 @@ impl Share {
     }
 }
 
-/// A client of the simulation.
+/// A simulated client of any kind.
 #[derive(Debug)]
 pub enum Client {
-    /// Writes.
+    /// A non-transactional producer.
     Producer(SimProducer),
-    /// Writes in transactions.
-    Transactor(SimTransactor),
-    /// Reads.
+    /// A transactional producer.
+    TransactionalProducer(SimTransactionalProducer),
+    /// A consumer with a manually assigned partition.
     Consumer(SimConsumer),
-    /// Belongs to a group of the classic protocol.
+    /// A group member using the classic protocol.
     Member(SimMember),
-    /// Belongs to a group of the new protocol.
-    Subscriber(SimSubscriber),
+    /// A group member using the KIP-848 protocol.
+    Kip848Member(SimKip848Member),
 }
 
 impl Client {
-    /// The partition it writes or reads.
+    /// The partition of a single-partition producer or consumer.
     fn partition(&self) -> Option<&TopicIdPartition> {
         match self {
             Client::Producer(producer) => Some(producer.partition()),
             Client::Consumer(consumer) => Some(consumer.partition()),
-            Client::Transactor(_) | Client::Member(_) | Client::Subscriber(_) => None,
+            Client::TransactionalProducer(_) | Client::Member(_) | Client::Kip848Member(_) => None,
         }
     }
 
     fn on_wake(&mut self, checker: &Checker, now: Now) -> Vec<Effect> {
         match self {
             Client::Producer(producer) => producer.on_wake(now),
-            Client::Transactor(producer) => producer.on_wake(now),
+            Client::TransactionalProducer(producer) => producer.on_wake(now),
             Client::Consumer(consumer) => consumer.on_wake(),
             Client::Member(member) => {
                 let group = member.group().to_owned();
                 member.on_wake(&|partition| checker.committed(&group, partition), now.monotonic)
             }
-            Client::Subscriber(member) => {
+            Client::Kip848Member(member) => {
                 let group = member.group().to_owned();
                 member.on_wake(&|partition| checker.committed(&group, partition), now.monotonic)
             }
         }
     }
 
-    /// The group it belongs to.
+    /// The member's group id.
     fn group(&self) -> Option<&str> {
         match self {
             Client::Member(member) => Some(member.group()),
-            Client::Subscriber(member) => Some(member.group()),
-            Client::Producer(_) | Client::Transactor(_) | Client::Consumer(_) => None,
+            Client::Kip848Member(member) => Some(member.group()),
+            Client::Producer(_) | Client::TransactionalProducer(_) | Client::Consumer(_) => None,
         }
     }
 
-    /// What it has of its group's work, unless it has left it.
-    fn share(&self) -> Option<Share> {
+    /// The member's assignment, unless it has left the group.
+    fn share(&self) -> Option<Ownership> {
         match self {
             Client::Member(member) if !member.has_left() => Some(member.share()),
-            Client::Subscriber(member) if !member.has_left() => Some(member.share()),
+            Client::Kip848Member(member) if !member.has_left() => Some(member.share()),
             _ => None,
         }
     }
 
-    fn on_answer(&mut self, answer: Option<ResponseBody>, now: Now) -> Vec<Effect> {
+    fn on_response(&mut self, reply: Option<ResponseBody>, now: Now) -> Vec<Effect> {
         match self {
-            Client::Producer(producer) => producer.on_answer(answer, now),
-            Client::Transactor(producer) => producer.on_answer(answer, now),
-            Client::Consumer(consumer) => consumer.on_answer(answer),
-            Client::Member(member) => member.on_answer(answer),
-            Client::Subscriber(member) => member.on_answer(answer),
+            Client::Producer(producer) => producer.on_response(reply, now),
+            Client::TransactionalProducer(producer) => producer.on_response(reply, now),
+            Client::Consumer(consumer) => consumer.on_response(reply),
+            Client::Member(member) => member.on_response(reply),
+            Client::Kip848Member(member) => member.on_response(reply),
         }
     }
 }
 
-/// Where a client believes the leader to be. The newest epoch wins: metadata of an older one, from a
-/// broker that lags behind, is ignored.
+/// A client's cached leader for one partition. Metadata with an older leader epoch comes from a
+/// lagging broker and is ignored.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderView {
     partition: TopicIdPartition,
@@ -194,19 +196,20 @@ impl LeaderView {
         self.leader = None;
     }
 
-    /// Asks the next broker who leads.
-    pub(super) fn ask(&mut self) -> Effect {
+    /// Requests metadata from the next broker in round-robin order.
+    pub(super) fn request_metadata(&mut self) -> Effect {
         let to = self.nodes[self.next % self.nodes.len()];
         self.next += 1;
-        let topic = MetadataRequestTopic {
-            name: Some(self.partition.topic_partition.topic.to_string()),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-        Effect::Send { to, version: METADATA_VERSION, body: request.into(), timeout: PATIENCE }
+        let request = metadata_request(Some(&[&self.partition.topic_partition.topic]));
+        Effect::Send {
+            to,
+            version: METADATA_VERSION,
+            body: request.into(),
+            timeout: REQUEST_TIMEOUT,
+        }
     }
 
-    /// Learns from an answer; false when there is no leader that is new enough.
+    /// Updates the cached leader. Returns false if the response has no leader or a stale epoch.
     pub(super) fn learn(&mut self, response: &MetadataResponse) -> bool {
         let index = self.partition.topic_partition.partition;
         let found = response
@@ -228,7 +231,7 @@ impl LeaderView {
 }
 
 impl Simulation {
-    /// Adds a producer, which starts at once; gives its number.
+    /// Starts a producer and returns its client id.
     pub fn add_producer(&mut self, partition: TopicIdPartition, settings: ProducerSettings) -> u32 {
         let id = self.clients.len() as u32 + 1;
         let view = LeaderView::new(partition, &self.node_ids, id as usize);
@@ -237,19 +240,19 @@ impl Simulation {
         id
     }
 
-    /// Adds a producer of transactions over these partitions, which starts at once; gives its number. Others of its
-    /// transactional id are superseded: they go on until they are fenced.
+    /// Starts a transactional producer and returns its client id. Existing producers with the same
+    /// transactional id keep running until they are fenced.
     ///
     /// # Panics
-    /// Without a partition.
-    pub fn add_transactor(
+    /// If `partitions` is empty.
+    pub fn add_transactional_producer(
         &mut self,
         partitions: Vec<TopicIdPartition>,
-        settings: TransactorSettings,
+        settings: TransactionalProducerSettings,
     ) -> u32 {
-        assert!(!partitions.is_empty(), "a transaction writes somewhere");
+        assert!(!partitions.is_empty(), "a transactional producer needs at least one partition");
         for client in self.clients.values_mut() {
-            if let Client::Transactor(other) = client
+            if let Client::TransactionalProducer(other) = client
                 && other.transactional_id() == settings.id
             {
                 other.supersede();
@@ -258,21 +261,21 @@ impl Simulation {
         let id = self.clients.len() as u32 + 1;
         let views = partitions.into_iter();
         let views = views.map(|partition| LeaderView::new(partition, &self.node_ids, id as usize));
-        let producer = SimTransactor::new(id, views.collect(), settings);
-        self.clients.insert(id, Client::Transactor(producer));
+        let producer = SimTransactionalProducer::new(id, views.collect(), settings);
+        self.clients.insert(id, Client::TransactionalProducer(producer));
         self.schedule(self.now(), WorldEvent::ClientTimer { client: id });
         id
     }
 
-    /// A producer of transactions.
-    pub fn transactor(&self, id: u32) -> Option<&SimTransactor> {
+    /// A simulated transactional producer.
+    pub fn transactional_producer(&self, id: u32) -> Option<&SimTransactionalProducer> {
         match self.clients.get(&id) {
-            Some(Client::Transactor(producer)) => Some(producer),
+            Some(Client::TransactionalProducer(producer)) => Some(producer),
             _ => None,
         }
     }
 
-    /// Adds a consumer, which reads from offset 0 on; gives its number.
+    /// Starts a consumer at offset 0 and returns its client id.
     pub fn add_consumer(&mut self, partition: TopicIdPartition, settings: ConsumerSettings) -> u32 {
         let id = self.clients.len() as u32 + 1;
         let view = LeaderView::new(partition, &self.node_ids, id as usize);
@@ -281,7 +284,7 @@ impl Simulation {
         id
     }
 
-    /// Adds a member of a group, which joins at once; gives its number.
+    /// Starts a classic group member and returns its client id.
     pub fn add_member(&mut self, settings: MemberSettings) -> u32 {
         let id = self.clients.len() as u32 + 1;
         let member = SimMember::new(&self.node_ids, id as usize, settings);
@@ -290,59 +293,59 @@ impl Simulation {
         id
     }
 
-    /// Adds a member of the new protocol, which joins at once; gives its number.
+    /// Starts a KIP-848 group member and returns its client id.
     ///
     /// # Panics
-    /// When there is no such topic.
-    pub fn add_subscriber(&mut self, settings: SubscriberSettings) -> u32 {
+    /// If the topic does not exist.
+    pub fn add_kip848_member(&mut self, settings: Kip848MemberSettings) -> u32 {
         let id = self.clients.len() as u32 + 1;
         let topic_id = self
             .cluster
             .topic_id(&settings.topic)
-            .unwrap_or_else(|| panic!("no topic {}", settings.topic));
-        let member = SimSubscriber::new(id, &self.node_ids, topic_id, settings);
-        self.clients.insert(id, Client::Subscriber(member));
+            .unwrap_or_else(|| panic!("unknown topic {}", settings.topic));
+        let member = SimKip848Member::new(id, &self.node_ids, topic_id, settings);
+        self.clients.insert(id, Client::Kip848Member(member));
         self.schedule(self.now(), WorldEvent::ClientTimer { client: id });
         id
     }
 
-    /// Has a member leave its group; one of the new protocol that is static perhaps for a while only.
-    pub fn leave_group(&mut self, id: u32, for_a_while: bool) {
+    /// Makes a member leave its group. Only a static KIP-848 member can leave `temporarily`.
+    pub fn leave_group(&mut self, id: u32, temporarily: bool) {
         match self.clients.get_mut(&id) {
             Some(Client::Member(member)) => member.leave(),
-            Some(Client::Subscriber(member)) => member.leave(for_a_while),
+            Some(Client::Kip848Member(member)) => member.leave(temporarily),
             _ => {}
         }
     }
 
-    /// Has a member of a group, or a producer of transactions, say nothing more, as a process that hangs.
+    /// Makes a group member or transactional producer stop sending requests, like a hung process.
     pub fn hang(&mut self, id: u32) {
         match self.clients.get_mut(&id) {
             Some(Client::Member(member)) => member.hang(),
-            Some(Client::Subscriber(member)) => member.hang(),
-            Some(Client::Transactor(producer)) => producer.hang(),
+            Some(Client::Kip848Member(member)) => member.hang(),
+            Some(Client::TransactionalProducer(producer)) => producer.hang(),
             _ => {}
         }
     }
 
-    /// Whether a member has left its group, or hangs.
+    /// Whether a member has left its group or is hung.
     pub fn has_left_group(&self, id: u32) -> bool {
         match self.clients.get(&id) {
             Some(Client::Member(member)) => member.has_left(),
-            Some(Client::Subscriber(member)) => member.has_left(),
+            Some(Client::Kip848Member(member)) => member.has_left(),
             _ => false,
         }
     }
 
-    /// A member of the new protocol.
-    pub fn subscriber(&self, id: u32) -> Option<&SimSubscriber> {
+    /// A simulated KIP-848 group member.
+    pub fn kip848_member(&self, id: u32) -> Option<&SimKip848Member> {
         match self.clients.get(&id) {
-            Some(Client::Subscriber(member)) => Some(member),
+            Some(Client::Kip848Member(member)) => Some(member),
             _ => None,
         }
     }
 
-    /// A member of a group.
+    /// The classic group member with this client id.
     pub fn member(&self, id: u32) -> Option<&SimMember> {
         match self.clients.get(&id) {
             Some(Client::Member(member)) => Some(member),
@@ -350,7 +353,7 @@ impl Simulation {
         }
     }
 
-    /// A producer.
+    /// A simulated non-transactional producer.
     pub fn producer(&self, id: u32) -> Option<&SimProducer> {
         match self.clients.get(&id) {
             Some(Client::Producer(producer)) => Some(producer),
@@ -358,7 +361,7 @@ impl Simulation {
         }
     }
 
-    /// A consumer.
+    /// A simulated single-partition consumer.
     pub fn consumer(&self, id: u32) -> Option<&SimConsumer> {
         match self.clients.get(&id) {
             Some(Client::Consumer(consumer)) => Some(consumer),
@@ -366,37 +369,37 @@ impl Simulation {
         }
     }
 
-    /// Tells every producer and every member of a group to send nothing new.
+    /// Stops producers and group members from starting new work.
     pub fn quiesce_clients(&mut self) {
         for client in self.clients.values_mut() {
             match client {
                 Client::Producer(producer) => producer.quiesce(),
-                Client::Transactor(producer) => producer.quiesce(),
+                Client::TransactionalProducer(producer) => producer.quiesce(),
                 Client::Member(member) => member.quiesce(),
-                Client::Subscriber(member) => member.quiesce(),
+                Client::Kip848Member(member) => member.quiesce(),
                 Client::Consumer(_) => {}
             }
         }
     }
 
-    /// Whether every member of every group has an assignment of its newest generation, and the
-    /// partitions are divided among them.
+    /// Whether, in every group, all members are in the same generation and each partition has
+    /// exactly one owner.
     pub fn groups_are_settled(&self) -> bool {
-        let mut groups: BTreeMap<&str, Vec<Share>> = BTreeMap::new();
+        let mut groups: BTreeMap<&str, Vec<Ownership>> = BTreeMap::new();
         for client in self.clients.values() {
             if let (Some(group), Some(share)) = (client.group(), client.share()) {
                 groups.entry(group).or_default().push(share);
             }
         }
-        groups.values().all(|shares| Share::divide_everything(shares))
+        groups.values().all(|shares| Ownership::covers_all_partitions(shares))
     }
 
-    /// Whether every producer knows how all its writes and transactions ended.
+    /// Whether every producer has completed all its sends and transactions.
     pub fn producers_are_done(&self) -> bool {
         self.clients.values().all(|client| match client {
             Client::Producer(producer) => producer.is_done(),
-            Client::Transactor(producer) => producer.is_done(),
-            Client::Consumer(_) | Client::Member(_) | Client::Subscriber(_) => true,
+            Client::TransactionalProducer(producer) => producer.is_done(),
+            Client::Consumer(_) | Client::Member(_) | Client::Kip848Member(_) => true,
         })
     }
 
@@ -406,35 +409,35 @@ impl Simulation {
             return;
         };
         let effects = client.on_wake(&self.checker, now);
-        self.record_client(id, recording::Answer::None, &effects);
-        self.follow_client(id, effects);
+        self.record_client(id, recording::ResponseKind::None, &effects);
+        self.apply_client_effects(id, effects);
     }
 
-    pub(super) fn answer_client(&mut self, id: u32, answer: RpcAnswer) {
+    pub(super) fn deliver_to_client(&mut self, id: u32, reply: RpcResponse) {
         let now = self.client_now();
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
-        let body = match answer {
-            RpcAnswer::Kafka(body) => Some(body),
+        let body = match reply {
+            RpcResponse::Kafka(body) => Some(body),
             _ => None,
         };
-        let told = recording::Answer::of(body.as_ref());
-        let effects = client.on_answer(body, now);
-        self.record_client(id, told, &effects);
-        self.follow_client(id, effects);
+        let kind = recording::ResponseKind::of(body.as_ref());
+        let effects = client.on_response(body, now);
+        self.record_client(id, kind, &effects);
+        self.apply_client_effects(id, effects);
     }
 
     fn client_now(&self) -> Now {
         super::clock::SimClock::new(self.time.clone()).read()
     }
 
-    fn follow_client(&mut self, id: u32, effects: Vec<Effect>) {
+    fn apply_client_effects(&mut self, id: u32, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Send { to, version, body, timeout } => {
                     let request = RpcRequest::Kafka { version, body };
-                    self.ask(Address::Client(id), to, request, Purpose::Client, timeout);
+                    self.send_rpc(Address::Client(id), to, request, Purpose::Client, timeout);
                 }
                 Effect::Sleep(duration) => {
                     self.schedule(self.now() + duration, WorldEvent::ClientTimer { client: id });
@@ -444,13 +447,13 @@ impl Simulation {
                         self.checker.on_group(group, event);
                     }
                 }
-                Effect::Holds { partitions, answered_by, asked_at, lease } => {
+                Effect::Holds { partitions, responder, sent_at, lease } => {
                     let Some(group) = self.clients.get(&id).and_then(Client::group) else {
                         continue;
                     };
-                    // One that is deposed and does not know it keeps nobody's session.
-                    let is_true = answered_by.is_some() && answered_by == self.coordinates(group);
-                    let until = is_true.then(|| asked_at + lease);
+                    // A response from a stale coordinator does not renew the session.
+                    let is_current = responder.is_some() && responder == self.coordinates(group);
+                    let until = is_current.then(|| sent_at + lease);
                     let (owner, now) = (id, self.now());
                     let event = GroupEvent::Holds { owner, partitions, now, until };
                     self.checker.on_group(group, event);
@@ -462,13 +465,13 @@ impl Simulation {
                     }
                     self.checker.on_send(send);
                 }
-                seen => self.follow_reader(id, seen),
+                seen => self.report_read(id, seen),
             }
         }
     }
 
-    /// What a consumer of one partition saw.
-    fn follow_reader(&mut self, id: u32, seen: Effect) {
+    /// Reports a consumer's observation to the checker.
+    fn report_read(&mut self, id: u32, seen: Effect) {
         let partition = self.clients.get(&id).and_then(|client| client.partition().cloned());
         let Some(partition) = partition else {
             return;

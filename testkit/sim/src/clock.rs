@@ -1,5 +1,5 @@
-//! The clocks of a simulated node. Monotonic time is the simulation's own and never jumps; the wall
-//! clock of a node may be wrong, may jump, and may go too fast or too slow.
+//! Virtual clocks. Monotonic time is shared by all nodes and never jumps. Each node's wall clock
+//! can jump and drift.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -8,49 +8,49 @@ use std::time::Duration;
 use broker::core::host::Clock;
 use replication::time::{Instant, Now};
 
-/// What every wall clock shows when a simulation begins, in milliseconds since 1970.
+/// Wall-clock time at the start of a simulation, in milliseconds since the Unix epoch.
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
-/// The simulation's time, shared by all nodes. Clones are the same time.
+/// Monotonic virtual time. Clones share the same value.
 #[derive(Clone, Debug, Default)]
 pub struct VirtualTime {
     nanos: Arc<AtomicU64>,
 }
 
 impl VirtualTime {
-    /// The moment.
+    /// The current time.
     pub fn now(&self) -> Instant {
         Instant(Duration::from_nanos(self.nanos.load(Ordering::Relaxed)))
     }
 
-    /// Moves on to `instant`; time never goes back.
+    /// Advances to `instant`, unless it is in the past.
     pub fn advance_to(&self, instant: Instant) {
         let nanos = u64::try_from(instant.0.as_nanos()).unwrap_or(u64::MAX);
         self.nanos.fetch_max(nanos, Ordering::Relaxed);
     }
 }
 
-/// A node's two clocks.
+/// A node's monotonic clock and wall clock.
 #[derive(Clone, Debug)]
 pub struct SimClock {
     time: VirtualTime,
     wall_offset_ms: Arc<AtomicI64>,
-    /// By how much of a million it goes too fast, and since which microsecond.
+    /// Drift in parts per million, and the virtual microsecond at which it began.
     drift: Arc<(AtomicI64, AtomicI64)>,
 }
 
 impl SimClock {
-    /// Clocks that are right.
+    /// Creates a clock with no offset or drift.
     pub fn new(time: VirtualTime) -> Self {
         Self { time, wall_offset_ms: Arc::default(), drift: Arc::default() }
     }
 
-    /// Sets the wall clock forward, or back.
+    /// Moves the wall clock forward, or backward if `by_ms` is negative.
     pub fn jump(&self, by_ms: i64) {
         self.wall_offset_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 
-    /// Lets the wall clock go too fast by so many millionths of the time, or too slow.
+    /// Sets the wall clock's drift in parts per million. A negative drift slows it down.
     pub fn drift(&self, millionths: i64) {
         self.jump(self.drifted_ms());
         let micros = i64::try_from(self.time.now().0.as_micros()).unwrap_or(i64::MAX);
@@ -67,7 +67,7 @@ impl SimClock {
         (micros - self.drift.1.load(Ordering::Relaxed)) / 1000 * millionths / 1_000_000
     }
 
-    /// Both clocks.
+    /// Reads both clocks.
     pub fn read(&self) -> Now {
         let monotonic = self.time.now();
         let passed = i64::try_from(monotonic.0.as_millis()).unwrap_or(i64::MAX);
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_drifts_keeps_what_it_gained_when_it_goes_right_again() {
+    fn accumulated_drift_remains_after_drift_ends() {
         let time = VirtualTime::default();
         let clock = SimClock::new(time.clone());
         clock.drift(100_000);

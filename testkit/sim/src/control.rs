@@ -1,46 +1,45 @@
-//! What a story or a random run does to the cluster: starting, stopping and breaking nodes, cutting
-//! and holding messages, and single requests.
+//! Actions on a simulated cluster: node lifecycle, fault injection and individual requests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use broker::core::BrokerCore;
+use broker::core::Broker;
 use protocol::{NodeId, RequestBody, ResponseBody};
 use replication::time::{Instant, Now};
 use replication::trace::{Event, Why};
 
 use super::clients::RAW_CLIENT;
-use super::disk::{CrashKind, SimDisk};
-use super::network::{Address, HoldId, Kind, Payload, Plane, RpcAnswer, RpcRequest};
-use super::settle::Stirred;
+use super::disk::CrashKind;
+use super::network::{Address, HoldId, Kind, Payload, Plane, RpcRequest, RpcResponse};
+use super::settle::Woken;
 use super::world::{NodeEvent, Purpose, Simulation};
 
-/// How long a clean stop waits for another controller to take over.
-const HANDOVER_PATIENCE: Duration = Duration::from_millis(1000);
-/// How long a single request may take.
-const REQUEST_PATIENCE: Duration = Duration::from_secs(20);
+/// How long a controlled shutdown waits for another controller to become quorum leader.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1000);
+/// Timeout of individual requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Simulation {
-    /// Starts a node that does not run, from what its disk holds.
+    /// Starts a stopped node from the contents of its disk.
     ///
     /// # Errors
-    /// When it runs already, or does not start.
+    /// If the node is already running or fails to start.
     pub fn start(&mut self, id: NodeId) -> Result<()> {
         let trace = self.trace.clone();
         let (settings, seed) = (self.config.settings.clone(), self.config.seed);
         let nodes = self.node_ids.clone();
         let node = self.nodes.get_mut(&id).context("no such node")?;
-        ensure!(node.running.is_none(), "node {id} runs already");
+        ensure!(node.running.is_none(), "node {id} is already running");
         node.start(&settings, &nodes, seed, &trace)?;
-        self.note(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
-        self.settle(id, Stirred::BOTH)
+        self.emit(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
+        self.settle(id, Woken::BOTH)
     }
 
-    /// Ends a node's process at once. What its disk keeps depends on the kind of crash.
+    /// Kills a node's process. `kind` determines what survives on its disk.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn crash(&mut self, id: NodeId, kind: CrashKind) -> Result<()> {
         let loses_unsynced = kind == CrashKind::LoseUnsynced;
         self.end_process(id)?;
@@ -48,78 +47,78 @@ impl Simulation {
         let node = self.nodes.get_mut(&id).context("no such node")?;
         node.disk.crash(kind, &mut random);
         node.quorum_storage.crash(kind, &mut random)?;
-        self.note_fault(id, |why| Event::NodeCrashed { crashed: id, loses_unsynced, why });
+        self.emit_fault(id, |why| Event::NodeCrashed { crashed: id, loses_unsynced, why });
         Ok(())
     }
 
-    /// Has a node's process end in the middle of the cleaner's work, when the cleaner has made `changes`
-    /// more changes to the disk: [`Simulation::crash`] as soon as it wants to make the next.
+    /// Schedules a [`Simulation::crash`] during log compaction: the cleaner completes `changes`
+    /// more disk mutations and the node crashes at the next one.
     pub fn crash_in_cleaning(&mut self, id: NodeId, kind: CrashKind, changes: u64) {
         if let Some(node) = self.nodes.get_mut(&id) {
-            node.dies_cleaning = Some((kind, changes));
+            node.cleaner_crash = Some((kind, changes));
         }
     }
 
-    /// Takes [`Simulation::crash_in_cleaning`] back.
-    pub fn crash_no_more(&mut self, id: NodeId) {
+    /// Cancels [`Simulation::crash_in_cleaning`].
+    pub fn cancel_crash_in_cleaning(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.get_mut(&id) {
-            node.dies_cleaning = None;
+            node.cleaner_crash = None;
         }
     }
 
-    /// Lets the cleaner do a step; where a story wants it, the node dies in the middle of it.
-    pub(super) fn clean(&mut self, id: NodeId, core: &BrokerCore<SimDisk>) -> Result<Instant> {
+    /// Runs one log cleaner step, crashing the node if a scheduled crash falls within it.
+    pub(super) fn clean(&mut self, id: NodeId, core: &Broker) -> Result<Instant> {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(Instant(Duration::MAX));
         };
-        let Some((kind, changes)) = node.dies_cleaning else {
+        let Some((kind, changes)) = node.cleaner_crash else {
             return Ok(core.replicas.on_cleaner_tick());
         };
         node.disk.fail_after(changes);
         let next = core.replicas.on_cleaner_tick();
         let (left, failed) = node.disk.end_failing();
-        node.dies_cleaning = Some((kind, left));
+        node.cleaner_crash = Some((kind, left));
         if failed {
-            node.dies_cleaning = None;
+            node.cleaner_crash = None;
             self.crash(id, kind)?;
         }
         Ok(next)
     }
 
-    /// Begins a clean stop: leaders move first. Done when the node does not run any more.
+    /// Begins a controlled shutdown, which moves leadership away before the process exits.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn stop(&mut self, id: NodeId) -> Result<()> {
-        let process = self.process(id).with_context(|| format!("node {id} does not run"))?;
+        let process = self.process(id).with_context(|| format!("node {id} is not running"))?;
         process.stopping = true;
-        process.core.clone().begin_stop();
-        self.settle(id, Stirred::BOTH)
+        process.broker.clone().begin_stop();
+        self.settle(id, Woken::BOTH)
     }
 
-    /// Stops a node cleanly and waits for its end.
+    /// Performs a controlled shutdown and waits for the process to exit.
     ///
     /// # Errors
-    /// When it does not end.
+    /// If the shutdown times out.
     pub fn stop_and_wait(&mut self, id: NodeId) -> Result<()> {
         self.stop(id)?;
-        self.run_until("the clean stop", Duration::from_secs(30), |simulation| {
+        self.run_until("controlled shutdown", Duration::from_secs(30), |simulation| {
             simulation.node(id).running().is_none()
         })
     }
 
-    /// Ends a stopping process whose broker may go and whose controller leads no more.
+    /// Exits a stopping process once its broker may shut down and its controller has handed over.
     pub(super) fn maybe_end_process(&mut self, id: NodeId, now: Now) -> Result<()> {
         let Some(process) = self.process(id).filter(|process| process.stopping) else {
             return Ok(());
         };
-        let closes = process.closed_by.is_none() && process.core.may_stop();
+        let closes = process.closed_by.is_none() && process.broker.may_stop();
         if closes {
-            let patience = match process.controller.resign(&BTreeSet::new(), now) {
-                Some(_) => HANDOVER_PATIENCE,
+            let timeout = match process.controller.resign(&BTreeSet::new(), now) {
+                Some(_) => HANDOVER_TIMEOUT,
                 None => Duration::ZERO,
             };
-            process.closed_by = Some(now.monotonic + patience);
+            process.closed_by = Some(now.monotonic + timeout);
         }
         let leads = process.controller.status().role == controller::quorum::QuorumRole::Leader;
         let ends = process.closed_by.is_some_and(|by| !leads || by <= now.monotonic);
@@ -128,20 +127,20 @@ impl Simulation {
         }
         if ends {
             self.end_process(id)?;
-            self.note(id, Event::NodeStopped { stopped: id, why: Why::ControlledShutdown });
+            self.emit(id, Event::NodeStopped { stopped: id, why: Why::ControlledShutdown });
         }
         Ok(())
     }
 
-    /// In the order of the real host: first nothing comes in or goes out any more, then the logs are closed.
+    /// Stops all traffic and then closes the logs, in the same order as the real host.
     fn close_broker(&mut self, id: NodeId) -> Result<()> {
         self.abandon_all_of(id);
-        let process = self.process(id).with_context(|| format!("node {id} does not run"))?;
+        let process = self.process(id).with_context(|| format!("node {id} is not running"))?;
         let served = process.connections.all_gone();
         process.broker_wake = Instant(Duration::MAX);
-        process.core.shut_down();
+        process.broker.shut_down();
         for rpc in served {
-            self.answer(rpc, RpcAnswer::Broken);
+            self.respond(rpc, RpcResponse::Broken);
         }
         self.forget_replicas(id);
         Ok(())
@@ -154,25 +153,26 @@ impl Simulation {
         }
     }
 
-    /// Keeps a node busy for as long as its disk took, and ends a broker that has no log directory left,
-    /// as the real host does.
+    /// Blocks the node for its accumulated disk latency. Like the real host, exits the process if
+    /// all log directories have failed.
     pub(super) fn wait_for_disk(&mut self, id: NodeId) -> Result<()> {
         let now = self.now();
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
         node.busy_until = node.busy_until.max(now + node.disk.take_spent());
-        let has_failed =
-            node.running().is_some_and(|process| process.core.replicas.have_all_dirs_failed());
+        let has_failed = node
+            .running()
+            .is_some_and(|process| process.broker.replicas.logs().have_all_dirs_failed());
         if has_failed { self.crash(id, CrashKind::KeepPageCache) } else { Ok(()) }
     }
 
     fn end_process(&mut self, id: NodeId) -> Result<()> {
         let node = self.nodes.get_mut(&id).context("no such node")?;
-        let process = node.running.take().with_context(|| format!("node {id} does not run"))?;
+        let process = node.running.take().with_context(|| format!("node {id} is not running"))?;
         node.frozen = false;
         node.busy_until = Instant::ZERO;
-        node.dies_cleaning = None;
+        node.cleaner_crash = None;
         node.backlog.clear();
         process.connections.all_gone();
         drop(process);
@@ -180,33 +180,33 @@ impl Simulation {
         if self.active_controller.is_some_and(|(active, _)| active == id) {
             self.active_controller = None;
         }
-        // The system closes the connections of both directions.
+        // The operating system closes both outgoing and incoming connections.
         self.abandon_all_of(id);
         let served: Vec<u64> =
             self.rpcs.iter().filter(|(_, rpc)| rpc.to == id).map(|(rpc, _)| *rpc).collect();
         for rpc in served {
-            self.answer(rpc, RpcAnswer::Broken);
+            self.respond(rpc, RpcResponse::Broken);
         }
         Ok(())
     }
 
-    /// Stops a node's processors: it says nothing, and what comes for it waits.
+    /// Pauses a node, like SIGSTOP. Incoming events are queued.
     pub fn freeze(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.running.is_some()) {
             node.frozen = true;
         }
     }
 
-    /// Ends a freeze; the node finds everything that came meanwhile.
+    /// Resumes a frozen node and delivers its queued events.
     ///
     /// # Errors
-    /// When the node fails over it.
+    /// If the node fails while handling them.
     pub fn thaw(&mut self, id: NodeId) -> Result<()> {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.frozen) else {
             return Ok(());
         };
         node.frozen = false;
-        let life = node.lives;
+        let life = node.incarnation;
         let backlog = std::mem::take(&mut node.backlog);
         for event in backlog {
             self.on_node_event(id, life, event)?;
@@ -214,44 +214,44 @@ impl Simulation {
         self.on_node_event(id, life, NodeEvent::Timer)
     }
 
-    /// Sets a node's wall clock forward, or back.
+    /// Moves a node's wall clock forward, or backward if `by_ms` is negative.
     pub fn jump_clock(&mut self, id: NodeId, by_ms: i64) {
         if let Some(node) = self.nodes.get(&id) {
             node.clock.jump(by_ms);
         }
     }
 
-    /// Cuts all messages between two nodes, both ways.
-    pub fn cut(&mut self, one: NodeId, other: NodeId) {
-        self.cut_one_way(one, other, Plane::All);
-        self.cut_one_way(other, one, Plane::All);
+    /// Drops all messages between two nodes, in both directions.
+    pub fn block_link(&mut self, one: NodeId, other: NodeId) {
+        self.block_one_way(one, other, Plane::All);
+        self.block_one_way(other, one, Plane::All);
     }
 
-    /// Cuts messages of a plane one way.
-    pub fn cut_one_way(&mut self, from: NodeId, to: NodeId, plane: Plane) {
-        self.network.cut_one_way(from, to, plane);
-        self.note_fault(from, |why| Event::LinkChanged { from, to, up: false, why });
+    /// Drops one plane's messages in one direction.
+    pub fn block_one_way(&mut self, from: NodeId, to: NodeId, plane: Plane) {
+        self.network.block_one_way(from, to, plane);
+        self.emit_fault(from, |why| Event::LinkChanged { from, to, up: false, why });
     }
 
-    /// Cuts a node off from all others, on one plane, both ways.
+    /// Partitions a node from all other nodes on one plane, in both directions.
     pub fn isolate(&mut self, id: NodeId, plane: Plane) {
         for other in self.node_ids.clone() {
             if other != id {
-                self.cut_one_way(id, other, plane);
-                self.cut_one_way(other, id, plane);
+                self.block_one_way(id, other, plane);
+                self.block_one_way(other, id, plane);
             }
         }
     }
 
-    /// Lets all messages between two nodes pass again.
+    /// Restores both directions of the link between two nodes.
     pub fn heal(&mut self, one: NodeId, other: NodeId) {
         for (from, to) in [(one, other), (other, one)] {
             self.network.heal_one_way(from, to);
-            self.note_fault(from, |why| Event::LinkChanged { from, to, up: true, why });
+            self.emit_fault(from, |why| Event::LinkChanged { from, to, up: true, why });
         }
     }
 
-    /// Ends every cut, every loss and every hold; what was held arrives.
+    /// Clears all network faults and delivers held messages.
     pub fn heal_network(&mut self) {
         self.network.heal();
         for hold in self.network.holds() {
@@ -259,7 +259,7 @@ impl Simulation {
         }
     }
 
-    /// Ends every cut and every loss, and leaves one hold in force.
+    /// Clears all network faults except the hold `kept`.
     pub fn heal_network_but(&mut self, kept: HoldId) {
         self.network.heal();
         for hold in self.network.holds() {
@@ -269,23 +269,23 @@ impl Simulation {
         }
     }
 
-    /// Holds messages of a kind back.
+    /// Holds matching messages until [`Simulation::release`]. `None` matches any endpoint.
     pub fn hold(&mut self, kind: Kind, from: Option<NodeId>, to: Option<NodeId>) -> HoldId {
         self.network.hold(kind, from, to)
     }
 
-    /// Ends a hold; what was held arrives.
+    /// Removes a hold and delivers its messages.
     pub fn release(&mut self, hold: HoldId) {
         let now = self.now();
-        for fate in self.network.release(now, hold) {
-            self.follow_fate(fate);
+        for delivery in self.network.release(now, hold) {
+            self.schedule_delivery(delivery);
         }
     }
 
-    /// Sends one request to a broker and waits for its answer.
+    /// Sends a request to a broker and waits for the response.
     ///
     /// # Errors
-    /// When the connection breaks, or no answer comes.
+    /// If the connection fails or the request times out.
     pub fn call(
         &mut self,
         to: NodeId,
@@ -293,54 +293,55 @@ impl Simulation {
         body: impl Into<RequestBody>,
     ) -> Result<ResponseBody> {
         let rpc = self.send(to, version, body);
-        self.wait_for_answer(rpc)
+        self.wait_for_response(rpc)
     }
 
-    /// Sends one request to a broker; its answer is taken with [`Simulation::wait_for_answer`].
+    /// Sends a request to a broker and returns an id for [`Simulation::wait_for_response`].
     pub fn send(&mut self, to: NodeId, version: i16, body: impl Into<RequestBody>) -> u64 {
         let request = RpcRequest::Kafka { version, body: body.into() };
-        self.ask(Address::Client(RAW_CLIENT), to, request, Purpose::Client, REQUEST_PATIENCE)
+        self.send_rpc(Address::Client(RAW_CLIENT), to, request, Purpose::Client, REQUEST_TIMEOUT)
     }
 
-    /// Closes the connection of a request that was sent before.
+    /// Closes the connection of an in-flight request.
     pub fn hang_up(&mut self, rpc: u64) {
         self.abandon(rpc);
     }
 
-    /// The answer to a request sent before, if it has come.
-    pub fn try_answer(&mut self, rpc: u64) -> Option<RpcAnswer> {
-        self.raw_answers.remove(&rpc)
+    /// Takes the response to a request, if it has arrived.
+    pub fn try_response(&mut self, rpc: u64) -> Option<RpcResponse> {
+        self.raw_responses.remove(&rpc)
     }
 
-    /// Runs until the answer to a request is there.
+    /// Runs until the response to a request arrives.
     ///
     /// # Errors
-    /// When the connection breaks, or no answer comes.
-    pub fn wait_for_answer(&mut self, rpc: u64) -> Result<ResponseBody> {
-        self.run_until("the answer", REQUEST_PATIENCE * 2, |simulation| {
-            simulation.raw_answers.contains_key(&rpc)
+    /// If the connection fails or the request times out.
+    pub fn wait_for_response(&mut self, rpc: u64) -> Result<ResponseBody> {
+        self.run_until("the response", REQUEST_TIMEOUT * 2, |simulation| {
+            simulation.raw_responses.contains_key(&rpc)
         })?;
-        match self.raw_answers.remove(&rpc) {
-            Some(RpcAnswer::Kafka(body)) => Ok(body),
-            other => bail!("no answer but {other:?}"),
+        match self.raw_responses.remove(&rpc) {
+            Some(RpcResponse::Kafka(body)) => Ok(body),
+            other => bail!("expected a response, got {other:?}"),
         }
     }
 
-    /// Sends a request to the active controller, if there is one, and waits for nothing.
-    pub fn tell_controller(&mut self, version: i16, body: impl Into<RequestBody>) -> bool {
+    /// Sends a request to the active controller without waiting. Returns false if no controller is
+    /// active.
+    pub fn send_to_controller(&mut self, version: i16, body: impl Into<RequestBody>) -> bool {
         let Some((active, _)) = self.active_controller else {
             return false;
         };
         let request = RpcRequest::Call { client: None, version, body: body.into() };
         let from = Address::Client(RAW_CLIENT);
-        self.ask(from, active, request, Purpose::Client, REQUEST_PATIENCE);
+        self.send_rpc(from, active, request, Purpose::Client, REQUEST_TIMEOUT);
         true
     }
 
-    /// Sends a request to the active controller and waits for its answer.
+    /// Sends a request to the active controller and waits for the response.
     ///
     /// # Errors
-    /// When there is none.
+    /// If no controller is active or the request fails.
     pub fn call_controller(
         &mut self,
         version: i16,
@@ -351,22 +352,22 @@ impl Simulation {
         };
         let request = RpcRequest::Call { client: None, version, body: body.into() };
         let from = Address::Client(RAW_CLIENT);
-        let rpc = self.ask(from, active, request, Purpose::Client, REQUEST_PATIENCE);
-        self.run_until("the controller's answer", REQUEST_PATIENCE * 2, |simulation| {
-            simulation.raw_answers.contains_key(&rpc)
+        let rpc = self.send_rpc(from, active, request, Purpose::Client, REQUEST_TIMEOUT);
+        self.run_until("the controller's response", REQUEST_TIMEOUT * 2, |simulation| {
+            simulation.raw_responses.contains_key(&rpc)
         })?;
-        match self.raw_answers.remove(&rpc) {
-            Some(RpcAnswer::Call(controller::node::Reply::Answer(body))) => Ok(body),
-            other => bail!("no answer but {other:?}"),
+        match self.raw_responses.remove(&rpc) {
+            Some(RpcResponse::Call(controller::node::Reply::Answer(body))) => Ok(body),
+            other => bail!("expected a response, got {other:?}"),
         }
     }
 
-    /// The controller that decides, and its epoch.
+    /// The active controller and its epoch.
     pub fn active_controller(&self) -> Option<(NodeId, i32)> {
         self.active_controller
     }
 
-    /// Notes who decides.
+    /// Tracks the active controller with the highest epoch.
     pub(super) fn on_active_controller(&mut self, id: NodeId, epoch: i32) {
         let known = self.active_controller.map_or(-1, |(_, known)| known);
         if epoch > known {
@@ -374,19 +375,19 @@ impl Simulation {
         }
     }
 
-    /// Every payload that asks for an answer is answered, given up, or waits: for tests of the host.
-    pub fn open_questions(&self) -> usize {
+    /// Number of requests neither completed nor abandoned, for leak checks.
+    pub fn pending_requests(&self) -> usize {
         self.rpcs.len()
     }
 
-    /// The moment `duration` from now.
+    /// The virtual time `duration` from now.
     pub fn after(&self, duration: Duration) -> Instant {
         self.now() + duration
     }
 }
 
 impl Payload {
-    /// The question it belongs to.
+    /// The id of the RPC this payload belongs to.
     pub fn rpc(&self) -> Option<u64> {
         match self {
             Payload::Raft(_) => None,

@@ -1,5 +1,5 @@
-//! What a node's host does with what comes in: requests go to the core or the controller, answers to whoever
-//! asked. What follows from that is in `settle.rs`.
+//! Delivers events to a node: requests go to the broker or controller, responses to the component
+//! waiting for them. `settle.rs` runs the resulting work.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use fetcher::FetcherResponse;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, RequestBody, ResponseBody};
 
 use super::links::{Action, Connection};
-use super::network::{Address, Envelope, Payload, RpcAnswer, RpcRequest};
+use super::network::{Address, Envelope, Payload, RpcRequest, RpcResponse};
 use super::node::{LISTENER, ParkedRead, RunningNode};
-use super::settle::Stirred;
+use super::settle::Woken;
 use super::world::{NodeEvent, Purpose, Rpc, Simulation, WorldEvent};
 
-/// The pause before a call to the controller goes again.
-const CALL_PAUSE: Duration = Duration::from_millis(20);
-/// How long a controller keeps a reader of metadata waiting for something new.
+/// Backoff before retrying a controller request.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// Maximum time a controller delays a metadata read that has no new records.
 const READ_WAIT: Duration = Duration::from_millis(300);
 
 impl Simulation {
-    /// The process of a node that runs.
+    /// A node's process, if it is running.
     pub(super) fn process(&mut self, id: NodeId) -> Option<&mut RunningNode> {
         self.nodes.get_mut(&id).and_then(|node| node.running.as_mut())
     }
@@ -34,19 +34,19 @@ impl Simulation {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        let is_this_life = node.lives == life && node.running.is_some();
-        if is_this_life && node.frozen {
+        let is_current = node.incarnation == life && node.running.is_some();
+        if is_current && node.frozen {
             node.backlog.push(event);
             return Ok(());
         }
-        if is_this_life && node.busy_until > self.time.now() {
+        if is_current && node.busy_until > self.time.now() {
             let until = node.busy_until;
             self.schedule(until, WorldEvent::Node { node: id, life, event });
             return Ok(());
         }
-        let stirred = match event {
-            NodeEvent::Timer if is_this_life => {
-                // One that an earlier one took the place of must not arm another: they would add up.
+        let woken = match event {
+            NodeEvent::Timer if is_current => {
+                // A superseded timer must not arm another one, or timers would accumulate.
                 let now = self.now();
                 if self
                     .process(id)
@@ -55,28 +55,28 @@ impl Simulation {
                 {
                     return Ok(());
                 }
-                Stirred::default()
+                Woken::default()
             }
             NodeEvent::Timer => return Ok(()),
             NodeEvent::Message(envelope) => {
                 let is_running = self.nodes[&id].running.is_some();
-                let any_life = matches!(envelope.payload, Payload::Raft(_));
-                if !is_running || (!is_this_life && !any_life) {
+                let any_incarnation = matches!(envelope.payload, Payload::Raft(_));
+                if !is_running || (!is_current && !any_incarnation) {
                     self.refuse(envelope);
                     return Ok(());
                 }
-                let stirred = Stirred::by(&envelope.payload);
+                let woken = Woken::by(&envelope.payload);
                 self.on_message(id, envelope)?;
-                stirred
+                woken
             }
         };
-        self.settle(id, stirred)
+        self.settle(id, woken)
     }
 
-    /// Nobody listens where the message went.
+    /// Resets the connection of a request whose target process is gone.
     fn refuse(&mut self, envelope: Envelope) {
         if let Payload::Request(rpc, _) = envelope.payload {
-            self.answer(rpc, RpcAnswer::Broken);
+            self.respond(rpc, RpcResponse::Broken);
         }
     }
 
@@ -90,15 +90,15 @@ impl Simulation {
             }
             Payload::Request(_, request) if self.is_too_late(envelope.from, &request) => {}
             Payload::Request(rpc, request) => self.on_request(id, envelope.from, rpc, request),
-            Payload::Answer(rpc, answer) => {
-                let asked = self.rpcs.get(&rpc).copied();
-                let lives = self.nodes[&id].lives;
-                if let Some(asked) = asked
-                    && asked.from == Address::Node(id)
-                    && asked.from_life == lives
+            Payload::Answer(rpc, response) => {
+                let in_flight = self.rpcs.get(&rpc).copied();
+                let incarnation = self.nodes[&id].incarnation;
+                if let Some(in_flight) = in_flight
+                    && in_flight.from == Address::Node(id)
+                    && in_flight.from_incarnation == incarnation
                 {
                     self.rpcs.remove(&rpc);
-                    self.on_answer(id, rpc, asked, answer)?;
+                    self.on_response(id, rpc, in_flight, response)?;
                 }
             }
             Payload::Close(rpc) => {
@@ -119,7 +119,9 @@ impl Simulation {
             return false;
         };
         !self.config.late_ends
-            && self.transactor(id).is_some_and(|producer| producer.would_be_torn_by(end))
+            && self
+                .transactional_producer(id)
+                .is_some_and(|producer| producer.would_be_torn_by(end))
     }
 
     pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
@@ -129,12 +131,12 @@ impl Simulation {
         };
         match request {
             RpcRequest::Kafka { .. } if process.closed_by.is_some() => {
-                self.answer(rpc, RpcAnswer::Broken);
+                self.respond(rpc, RpcResponse::Broken);
             }
             RpcRequest::Kafka { version, body } => {
                 process.connections.opened(rpc);
-                if !process.core.lifecycle.has_caught_up() {
-                    // Connected, and served once this run is known.
+                if !process.broker.lifecycle.has_caught_up() {
+                    // Queue the request until the broker's metadata includes its own registration.
                     process.unserved.push((from, rpc, version, body));
                     return;
                 }
@@ -152,7 +154,7 @@ impl Simulation {
                 };
                 let outbox = process.outbox.clone();
                 let reply = Box::new(move |outcome| outbox.push(Action::Answer(rpc, outcome)));
-                process.core.clone().handle(context, body, reply);
+                broker::handlers::handle(&process.broker, context, body, reply);
             }
             RpcRequest::Call { client, version, body } => {
                 let broker_id = match from {
@@ -174,37 +176,43 @@ impl Simulation {
         }
     }
 
-    fn on_answer(&mut self, id: NodeId, rpc: u64, asked: Rpc, answer: RpcAnswer) -> Result<()> {
-        match asked.purpose {
+    fn on_response(
+        &mut self,
+        id: NodeId,
+        rpc: u64,
+        in_flight: Rpc,
+        response: RpcResponse,
+    ) -> Result<()> {
+        match in_flight.purpose {
             Purpose::Fetcher(key) => {
-                self.on_fetch_answer(id, rpc, key, answer);
+                self.on_fetch_response(id, rpc, key, response);
                 Ok(())
             }
             Purpose::Call(call) => {
-                self.on_call_answer(id, call, asked.to, answer);
+                self.on_controller_response(id, call, in_flight.to, response);
                 Ok(())
             }
             Purpose::Peer => {
                 let reply = self.process(id).and_then(|process| process.peer_calls.remove(&rpc));
                 if let Some(reply) = reply {
-                    reply(match answer {
-                        RpcAnswer::Kafka(body) => Ok(body),
+                    reply(match response {
+                        RpcResponse::Kafka(body) => Ok(body),
                         _ => Err(CallError::TimedOut),
                     });
                 }
                 Ok(())
             }
-            Purpose::Read => self.on_metadata_answer(id, asked.to, answer),
+            Purpose::Read => self.on_metadata_response(id, in_flight.to, response),
             Purpose::Client => Ok(()),
         }
     }
 
-    fn on_fetch_answer(
+    fn on_fetch_response(
         &mut self,
         id: NodeId,
         rpc: u64,
         key: fetcher::FetcherKey,
-        answer: RpcAnswer,
+        response: RpcResponse,
     ) {
         let now = self.now();
         let Some(process) = self.process(id) else {
@@ -219,9 +227,9 @@ impl Simulation {
                 return;
             };
             slot.request = None;
-            let response = match answer {
-                RpcAnswer::Kafka(ResponseBody::Fetch(fetch)) => FetcherResponse::Fetch(fetch),
-                RpcAnswer::Kafka(ResponseBody::ListOffsets(list)) => {
+            let response = match response {
+                RpcResponse::Kafka(ResponseBody::Fetch(fetch)) => FetcherResponse::Fetch(fetch),
+                RpcResponse::Kafka(ResponseBody::ListOffsets(list)) => {
                     FetcherResponse::ListOffsets(list)
                 }
                 _ => return slot.core.on_request_failed(&*access, now),
@@ -230,46 +238,57 @@ impl Simulation {
         });
     }
 
-    fn on_call_answer(&mut self, id: NodeId, call: u64, target: NodeId, answer: RpcAnswer) {
+    fn on_controller_response(
+        &mut self,
+        id: NodeId,
+        call: u64,
+        target: NodeId,
+        response: RpcResponse,
+    ) {
         let now = self.now();
         let Some(process) = self.process(id) else {
             return;
         };
-        let again = now + CALL_PAUSE;
-        match answer {
-            RpcAnswer::Call(Reply::Answer(body)) => {
+        let again = now + RETRY_BACKOFF;
+        match response {
+            RpcResponse::Call(Reply::Answer(body)) => {
                 if let Some(pending) = process.calls.remove(&call) {
                     (pending.reply)(Ok(body));
                 }
                 return;
             }
-            RpcAnswer::Call(Reply::Failed(code)) if code != ErrorCode::RequestTimedOut => {
+            RpcResponse::Call(Reply::Failed(code)) if code != ErrorCode::RequestTimedOut => {
                 if let Some(pending) = process.calls.remove(&call) {
                     (pending.reply)(Err(CallError::Failed(code.kafka_name().to_owned())));
                 }
                 return;
             }
-            RpcAnswer::Call(Reply::NotController { leader, epoch }) => {
+            RpcResponse::Call(Reply::NotController { leader, epoch }) => {
                 process.route.move_on(target);
                 if let Some(leader) = leader {
                     process.route.learn(leader, epoch);
                 }
             }
-            RpcAnswer::Call(Reply::Failed(_)) => {}
+            RpcResponse::Call(Reply::Failed(_)) => {}
             _ => process.route.move_on(target),
         }
         process.call_queue.push((again, call));
     }
 
-    fn on_metadata_answer(&mut self, id: NodeId, target: NodeId, answer: RpcAnswer) -> Result<()> {
+    fn on_metadata_response(
+        &mut self,
+        id: NodeId,
+        target: NodeId,
+        response: RpcResponse,
+    ) -> Result<()> {
         let now = self.now();
         let Some(process) = self.process(id) else {
             return Ok(());
         };
         process.reading = None;
-        let RpcAnswer::Read { read, high_watermark } = answer else {
+        let RpcResponse::Read { read, high_watermark } = response else {
             process.route.move_on(target);
-            process.read_again_at = now + CALL_PAUSE;
+            process.read_again_at = now + RETRY_BACKOFF;
             return Ok(());
         };
         process.read_again_at = now;
@@ -280,7 +299,7 @@ impl Simulation {
                     let delta = ImageDelta::between(&process.image, &image);
                     process.image = image.clone();
                     let caught_up = image.offset() >= high_watermark;
-                    process.core.clone().on_metadata(image, &delta, caught_up);
+                    process.broker.clone().on_metadata(image, &delta, caught_up);
                 }
             }
             MetadataRead::Batches(entries) => {
@@ -297,8 +316,8 @@ impl Simulation {
                     let epoch = LeaderEpoch(entry.term as i32);
                     process.image.apply_batch(at, epoch, &records, &mut delta)?;
                     let caught_up = at >= high_watermark;
-                    process.core.clone().on_metadata(process.image.clone(), &delta, caught_up);
-                    // A role may be taken up and given up within one answer.
+                    process.broker.clone().on_metadata(process.image.clone(), &delta, caught_up);
+                    // One response can both grant and revoke a role, so observe after every batch.
                     self.observe(id)?;
                 }
             }

@@ -1,23 +1,40 @@
-//! The simulated host: whole nodes (the broker's core, the controller's node, the fetchers) over
-//! virtual time on one thread from one seed, with an in-memory disk and network that crash, lose,
-//! delay and cut, and the invariants checked after every step.
+//! A deterministic simulator for Highwater clusters.
 //!
-//! | file | what it is |
+//! The production broker, controller and fetchers run on one thread, with virtual time, in-memory
+//! disks and a simulated network. Invariants are checked after every step, and the same seed
+//! reproduces the same run.
+//!
+//! Drive a [`Simulation`] directly, or generate random faults from a [`RunPlan`]:
+//!
+//! ```
+//! use testkit_sim::disk::CrashKind;
+//! use testkit_sim::{SimConfig, Simulation};
+//!
+//! let mut cluster = Simulation::new(SimConfig::new(7))?;
+//! cluster.wait_until_all_live()?;
+//! cluster.create_topic("orders", &[&[1, 2, 3]], &[])?;
+//! let leader = cluster.wait_for_leader("orders", 0, None)?;
+//! cluster.crash(leader, CrashKind::KeepPageCache)?;
+//! cluster.wait_for_isr("orders", 0, &[2, 3])?;
+//! # anyhow::Ok(())
+//! ```
+//!
+//! | module | responsibility |
 //! |---|---|
-//! | `world.rs` | the queue of events, steps, questions and answers |
-//! | `deliver.rs`, `settle.rs` | what a node's host does with what comes in, and what follows from it |
-//! | `node.rs`, `links.rs` | one node and what its core sees of the host |
-//! | `control.rs` | starting, stopping, breaking, single requests |
-//! | `network.rs`, `disk.rs`, `quorum_storage.rs`, `clock.rs`, `random.rs` | what nodes stand on |
-//! | `clients.rs` | producers, consumers, members of groups |
-//! | `observe.rs` | what the invariants and the trace get to see |
-//! | `query.rs` | what stories and tests ask of a cluster |
-//! | `run.rs`, `run/` | random runs: drawing, playing and shrinking them |
-//! | `trace_lines.rs` | the trace as JSON Lines |
+//! | `world` | event queue, stepping and RPC tracking |
+//! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
+//! | `node`, `links` | one node, and the host traits its broker uses |
+//! | `control`, `query` | actions on a cluster; queries and waits |
+//! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
+//! | `clients` | producers, consumers and group members |
+//! | `observe` | feeds node state to the invariant checker |
+//! | `run` | generates, executes and shrinks random runs |
+//! | `trace_lines` | writes the trace as JSON Lines |
 
 pub mod bugs;
 mod clients;
 mod clock;
+mod compat;
 mod control;
 mod deliver;
 pub mod disk;
@@ -36,17 +53,22 @@ mod trace_lines;
 mod world;
 
 pub use clients::{
-    ConsumerSettings, Language, MemberSettings, ProducerSettings, SimConsumer, SimMember,
-    SimProducer, SimSubscriber, SimTransactor, SubscriberSettings, TransactorSettings,
+    ConsumerSettings, EmbeddedProtocol, Kip848MemberSettings, MemberSettings, ProducerSettings,
+    SimConsumer, SimKip848Member, SimMember, SimProducer, SimTransactionalProducer,
+    TransactionalProducerSettings,
 };
 pub use clock::{SimClock, VirtualTime};
+#[doc(hidden)]
+pub use compat::root::*;
 pub use links::{SimTrace, TraceEntry};
-pub use network::{Address, Fate, HoldId, Kind, NetworkConfig, Pattern, Plane, RpcAnswer, Sort};
+pub use network::{
+    Address, Delivery, HoldId, Kind, MessageClass, NetworkConfig, Pattern, Plane, RpcResponse,
+};
 pub use node::{CLUSTER_ID, LISTENER, NodeSettings, RunningNode, SimNode, log_dir};
 pub use quorum_storage::SimQuorumStorage;
 pub use run::{
-    Event, Faults, Recording, RunFailure, RunPlan, RunReport, Script, Shrunk, Theme, play,
-    play_and_record, shrink,
+    Event, FaultPattern, Faults, NAME_ALIASES, Recording, RunFailure, RunPlan, RunReport, Script,
+    Shrunk, play, play_and_record, shrink,
 };
 pub use trace_lines::write_trace_lines;
 pub use world::{SimConfig, Simulation};

@@ -1,15 +1,17 @@
-//! What a simulated node's core sees of its host: everything it asks for is put into an outbox, which
-//! the world empties after each step. Nothing here calls back into the core, but for the fetchers,
-//! which obey at once (T10).
+//! The simulator's implementations of the broker's host traits.
+//!
+//! The broker's outputs go to an outbox that is drained in each step. Only the fetchers call back
+//! into the broker, because a fetcher change must take effect before any stale response is applied
+//! (T10).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use broker::core::host::{
-    AskingClient, ControllerLink, ControllerReply, FetcherLink, FollowedPartition, PeerLink,
+    ClientIdentity, ControllerLink, ControllerReply, FetcherLink, FollowedPartition, PeerLink,
 };
-use broker::core::replicas::ReplicaManager;
+use broker::core::replica_manager::ReplicaManager;
 use broker::core::{ClientGone, Outcome};
 use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow, Plan};
 use parking_lot::Mutex;
@@ -18,19 +20,18 @@ use replication::time::{Instant, Now};
 use replication::trace::{Event, TraceSink};
 
 use super::clock::SimClock;
-use super::disk::SimDisk;
 
-/// Something the core wants of the world.
+/// An output of the broker.
 pub(super) enum Action {
-    /// A request to the active controller, for a client or the node itself.
+    /// Send a request to the active controller, for a client or for the broker itself.
     Call {
-        client: Option<AskingClient>,
+        client: Option<ClientIdentity>,
         version: i16,
         request: RequestBody,
         timeout: Duration,
         reply: ControllerReply,
     },
-    /// A request to another broker.
+    /// Send a request to another broker.
     CallPeer {
         peer: NodeId,
         version: i16,
@@ -38,15 +39,15 @@ pub(super) enum Action {
         timeout: Duration,
         reply: ControllerReply,
     },
-    /// To be called by then.
+    /// Tick the broker no later than this.
     WakeBy(Instant),
-    /// The outcome of the Kafka request with this number.
+    /// Complete the Kafka request with this RPC id.
     Answer(u64, Outcome),
-    /// The request with this number was given up by a fetcher.
+    /// Cancel the fetcher request with this RPC id.
     Abandon(u64),
 }
 
-/// What a node's core wants, in order.
+/// A broker's pending outputs, in order.
 #[derive(Clone, Default)]
 pub(super) struct Outbox {
     actions: Arc<Mutex<Vec<Action>>>,
@@ -65,7 +66,7 @@ impl Outbox {
 impl ControllerLink for Outbox {
     fn call(
         &self,
-        client: Option<AskingClient>,
+        client: Option<ClientIdentity>,
         version: i16,
         request: RequestBody,
         timeout: Duration,
@@ -88,18 +89,18 @@ impl PeerLink for Outbox {
     }
 }
 
-/// One event of the run.
+/// A trace event with its time and origin.
 #[derive(Clone, Debug)]
 pub struct TraceEntry {
-    /// When it happened, by the node's clocks.
+    /// The time on the emitting node's clocks.
     pub at: Now,
-    /// Where.
+    /// The emitting node.
     pub node: NodeId,
-    /// What.
+    /// The event's content.
     pub event: Event,
 }
 
-/// The run's events, from all nodes, in order.
+/// The trace events of all nodes, in order.
 #[derive(Clone, Default)]
 pub struct SimTrace {
     entries: Arc<Mutex<Vec<TraceEntry>>>,
@@ -112,17 +113,17 @@ impl std::fmt::Debug for SimTrace {
 }
 
 impl SimTrace {
-    /// How many events there are.
+    /// Number of events.
     pub fn len(&self) -> usize {
         self.entries.lock().len()
     }
 
-    /// Whether nothing has happened.
+    /// Whether the trace has no events.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The events from place `from` on.
+    /// The events starting at index `from`.
     pub fn since(&self, from: usize) -> Vec<TraceEntry> {
         self.entries.lock().get(from..).unwrap_or_default().to_vec()
     }
@@ -134,7 +135,8 @@ impl TraceSink for SimTrace {
     }
 }
 
-/// The connections of requests that a broker works on: who is gone frees what waits for him (P05).
+/// Disconnect callbacks of in-progress requests. A disconnect cancels the request's delayed
+/// operation (P05).
 #[derive(Clone, Default)]
 pub(super) struct Connections {
     waiting: Arc<Mutex<BTreeMap<u64, Callbacks>>>,
@@ -147,11 +149,11 @@ impl Connections {
         self.waiting.lock().insert(request, Vec::new());
     }
 
-    pub(super) fn answered(&self, request: u64) {
+    pub(super) fn completed(&self, request: u64) {
         self.waiting.lock().remove(&request);
     }
 
-    /// The client of this request is gone.
+    /// Runs the disconnect callbacks of one request.
     pub(super) fn gone(&self, request: u64) {
         let callbacks = self.waiting.lock().remove(&request);
         for callback in callbacks.into_iter().flatten() {
@@ -159,7 +161,7 @@ impl Connections {
         }
     }
 
-    /// All clients are gone: the broker ends. Gives the numbers of their requests.
+    /// Disconnects all clients at shutdown and returns their RPC ids.
     pub(super) fn all_gone(&self) -> Vec<u64> {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let requests = waiting.keys().copied().collect();
@@ -170,7 +172,7 @@ impl Connections {
     }
 }
 
-/// One request's connection, as the core sees it.
+/// The broker's handle to one request's connection.
 pub(super) struct Connection {
     pub(super) request: u64,
     pub(super) connections: Connections,
@@ -189,7 +191,7 @@ impl ClientGone for Connection {
     }
 }
 
-/// A fetcher and the number of its request on the way.
+/// A fetcher and the RPC id of its in-flight request.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub(super) core: FetcherCore,
@@ -204,12 +206,12 @@ struct FetcherState {
 
 type Change = (Vec<TopicIdPartition>, Vec<FollowedPartition>);
 
-/// A node's fetchers.
+/// A node's replica fetchers.
 pub struct SimFetchers {
     state: Mutex<FetcherState>,
-    /// Changes asked for while an answer was being applied.
+    /// Changes requested while a response was being applied.
     deferred: Mutex<Vec<Change>>,
-    access: OnceLock<Weak<ReplicaManager<SimDisk>>>,
+    access: OnceLock<Weak<ReplicaManager>>,
     config: FetcherConfig,
     clock: SimClock,
     outbox: Outbox,
@@ -236,15 +238,15 @@ impl SimFetchers {
         })
     }
 
-    pub(super) fn set_access(&self, replicas: &Arc<ReplicaManager<SimDisk>>) {
+    pub(super) fn set_access(&self, replicas: &Arc<ReplicaManager>) {
         let _ = self.access.set(Arc::downgrade(replicas));
     }
 
-    pub(super) fn access(&self) -> Option<Arc<ReplicaManager<SimDisk>>> {
+    pub(super) fn access(&self) -> Option<Arc<ReplicaManager>> {
         self.access.get().and_then(Weak::upgrade)
     }
 
-    /// Runs `work` over every fetcher; what the work asks to change is done after it.
+    /// Runs `work` on the fetchers, then applies any fetcher changes it caused.
     pub(super) fn with_slots<T>(
         &self,
         work: impl FnOnce(&mut BTreeMap<FetcherKey, Slot>) -> T,
@@ -261,7 +263,7 @@ impl SimFetchers {
         }
     }
 
-    /// Who this node fetches a partition from, by the fetchers themselves.
+    /// The leaders from which this node's fetchers are replicating `partition`.
     pub fn sources(&self, partition: &TopicIdPartition) -> Vec<NodeId> {
         let state = self.state.lock();
         state
@@ -272,7 +274,7 @@ impl SimFetchers {
             .collect()
     }
 
-    fn carry_out(&self, state: &mut FetcherState, plan: Plan) {
+    fn apply(&self, state: &mut FetcherState, plan: Plan) {
         let Some(access) = self.access() else {
             return;
         };
@@ -307,13 +309,13 @@ impl FetcherLink for SimFetchers {
             return;
         };
         let plan = state.manager.unfollow(&stop);
-        self.carry_out(&mut state, plan);
+        self.apply(&mut state, plan);
         let follows = start.into_iter().map(|followed| Follow {
             partition: followed.partition,
             leader: followed.leader,
             leader_epoch: followed.leader_epoch,
         });
         let plan = state.manager.follow(follows.collect::<Vec<_>>());
-        self.carry_out(&mut state, plan);
+        self.apply(&mut state, plan);
     }
 }

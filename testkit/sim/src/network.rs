@@ -1,25 +1,25 @@
-//! The simulated network: messages take a random time, keep their order on one way, are lost, cut
-//! off, slowed down, or held back until a story lets them go.
+//! The simulated network: random latency, message loss, partitions, added delay and holds. Raft
+//! messages are ordered per link; other RPCs can overtake each other.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use broker::core::host::AskingClient;
+use broker::core::host::ClientIdentity;
 use bytes::Bytes;
 use controller::node::{MetadataRead, Reply};
-use controller::quorum::gives_vote;
+use controller::quorum::is_granted_vote;
 use protocol::{ApiKey, NodeId, Offset, RequestBody, ResponseBody};
 use replication::time::Instant;
 
 use super::random::SimRandom;
 
-/// Who sends or receives.
+/// A network endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Address {
-    /// A node of the cluster.
+    /// A cluster node.
     Node(NodeId),
-    /// A producer, a consumer, or whoever sends single requests.
+    /// A simulated client, or the sender of individual requests.
     Client(u32),
 }
 
@@ -32,26 +32,27 @@ impl fmt::Display for Address {
     }
 }
 
-/// What a message is, as far as cutting and holding tell messages apart.
+/// A message type, as matched by network faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Between controllers.
+    /// A Raft message between controllers.
     Raft,
-    /// Those between controllers that give a vote (Q01). A message itself is only [`Kind::Raft`].
+    /// Matches the Raft messages that grant a vote (Q01). The messages themselves have
+    /// [`Kind::Raft`].
     Vote,
     /// A request to a controller.
     Call(ApiKey),
-    /// A controller's answer.
+    /// A controller's response.
     CallAnswer(ApiKey),
-    /// A broker asks for committed metadata.
+    /// A broker's request for committed metadata.
     MetadataRead,
-    /// Committed metadata.
+    /// The response to a metadata read.
     MetadataAnswer,
     /// A request to a broker.
     Request(ApiKey),
-    /// A broker's answer.
+    /// A broker's response.
     Response(ApiKey),
-    /// The end of a connection.
+    /// A connection close.
     Close,
 }
 
@@ -75,55 +76,55 @@ impl fmt::Display for Kind {
             Kind::Raft => f.write_str("raft messages"),
             Kind::Vote => f.write_str("votes"),
             Kind::Call(api) => write!(f, "{api:?} requests to the controller"),
-            Kind::CallAnswer(api) => write!(f, "{api:?} answers of the controller"),
+            Kind::CallAnswer(api) => write!(f, "{api:?} responses from the controller"),
             Kind::MetadataRead => f.write_str("metadata reads"),
-            Kind::MetadataAnswer => f.write_str("metadata answers"),
+            Kind::MetadataAnswer => f.write_str("metadata responses"),
             Kind::Request(api) => write!(f, "{api:?} requests"),
             Kind::Response(api) => write!(f, "{api:?} responses"),
-            Kind::Close => f.write_str("closing connections"),
+            Kind::Close => f.write_str("connection closes"),
         }
     }
 }
 
-/// Which messages a cut stops.
+/// The traffic that a network partition affects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Plane {
-    /// All.
+    /// All traffic.
     All,
-    /// Those to and from controllers only.
+    /// Traffic to and from controllers.
     Control,
-    /// Those to and from brokers only.
+    /// Kafka protocol traffic to and from brokers.
     Data,
 }
 
-/// A question that wants one answer.
+/// A request that expects one response.
 #[derive(Clone, Debug)]
 pub enum RpcRequest {
     /// A Kafka request to a broker.
     Kafka {
-        /// Its version.
+        /// The API version.
         version: i16,
-        /// The request.
+        /// The request body.
         body: RequestBody,
     },
     /// A request to a controller.
     Call {
-        /// For whom a broker asks, if not for itself.
-        client: Option<AskingClient>,
-        /// Its version.
+        /// The originating client, if the request is forwarded.
+        client: Option<ClientIdentity>,
+        /// The API version.
         version: i16,
-        /// The request.
+        /// The request body.
         body: RequestBody,
     },
-    /// The committed metadata from this offset on.
+    /// A read of committed metadata.
     Read {
-        /// The first offset wanted.
+        /// The first offset to return.
         from: Offset,
     },
 }
 
 impl RpcRequest {
-    /// What cutting and holding see.
+    /// The message type that faults match on.
     pub fn kind(&self) -> Kind {
         match self {
             RpcRequest::Kafka { body, .. } => Kind::Request(body.api_key()),
@@ -132,7 +133,7 @@ impl RpcRequest {
         }
     }
 
-    /// What cutting and holding see of the answer.
+    /// The message type of this request's response.
     pub fn answer_kind(&self) -> Kind {
         match self {
             RpcRequest::Kafka { body, .. } => Kind::Response(body.api_key()),
@@ -142,176 +143,176 @@ impl RpcRequest {
     }
 }
 
-/// The answer to an [`RpcRequest`].
+/// The result of an RPC.
 #[derive(Clone, Debug)]
-pub enum RpcAnswer {
-    /// A broker's answer.
+pub enum RpcResponse {
+    /// A broker's response.
     Kafka(ResponseBody),
-    /// The broker answers nothing (acks=0).
+    /// The broker sends no response (acks=0).
     Silent,
-    /// The other side closed the connection, refused it, or died.
+    /// The connection was closed or refused, or the request timed out.
     Broken,
-    /// A controller's answer.
+    /// A controller's response.
     Call(Reply),
-    /// Committed metadata, and how far the controller itself is.
+    /// Committed metadata and the controller's high watermark.
     Read {
-        /// What to apply.
+        /// The batches or snapshot to apply.
         read: MetadataRead,
-        /// The last offset committed there.
+        /// The controller's last committed offset.
         high_watermark: Offset,
     },
 }
 
-/// What travels.
+/// The content of a message.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    /// Between controllers.
+    /// A Raft message between controllers.
     Raft(Bytes),
-    /// A question, by its number.
+    /// A request and its RPC id.
     Request(u64, RpcRequest),
-    /// The answer to the question of that number.
-    Answer(u64, RpcAnswer),
-    /// Whoever asked the question of that number does not wait any more.
+    /// The response to the RPC with this id.
+    Answer(u64, RpcResponse),
+    /// The caller abandoned the RPC with this id.
     Close(u64),
 }
 
-/// A message on its way.
+/// A message in transit.
 #[derive(Clone, Debug)]
 pub struct Envelope {
     /// The sender.
     pub from: Address,
     /// The receiver.
     pub to: Address,
-    /// What cutting and holding see.
+    /// The message type that faults match on.
     pub kind: Kind,
     /// The content.
     pub payload: Payload,
 }
 
-/// Messages of a sort, on some ways.
+/// Selects messages by class, sender and receiver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pattern {
-    /// Which messages.
-    pub sort: Sort,
-    /// Of this node only.
+    /// The class of messages.
+    pub sort: MessageClass,
+    /// The sender; `None` matches any.
     pub from: Option<NodeId>,
-    /// To this node only.
+    /// The receiver; `None` matches any.
     pub to: Option<NodeId>,
 }
 
-/// Which messages, whoever sends them.
+/// A class of messages, regardless of endpoints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sort {
-    /// Those of a kind.
+pub enum MessageClass {
+    /// Messages of one type.
     Of(Kind),
-    /// Those of a plane.
+    /// All messages on a plane.
     On(Plane),
 }
 
-impl Sort {
+impl MessageClass {
     fn is_control(self) -> bool {
         match self {
-            Sort::Of(kind) => kind.is_control(),
-            Sort::On(plane) => plane != Plane::Data,
+            MessageClass::Of(kind) => kind.is_control(),
+            MessageClass::On(plane) => plane != Plane::Data,
         }
     }
 }
 
 impl Pattern {
-    fn fits(&self, envelope: &Envelope) -> bool {
+    fn matches(&self, envelope: &Envelope) -> bool {
         let is = |wanted: Option<NodeId>, address: Address| {
             wanted.is_none_or(|id| address == Address::Node(id))
         };
         let is_sort = match self.sort {
-            Sort::Of(Kind::Vote) => {
-                matches!(&envelope.payload, Payload::Raft(bytes) if gives_vote(bytes))
+            MessageClass::Of(Kind::Vote) => {
+                matches!(&envelope.payload, Payload::Raft(bytes) if is_granted_vote(bytes))
             }
-            Sort::Of(kind) => kind == envelope.kind,
-            Sort::On(Plane::All) => true,
-            Sort::On(Plane::Control) => envelope.kind.is_control(),
-            Sort::On(Plane::Data) => !envelope.kind.is_control(),
+            MessageClass::Of(kind) => kind == envelope.kind,
+            MessageClass::On(Plane::All) => true,
+            MessageClass::On(Plane::Control) => envelope.kind.is_control(),
+            MessageClass::On(Plane::Data) => !envelope.kind.is_control(),
         };
         is_sort && is(self.from, envelope.from) && is(self.to, envelope.to)
     }
 }
 
-/// A cut: messages from here to there do not arrive.
+/// A one-way network partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Cut {
+struct BlockedLink {
     from: NodeId,
     to: NodeId,
     plane: Plane,
 }
 
-/// Names a hold, a slowness or a watch.
+/// Identifies a hold, delay or watch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct HoldId(u32);
 
 #[derive(Debug)]
 struct Hold {
     pattern: Pattern,
-    /// It takes so many messages and lets the others pass.
+    /// Maximum number of messages to hold. Later ones pass through.
     limit: usize,
     messages: VecDeque<Envelope>,
 }
 
-/// Messages that take longer, by a random time up to this.
+/// Adds a random latency of up to `by` to matching messages.
 #[derive(Debug)]
-struct Slowness {
+struct Delay {
     pattern: Pattern,
     by: Duration,
 }
 
-/// Whether such a message was sent since the watch began.
+/// Records whether a matching message has been sent.
 #[derive(Debug)]
 struct Watch {
     pattern: Pattern,
     seen: bool,
 }
 
-/// How messages travel.
+/// Network latency and loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NetworkConfig {
-    /// The shortest way.
+    /// Minimum one-way latency.
     pub latency_min: Duration,
-    /// The longest way.
+    /// Maximum one-way latency.
     pub latency_max: Duration,
-    /// How many of a thousand messages between nodes are lost.
+    /// Loss rate between nodes, per thousand messages.
     pub loss_per_mille: u64,
 }
 
-/// What happens to a message that is sent.
+/// The outcome of sending a message.
 #[derive(Debug)]
-pub enum Fate {
-    /// It arrives then.
+pub enum Delivery {
+    /// The message arrives at this time.
     Arrives(Instant, Envelope),
-    /// It never does.
+    /// The message is dropped.
     Lost,
-    /// It waits for a release.
+    /// The message is held until released.
     Held,
 }
 
-/// The network.
+/// The simulated network and its active faults.
 #[derive(Debug)]
 pub struct Network {
     config: NetworkConfig,
     random: SimRandom,
-    cuts: Vec<Cut>,
+    blocked: Vec<BlockedLink>,
     holds: BTreeMap<HoldId, Hold>,
-    slow: BTreeMap<HoldId, Slowness>,
+    slow: BTreeMap<HoldId, Delay>,
     watches: BTreeMap<HoldId, Watch>,
     next_hold: u32,
-    /// When the last message on each way arrives; a later one must not overtake it.
+    /// Arrival time of the last Raft message on each link, which later ones must not overtake.
     last: BTreeMap<(Address, Address, bool), Instant>,
 }
 
 impl Network {
-    /// A whole network.
+    /// Creates a network with no injected faults.
     pub fn new(config: NetworkConfig, random: SimRandom) -> Self {
         Self {
             config,
             random,
-            cuts: Vec::new(),
+            blocked: Vec::new(),
             holds: BTreeMap::new(),
             slow: BTreeMap::new(),
             watches: BTreeMap::new(),
@@ -320,23 +321,23 @@ impl Network {
         }
     }
 
-    /// Decides what happens to a message sent at `now`.
-    pub fn send(&mut self, now: Instant, envelope: Envelope) -> Fate {
+    /// Decides whether and when a message sent at `now` arrives.
+    pub fn send(&mut self, now: Instant, envelope: Envelope) -> Delivery {
         for watch in self.watches.values_mut() {
-            watch.seen |= watch.pattern.fits(&envelope);
+            watch.seen |= watch.pattern.matches(&envelope);
         }
         let held = self.holds.values_mut().find(|hold| hold.takes(&envelope));
         if let Some(hold) = held {
             hold.messages.push_back(envelope);
-            return Fate::Held;
+            return Delivery::Held;
         }
         self.pass(now, envelope)
     }
 
-    fn pass(&mut self, now: Instant, envelope: Envelope) -> Fate {
+    fn pass(&mut self, now: Instant, envelope: Envelope) -> Delivery {
         let is_local = envelope.from == envelope.to;
-        if !is_local && self.is_cut(&envelope) {
-            return Fate::Lost;
+        if !is_local && self.is_blocked(&envelope) {
+            return Delivery::Lost;
         }
         let between_nodes =
             matches!((envelope.from, envelope.to), (Address::Node(_), Address::Node(_)));
@@ -345,42 +346,42 @@ impl Network {
             && self.config.loss_per_mille > 0
             && self.random.below(1000) < self.config.loss_per_mille
         {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         let (min, max) = if is_local {
             (1, 20)
         } else {
             (self.config.latency_min.as_micros() as u64, self.config.latency_max.as_micros() as u64)
         };
-        let mut way = Duration::from_micros(self.random.between(min, max.max(min + 1)));
+        let mut latency = Duration::from_micros(self.random.between(min, max.max(min + 1)));
         if between_nodes && !is_local {
-            for slow in self.slow.values().filter(|slow| slow.pattern.fits(&envelope)) {
-                way += Duration::from_micros(self.random.below(slow.by.as_micros() as u64));
+            for slow in self.slow.values().filter(|slow| slow.pattern.matches(&envelope)) {
+                latency += Duration::from_micros(self.random.below(slow.by.as_micros() as u64));
             }
         }
-        let lane = (envelope.from, envelope.to, envelope.kind.is_control());
-        let earliest = self.last.get(&lane).copied().unwrap_or(Instant::ZERO);
-        // Connections are ordered each, not among each other; only the raft stream is one.
+        let link = (envelope.from, envelope.to, envelope.kind.is_control());
+        let earliest = self.last.get(&link).copied().unwrap_or(Instant::ZERO);
+        // Each RPC has its own connection. Only Raft messages share an ordered stream.
         let at = if envelope.kind == Kind::Raft {
-            (now + way).max(earliest + Duration::from_micros(1))
+            (now + latency).max(earliest + Duration::from_micros(1))
         } else {
-            now + way
+            now + latency
         };
         if envelope.kind == Kind::Raft {
-            self.last.insert(lane, at);
+            self.last.insert(link, at);
         }
-        Fate::Arrives(at, envelope)
+        Delivery::Arrives(at, envelope)
     }
 
-    /// Whether a message sent now would be cut off.
-    pub fn is_cut(&self, envelope: &Envelope) -> bool {
+    /// Whether a network partition currently blocks this message.
+    pub fn is_blocked(&self, envelope: &Envelope) -> bool {
         let (Address::Node(from), Address::Node(to)) = (envelope.from, envelope.to) else {
             return false;
         };
-        self.cuts.iter().any(|cut| {
-            cut.from == from
-                && cut.to == to
-                && match cut.plane {
+        self.blocked.iter().any(|link| {
+            link.from == from
+                && link.to == to
+                && match link.plane {
                     Plane::All => true,
                     Plane::Control => envelope.kind.is_control(),
                     Plane::Data => !envelope.kind.is_control(),
@@ -388,92 +389,92 @@ impl Network {
         })
     }
 
-    /// Stops messages from `from` to `to`.
-    pub fn cut_one_way(&mut self, from: NodeId, to: NodeId, plane: Plane) {
-        let cut = Cut { from, to, plane };
-        if !self.cuts.contains(&cut) {
-            self.cuts.push(cut);
+    /// Drops one plane's messages from `from` to `to`.
+    pub fn block_one_way(&mut self, from: NodeId, to: NodeId, plane: Plane) {
+        let link = BlockedLink { from, to, plane };
+        if !self.blocked.contains(&link) {
+            self.blocked.push(link);
         }
     }
 
-    /// Lets messages from `from` to `to` pass again.
+    /// Unblocks all planes from `from` to `to`.
     pub fn heal_one_way(&mut self, from: NodeId, to: NodeId) {
-        self.cuts.retain(|cut| (cut.from, cut.to) != (from, to));
+        self.blocked.retain(|link| (link.from, link.to) != (from, to));
     }
 
-    /// Lets messages of a plane that were cut off from `from` to `to` pass again.
-    pub fn end_cut(&mut self, from: NodeId, to: NodeId, plane: Plane) {
-        self.cuts.retain(|cut| *cut != Cut { from, to, plane });
+    /// Unblocks one plane from `from` to `to`.
+    pub fn unblock(&mut self, from: NodeId, to: NodeId, plane: Plane) {
+        self.blocked.retain(|link| *link != BlockedLink { from, to, plane });
     }
 
-    /// Ends all cuts, all loss and all slowness.
+    /// Clears all partitions, message loss and delays. Holds remain.
     pub fn heal(&mut self) {
-        self.cuts.clear();
+        self.blocked.clear();
         self.slow.clear();
         self.config.loss_per_mille = 0;
     }
 
-    /// Whether nothing is cut, held or slow, and no messages get lost.
-    pub fn is_whole(&self) -> bool {
-        self.cuts.is_empty()
+    /// Whether no partition, hold, delay or message loss is active.
+    pub fn is_fault_free(&self) -> bool {
+        self.blocked.is_empty()
             && self.holds.is_empty()
             && self.slow.is_empty()
             && self.config.loss_per_mille == 0
     }
 
-    /// Whether everything to and from controllers arrives as in a whole network.
-    pub fn is_whole_for_controllers(&self) -> bool {
+    /// Whether no network fault affects the control plane.
+    pub fn is_control_plane_fault_free(&self) -> bool {
         let patterns = self.holds.values().map(|hold| &hold.pattern);
         let patterns = patterns.chain(self.slow.values().map(|slow| &slow.pattern));
-        self.cuts.iter().all(|cut| cut.plane == Plane::Data)
+        self.blocked.iter().all(|link| link.plane == Plane::Data)
             && self.config.loss_per_mille == 0
             && patterns.into_iter().all(|pattern| !pattern.sort.is_control())
     }
 
-    /// Loses so many of a thousand messages between nodes from now on.
+    /// Sets the loss rate between nodes, per thousand messages.
     pub fn set_loss(&mut self, per_mille: u64) {
         self.config.loss_per_mille = per_mille;
     }
 
-    /// Holds back messages of a kind, from one node or all, to one node or all.
+    /// Holds all messages of one type. `None` matches any endpoint.
     pub fn hold(&mut self, kind: Kind, from: Option<NodeId>, to: Option<NodeId>) -> HoldId {
-        self.hold_some(Pattern { sort: Sort::Of(kind), from, to }, usize::MAX)
+        self.hold_some(Pattern { sort: MessageClass::Of(kind), from, to }, usize::MAX)
     }
 
-    /// Holds back the next `limit` messages that fit.
+    /// Holds the next `limit` matching messages.
     pub fn hold_some(&mut self, pattern: Pattern, limit: usize) -> HoldId {
         let id = self.next_id();
         self.holds.insert(id, Hold { pattern, limit, messages: VecDeque::new() });
         id
     }
 
-    /// Lets messages that fit take longer, each by a random time up to `by`: those of one connection
-    /// too overtake each other then, as far as they are of different requests.
+    /// Delays each matching message between nodes by a random time up to `by`. This can reorder
+    /// different RPCs on the same link.
     pub fn slow_down(&mut self, pattern: Pattern, by: Duration) -> HoldId {
         let id = self.next_id();
-        self.slow.insert(id, Slowness { pattern, by });
+        self.slow.insert(id, Delay { pattern, by });
         id
     }
 
-    /// Ends a slowness.
+    /// Removes a delay.
     pub fn speed_up(&mut self, id: HoldId) {
         self.slow.remove(&id);
     }
 
-    /// Looks out for messages that fit, arriving or not.
+    /// Starts watching for a matching message to be sent, whether or not it arrives.
     pub fn watch(&mut self, pattern: Pattern) -> HoldId {
         let id = self.next_id();
         self.watches.insert(id, Watch { pattern, seen: false });
         id
     }
 
-    /// Whether a watch has seen one.
+    /// Whether a watch has matched a message.
     pub fn has_seen(&self, id: HoldId) -> bool {
         self.watches.get(&id).is_some_and(|watch| watch.seen)
     }
 
-    /// Ends a watch.
-    pub fn look_away(&mut self, id: HoldId) {
+    /// Removes a watch.
+    pub fn unwatch(&mut self, id: HoldId) {
         self.watches.remove(&id);
     }
 
@@ -482,25 +483,25 @@ impl Network {
         HoldId(self.next_hold - 1)
     }
 
-    /// How many messages a hold has.
+    /// Number of messages in a hold.
     pub fn held(&self, id: HoldId) -> usize {
         self.holds.get(&id).map_or(0, |hold| hold.messages.len())
     }
 
-    /// Ends a hold; gives what happens to the messages it had, in their order.
-    pub fn release(&mut self, now: Instant, id: HoldId) -> Vec<Fate> {
+    /// Removes a hold and sends its messages in order, returning the outcome of each.
+    pub fn release(&mut self, now: Instant, id: HoldId) -> Vec<Delivery> {
         let Some(hold) = self.holds.remove(&id) else {
             return Vec::new();
         };
         hold.messages.into_iter().map(|envelope| self.pass(now, envelope)).collect()
     }
 
-    /// Ends a hold; the messages it had are lost.
+    /// Removes a hold and drops its messages.
     pub fn discard(&mut self, id: HoldId) {
         self.holds.remove(&id);
     }
 
-    /// The holds in force.
+    /// The active holds.
     pub fn holds(&self) -> Vec<HoldId> {
         self.holds.keys().copied().collect()
     }
@@ -508,6 +509,6 @@ impl Network {
 
 impl Hold {
     fn takes(&self, envelope: &Envelope) -> bool {
-        self.messages.len() < self.limit && self.pattern.fits(envelope)
+        self.messages.len() < self.limit && self.pattern.matches(envelope)
     }
 }

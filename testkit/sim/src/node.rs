@@ -1,5 +1,5 @@
-//! One simulated node: the broker's own core and the controller's own node, over a disk and a quorum
-//! storage that outlive them.
+//! A simulated node: the production broker and controller, plus a disk and quorum storage that
+//! survive restarts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use broker::core::groups::GroupConfig;
-use broker::core::host::{AskingClient, ControllerReply, Host, NoCertificates};
+use broker::core::coordinators::groups::GroupConfig;
+use broker::core::coordinators::transactions::TransactionSettings;
+use broker::core::host::{ClientIdentity, ControllerReply, Host, NoCertificates};
 use broker::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
-use broker::core::replicas::{
-    OpenReplicas, ReplicaManager, ReplicaManagerConfig, open_dirs, previous_broker_epoch,
-};
-use broker::core::transactions::TransactionSettings;
-use broker::core::{BrokerCore, HandlerConfig};
+use broker::core::log_manager::{OpenReplicas, open_dirs, previous_broker_epoch};
+use broker::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
+use broker::core::{Broker, BrokerCore, HandlerConfig};
 use bytes::Bytes;
 use controller::ClusterImage;
 use controller::node::{
@@ -30,21 +29,21 @@ use fetcher::FetcherConfig;
 use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, Uuid};
 use replication::time::{Instant, Now};
 use replication::trace::Event;
-use storage::Identity;
+use storage::{DynDisk, Identity};
+use testkit_client::rack_of;
 
 use super::clock::SimClock;
 use super::disk::{CrashKind, SimDisk};
 use super::links::{Connections, Outbox, SimFetchers, SimTrace};
 use super::network::{Address, Envelope, Kind};
 use super::quorum_storage::SimQuorumStorage;
-use testkit_client::rack_of;
 
-/// The one listener of simulated brokers.
+/// Name of the simulated brokers' only listener.
 pub const LISTENER: &str = "PLAINTEXT";
 /// The id of every simulated cluster.
 pub const CLUSTER_ID: &str = "simulated-cluster-0001";
 
-/// The timeouts and configs of all nodes.
+/// Timeouts and configuration shared by all nodes.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
     /// `broker.session.timeout.ms`.
@@ -63,25 +62,25 @@ pub struct NodeSettings {
     pub quorum_election_timeout: Duration,
     /// `controller.quorum.fetch.timeout.ms`.
     pub quorum_fetch_timeout: Duration,
-    /// How long anybody waits for an answer beyond what the other side may hold it back.
+    /// Request timeout between nodes, on top of any time a fetch allows the leader to wait.
     pub answer_timeout: Duration,
-    /// After how many batches a controller makes a snapshot, and how many older ones its log keeps; few
-    /// let whoever falls behind get snapshots.
+    /// Batches between metadata snapshots, and batches retained before a snapshot. Small values
+    /// force lagging nodes to catch up from a snapshot.
     pub snapshots: Option<(u64, u64)>,
-    /// How many log directories every broker has.
+    /// Log directories per broker.
     pub log_dirs: usize,
-    /// Whether each node is in a rack of its own ([`testkit_client::rack_of`]), and consumers are sent to theirs
+    /// Give each node its own rack ([`testkit_client::rack_of`]) and enable follower fetching
     /// (KIP-392).
     pub racks: bool,
-    /// How many of the nodes, the first ones, vote at first in a quorum whose voters come and go (KIP-853); 0
-    /// for a fixed one of all.
+    /// Nodes 1 to n are the initial voters of a dynamic quorum (KIP-853). With 0, all nodes form a
+    /// static quorum.
     pub first_voters: i32,
-    /// The properties of every node: defaults of topics, and the controller's.
+    /// Server properties for every node: topic defaults and controller settings.
     pub properties: BTreeMap<String, String>,
 }
 
 impl Default for NodeSettings {
-    /// Short timeouts in Kafka's proportions: a virtual second is as cheap as its messages.
+    /// Kafka's timeouts, scaled down: every virtual second costs CPU time in heartbeats.
     fn default() -> Self {
         Self {
             session_timeout: Duration::from_millis(1800),
@@ -102,16 +101,16 @@ impl Default for NodeSettings {
     }
 }
 
-/// A request to the controller that the core waits for.
+/// A controller request that the broker is waiting for.
 pub(super) struct PendingCall {
-    pub(super) client: Option<AskingClient>,
+    pub(super) client: Option<ClientIdentity>,
     pub(super) version: i16,
     pub(super) request: RequestBody,
     pub(super) deadline: Instant,
     pub(super) reply: ControllerReply,
 }
 
-/// Which controller to ask.
+/// Selects the controller to send requests to.
 #[derive(Debug)]
 pub(super) struct Route {
     nodes: Vec<NodeId>,
@@ -142,22 +141,25 @@ impl Route {
     }
 }
 
-/// A broker that asked for metadata and waits until there is some.
+/// A metadata read that is waiting for new records.
 pub(super) struct ParkedRead {
     pub(super) rpc: u64,
     pub(super) from: Offset,
     pub(super) until: Instant,
 }
 
-/// The process of a node.
+/// A node's running process.
 pub struct RunningNode {
-    /// Which start of the node this is, from 1.
+    /// Incarnation number: 1 for the first start, incremented by each restart.
     pub life: u32,
     /// The broker.
+    pub broker: Arc<Broker>,
+    /// The same broker behind its released, disk-generic type.
+    #[doc(hidden)]
     pub core: Arc<BrokerCore<SimDisk>>,
     /// The controller.
     pub controller: ControllerNode<SimQuorumStorage>,
-    /// The followers' side.
+    /// The replica fetchers.
     pub fetchers: Arc<SimFetchers>,
     pub(super) outbox: Outbox,
     pub(super) connections: Connections,
@@ -167,43 +169,43 @@ pub struct RunningNode {
     pub(super) reading: Option<u64>,
     pub(super) read_again_at: Instant,
     pub(super) calls: BTreeMap<u64, PendingCall>,
-    /// Requests to other brokers by their numbers.
+    /// Callbacks of requests to other brokers, by RPC id.
     pub(super) peer_calls: BTreeMap<u64, ControllerReply>,
-    /// Calls to be sent, again, then.
+    /// Controller requests to send or retry, with their due times.
     pub(super) call_queue: Vec<(Instant, u64)>,
-    /// When the core wants to be called.
+    /// When the broker's next tick is due.
     pub(super) core_wake: Instant,
-    /// When the core, a fetcher, a call or the reader of metadata wants to be.
+    /// The earliest deadline of the broker, fetchers, controller requests and metadata reader.
     pub(super) broker_wake: Instant,
-    /// When the node's timer goes off.
+    /// When the node's timer fires.
     pub(super) timer: Option<Instant>,
-    /// Who waits for which decision.
+    /// Caller and RPC id of each request the controller is handling.
     pub(super) serving: BTreeMap<u64, (Address, u64)>,
     pub(super) parked_reads: Vec<ParkedRead>,
-    /// Kafka requests that came before the broker was known: who asked, number, version, request.
+    /// Kafka requests received before the broker caught up: sender, RPC id, version and body.
     pub(super) unserved: Vec<(Address, u64, i16, RequestBody)>,
     pub(super) stopping: bool,
-    /// The broker is closed; the process ends by then at the latest.
+    /// Set once the broker has closed: the deadline for the process to exit.
     pub(super) closed_by: Option<Instant>,
 }
 
-/// A node, running or not.
+/// A running or stopped node.
 pub struct SimNode {
-    /// Its id.
+    /// The node id.
     pub id: NodeId,
-    /// Its disk.
+    /// The disk holding the log directories.
     pub disk: SimDisk,
-    /// Its clocks.
+    /// The node's clocks.
     pub clock: SimClock,
     pub(super) quorum_storage: SimQuorumStorage,
-    pub(super) lives: u32,
+    pub(super) incarnation: u32,
     pub(super) running: Option<RunningNode>,
     pub(super) frozen: bool,
-    /// Until then it waits for its slow disk.
+    /// The node is blocked on disk I/O until this time.
     pub(super) busy_until: Instant,
-    /// How it dies, and after how many more changes that the cleaner makes to its disk.
-    pub(super) dies_cleaning: Option<(CrashKind, u64)>,
-    /// What came while it was frozen.
+    /// A scheduled crash, and the number of log cleaner mutations left before it.
+    pub(super) cleaner_crash: Option<(CrashKind, u64)>,
+    /// Events received while frozen.
     pub(super) backlog: Vec<super::world::NodeEvent>,
 }
 
@@ -211,12 +213,12 @@ impl std::fmt::Debug for SimNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SimNode")
             .field("id", &self.id)
-            .field("lives", &self.lives)
+            .field("lives", &self.incarnation)
             .finish_non_exhaustive()
     }
 }
 
-/// The path of a node's log directory number `at`, from 0.
+/// The path of the log directory with zero-based index `at`.
 pub fn log_dir(at: usize) -> PathBuf {
     match at {
         0 => PathBuf::from("/data"),
@@ -239,26 +241,26 @@ impl SimNode {
             disk: SimDisk::new(),
             clock,
             quorum_storage: SimQuorumStorage::new(),
-            lives: 0,
+            incarnation: 0,
             running: None,
             frozen: false,
             busy_until: Instant::ZERO,
-            dies_cleaning: None,
+            cleaner_crash: None,
             backlog: Vec::new(),
         }
     }
 
-    /// The process, if it runs.
+    /// The node's process, if it is running.
     pub fn running(&self) -> Option<&RunningNode> {
         self.running.as_ref()
     }
 
-    /// The id of its first log directory, which has the quorum's log too.
+    /// The id of the first log directory, which is also the voter's directory id.
     pub fn directory_id(&self) -> Uuid {
         uuid_of(self.id, 0, 0xd1)
     }
 
-    /// Whether it runs and is not frozen.
+    /// Whether the node is running and not frozen.
     pub fn is_responsive(&self) -> bool {
         self.running.is_some() && !self.frozen
     }
@@ -270,8 +272,8 @@ impl SimNode {
         seed: u64,
         trace: &SimTrace,
     ) -> Result<()> {
-        self.lives += 1;
-        let life = self.lives;
+        self.incarnation += 1;
+        let life = self.incarnation;
         let now = self.clock.read();
         let outbox = Outbox::default();
         let mut fetching = FetcherConfig::new(self.id);
@@ -288,12 +290,13 @@ impl SimNode {
             trace: Arc::new(trace.clone()),
             wake_by: Arc::new(move |at| wake.push(super::links::Action::WakeBy(at))),
         };
-        let core = self.open_broker(settings, host, seed)?;
-        fetchers.set_access(&core.replicas);
+        let broker = self.open_broker(settings, host, seed)?;
+        fetchers.set_access(&broker.replicas);
         let controller = self.open_controller(settings, nodes, seed, now)?;
         self.running = Some(RunningNode {
             life,
-            core,
+            core: BrokerCore::wrap(broker.clone()),
+            broker,
             controller,
             fetchers,
             outbox,
@@ -321,12 +324,7 @@ impl SimNode {
         Ok(())
     }
 
-    fn open_broker(
-        &self,
-        settings: &NodeSettings,
-        host: Host,
-        seed: u64,
-    ) -> Result<Arc<BrokerCore<SimDisk>>> {
+    fn open_broker(&self, settings: &NodeSettings, host: Host, seed: u64) -> Result<Arc<Broker>> {
         let dirs: Vec<PathBuf> = (0..settings.log_dirs).map(log_dir).collect();
         let config = ReplicaManagerConfig {
             replication_quota_window: Default::default(),
@@ -340,22 +338,25 @@ impl SimNode {
             rack_aware_selector: settings.racks,
             static_configs: Arc::new(settings.properties.clone()),
             fetch_session_slots: 1000,
-            seed: seed ^ (u64::from(self.lives) << 32) ^ u64::from(self.id.get().unsigned_abs()),
+            seed: seed
+                ^ (u64::from(self.incarnation) << 32)
+                ^ u64::from(self.id.get().unsigned_abs()),
         };
         let identity = Identity { cluster_id: CLUSTER_ID.into(), node_id: self.id };
+        let disk = DynDisk::new(self.disk.clone());
         let mut at = 0;
-        let dirs = open_dirs(&self.disk, &dirs, &identity, || {
+        let dirs = open_dirs(&disk, &dirs, &identity, || {
             at += 1;
             uuid_of(self.id, 0, 0xd0 + at)
         })?;
         let previous_broker_epoch = previous_broker_epoch(&dirs);
-        let open = OpenReplicas { disk: &self.disk, dirs, recovery_threads: 1 };
+        let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };
         let replicas = ReplicaManager::open(open, config, host.clone())
-            .with_context(|| format!("node {} opens its log directory", self.id))?;
+            .with_context(|| format!("node {} failed to open its log directories", self.id))?;
         let lifecycle = LifecycleConfig {
             node: self.id,
             cluster_id: CLUSTER_ID.into(),
-            incarnation: uuid_of(self.id, self.lives, 0x1c),
+            incarnation: uuid_of(self.id, self.incarnation, 0x1c),
             listeners: vec![AdvertisedListener {
                 name: LISTENER.into(),
                 host: format!("node{}", self.id),
@@ -363,14 +364,14 @@ impl SimNode {
                 security_protocol: 0,
             }],
             rack: settings.racks.then(|| rack_of(self.id.get())),
-            log_dirs: replicas.online_dirs(),
+            log_dirs: replicas.logs().online_dirs(),
             dir_failure_timeout: settings.session_timeout * 4,
             heartbeat_interval: settings.heartbeat_interval,
             session_timeout: settings.session_timeout,
             previous_broker_epoch,
         };
         let lifecycle = BrokerLifecycle::new(lifecycle, host.clone());
-        Ok(BrokerCore::new(CLUSTER_ID.into(), handler_config(settings), host, replicas, lifecycle))
+        Ok(Broker::new(CLUSTER_ID.into(), handler_config(settings), host, replicas, lifecycle))
     }
 
     fn open_controller(
@@ -383,7 +384,7 @@ impl SimNode {
         let is_dynamic = settings.first_voters > 0;
         let is_first = |id: &&NodeId| !is_dynamic || id.get() <= settings.first_voters;
         let voters: Vec<NodeId> = nodes.iter().filter(is_first).copied().collect();
-        // Who will be added knows nobody.
+        // A future voter starts with an empty voter set.
         let knows = voters.contains(&self.id);
         let mut quorum = QuorumConfig::new(self.id, if knows { voters } else { Vec::new() });
         quorum.is_dynamic = is_dynamic;
@@ -403,11 +404,11 @@ impl SimNode {
             (config.snapshot_batches, config.kept_batches) = (batches, kept);
         }
         ControllerNode::new(config, self.quorum_storage.clone(), now)
-            .with_context(|| format!("node {} starts its controller", self.id))
+            .with_context(|| format!("node {} failed to start its controller", self.id))
     }
 }
 
-/// Where a node's controller would listen; messages find it by its id.
+/// A nominal controller endpoint. Messages are routed by node id.
 pub(super) fn controller_endpoint(id: NodeId) -> ControllerEndpoint {
     let endpoint =
         VoterEndpoint { listener: "CONTROLLER".into(), host: format!("node{id}"), port: 9093 };
@@ -421,7 +422,7 @@ fn controller_properties(settings: &NodeSettings) -> BTreeMap<String, String> {
     properties
 }
 
-/// Groups that rebalance within the seconds that a run lasts.
+/// Group timeouts short enough for rebalances to finish within a run.
 fn group_config() -> GroupConfig {
     let shard = ShardConfig {
         initial_rebalance_delay: Duration::from_millis(300),
@@ -436,7 +437,7 @@ fn group_config() -> GroupConfig {
     GroupConfig { shard, ..GroupConfig::default() }
 }
 
-/// Transactions that time out within the seconds that a run lasts.
+/// Checks for timed-out transactions often enough to abort them within a run.
 fn transaction_settings() -> TransactionSettings {
     let shard = TransactionConfig {
         abort_interval: Duration::from_secs(1),
@@ -462,13 +463,13 @@ fn handler_config(settings: &NodeSettings) -> HandlerConfig {
     }
 }
 
-/// What a controller's drain brought about, in order.
+/// The outputs of one controller drain, in order.
 #[derive(Default)]
 pub(super) struct ControllerEffects {
     pub(super) messages: Vec<(NodeId, Bytes)>,
     pub(super) replies: Vec<(ReplyToken, Reply)>,
     pub(super) committed: Vec<(Offset, LeaderEpoch, Vec<MetadataRecord>)>,
-    /// What the batches mean, and what the controller itself did.
+    /// Trace events by batch offset. `None` holds those not derived from a batch.
     pub(super) events: BTreeMap<Option<Offset>, Vec<Event>>,
 }
 
@@ -505,10 +506,10 @@ pub(super) fn raft_envelope(from: NodeId, to: NodeId, message: Bytes) -> Envelop
     }
 }
 
-/// What waits holds the broker, and with it its memory and the locks of its directories.
+/// Pending requests hold references to the broker, which would leak it and its directory locks.
 impl Drop for RunningNode {
     fn drop(&mut self) {
-        self.core.forget_waiting();
+        self.broker.drop_pending_requests();
         drop(self.outbox.take());
     }
 }

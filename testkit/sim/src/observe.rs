@@ -1,11 +1,11 @@
-//! Looks at a node after every step and tells the invariants what changed: each replica's marks, and
-//! what was appended to or cut from its log, read from the log itself.
+//! Feeds the invariant checker after every step with each replica's offsets and log changes.
+//! Appended batches are read back from the log itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use broker::core::replicas::{Partition, Replica};
+use broker::core::partition::{Partition, Replica};
 use bytes::Bytes;
 use controller::config::ConfigLayers;
 use controller::records::{MetadataRecord, encode_batch};
@@ -15,43 +15,42 @@ use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition, TopicPartition};
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use replication::trace::{Event, TraceSink};
-
-use super::disk::SimDisk;
-use super::links::TraceEntry;
-use super::world::Simulation;
 use testkit_checker::invariants::{
     BatchEntry, BrokerFacts, ClusterFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
     TxnPart,
 };
 
+use super::links::TraceEntry;
+use super::world::Simulation;
+
 const MAX_RECORDS_BYTES: usize = 1 << 20;
 
-/// What is known of a replica that was looked at.
+/// A replica's state at its last observation.
 #[derive(Debug)]
 struct Seen {
     life: u32,
-    /// For a last look, when its broker has let go of it.
-    partition: Arc<Partition<SimDisk>>,
+    /// Kept for a final observation after the broker drops the partition.
+    partition: Arc<Partition>,
     log_end: Offset,
-    /// How often the cleaner had put a segment in.
+    /// Number of segment swaps by the log cleaner.
     swaps: u64,
     facts: ReplicaFacts,
 }
 
-/// What was looked at so far.
+/// State carried between observations.
 #[derive(Debug, Default)]
 pub(super) struct Observer {
     seen: BTreeMap<(NodeId, TopicIdPartition), Seen>,
-    /// The latest that each node's wall clock has shown.
+    /// The highest wall-clock time seen on each node.
     clocks: BTreeMap<NodeId, i64>,
-    /// Events before this place were read.
+    /// Index of the first unprocessed trace event.
     events: usize,
-    /// Segments that the cleaners put in.
+    /// Total segment swaps by all log cleaners.
     cleaned: u64,
 }
 
 impl Simulation {
-    /// Looks at everything a node has.
+    /// Observes all of a node's replicas.
     pub(super) fn observe(&mut self, id: NodeId) -> Result<()> {
         let events = self.trace.since(self.observer.events);
         self.observer.events += events.len();
@@ -63,17 +62,17 @@ impl Simulation {
         };
         let latest = self.observer.clocks.entry(id).or_insert(i64::MIN);
         *latest = node.clock.read().wall_clock_ms.max(*latest);
-        let _aside = node.disk.aside();
+        let _inspection = node.disk.inspect();
         let life = process.life;
-        let broker_epoch = process.core.lifecycle.epoch();
+        let broker_epoch = process.broker.lifecycle.epoch();
         let fetchers = process.fetchers.clone();
-        let partitions = process.core.replicas.online_partitions();
+        let partitions = process.broker.replicas.online_partitions();
         for partition in &partitions {
             let name = &partition.id().topic_partition;
             let cut_to = events
                 .iter()
                 .filter(|entry| entry.node == id)
-                .filter_map(|entry| cut_of(&entry.event, name))
+                .filter_map(|entry| truncation_of(&entry.event, name))
                 .min();
             let sources = fetchers.sources(partition.id());
             self.observe_replica(id, life, partition, cut_to, |facts| {
@@ -98,8 +97,11 @@ impl Simulation {
         Ok(())
     }
 
-    /// A leader may learn of its ISR, append a record, commit it, answer its producer and lose its log directory in
-    /// one step. It has no role to look at then, but its trace tells how far it came, and its log with what (I2).
+    /// Reconstructs the final state of a replica that went offline in this step.
+    ///
+    /// Within one step, a leader can apply an ISR change, append, commit, acknowledge and lose its
+    /// log directory. Its role is gone by then, but the trace has its last high watermark and the
+    /// log has the records that future leaders must keep (INV-I2).
     fn observe_last_watermark(
         &mut self,
         id: NodeId,
@@ -113,7 +115,7 @@ impl Simulation {
         let Some(last) = with_last_watermark(&seen.facts, &partition.topic_partition, own) else {
             return;
         };
-        // What cannot be read is not counted as committed.
+        // Unreadable batches are not counted as committed.
         let appended = read_batches(&seen.partition.lock(), seen.log_end).unwrap_or_default();
         let log_end = appended.last().map_or(seen.log_end, |batch| batch.next);
         let high_watermark = last.high_watermark.min(log_end);
@@ -128,8 +130,8 @@ impl Simulation {
         &mut self,
         id: NodeId,
         life: u32,
-        partition: &Arc<Partition<SimDisk>>,
-        cut_to: Option<Cut>,
+        partition: &Arc<Partition>,
+        cut_to: Option<Truncation>,
         complete: impl FnOnce(&mut ReplicaFacts),
     ) -> Result<()> {
         let replica = partition.lock();
@@ -146,14 +148,14 @@ impl Simulation {
         let reopened = seen.is_none_or(|seen| seen.life != life);
         let swaps = replica.log.swaps();
         let cleaned = !reopened && seen.is_some_and(|seen| seen.swaps != swaps);
-        let put_in = seen.filter(|_| cleaned).map_or(0, |seen| swaps - seen.swaps);
+        let new_swaps = seen.filter(|_| cleaned).map_or(0, |seen| swaps - seen.swaps);
         let mut known_end = match seen {
             Some(seen) if !reopened && !cleaned => seen.log_end,
             _ => facts.log_start,
         };
         let cut_to = cut_to.filter(|_| !reopened);
-        if let Some(cut) = cut_to {
-            known_end = cut.resumes_at().min(known_end).max(facts.log_start);
+        if let Some(truncation) = cut_to {
+            known_end = truncation.resumes_at().min(known_end).max(facts.log_start);
         }
         if cut_to.is_none()
             && !cleaned
@@ -164,17 +166,17 @@ impl Simulation {
         }
         ensure!(
             known_end <= facts.log_end,
-            "node {id}: the log of {} went from {known_end} to {} without an event",
+            "node {id}: the log end of {} moved from {known_end} to {} without a truncation event",
             partition.id().topic_partition,
             facts.log_end
         );
         let appended = read_batches(&replica, known_end)
             .with_context(|| format!("node {id}: {}", partition.id().topic_partition))?;
         drop(replica);
-        self.observer.cleaned += put_in;
+        self.observer.cleaned += new_swaps;
         let change = LogChange {
             reopened,
-            cut_to: cut_to.map(Cut::keeps_below),
+            cut_to: cut_to.map(Truncation::keeps_below),
             cleaned,
             appended,
             wall_clock_ms: self.observer.clocks.get(&id).copied().unwrap_or(i64::MAX),
@@ -195,12 +197,12 @@ impl Simulation {
         Ok(())
     }
 
-    /// How many segments the cleaners of all nodes have put in the place of others.
+    /// Total number of segment swaps by the log cleaners of all nodes.
     pub fn cleaned(&self) -> u64 {
         self.observer.cleaned
     }
 
-    /// A node's replicas are gone with its process.
+    /// Marks all of a node's replicas as down.
     pub(super) fn forget_replicas(&mut self, id: NodeId) {
         let gone: Vec<TopicIdPartition> = self
             .observer
@@ -215,8 +217,8 @@ impl Simulation {
         }
     }
 
-    /// A controller applied a committed batch of metadata, which means these events: told by the first that
-    /// does.
+    /// Handles a metadata batch applied by a controller. Only the first controller to apply it
+    /// emits its trace events.
     pub(super) fn on_committed(
         &mut self,
         id: NodeId,
@@ -239,18 +241,18 @@ impl Simulation {
         Ok(())
     }
 
-    /// Reads every log of every running node anew and compares it with what was seen of it step by
-    /// step, then the logs with each other.
+    /// Rereads every online log, compares it with the incrementally observed copy, and then
+    /// compares replicas with each other.
     ///
     /// # Errors
-    /// When a log changed behind the trace's back, or an invariant is broken.
+    /// If a log changed without a trace event or an invariant is violated.
     pub fn check_everything(&mut self) -> Result<()> {
         for node in self.nodes.values() {
             let Some(process) = node.running().filter(|process| process.closed_by.is_none()) else {
                 continue;
             };
-            let _aside = node.disk.aside();
-            for partition in process.core.replicas.online_partitions() {
+            let _inspection = node.disk.inspect();
+            for partition in process.broker.replicas.online_partitions() {
                 let replica = partition.lock();
                 let whole = read_batches(&replica, replica.log.log_start_offset())?;
                 let seen = self.checker.batches(node.id, partition.id());
@@ -258,7 +260,7 @@ impl Simulation {
                     seen.partition_point(|batch| batch.next <= replica.log.log_start_offset());
                 ensure!(
                     seen[from..] == whole,
-                    "node {}: the log of {} is not what the steps made of it",
+                    "node {}: the log of {} differs from the incrementally observed copy",
                     node.id,
                     partition.id().topic_partition
                 );
@@ -269,39 +271,41 @@ impl Simulation {
     }
 }
 
-/// How a log was cut.
+/// A log truncation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Cut {
-    /// Emptied, to go on here.
+enum Truncation {
+    /// The log was emptied and restarts at this offset.
     Emptied(Offset),
-    /// Cut to here.
+    /// The log was truncated to this offset.
     To(Offset),
 }
 
-impl Cut {
+impl Truncation {
     fn keeps_below(self) -> Offset {
         match self {
-            Cut::Emptied(_) => Offset::ZERO,
-            Cut::To(offset) => offset,
+            Truncation::Emptied(_) => Offset::ZERO,
+            Truncation::To(offset) => offset,
         }
     }
 
     fn resumes_at(self) -> Offset {
         match self {
-            Cut::Emptied(offset) | Cut::To(offset) => offset,
+            Truncation::Emptied(offset) | Truncation::To(offset) => offset,
         }
     }
 }
 
-fn cut_of(event: &Event, name: &TopicPartition) -> Option<Cut> {
+fn truncation_of(event: &Event, name: &TopicPartition) -> Option<Truncation> {
     match event {
-        Event::Truncated { partition, to, .. } if partition == name => Some(Cut::To(*to)),
-        Event::TruncatedFully { partition, to, .. } if partition == name => Some(Cut::Emptied(*to)),
+        Event::Truncated { partition, to, .. } if partition == name => Some(Truncation::To(*to)),
+        Event::TruncatedFully { partition, to, .. } if partition == name => {
+            Some(Truncation::Emptied(*to))
+        }
         _ => None,
     }
 }
 
-/// What was known of a leader, as it was when it moved its high watermark for the last time; `None` if it did not.
+/// A leader's state at its last high watermark advance in `events`, if there was one.
 fn with_last_watermark<'a>(
     seen: &ReplicaFacts,
     name: &TopicPartition,
@@ -329,7 +333,7 @@ fn with_last_watermark<'a>(
     last.filter(|last| last.is_leader)
 }
 
-pub(super) fn facts_of(replica: &Replica<SimDisk>) -> ReplicaFacts {
+pub(super) fn facts_of(replica: &Replica) -> ReplicaFacts {
     let state = &replica.state;
     let facts = replica.facts();
     let isr = state.isr();
@@ -362,9 +366,9 @@ pub(super) fn facts_of(replica: &Replica<SimDisk>) -> ReplicaFacts {
     }
 }
 
-/// How far a leader may commit by what it knows of its ISR, by the definition of the high watermark;
-/// `None` when it is under min.insync.replicas, or somebody else may still be waited for.
-fn attainable(replica: &Replica<SimDisk>, now: Instant) -> Option<Offset> {
+/// The high watermark that the leader's view of its ISR allows. Returns `None` below
+/// `min.insync.replicas`, or if a caught-up replica outside the ISR may still hold it back.
+fn attainable(replica: &Replica, now: Instant) -> Option<Offset> {
     let state = &replica.state;
     let isr = state.isr()?;
     let log_end = replica.facts().log_end.offset;
@@ -383,8 +387,8 @@ fn attainable(replica: &Replica<SimDisk>, now: Instant) -> Option<Offset> {
     Some(attainable)
 }
 
-/// The batches of a log from `from` on.
-fn read_batches(replica: &Replica<SimDisk>, from: Offset) -> Result<Vec<BatchEntry>> {
+/// Reads a log's batches starting at `from`.
+fn read_batches(replica: &Replica, from: Offset) -> Result<Vec<BatchEntry>> {
     let mut found = Vec::new();
     let mut next = from;
     let end = replica.log.log_end();
@@ -392,7 +396,7 @@ fn read_batches(replica: &Replica<SimDisk>, from: Offset) -> Result<Vec<BatchEnt
     while next < end.offset {
         let data = replica.log.read(next, usize::MAX >> 1, end, true)?;
         let bytes: Bytes = data.records.read()?;
-        ensure!(!bytes.is_empty(), "nothing can be read at {next}, the log ends at {}", end.offset);
+        ensure!(!bytes.is_empty(), "empty read at offset {next}, below log end {}", end.offset);
         for batch in Batches::new(bytes) {
             let batch = batch?;
             let view = batch.view();
@@ -470,7 +474,7 @@ fn cluster_facts(image: &ClusterImage) -> ClusterFacts {
     ClusterFacts { brokers: brokers.collect(), partitions: partitions.collect() }
 }
 
-/// `min.insync.replicas` as the metadata has it: the topic's, or that of all brokers.
+/// The topic's `min.insync.replicas` in the metadata, falling back to the cluster default.
 fn min_isr(image: &ClusterImage, topic: &str) -> usize {
     let default = image.configs(&ConfigResource::default_broker());
     let layers = ConfigLayers { dynamic_default: default, ..ConfigLayers::default() };

@@ -1,5 +1,4 @@
-//! What stories and tests ask of a simulated cluster: who leads, who is in sync, what the logs hold;
-//! and waiting until it is so.
+//! Queries of a simulated cluster's leaders, ISRs and logs, and waits for conditions on them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,104 +9,103 @@ use broker::core::internal_topics::GROUP_TOPIC;
 use broker::core::lifecycle::LifecycleState;
 use bytes::Bytes;
 use controller::PartitionImage;
-use protocol::messages::CreateTopicsRequest;
-use protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
 use protocol::{LeaderEpoch, NodeId, Offset, ResponseBody, TopicIdPartition, TopicPartition};
+use testkit_checker::invariants::{BatchEntry, RecordEntry, ReplicaFacts, TxnPart};
+use testkit_client::create_topic_request;
 
 use super::world::Simulation;
-use testkit_checker::invariants::{BatchEntry, RecordEntry, ReplicaFacts, TxnPart};
 
-/// How long waits take before they fail, in virtual time.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout of the `wait_*` methods, in virtual time.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const CREATE_TOPICS_VERSION: i16 = 7;
 
 impl Simulation {
-    /// How many fetches wait at a running node for something to read.
+    /// Number of delayed fetches on a running node.
     pub fn waiting_fetches(&self, node: NodeId) -> Option<usize> {
         let process = self.node(node).running()?;
-        let purgatories = process.core.replicas.purgatories();
+        let purgatories = process.broker.replicas.purgatories();
         purgatories.iter().find(|(name, _)| *name == "Fetch").map(|(_, numbers)| numbers.delayed)
     }
 
-    /// Runs until a controller decides and every node's broker is alive.
+    /// Runs until [`Simulation::all_live`] holds.
     ///
     /// # Errors
-    /// When that does not come, or an invariant is broken.
+    /// On a timeout or an invariant violation.
     pub fn wait_until_all_live(&mut self) -> Result<()> {
-        self.run_until("all running brokers alive", PATIENCE, Simulation::all_live)
+        self.run_until("all running brokers to be unfenced", WAIT_TIMEOUT, Simulation::all_live)
     }
 
-    /// Whether every running node's broker is alive, knows it, and knows all others.
+    /// Whether every running broker is unfenced, according to both the controller and all running
+    /// brokers.
     pub fn all_live(&self) -> bool {
         self.nodes.values().filter_map(|node| node.running()).all(|process| {
-            process.core.lifecycle.state() == LifecycleState::Running
+            process.broker.lifecycle.state() == LifecycleState::Running
                 && self.nodes.values().filter(|node| node.running().is_some()).all(|other| {
-                    process.core.directory().alive(other.id).is_some()
+                    process.broker.metadata().alive(other.id).is_some()
                         && self.cluster.is_active(other.id)
                 })
         })
     }
 
-    /// Creates a topic with one partition per list of replicas, and waits until its leaders lead.
+    /// Creates a topic with one partition per replica list and waits for its leaders.
     ///
     /// # Errors
-    /// When the controller refuses it.
+    /// If the controller rejects the topic.
     pub fn create_topic(
         &mut self,
         topic: &str,
         partitions: &[&[i32]],
         configs: &[(&str, &str)],
     ) -> Result<()> {
-        let request = create_request(topic, partitions, configs);
+        let request = create_topic_request(topic, partitions, configs);
         let to = self
             .nodes
             .values()
             .find(|node| node.is_responsive())
             .map(|node| node.id)
-            .context("no node runs")?;
+            .context("no node is running")?;
         match self.call(to, CREATE_TOPICS_VERSION, request)? {
             ResponseBody::CreateTopics(response) => {
-                let result = response.topics.first().context("no topic in the answer")?;
+                let result = response.topics.first().context("no topic in the response")?;
                 ensure!(
                     result.error_code == 0,
-                    "creating {topic}: error {} {:?}",
+                    "cannot create topic {topic}: error code {} {:?}",
                     result.error_code,
                     result.error_message
                 );
             }
-            other => bail!("no answer to CreateTopics but {other:?}"),
+            other => bail!("expected a CreateTopics response, got {other:?}"),
         }
         let count = partitions.len() as i32;
-        self.run_until("the topic's leaders", PATIENCE, |simulation| {
+        self.run_until("the topic's leaders", WAIT_TIMEOUT, |simulation| {
             (0..count).all(|index| simulation.leads(topic, index).is_some())
         })
     }
 
-    /// A partition with its topic's id.
+    /// Resolves a topic name and partition index to a [`TopicIdPartition`].
     ///
     /// # Errors
-    /// When there is no such topic.
+    /// If the topic does not exist.
     pub fn partition_id(&self, topic: &str, index: i32) -> Result<TopicIdPartition> {
-        let topic_id = self.cluster.topic_id(topic).with_context(|| format!("no topic {topic}"))?;
+        let topic_id =
+            self.cluster.topic_id(topic).with_context(|| format!("unknown topic {topic}"))?;
         Ok(TopicIdPartition { topic_id, topic_partition: TopicPartition::new(topic, index) })
     }
 
-    /// A partition as the controllers have it.
+    /// A partition's committed metadata.
     pub fn partition_image(&self, topic: &str, index: i32) -> Option<&PartitionImage> {
         let id = self.cluster.topic_id(topic)?;
         self.cluster.partition(id, index).map(|image| &**image)
     }
 
-    /// The node that the controllers have as leader and that knows it.
+    /// The elected leader, once that broker has applied the current leader epoch.
     pub fn leads(&self, topic: &str, index: i32) -> Option<NodeId> {
         let image = self.partition_image(topic, index)?;
         let facts = self.replica(image.leader, topic, index)?;
         (facts.is_leader && facts.leader_epoch == image.leader_epoch).then_some(image.leader)
     }
 
-    /// The node that the controllers have as the leader of a group's partition.
+    /// A group's coordinator, according to the committed metadata.
     pub fn coordinates(&self, group: &str) -> Option<NodeId> {
         let topic = self.cluster.topic_by_name(GROUP_TOPIC)?;
         let count = i32::try_from(topic.partitions.len()).ok()?;
@@ -115,11 +113,11 @@ impl Simulation {
         self.partition_image(GROUP_TOPIC, index).map(|image| image.leader)
     }
 
-    /// A running node's replica as it is.
+    /// The current state of a running node's replica.
     pub fn replica(&self, node: NodeId, topic: &str, index: i32) -> Option<ReplicaFacts> {
         let process = self.nodes.get(&node)?.running()?;
         let partition = TopicPartition::new(topic, index);
-        let found = process.core.replicas.partition(&partition, protocol::Uuid::ZERO).ok()?;
+        let found = process.broker.replicas.partition(&partition, protocol::Uuid::ZERO).ok()?;
         let replica = found.lock();
         let mut facts = super::observe::facts_of(&replica);
         facts.sources = process.fetchers.sources(found.id());
@@ -133,7 +131,7 @@ impl Simulation {
             .unwrap_or_default()
     }
 
-    /// The values of a running node's replica with their offsets, markers left out.
+    /// Offsets and values in a running node's replica, excluding transaction markers.
     pub fn values(&self, node: NodeId, topic: &str, index: i32) -> Vec<(Offset, Bytes)> {
         let batches = self.batches(node, topic, index);
         let is_data = |batch: &&BatchEntry| !matches!(batch.part, TxnPart::Marker { .. });
@@ -145,7 +143,7 @@ impl Simulation {
             .collect()
     }
 
-    /// A replica's log by epochs, as in `e1[0,2) e2[2,5)`.
+    /// A replica's offset range for each leader epoch, such as `e1[0,2) e2[2,5)`.
     pub fn shape(&self, node: NodeId, topic: &str, index: i32) -> String {
         let mut spans: Vec<(LeaderEpoch, Offset, Offset)> = Vec::new();
         for batch in self.batches(node, topic, index) {
@@ -162,30 +160,30 @@ impl Simulation {
         text
     }
 
-    /// Runs until the partition is led by a node other than `not`, which knows it; gives the leader.
+    /// Runs until a node other than `not` leads the partition, and returns that node.
     ///
     /// # Errors
-    /// When that does not come.
+    /// On a timeout or an invariant violation.
     pub fn wait_for_leader(
         &mut self,
         topic: &str,
         index: i32,
         not: Option<NodeId>,
     ) -> Result<NodeId> {
-        self.run_until("a leader", PATIENCE, |simulation| {
+        self.run_until("a leader", WAIT_TIMEOUT, |simulation| {
             simulation.leads(topic, index).is_some_and(|leader| Some(leader) != not)
         })?;
-        self.leads(topic, index).context("the leader left")
+        self.leads(topic, index).context("the partition has no leader")
     }
 
-    /// Runs until the controllers' ISR is exactly this, in any order.
+    /// Runs until the committed ISR equals `isr`, in any order.
     ///
     /// # Errors
-    /// When that does not come.
+    /// On a timeout or an invariant violation.
     pub fn wait_for_isr(&mut self, topic: &str, index: i32, isr: &[i32]) -> Result<()> {
         let mut wanted: Vec<NodeId> = isr.iter().copied().map(NodeId).collect();
         wanted.sort_unstable();
-        self.run_until(&format!("the ISR {isr:?}"), PATIENCE, |simulation| {
+        self.run_until(&format!("the ISR {isr:?}"), WAIT_TIMEOUT, |simulation| {
             let mut seen = simulation
                 .partition_image(topic, index)
                 .map(|image| image.isr.clone())
@@ -195,10 +193,10 @@ impl Simulation {
         })
     }
 
-    /// Runs until a replica's high watermark is at least this.
+    /// Runs until a replica's high watermark is at least `offset`.
     ///
     /// # Errors
-    /// When that does not come.
+    /// On a timeout or an invariant violation.
     pub fn wait_for_high_watermark(
         &mut self,
         node: NodeId,
@@ -206,17 +204,17 @@ impl Simulation {
         index: i32,
         offset: i64,
     ) -> Result<()> {
-        self.run_until(&format!("high watermark {offset} at {node}"), PATIENCE, |simulation| {
+        self.run_until(&format!("high watermark {offset} at {node}"), WAIT_TIMEOUT, |simulation| {
             simulation
                 .replica(node, topic, index)
                 .is_some_and(|facts| facts.high_watermark >= Offset(offset))
         })
     }
 
-    /// Runs until a replica's log ends here.
+    /// Runs until a replica's log end offset equals `offset`.
     ///
     /// # Errors
-    /// When that does not come.
+    /// On a timeout or an invariant violation.
     pub fn wait_for_log_end(
         &mut self,
         node: NodeId,
@@ -224,16 +222,15 @@ impl Simulation {
         index: i32,
         offset: i64,
     ) -> Result<()> {
-        self.run_until(&format!("log end {offset} at {node}"), PATIENCE, |simulation| {
+        self.run_until(&format!("log end {offset} at {node}"), WAIT_TIMEOUT, |simulation| {
             simulation
                 .replica(node, topic, index)
                 .is_some_and(|facts| facts.log_end == Offset(offset))
         })
     }
 
-    /// Whether all is as it was before anything broke: every node runs and is alive, every replica is
-    /// in its ISR, all logs of a partition end where its leader's does and are committed to there, and
-    /// no change of an ISR is under way.
+    /// Whether the cluster has fully recovered: all nodes are live, all replicas are in sync and
+    /// committed up to the leader's log end, and no ISR change is in flight.
     pub fn is_healthy(&self) -> bool {
         if !self.nodes.values().all(|node| node.is_responsive()) || !self.all_live() {
             return false;
@@ -258,11 +255,11 @@ impl Simulation {
         })
     }
 
-    /// The cluster in a few words, for failures.
+    /// A one-line summary of the cluster for failure messages.
     pub fn describe(&self) -> String {
         let mut text = format!("controller {:?}; ", self.active_controller);
         for node in self.nodes.values() {
-            let state = node.running().map(|process| process.core.lifecycle.state());
+            let state = node.running().map(|process| process.broker.lifecycle.state());
             let _ = write!(text, "node {} {state:?} frozen {}; ", node.id, node.frozen);
         }
         for (topic, index, image) in self.cluster.partitions() {
@@ -276,7 +273,7 @@ impl Simulation {
                     let _ = write!(
                         text,
                         "[{node}{} e{} hw {} end {} in flight {}] ",
-                        if facts.is_leader { " leads" } else { "" },
+                        if facts.is_leader { " leader" } else { "" },
                         facts.leader_epoch,
                         facts.high_watermark,
                         facts.log_end,
@@ -294,38 +291,9 @@ impl Simulation {
         for member in self.clients.keys().filter_map(|id| self.member(*id)) {
             let _ = write!(text, "; {member}");
         }
-        for member in self.clients.keys().filter_map(|id| self.subscriber(*id)) {
+        for member in self.clients.keys().filter_map(|id| self.kip848_member(*id)) {
             let _ = write!(text, "; {member}");
         }
         text
-    }
-}
-
-fn create_request(
-    topic: &str,
-    partitions: &[&[i32]],
-    configs: &[(&str, &str)],
-) -> CreateTopicsRequest {
-    let assignments = (0..).zip(partitions).map(|(index, replicas)| CreatableReplicaAssignment {
-        partition_index: index,
-        broker_ids: replicas.to_vec(),
-        ..CreatableReplicaAssignment::default()
-    });
-    let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
-        name: (*name).into(),
-        value: Some((*value).into()),
-        ..CreatableTopicConfig::default()
-    });
-    CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: assignments.collect(),
-            configs: configs.collect(),
-            ..CreatableTopic::default()
-        }],
-        timeout_ms: 5000,
-        ..CreateTopicsRequest::default()
     }
 }

@@ -1,6 +1,5 @@
-//! The metadata quorum's storage in the simulator: in memory, with what a crash leaves of it. Votes,
-//! snapshots and everything up to the last sync survive a power cut; of the entries after it a random
-//! prefix does.
+//! In-memory storage for the metadata quorum. Votes, snapshots and synced entries survive a power
+//! loss, along with a random prefix of the unsynced appends.
 
 use std::sync::Arc;
 
@@ -16,18 +15,18 @@ use super::random::SimRandom;
 struct State {
     seen: MemoryQuorumStorage,
     durable: MemoryQuorumStorage,
-    /// Appends that `durable` lacks, oldest first.
+    /// Appends not yet applied to `durable`, oldest first.
     unsynced: Vec<Vec<LogEntry>>,
 }
 
-/// A storage in memory. Clones are the same storage, so that it outlives the controller.
+/// In-memory [`QuorumStorage`]. Clones share state, so it survives controller restarts.
 #[derive(Clone, Debug, Default)]
 pub struct SimQuorumStorage {
     state: Arc<Mutex<State>>,
 }
 
 impl SimQuorumStorage {
-    /// An empty one.
+    /// Creates empty storage.
     pub fn new() -> Self {
         Self::default()
     }
@@ -35,7 +34,7 @@ impl SimQuorumStorage {
     /// Applies a crash.
     ///
     /// # Errors
-    /// When what is durable does not take what a crash left of the rest.
+    /// If the surviving entries cannot be appended to the durable log.
     pub fn crash(&self, kind: CrashKind, random: &mut SimRandom) -> Result<(), QuorumError> {
         let mut state = self.state.lock();
         if kind == CrashKind::KeepPageCache {
@@ -90,7 +89,7 @@ impl QuorumStorage for SimQuorumStorage {
     fn set_hard_state(&mut self, hard_state: HardState) -> Result<(), QuorumError> {
         let mut state = self.state.lock();
         state.seen.set_hard_state(hard_state)?;
-        // The log's own end bounds what may be claimed as committed after a crash.
+        // After a crash, the commit index must not exceed the end of the durable log.
         let commit = hard_state.commit.min(state.durable.last_index());
         state.durable.set_hard_state(HardState { commit, ..hard_state })
     }
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_keeps_what_was_synced_and_the_vote() {
+    fn power_loss_keeps_synced_entries_and_the_vote() {
         let mut storage = SimQuorumStorage::new();
         storage.append(&[entry(1)]).expect("append");
         storage.sync().expect("sync");
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_process_leaves_everything() {
+    fn process_kill_keeps_unsynced_entries() {
         let mut storage = SimQuorumStorage::new();
         storage.append(&[entry(1)]).expect("append");
         storage.crash(CrashKind::KeepPageCache, &mut SimRandom::new(1)).expect("crash");

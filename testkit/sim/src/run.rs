@@ -1,20 +1,18 @@
-//! Random runs: clients under way while nodes crash, freeze and stop, links are cut and messages held
-//! and lost; then everything is healed, and the cluster has to come back to health with nothing lost
-//! (L1, I15).
+//! Random runs: client workloads under injected faults. At the end all faults are cleared, and the
+//! cluster must recover (INV-L1) without losing acknowledged records (INV-I15).
 //!
-//! A seed and a plan make a [`Script`], a list of numbered events (`run/draw.rs`). It is played
-//! (`run/perform.rs`), whole or without some of its events, and a failing one is made smaller
-//! (`run/shrink.rs`).
+//! `generate` turns a seed and a [`RunPlan`] into a [`Script`] of numbered events. `perform`
+//! executes the script or any subset of it, and `shrink` minimizes a failing one.
 
 mod churn;
-mod decay;
-mod draw;
+mod disk_faults;
 mod event;
+mod generate;
+mod io_faults;
 mod options;
 mod perform;
 mod plan;
 mod shrink;
-mod single_calls;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -24,97 +22,99 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use protocol::{NodeId, Offset};
 use replication::time::Instant;
-
-use super::clients::TransactorSettings;
-use super::links::SimTrace;
-use super::world::{SimConfig, Simulation};
 use testkit_checker::history::Recorder;
 use testkit_checker::invariants::FaultModel;
 
-pub use draw::{Script, Theme};
+use super::clients::TransactionalProducerSettings;
+use super::links::SimTrace;
+use super::world::{SimConfig, Simulation};
+
 pub use event::Event;
+pub use generate::{FaultPattern, Script};
+pub use options::NAME_ALIASES;
 pub use plan::{Faults, RunPlan};
 pub use shrink::{RunFailure, Shrunk, play, play_and_record, shrink};
 
-/// What a run came to.
+/// Summary of a successful run.
 #[derive(Clone, Debug)]
 pub struct RunReport {
-    /// What was done, in order, in words.
+    /// A timestamped description of each injected fault and repair.
     pub faults: Vec<String>,
     /// Records in the topic at the end.
     pub records: usize,
-    /// Segments that the cleaners put in, while they were watched.
+    /// Observed segment swaps by the log cleaners.
     pub cleaned: u64,
-    /// Steps made.
+    /// Number of simulation steps.
     pub steps: u64,
-    /// Virtual time that passed.
+    /// Elapsed virtual time.
     pub simulated: Duration,
-    /// A hash over everything that was delivered.
+    /// A hash of the timing and endpoints of all delivered events, for determinism checks.
     pub fingerprint: u64,
 }
 
-/// What is kept of one run, however it ends.
+/// A run's trace and client history. Both remain available if the run fails.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
-    /// What its nodes decided.
+    /// The nodes' trace events.
     pub trace: SimTrace,
-    /// What its clients did.
+    /// The clients' operations.
     pub history: Recorder,
 }
 
-/// A run under way.
+/// A run in progress.
 struct Run<'a> {
     simulation: Simulation,
     plan: &'a RunPlan,
-    done: Vec<String>,
-    /// What ends, and when.
+    fault_log: Vec<String>,
+    /// Scheduled repairs, by due time.
     undos: BTreeMap<(Instant, u64), perform::Undo>,
     next_undo: u64,
     armed: Vec<perform::Armed>,
-    /// Consumers with their partitions.
+    /// Partition and client id of each `read_uncommitted` consumer.
     consumers: Vec<(i32, u32)>,
-    /// Those who read committed transactions only.
-    readers_of_committed: Vec<(i32, u32)>,
-    /// The newest producer of every transactional id, and how it was begun.
-    transactors: Vec<(u32, Vec<i32>, TransactorSettings)>,
-    /// The members of the group that have not left it.
+    /// Partition and client id of each `read_committed` consumer.
+    committed_consumers: Vec<(i32, u32)>,
+    /// Client id, partitions and settings of the newest producer of each transactional id.
+    transactional_producers: Vec<(u32, Vec<i32>, TransactionalProducerSettings)>,
+    /// Client ids of the current group members.
     group: Vec<u32>,
-    /// A machine died and may still be in an ISR: no other process may end uncleanly, and under
-    /// min.insync.replicas of 1 nothing else may break.
+    /// A node that lost data and may still be in an ISR. Until it recovers, no other process may
+    /// exit uncleanly, and with `min.insync.replicas=1` no other fault is injected.
     recovering: Option<NodeId>,
     min_isr: u64,
-    /// No process ended uncleanly since every replica had everything.
-    is_unhurt: bool,
-    /// Whose disk has a flipped bit.
-    decayed: Option<NodeId>,
+    /// No process has exited uncleanly since the cluster was last fully replicated.
+    is_crash_free: bool,
+    /// The node whose disk has a flipped bit.
+    corrupted: Option<NodeId>,
 }
 
 const TOPIC: &str = "t";
-/// How long what happened last may go on before everything is healed.
-const AFTERMATH: Duration = Duration::from_secs(2);
+/// Minimum time between the last event and the clearing of all faults.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 impl Simulation {
-    /// Runs a random plan from its seed.
+    /// Generates and executes the run for `seed`.
     ///
     /// # Errors
-    /// A broken invariant, or no health after healing; with the seed, the faults and the last events.
+    /// If an invariant is violated or the cluster does not recover. The error includes the seed,
+    /// the injected faults and the last trace events.
     pub fn random(seed: u64, plan: &RunPlan) -> Result<RunReport> {
         Self::scripted(&plan.script(seed), plan)
     }
 
-    /// Plays a script.
+    /// Executes a script.
     ///
     /// # Errors
-    /// As [`Simulation::random`].
+    /// See [`Simulation::random`].
     pub fn scripted(script: &Script, plan: &RunPlan) -> Result<RunReport> {
         Self::scripted_and_recorded(script, plan, None)
     }
 
-    /// Plays a script; what its producers and consumers do is written down, and at the end everything is read
-    /// once more for that.
+    /// Executes a script, optionally recording its trace and client history. The history ends with
+    /// a full read of every partition.
     ///
     /// # Errors
-    /// As [`Simulation::random`].
+    /// See [`Simulation::random`].
     pub fn scripted_and_recorded(
         script: &Script,
         plan: &RunPlan,
@@ -139,25 +139,25 @@ impl Simulation {
         let mut run = Run {
             simulation: Simulation::traced(config, trace)?,
             plan,
-            done: Vec::new(),
+            fault_log: Vec::new(),
             undos: BTreeMap::new(),
             next_undo: 0,
             armed: Vec::new(),
             consumers: Vec::new(),
-            readers_of_committed: Vec::new(),
-            transactors: Vec::new(),
+            committed_consumers: Vec::new(),
+            transactional_producers: Vec::new(),
             group: Vec::new(),
             recovering: None,
             min_isr: script.min_isr,
-            is_unhurt: true,
-            decayed: None,
+            is_crash_free: true,
+            corrupted: None,
         };
         if let Some(recording) = recording {
             run.simulation.record_history(recording.history.clone());
         }
         run.play(script).map_err(|error| {
-            let done = run.done.join("\n  ");
-            error.context(format!("seed {}; what was done:\n  {done}", script.seed))
+            let fault_log = run.fault_log.join("\n  ");
+            error.context(format!("seed {}; injected faults:\n  {fault_log}", script.seed))
         })
     }
 }
@@ -173,10 +173,10 @@ impl Run<'_> {
         let start = self.simulation.now();
         for event in &script.events {
             self.advance(start + event.at)?;
-            self.perform(&event.act)?;
+            self.perform(&event.action)?;
         }
         let last = script.events.last().map_or(Duration::ZERO, |event| event.at);
-        self.advance(start + self.plan.duration.max(last + AFTERMATH))?;
+        self.advance(start + self.plan.duration.max(last + SETTLE_TIME))?;
         self.heal()?;
         self.finish()
     }
@@ -185,24 +185,24 @@ impl Run<'_> {
         self.plan.partitions.clamp(1, 3)
     }
 
-    fn tell(&mut self, what: String) {
+    fn log(&mut self, what: String) {
         let at = self.simulation.now().0;
-        self.done.push(format!("{:>9.3} {what}", at.as_secs_f64()));
+        self.fault_log.push(format!("{:>9.3} {what}", at.as_secs_f64()));
     }
 
     fn heal(&mut self) -> Result<()> {
-        self.tell("heal everything".into());
-        self.forget_what_is_due();
+        self.log("clear all faults".into());
+        self.cancel_scheduled();
         self.simulation.heal_network();
         let nodes = self.simulation.node_ids().to_vec();
         for node in &nodes {
             self.simulation.node(*node).clock.drift(0);
             self.simulation.node(*node).disk.set_slow(Duration::ZERO);
             if self.simulation.node(*node).disk.is_broken() {
-                self.undo_at_disk(perform::Undo::MendDisk(*node))?;
+                self.undo_disk_or_clock_fault(perform::Undo::RepairDisk(*node))?;
             }
             self.simulation.node(*node).disk.end_call_fault();
-            if self.decayed == Some(*node) {
+            if self.corrupted == Some(*node) {
                 self.replace_disk(*node)?;
             }
             self.simulation.thaw(*node)?;
@@ -225,23 +225,21 @@ impl Run<'_> {
 
     fn finish(&mut self) -> Result<RunReport> {
         self.simulation.run_for(Duration::from_millis(500))?;
-        let patience = self.plan.patience;
+        let timeout = self.plan.patience;
         self.simulation.run_until(
-            "every group divided",
-            patience,
+            "all groups to stabilize",
+            timeout,
             Simulation::groups_are_settled,
         )?;
         self.simulation.quiesce_clients();
-        self.simulation.run_until(
-            "every write acknowledged or refused",
-            patience,
-            |simulation| simulation.producers_are_done(),
-        )?;
-        self.simulation.run_until("a healthy cluster", patience, Simulation::is_healthy)?;
+        self.simulation.run_until("all sends to complete", timeout, |simulation| {
+            simulation.producers_are_done()
+        })?;
+        self.simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy)?;
         if self.plan.transactions > 0 && !self.plan.unclean {
             let ended = Simulation::transactions_are_ended;
-            self.simulation.run_until("every transaction ended", patience, ended)?;
-            self.simulation.run_until("a healthy cluster", patience, Simulation::is_healthy)?;
+            self.simulation.run_until("all transactions to complete", timeout, ended)?;
+            self.simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy)?;
         }
         self.simulation.check_everything()?;
         let mut records = 0;
@@ -255,7 +253,7 @@ impl Run<'_> {
         self.simulation.fail_on_violation()?;
         self.consumers_reach_the_end()?;
         let report = RunReport {
-            faults: std::mem::take(&mut self.done),
+            faults: std::mem::take(&mut self.fault_log),
             records,
             cleaned: self.simulation.cleaned(),
             steps: self.simulation.steps(),
@@ -263,19 +261,19 @@ impl Run<'_> {
             fingerprint: self.simulation.fingerprint(),
         };
         for index in 0..self.partitions() {
-            self.simulation.read_finally(TOPIC, index, false)?;
+            self.simulation.record_final_read(TOPIC, index, false)?;
             if self.plan.transactions > 0 {
-                self.simulation.read_finally(TOPIC, index, true)?;
+                self.simulation.record_final_read(TOPIC, index, true)?;
             }
         }
         Ok(report)
     }
 
-    /// Every record that is committed is read by somebody (I15).
+    /// Checks that the consumers read every committed record (INV-I15).
     fn consumers_reach_the_end(&mut self) -> Result<()> {
-        let patience = self.plan.patience;
-        let consumers = [&self.consumers[..], &self.readers_of_committed].concat();
-        self.simulation.run_until("every record read", patience, |simulation| {
+        let timeout = self.plan.patience;
+        let consumers = [&self.consumers[..], &self.committed_consumers].concat();
+        self.simulation.run_until("consumers to reach the log end", timeout, |simulation| {
             consumers.iter().all(|(index, consumer)| {
                 let end = simulation
                     .leads(TOPIC, *index)
@@ -291,7 +289,7 @@ impl Run<'_> {
         if self.plan.unclean {
             return Ok(());
         }
-        for (index, consumer) in &self.readers_of_committed {
+        for (index, consumer) in &self.committed_consumers {
             self.check_committed_reading(*index, *consumer)?;
         }
         for (index, consumer) in self.consumers.clone() {
@@ -300,20 +298,20 @@ impl Run<'_> {
             let consumer = self.simulation.consumer(consumer).context("no consumer")?;
             let mut read = consumer.records().iter();
             let is_right = if self.plan.cleaning {
-                // What was cleaned since is no more there.
+                // Records may have been compacted away after they were consumed.
                 written.iter().all(|there| read.any(|record| record == there))
             } else {
                 consumer.records() == written
             };
-            ensure!(is_right, "the consumer read something else than is there");
+            ensure!(is_right, "the consumed records differ from the log");
         }
         Ok(())
     }
 }
 
 impl Simulation {
-    /// Whether every node runs, responsive and alive, and every partition's ISR is all its replicas. A disk that
-    /// failed and was not met yet is the end of a process still to come: nothing is whole with that.
+    /// Whether every node is responsive and unfenced, and every ISR is full. A disk fault that the
+    /// broker has not hit yet is a pending crash, so it also makes this false.
     pub fn is_replicated_everywhere(&self) -> bool {
         let mut nodes = self.node_ids().iter().map(|id| self.node(*id));
         nodes.all(|node| node.is_responsive() && !node.disk.is_broken())

@@ -1,16 +1,15 @@
-//! A response as it leaves a simulated broker: file slices are read now, as `sendfile` does (F08).
+//! Reads a response's file slices at send time, as `sendfile` does (F08).
 
-use broker::core::replicas::ReplicaManager;
+use broker::core::replica_manager::ReplicaManager;
 use protocol::{Records, ResponseBody};
-use storage::Disk;
 
-use super::network::RpcAnswer;
+use super::network::RpcResponse;
 
-/// Reads the slices of a response. One that cannot be read breaks the connection and takes its log directory
-/// offline.
-pub(super) fn as_sent<D: Disk>(body: ResponseBody, replicas: &ReplicaManager<D>) -> RpcAnswer {
+/// Replaces file slices with their bytes. A read error closes the connection and takes the log
+/// directory offline.
+pub(super) fn as_sent(body: ResponseBody, replicas: &ReplicaManager) -> RpcResponse {
     let ResponseBody::Fetch(mut fetch) = body else {
-        return RpcAnswer::Kafka(body);
+        return RpcResponse::Kafka(body);
     };
     for partition in fetch.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         let Some(Records::File(region)) = &partition.records else {
@@ -19,12 +18,12 @@ pub(super) fn as_sent<D: Disk>(body: ResponseBody, replicas: &ReplicaManager<D>)
         match region.read() {
             Ok(bytes) => partition.records = Some(Records::Bytes(bytes)),
             Err(error) => {
-                if let Some(folder) = region.folder() {
-                    replicas.on_unreadable_folder(folder, &error);
+                if let Some(dir) = region.folder() {
+                    replicas.on_read_error(dir, &error);
                 }
-                return RpcAnswer::Broken;
+                return RpcResponse::Broken;
             }
         }
     }
-    RpcAnswer::Kafka(ResponseBody::Fetch(fetch))
+    RpcResponse::Kafka(ResponseBody::Fetch(fetch))
 }

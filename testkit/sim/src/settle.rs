@@ -1,8 +1,9 @@
-//! Everything that follows at once from what came to a node: the controller is drained, due timers run, the core's
-//! wishes are carried out and the fetchers polled, until nothing is left.
+//! Runs a node until it is idle: drains the controller, fires due timers, applies the broker's
+//! outputs and polls the fetchers.
 //!
-//! A node's controller and its broker meet on the network only, so the one that got nothing and has nothing due
-//! cannot have changed. It is neither run nor looked at: most steps are heartbeats of the quorum.
+//! A node's controller and broker communicate only over the network, so a component with no input
+//! and no due timer cannot have changed. It is neither run nor observed, which matters because most
+//! steps are quorum heartbeats.
 
 use std::time::Duration;
 
@@ -16,39 +17,39 @@ use protocol::{NodeId, Offset, RequestBody};
 use replication::time::Instant;
 
 use super::links::Action;
-use super::network::{Address, Payload, RpcAnswer, RpcRequest};
+use super::network::{Address, Payload, RpcRequest, RpcResponse};
 use super::node::{ControllerEffects, PendingCall, raft_envelope};
 use super::sending::as_sent;
 use super::world::{Purpose, SPIN_LIMIT, Simulation};
 
-/// The most metadata in one answer, in bytes.
+/// Maximum size of a metadata response.
 const READ_BYTES: u64 = 1 << 20;
-const FAR: Instant = Instant(Duration::MAX);
+const NEVER: Instant = Instant(Duration::MAX);
 
-/// Which parts of a node got something.
+/// The components of a node that received input.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Stirred {
+pub(super) struct Woken {
     pub(super) controller: bool,
     pub(super) broker: bool,
 }
 
-impl Stirred {
-    pub(super) const BOTH: Stirred = Stirred { controller: true, broker: true };
+impl Woken {
+    pub(super) const BOTH: Woken = Woken { controller: true, broker: true };
 
-    pub(super) fn by(payload: &Payload) -> Stirred {
+    pub(super) fn by(payload: &Payload) -> Woken {
         match payload {
             Payload::Request(_, RpcRequest::Kafka { .. }) | Payload::Answer(..) => {
-                Stirred { controller: false, broker: true }
+                Woken { controller: false, broker: true }
             }
-            Payload::Request(..) | Payload::Raft(_) => Stirred { controller: true, broker: false },
-            Payload::Close(_) => Stirred::BOTH,
+            Payload::Request(..) | Payload::Raft(_) => Woken { controller: true, broker: false },
+            Payload::Close(_) => Woken::BOTH,
         }
     }
 }
 
 impl Simulation {
-    /// Lets a node do everything that follows from what came in, and what is due.
-    pub(super) fn settle(&mut self, id: NodeId, stirred: Stirred) -> Result<()> {
+    /// Runs all work that is due on a node or caused by its latest input.
+    pub(super) fn settle(&mut self, id: NodeId, woken: Woken) -> Result<()> {
         let now = self.nodes[&id].clock.read();
         let Some(process) = self.process(id) else {
             return Ok(());
@@ -57,9 +58,9 @@ impl Simulation {
         if ticks {
             process.controller.on_tick(now);
         }
-        let controller = stirred.controller || ticks || process.stopping;
+        let controller = woken.controller || ticks || process.stopping;
         let broker =
-            process.closed_by.is_none() && (stirred.broker || process.broker_wake <= now.monotonic);
+            process.closed_by.is_none() && (woken.broker || process.broker_wake <= now.monotonic);
         let reads =
             controller || process.parked_reads.iter().any(|read| read.until <= now.monotonic);
         if controller {
@@ -69,7 +70,7 @@ impl Simulation {
             self.run_broker(id)?;
         }
         if reads {
-            self.answer_reads(id)?;
+            self.complete_reads(id)?;
         }
         if broker {
             self.wait_for_disk(id)?;
@@ -85,17 +86,17 @@ impl Simulation {
         for round in 1.. {
             let mut busy = self.serve_early_requests(id);
             busy |= self.run_core(id)?;
-            busy |= self.carry_out(id);
+            busy |= self.apply(id);
             busy |= self.poll_fetchers(id);
             busy |= self.send_calls(id);
             busy |= self.read_metadata(id);
             if !busy {
                 break;
             }
-            ensure!(round < SPIN_LIMIT, "node {id} does not come to rest at {now:?}");
+            ensure!(round < SPIN_LIMIT, "node {id} is in a busy loop at {now:?}");
         }
         if let Some(process) = self.process(id) {
-            process.broker_wake = process.next_work_of_broker(now);
+            process.broker_wake = process.next_broker_wakeup(now);
         }
         Ok(())
     }
@@ -122,7 +123,7 @@ impl Simulation {
             self.on_committed(id, offset, epoch, &records, events)?;
         }
         for event in effects.events.into_values().flatten() {
-            self.note(id, event);
+            self.emit(id, event);
         }
         if status.is_active {
             self.on_active_controller(id, status.epoch);
@@ -131,17 +132,17 @@ impl Simulation {
             self.transmit(raft_envelope(id, to, message));
         }
         for (rpc, reply) in replies {
-            self.answer(rpc, RpcAnswer::Call(reply));
+            self.respond(rpc, RpcResponse::Call(reply));
         }
         Ok(())
     }
 
-    /// Serves the requests that came before this run of the broker was known.
+    /// Handles the requests that arrived before the broker caught up with the metadata.
     fn serve_early_requests(&mut self, id: NodeId) -> bool {
         let Some(process) = self.process(id) else {
             return false;
         };
-        if process.unserved.is_empty() || !process.core.lifecycle.has_caught_up() {
+        if process.unserved.is_empty() || !process.broker.lifecycle.has_caught_up() {
             return false;
         }
         for (from, rpc, version, body) in std::mem::take(&mut process.unserved) {
@@ -160,10 +161,10 @@ impl Simulation {
         if process.core_wake > now {
             return Ok(false);
         }
-        process.core_wake = FAR;
-        let core = process.core.clone();
+        process.core_wake = NEVER;
+        let core = process.broker.clone();
         let next = core.on_tick();
-        // The invariants compare what the cleaner leaves with what it found.
+        // The compaction invariants need the log's state from just before the cleaner runs.
         self.observe(id)?;
         let next = next.min(self.clean(id, &core)?);
         if let Some(process) = self.process(id) {
@@ -172,7 +173,7 @@ impl Simulation {
         Ok(true)
     }
 
-    fn carry_out(&mut self, id: NodeId) -> bool {
+    fn apply(&mut self, id: NodeId) -> bool {
         let now = self.now();
         let Some(process) = self.process(id) else {
             return false;
@@ -198,7 +199,8 @@ impl Simulation {
                 }
                 Action::CallPeer { peer, version, request, timeout, reply } => {
                     let request = RpcRequest::Kafka { version, body: request };
-                    let rpc = self.ask(Address::Node(id), peer, request, Purpose::Peer, timeout);
+                    let rpc =
+                        self.send_rpc(Address::Node(id), peer, request, Purpose::Peer, timeout);
                     if let Some(process) = self.process(id) {
                         process.peer_calls.insert(rpc, reply);
                     }
@@ -207,14 +209,14 @@ impl Simulation {
                     let Some(process) = self.process(id) else {
                         continue;
                     };
-                    process.connections.answered(rpc);
-                    let answer = match outcome {
-                        Outcome::Answer(body) => as_sent(body, &process.core.replicas),
-                        Outcome::HeldBack(Some(body), _) => as_sent(body, &process.core.replicas),
-                        Outcome::HeldBack(None, _) | Outcome::NoResponse => RpcAnswer::Silent,
-                        Outcome::Close => RpcAnswer::Broken,
+                    process.connections.completed(rpc);
+                    let response = match outcome {
+                        Outcome::Answer(body) => as_sent(body, &process.broker.replicas),
+                        Outcome::HeldBack(Some(body), _) => as_sent(body, &process.broker.replicas),
+                        Outcome::HeldBack(None, _) | Outcome::NoResponse => RpcResponse::Silent,
+                        Outcome::Close => RpcResponse::Broken,
                     };
-                    self.answer(rpc, answer);
+                    self.respond(rpc, response);
                 }
                 Action::Abandon(rpc) => self.abandon(rpc),
             }
@@ -233,7 +235,7 @@ impl Simulation {
         let Some(access) = fetchers.access() else {
             return false;
         };
-        let epoch = process.core.lifecycle.epoch();
+        let epoch = process.broker.lifecycle.epoch();
         let requests = fetchers.with_slots(|slots| {
             let mut requests = Vec::new();
             for (key, slot) in slots.iter_mut() {
@@ -255,7 +257,7 @@ impl Simulation {
             };
             let request = RpcRequest::Kafka { version, body };
             let purpose = Purpose::Fetcher(key);
-            let rpc = self.ask(Address::Node(id), key.leader, request, purpose, timeout);
+            let rpc = self.send_rpc(Address::Node(id), key.leader, request, purpose, timeout);
             fetchers.with_slots(|slots| {
                 if let Some(slot) = slots.get_mut(&key) {
                     slot.request = Some(rpc);
@@ -295,7 +297,7 @@ impl Simulation {
             sent.push((call, process.route.target(), request));
         }
         for (call, target, request) in sent {
-            self.ask(Address::Node(id), target, request, Purpose::Call(call), timeout);
+            self.send_rpc(Address::Node(id), target, request, Purpose::Call(call), timeout);
         }
         busy
     }
@@ -311,15 +313,20 @@ impl Simulation {
         }
         let target = process.route.target();
         let from = process.image.offset().next();
-        let rpc =
-            self.ask(Address::Node(id), target, RpcRequest::Read { from }, Purpose::Read, timeout);
+        let rpc = self.send_rpc(
+            Address::Node(id),
+            target,
+            RpcRequest::Read { from },
+            Purpose::Read,
+            timeout,
+        );
         if let Some(process) = self.process(id) {
             process.reading = Some(rpc);
         }
         true
     }
 
-    fn answer_reads(&mut self, id: NodeId) -> Result<()> {
+    fn complete_reads(&mut self, id: NodeId) -> Result<()> {
         let now = self.now();
         let Some(process) = self.process(id).filter(|process| !process.parked_reads.is_empty())
         else {
@@ -327,27 +334,27 @@ impl Simulation {
         };
         let status = process.controller.status();
         if !status.is_voter {
-            // As the real one does: readers go to another controller.
+            // As on the real host, a non-voter rejects readers so that they try another controller.
             for read in std::mem::take(&mut process.parked_reads) {
-                self.answer(read.rpc, RpcAnswer::Broken);
+                self.respond(read.rpc, RpcResponse::Broken);
             }
             return Ok(());
         }
         let high_watermark = status.high_watermark;
-        let has_news = |from: Offset| high_watermark >= from.max(Offset(1));
+        let has_records = |from: Offset| high_watermark >= from.max(Offset(1));
         let ready =
-            process.parked_reads.extract_if(.., |read| has_news(read.from) || read.until <= now);
-        let mut answers = Vec::new();
+            process.parked_reads.extract_if(.., |read| has_records(read.from) || read.until <= now);
+        let mut responses = Vec::new();
         for read in ready {
-            let found = if has_news(read.from) {
+            let found = if has_records(read.from) {
                 process.controller.read_metadata(read.from, READ_BYTES)?
             } else {
                 MetadataRead::Batches(Vec::new())
             };
-            answers.push((read.rpc, RpcAnswer::Read { read: found, high_watermark }));
+            responses.push((read.rpc, RpcResponse::Read { read: found, high_watermark }));
         }
-        for (rpc, answer) in answers {
-            self.answer(rpc, answer);
+        for (rpc, response) in responses {
+            self.respond(rpc, response);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! When a simulated node wants to be called again.
+//! Schedules a simulated node's next wakeup.
 
 use protocol::NodeId;
 use replication::time::Instant;
@@ -7,8 +7,8 @@ use super::node::RunningNode;
 use super::world::{NodeEvent, Simulation, WorldEvent};
 
 impl RunningNode {
-    /// When its broker has something to do though nothing comes.
-    pub(super) fn next_work_of_broker(&self, now: Instant) -> Instant {
+    /// The broker's next deadline in the absence of input.
+    pub(super) fn next_broker_wakeup(&self, now: Instant) -> Instant {
         let fetchers = self.fetchers.with_slots(|slots| {
             slots
                 .values()
@@ -23,7 +23,7 @@ impl RunningNode {
 }
 
 impl Simulation {
-    /// Has the node called when the next of its parts wants it.
+    /// Sets the node's timer to the earliest deadline of its components.
     pub(super) fn arm_timer(&mut self, id: NodeId) {
         let Some(process) = self.process(id) else {
             return;

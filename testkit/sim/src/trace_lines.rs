@@ -1,5 +1,4 @@
-//! The trace as JSON Lines: one event a line, with when, where, what and why. For people's own tools
-//! and for checkers outside.
+//! Writes the trace as JSON Lines for external tools and checkers.
 
 use std::io::{self, Write};
 
@@ -7,10 +6,10 @@ use replication::trace::JsonLine;
 
 use super::links::TraceEntry;
 
-/// Writes a line for every event, in order.
+/// Writes one line per event, in order.
 ///
 /// # Errors
-/// When `to` takes no more.
+/// If writing to `to` fails.
 pub fn write_trace_lines(entries: &[TraceEntry], to: &mut dyn Write) -> io::Result<()> {
     for TraceEntry { at, node, event } in entries {
         serde_json::to_writer(&mut *to, &JsonLine::new(*at, *node, event))?;
@@ -31,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_when_where_what_and_why_and_the_event_reads_back() {
+    fn line_has_time_node_event_and_reason_and_round_trips() {
         let event = Event::BecameFollower {
             partition: TopicPartition::new("t", 0),
             leader: NodeId(2),
@@ -41,7 +40,7 @@ mod tests {
         let at = Now { monotonic: Instant(Duration::from_micros(1_500_001)), wall_clock_ms: 17 };
         let entry = TraceEntry { at, node: NodeId(3), event: event.clone() };
         let mut text = Vec::new();
-        write_trace_lines(&[entry.clone(), entry], &mut text).expect("memory takes it");
+        write_trace_lines(&[entry.clone(), entry], &mut text).expect("write to memory");
         let lines: Vec<Value> = String::from_utf8(text)
             .expect("text")
             .lines()

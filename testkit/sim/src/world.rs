@@ -1,8 +1,7 @@
-//! The simulation: virtual time, a queue of what will happen, the nodes, the network and the clients,
-//! on one thread and from one seed. The same seed tells the same story, byte for byte.
+//! The simulation's event loop and RPC tracking.
 //!
-//! One step takes the next event, hands it to whom it concerns, lets that node do everything that
-//! follows at once, and then checks the invariants.
+//! A step pops the earliest event, advances virtual time, delivers the event, runs the receiver
+//! until it is idle and checks the invariants.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,49 +11,51 @@ use controller::ClusterImage;
 use protocol::NodeId;
 use replication::time::Instant;
 use replication::trace::{self, Event, TraceSink, Why};
+use testkit_checker::history::Recorder;
+use testkit_checker::invariants::{Checker, FaultModel, Violation};
 
 use super::clients::{Client, RAW_CLIENT};
 use super::clock::{SimClock, VirtualTime};
 use super::links::{SimTrace, TraceEntry};
 use super::network::{
-    Address, Envelope, Fate, Kind, Network, NetworkConfig, Payload, RpcAnswer, RpcRequest,
+    Address, Delivery, Envelope, Kind, Network, NetworkConfig, Payload, RpcRequest, RpcResponse,
 };
 use super::node::{NodeSettings, SimNode};
 use super::observe::Observer;
 use super::random::SimRandom;
-use testkit_checker::history::Recorder;
-use testkit_checker::invariants::{Checker, FaultModel, Violation};
 
-/// Events that one step may cause at one moment before it counts as a loop.
+/// Iterations within one step after which a node is considered to be in a busy loop.
 pub(super) const SPIN_LIMIT: usize = 10_000;
-/// Steps in one virtual second that are a storm of messages and no life.
+/// Steps within one virtual second after which the run fails as a message storm.
 const STORM_LIMIT: usize = 50_000;
-/// Whole logs are compared after so many steps.
+/// Steps between full log comparisons.
 const LOGS_EVERY: u64 = 500;
 
-/// What a simulation is made of.
+/// Configuration of a [`Simulation`].
 #[derive(Clone, Debug)]
 pub struct SimConfig {
-    /// How many nodes, each broker and controller; ids from 1.
+    /// Number of combined broker and controller nodes, with ids starting at 1.
     pub nodes: i32,
-    /// Where all chance comes from.
+    /// Random seed; the same seed reproduces the same run.
     pub seed: u64,
-    /// How messages travel.
+    /// Network latency and loss.
     pub network: NetworkConfig,
-    /// The nodes' timeouts and configs.
+    /// The nodes' timeouts and configuration.
     pub settings: NodeSettings,
-    /// What may happen to the cluster.
+    /// The faults that the invariant checker must allow for.
     pub model: FaultModel,
-    /// Whether an EndTxn may arrive within a later transaction of a producer that does not raise its epoch. It has
-    /// the bytes of that transaction's own end, so every broker obeys it and tears the transaction (KIP-890). Without
-    /// this, such a request is lost: what X2 claims for those producers, it claims under that condition.
+    /// Deliver a delayed EndTxn even during a later transaction of a producer that does not bump
+    /// its epoch. Brokers cannot distinguish it from that transaction's own EndTxn, so it breaks
+    /// atomicity (KIP-890). If false, such requests are dropped. INV-X2 holds for these producers
+    /// only under that assumption.
     pub late_ends: bool,
-    /// The historical bugs that are on, in this simulation and its thread; see [`super::bugs`].
+    /// The historical bugs to enable on this simulation's thread; see [`super::bugs`].
     pub bugs: Vec<replication::bugs::Bug>,
 }
 
 impl SimConfig {
-    /// Three nodes, a network of 0.2 to 1 ms without loss, and no fault that loses data.
+    /// Three nodes, a lossless network with 0.2 to 1 ms latency, and a fault model without data
+    /// loss.
     pub fn new(seed: u64) -> Self {
         Self {
             nodes: 3,
@@ -80,28 +81,28 @@ impl SimConfig {
     }
 }
 
-/// Something that happens to a node; kept for later while it is frozen.
+/// An input to a node. Inputs are queued while the node is frozen.
 #[derive(Clone, Debug)]
 pub enum NodeEvent {
     /// A message arrives.
     Message(Envelope),
-    /// Its timer goes off.
+    /// The node's timer fires.
     Timer,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum WorldEvent {
-    /// Something happens to this life of a node.
+    /// An input to one incarnation of a node.
     Node { node: NodeId, life: u32, event: NodeEvent },
     /// A message arrives at a client.
     Client { client: u32, payload: Payload },
     /// A client wakes up.
     ClientTimer { client: u32 },
-    /// A question was not answered in time.
+    /// An RPC's timeout expires.
     RpcTimeout(u64),
 }
 
-/// Whose question it is.
+/// The component that sent an RPC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
     Fetcher(fetcher::FetcherKey),
@@ -111,11 +112,11 @@ pub(super) enum Purpose {
     Client,
 }
 
-/// A question on its way, or being answered.
+/// An in-flight RPC.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rpc {
     pub(super) from: Address,
-    pub(super) from_life: u32,
+    pub(super) from_incarnation: u32,
     pub(super) to: NodeId,
     pub(super) answer_kind: Kind,
     pub(super) purpose: Purpose,
@@ -125,29 +126,30 @@ pub(super) struct Rpc {
 pub struct Simulation {
     pub(super) config: SimConfig,
     pub(super) time: VirtualTime,
-    /// Boxed: an event has the size of the largest message, and the map moves its values about.
+    /// Events are boxed because they are as large as the largest message, and the map moves its
+    /// values.
     queue: BTreeMap<(Instant, u64), Box<WorldEvent>>,
     sequence: u64,
     pub(super) nodes: BTreeMap<NodeId, SimNode>,
     pub(super) node_ids: Vec<NodeId>,
-    /// The network, for cutting and holding.
+    /// The network, for fault injection.
     pub network: Network,
     pub(super) rpcs: BTreeMap<u64, Rpc>,
     pub(super) next_rpc: u64,
     pub(super) clients: BTreeMap<u32, Client>,
-    /// Where clients write down what they do.
+    /// The client history, if one is being recorded.
     pub(super) history: Option<Recorder>,
-    /// Answers to single requests, until they are taken.
-    pub(super) raw_answers: BTreeMap<u64, RpcAnswer>,
+    /// Responses to individual requests that have not been taken yet.
+    pub(super) raw_responses: BTreeMap<u64, RpcResponse>,
     pub(super) trace: SimTrace,
-    /// The metadata as far as any controller has applied it.
+    /// The latest metadata applied by any controller.
     pub(super) cluster: ClusterImage,
     pub(super) active_controller: Option<(NodeId, i32)>,
     pub(super) checker: Checker,
     pub(super) observer: Observer,
     pub(super) faults: SimRandom,
     steps: u64,
-    /// Steps within the second.
+    /// Steps taken in the current virtual second.
     this_second: usize,
     fingerprint: u64,
 }
@@ -165,17 +167,17 @@ impl std::fmt::Debug for Simulation {
 }
 
 impl Simulation {
-    /// A cluster whose nodes all start at time zero, with empty disks.
+    /// Starts all nodes at time zero with empty disks.
     ///
     /// # Errors
-    /// When a node does not start.
+    /// If a node fails to start.
     pub fn new(config: SimConfig) -> Result<Self> {
         Self::traced(config, SimTrace::default())
     }
 
-    /// The same, with an empty trace that may outlive it.
+    /// Like [`Simulation::new`], but writes to an empty trace that can outlive the simulation.
     pub(super) fn traced(config: SimConfig, trace: SimTrace) -> Result<Self> {
-        // Also takes back what the simulation before had on.
+        // This also disables any bugs left on by an earlier simulation on this thread.
         super::bugs::switch_on(&config.bugs)?;
         let mut random = SimRandom::new(config.seed);
         let network = Network::new(config.network, random.fork());
@@ -196,7 +198,7 @@ impl Simulation {
             next_rpc: 1,
             clients: BTreeMap::new(),
             history: None,
-            raw_answers: BTreeMap::new(),
+            raw_responses: BTreeMap::new(),
             trace,
             cluster: ClusterImage::default(),
             active_controller: None,
@@ -224,12 +226,12 @@ impl Simulation {
         &self.node_ids
     }
 
-    /// The nodes' timeouts and configs.
+    /// The nodes' timeouts and configuration.
     pub fn settings(&self) -> &NodeSettings {
         &self.config.settings
     }
 
-    /// A node.
+    /// The node with this id. Panics if there is none.
     pub fn node(&self, id: NodeId) -> &SimNode {
         &self.nodes[&id]
     }
@@ -239,22 +241,22 @@ impl Simulation {
         &self.cluster
     }
 
-    /// The invariants and what they found.
+    /// The invariant checker.
     pub fn checker(&self) -> &Checker {
         &self.checker
     }
 
-    /// Events so far, from place `from` on.
+    /// The trace events starting at index `from`.
     pub fn events_since(&self, from: usize) -> Vec<TraceEntry> {
         self.trace.since(from)
     }
 
-    /// How many events there are so far.
+    /// Number of trace events so far.
     pub fn event_count(&self) -> usize {
         self.trace.len()
     }
 
-    /// The whole trace as text, and at its end a hash over everything that was delivered.
+    /// The full trace as text, followed by the step count and fingerprint.
     pub fn trace_text(&self) -> String {
         let mut text = String::new();
         for entry in self.trace.since(0) {
@@ -265,12 +267,12 @@ impl Simulation {
         text
     }
 
-    /// A hash over everything that was delivered.
+    /// A hash of the timing and endpoints of all delivered events, for determinism checks.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
 
-    /// How many steps were made.
+    /// Number of steps taken.
     pub fn steps(&self) -> u64 {
         self.steps
     }
@@ -280,20 +282,20 @@ impl Simulation {
         self.queue.insert((at.max(self.now()), self.sequence), Box::new(event));
     }
 
-    /// Puts an event of the host's own into the trace.
-    pub(super) fn note(&self, node: NodeId, event: Event) {
+    /// Emits a trace event on behalf of a node's host.
+    pub(super) fn emit(&self, node: NodeId, event: Event) {
         let now = self.nodes[&node].clock.read();
         self.trace.emit(now, node, event);
     }
 
-    pub(super) fn note_fault(&self, node: NodeId, event: impl FnOnce(Why) -> Event) {
-        self.note(node, event(Why::FaultInjected));
+    pub(super) fn emit_fault(&self, node: NodeId, event: impl FnOnce(Why) -> Event) {
+        self.emit(node, event(Why::FaultInjected));
     }
 
-    /// Takes the next event; false when there is none.
+    /// Processes the next event. Returns false if the queue is empty.
     ///
     /// # Errors
-    /// A broken invariant, or a node that failed.
+    /// If an invariant is violated or a node fails.
     pub fn step(&mut self) -> Result<bool> {
         let Some(((at, _), event)) = self.queue.pop_first() else {
             return Ok(false);
@@ -303,7 +305,7 @@ impl Simulation {
         self.time.advance_to(at);
         self.steps += 1;
         if self.this_second > STORM_LIMIT {
-            bail!("a storm at {:?} with {event:?}; {}", at.0, self.describe());
+            bail!("message storm at {:?} with {event:?}; {}", at.0, self.describe());
         }
         self.mix_in(&event);
         match *event {
@@ -319,8 +321,7 @@ impl Simulation {
         Ok(true)
     }
 
-    /// # Errors
-    /// The first broken invariant.
+    /// Returns the first invariant violation as an error.
     pub(super) fn fail_on_violation(&self) -> Result<()> {
         let Some(violation) = self.checker.violations().first() else {
             return Ok(());
@@ -328,7 +329,7 @@ impl Simulation {
         Err(self.failure(violation.clone()))
     }
 
-    /// The violation, to be found in the error by its type, under what led to it.
+    /// Wraps a violation with the preceding trace events. Callers can downcast to [`Violation`].
     fn failure(&self, violation: Violation) -> anyhow::Error {
         let report = self.report(&violation);
         anyhow::Error::new(violation).context(report)
@@ -370,10 +371,10 @@ impl Simulation {
         }
     }
 
-    /// Lets virtual time pass.
+    /// Runs for `duration` of virtual time.
     ///
     /// # Errors
-    /// As [`Simulation::step`].
+    /// See [`Simulation::step`].
     pub fn run_for(&mut self, duration: Duration) -> Result<()> {
         let end = self.now() + duration;
         while self.queue.first_key_value().is_some_and(|((at, _), _)| *at <= end) {
@@ -383,10 +384,10 @@ impl Simulation {
         Ok(())
     }
 
-    /// Lets virtual time pass up to `end`, or until a step after which `enough` says so; whether it did.
+    /// Runs until `end`, or until `enough` holds after a step. Returns whether it stopped early.
     ///
     /// # Errors
-    /// As [`Simulation::step`].
+    /// See [`Simulation::step`].
     pub fn run_to(
         &mut self,
         end: Instant,
@@ -402,15 +403,25 @@ impl Simulation {
         Ok(false)
     }
 
-    /// Runs until `reached` says so.
+    /// Runs until `reached` holds. `what` names the condition in the timeout message.
     ///
     /// # Errors
-    /// As [`Simulation::step`], and when `limit` has passed before.
+    /// If a step fails, or with a liveness violation (INV-L1) if `limit` elapses first.
     pub fn run_until(
         &mut self,
         what: &str,
         limit: Duration,
         mut reached: impl FnMut(&Simulation) -> bool,
+    ) -> Result<()> {
+        self.run_until_dyn(what, limit, &mut reached)
+    }
+
+    /// Not generic, so that the loop is compiled once rather than for every condition.
+    fn run_until_dyn(
+        &mut self,
+        what: &str,
+        limit: Duration,
+        reached: &mut dyn FnMut(&Simulation) -> bool,
     ) -> Result<()> {
         let end = self.now() + limit;
         loop {
@@ -421,26 +432,29 @@ impl Simulation {
             if next.is_none_or(|at| at > end) {
                 return Err(self.failure(Violation {
                     invariant: "L1",
-                    what: format!("{what} did not come within {limit:?}; {}", self.describe()),
+                    what: format!(
+                        "timed out after {limit:?} waiting for {what}; {}",
+                        self.describe()
+                    ),
                 }));
             }
             self.step()?;
         }
     }
 
-    /// Sends a message, now.
+    /// Sends a message at the current time.
     pub(super) fn transmit(&mut self, envelope: Envelope) {
-        let fate = self.network.send(self.now(), envelope);
-        self.follow_fate(fate);
+        let delivery = self.network.send(self.now(), envelope);
+        self.schedule_delivery(delivery);
     }
 
-    pub(super) fn follow_fate(&mut self, fate: Fate) {
-        let Fate::Arrives(at, envelope) = fate else {
+    pub(super) fn schedule_delivery(&mut self, delivery: Delivery) {
+        let Delivery::Arrives(at, envelope) = delivery else {
             return;
         };
         let event = match envelope.to {
             Address::Node(node) => {
-                let life = self.nodes.get(&node).map_or(0, |node| node.lives);
+                let life = self.nodes.get(&node).map_or(0, |node| node.incarnation);
                 WorldEvent::Node { node, life, event: NodeEvent::Message(envelope) }
             }
             Address::Client(client) => WorldEvent::Client { client, payload: envelope.payload },
@@ -448,8 +462,8 @@ impl Simulation {
         self.schedule(at, event);
     }
 
-    /// Asks a question; the answer, or its failure after `timeout`, comes as an event.
-    pub(super) fn ask(
+    /// Sends a request. Its response, or a failure after `timeout`, arrives as an event.
+    pub(super) fn send_rpc(
         &mut self,
         from: Address,
         to: NodeId,
@@ -459,12 +473,17 @@ impl Simulation {
     ) -> u64 {
         let id = self.next_rpc;
         self.next_rpc += 1;
-        let life_of = |address: Address| match address {
-            Address::Node(node) => self.nodes.get(&node).map_or(0, |node| node.lives),
+        let incarnation_of = |address: Address| match address {
+            Address::Node(node) => self.nodes.get(&node).map_or(0, |node| node.incarnation),
             Address::Client(_) => 0,
         };
-        let rpc =
-            Rpc { from, from_life: life_of(from), to, answer_kind: request.answer_kind(), purpose };
+        let rpc = Rpc {
+            from,
+            from_incarnation: incarnation_of(from),
+            to,
+            answer_kind: request.answer_kind(),
+            purpose,
+        };
         self.rpcs.insert(id, rpc);
         self.schedule(self.now() + timeout, WorldEvent::RpcTimeout(id));
         let kind = request.kind();
@@ -473,21 +492,22 @@ impl Simulation {
         id
     }
 
-    /// Sends the answer to a question, unless nobody waits for it any more.
-    pub(super) fn answer(&mut self, id: u64, answer: RpcAnswer) {
+    /// Sends a response, unless the caller has abandoned the RPC.
+    pub(super) fn respond(&mut self, id: u64, response: RpcResponse) {
         let Some(rpc) = self.rpcs.get(&id).copied() else {
             return;
         };
-        let kind = if matches!(answer, RpcAnswer::Broken) { Kind::Close } else { rpc.answer_kind };
+        let kind =
+            if matches!(response, RpcResponse::Broken) { Kind::Close } else { rpc.answer_kind };
         self.transmit(Envelope {
             from: Address::Node(rpc.to),
             to: rpc.from,
             kind,
-            payload: Payload::Answer(id, answer),
+            payload: Payload::Answer(id, response),
         });
     }
 
-    /// Gives a question up and tells the other side.
+    /// Abandons an RPC and notifies the server.
     pub(super) fn abandon(&mut self, id: u64) {
         if let Some(rpc) = self.rpcs.remove(&id) {
             let (from, to) = (rpc.from, Address::Node(rpc.to));
@@ -501,11 +521,11 @@ impl Simulation {
         };
         let (from, to) = (rpc.from, Address::Node(rpc.to));
         self.transmit(Envelope { from, to, kind: Kind::Close, payload: Payload::Close(id) });
-        let payload = Payload::Answer(id, RpcAnswer::Broken);
+        let payload = Payload::Answer(id, RpcResponse::Broken);
         match from {
             Address::Node(node) => {
                 let envelope = Envelope { from: to, to: from, kind: Kind::Close, payload };
-                self.on_node_event(node, rpc.from_life, NodeEvent::Message(envelope))
+                self.on_node_event(node, rpc.from_incarnation, NodeEvent::Message(envelope))
             }
             Address::Client(client) => {
                 self.on_client_message(client, payload);
@@ -515,16 +535,16 @@ impl Simulation {
     }
 
     fn on_client_message(&mut self, client: u32, payload: Payload) {
-        let Payload::Answer(id, answer) = payload else {
+        let Payload::Answer(id, response) = payload else {
             return;
         };
         if self.rpcs.remove(&id).is_none() {
             return;
         }
         if client == RAW_CLIENT {
-            self.raw_answers.insert(id, answer);
+            self.raw_responses.insert(id, response);
         } else {
-            self.answer_client(client, answer);
+            self.deliver_to_client(client, response);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A simulated cluster does what a cluster does, and does it the same way each time.
+//! Smoke and determinism tests of the simulator.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn three_nodes_elect_create_a_topic_produce_with_all_acks_and_consume() -> Resul
 }
 
 #[test]
-fn the_same_seed_gives_the_same_trace_byte_for_byte() -> Result<()> {
+fn same_seed_produces_an_identical_trace() -> Result<()> {
     let first = written_and_read(7)?.trace_text();
     let second = written_and_read(7)?.trace_text();
     assert!(first == second, "two runs of one seed differ");
@@ -44,9 +44,9 @@ fn the_same_seed_gives_the_same_trace_byte_for_byte() -> Result<()> {
     Ok(())
 }
 
-/// Timers that others took the place of once armed new ones, and every second cost more than the one before.
+/// A superseded timer must not arm a new one, or each second would cost more steps than the last.
 #[test]
-fn a_late_second_takes_no_more_steps_than_an_early_one() -> Result<()> {
+fn idle_step_rate_does_not_grow_over_time() -> Result<()> {
     let mut simulation = written_and_read(1)?;
     let mut steps_in = |seconds| -> Result<u64> {
         let before = simulation.steps();

@@ -1,4 +1,4 @@
-//! Wall clocks that lie: what depends on them may be early or late, and nothing is lost or stops.
+//! Wall-clock jumps may shift time-based work, but must not lose data or stall the cluster.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::support::{TOPIC, cluster, write};
 const YEAR_MS: i64 = 365 * 24 * 3600 * 1000;
 
 fn jumped(by_ms: i64) -> Result<()> {
-    // Retention by age is off, since a clock that is years ahead makes everything old, and rightly so.
-    // So is the limit on records from the future, which a clock that lags behind makes all of them.
+    // Time-based retention is off because a clock years ahead correctly expires everything. The
+    // future timestamp limit is off because a clock far behind would reject every record.
     let configs = [
         ("retention.ms", "-1"),
         ("segment.ms", "60000"),
@@ -40,7 +40,7 @@ fn jumped(by_ms: i64) -> Result<()> {
 }
 
 #[test]
-fn a_wall_clock_years_or_ages_off_loses_nothing_and_stops_nobody() -> Result<()> {
+fn extreme_clock_jumps_cause_no_data_loss_or_stall() -> Result<()> {
     for by_ms in [i64::MIN / 2, -60 * YEAR_MS, -YEAR_MS, YEAR_MS, 300 * YEAR_MS, i64::MAX / 2] {
         jumped(by_ms).with_context(|| format!("a jump of {by_ms} ms"))?;
     }

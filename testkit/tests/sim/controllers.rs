@@ -1,4 +1,5 @@
-//! C02 to C05, C07, H10, H13 in whole clusters: what controllers decide. (C01 is a story.)
+//! Controller rules in a cluster: fencing, shutdown, elections and reassignment (C01 to C05, C07),
+//! and ISR validation (H10, H13).
 
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ fn c02_a_restarted_broker_stays_fenced_until_it_has_read_its_own_registration() 
     let hold = simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(3)));
     simulation.start(NodeId(3))?;
     until(&mut simulation, "b3 is registered", |simulation| {
-        let process = simulation.node(NodeId(3)).running().expect("it runs");
-        process.core.lifecycle.state() == LifecycleState::Fenced
+        let process = simulation.node(NodeId(3)).running().expect("a running node");
+        process.broker.lifecycle.state() == LifecycleState::Fenced
     })?;
     simulation.run_for(Duration::from_secs(1))?;
     let broker = simulation.cluster().broker(NodeId(3)).expect("registered").clone();
@@ -44,7 +45,7 @@ fn c03_and_h10_a_leader_that_stops_cleanly_is_replaced_first_and_stays_out_of_th
     simulation.stop_and_wait(NodeId(3))?;
     assert_eq!(simulation.leads(TOPIC, 0), Some(NodeId(2)));
     assert_eq!(isr(&simulation), [1, 2]);
-    assert_eq!(marks(&simulation, 2).1, 3, "nothing acknowledged is lost");
+    assert_eq!(offsets(&simulation, 2).1, 3, "nothing acknowledged is lost");
     let readmitted = simulation.events_since(from).into_iter().any(|entry| match entry.event {
         Event::IsrChanged { to, from, .. } => {
             to.0.contains(&NodeId(3)) && !from.0.contains(&NodeId(3))
@@ -57,7 +58,7 @@ fn c03_and_h10_a_leader_that_stops_cleanly_is_replaced_first_and_stays_out_of_th
 }
 
 #[test]
-fn c03_the_last_isr_member_is_eligible_still_and_elected_again() -> Result<()> {
+fn c03_last_isr_member_stays_eligible_and_is_reelected() -> Result<()> {
     let mut simulation = cluster(3, &[3], &[], &[])?;
     write(&mut simulation, 3, -1, 3)?;
     let before = leader_epoch(&simulation);
@@ -69,12 +70,12 @@ fn c03_the_last_isr_member_is_eligible_still_and_elected_again() -> Result<()> {
     simulation.start(NodeId(3))?;
     simulation.wait_for_leader(TOPIC, 0, None)?;
     assert_eq!(leader_epoch(&simulation), before + 2);
-    assert_eq!(marks(&simulation, 3), (3, 3));
+    assert_eq!(offsets(&simulation, 3), (3, 3));
     Ok(())
 }
 
 #[test]
-fn c04_elections_follow_the_replica_order_and_preferred_ones_say_why_not() -> Result<()> {
+fn c04_elections_follow_replica_order_and_report_errors() -> Result<()> {
     let mut simulation = cluster(3, &[3, 2, 1], &[], &[])?;
     assert_eq!(elect(&mut simulation, 0)?, 84, "the preferred replica leads already");
     assert_eq!(elect(&mut simulation, 1)?, 84, "no unclean election with a live leader");
@@ -126,7 +127,7 @@ fn c07_a_reassignment_ends_when_the_new_replicas_are_in_the_isr() -> Result<()> 
     until(&mut simulation, "b4 joins", |simulation| isr(simulation) == [1, 2, 3, 4])?;
     assert_eq!(leader_epoch(&simulation), before, "adding replicas bumps no leader epoch");
     simulation.release(hold);
-    until(&mut simulation, "the end of it", |simulation| {
+    until(&mut simulation, "the reassignment to complete", |simulation| {
         simulation.partition_image(TOPIC, 0).is_some_and(|image| !image.is_reassigning())
     })?;
     assert_eq!(isr(&simulation), [3, 4, 5]);
@@ -134,13 +135,14 @@ fn c07_a_reassignment_ends_when_the_new_replicas_are_in_the_isr() -> Result<()> 
     assert!(leader_epoch(&simulation) > before);
     write(&mut simulation, leader.get(), -1, 1)?;
     healthy(&mut simulation)?;
-    assert_eq!(marks(&simulation, 5).1, 6);
+    assert_eq!(offsets(&simulation, 5).1, 6);
     until(&mut simulation, "the old replicas are removed", |simulation| {
         [1, 2].iter().all(|node| simulation.replica(NodeId(*node), TOPIC, 0).is_none())
     })
 }
 
-/// AlterPartition with every field in hand; gives the top-level and the partition's error code.
+/// The fields of an AlterPartition request. [`alter`] returns its top-level and partition error
+/// codes.
 struct Alter {
     sender: i32,
     broker_epoch: i64,
@@ -180,14 +182,14 @@ fn alter(simulation: &mut Simulation, alter: &Alter) -> Result<(i16, i16)> {
         ..AlterPartitionRequest::default()
     };
     let ResponseBody::AlterPartition(response) = simulation.call_controller(3, request)? else {
-        anyhow::bail!("not an answer to AlterPartition");
+        anyhow::bail!("expected an AlterPartition response");
     };
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok((response.error_code, partition.map_or(0, |partition| partition.error_code)))
 }
 
 #[test]
-fn h13_h10_and_h11_the_controller_refuses_each_wrong_change_of_an_isr_by_its_code() -> Result<()> {
+fn h13_h10_and_h11_invalid_isr_changes_are_rejected_with_specific_errors() -> Result<()> {
     let mut simulation = cluster(5, &[3, 4, 5], &[], &[])?;
     simulation.crash(NodeId(5), CrashKind::KeepPageCache)?;
     simulation.wait_for_isr(TOPIC, 0, &[3, 4])?;
@@ -210,12 +212,16 @@ fn h13_h10_and_h11_the_controller_refuses_each_wrong_change_of_an_isr_by_its_cod
     for (what, change, expected) in [
         ("an unknown topic", Alter { known_topic: false, ..right() }, (0, 100)),
         ("an unknown partition", Alter { partition: 7, ..right() }, (0, 3)),
-        ("a leader epoch of the future", Alter { leader_epoch: 99, ..right() }, (0, 41)),
-        ("a partition epoch of the future", Alter { partition_epoch: 99, ..right() }, (0, 41)),
+        ("a future leader epoch", Alter { leader_epoch: 99, ..right() }, (0, 41)),
+        ("a future partition epoch", Alter { partition_epoch: 99, ..right() }, (0, 41)),
         ("an old leader epoch", Alter { leader_epoch: -1, ..right() }, (0, 74)),
         ("not the leader", Alter { sender: 4, broker_epoch: other, ..right() }, (0, 42)),
         ("an old partition epoch", Alter { partition_epoch: 0, ..right() }, (0, 95)),
-        ("no replica", Alter { isr: vec![(3, own), (1, 1)], ..right() }, (0, 42)),
+        (
+            "a member that is not a replica",
+            Alter { isr: vec![(3, own), (1, 1)], ..right() },
+            (0, 42),
+        ),
         ("without the leader", Alter { isr: vec![(4, other)], ..right() }, (0, 42)),
         ("recovering again", Alter { recovery: 1, isr: vec![(3, own)], ..right() }, (0, 42)),
         ("a fenced member", Alter { isr: vec![(3, own), (5, fenced)], ..right() }, (0, 107)),
@@ -225,17 +231,20 @@ fn h13_h10_and_h11_the_controller_refuses_each_wrong_change_of_an_isr_by_its_cod
             (0, 107),
         ),
         ("a stale sender", Alter { broker_epoch: own - 1, ..right() }, (77, 0)),
-        ("what is so already", right(), (0, 0)),
+        ("an unchanged ISR", right(), (0, 0)),
     ] {
         assert_eq!(alter(&mut simulation, &change)?, expected, "{what}");
     }
     let after = simulation.partition_image(TOPIC, 0).expect("a partition");
-    assert_eq!(after.partition_epoch, image.partition_epoch, "nothing of it changed anything");
+    assert_eq!(
+        after.partition_epoch, image.partition_epoch,
+        "no request should change the partition"
+    );
     Ok(())
 }
 
 #[test]
-fn c01_a_controller_that_is_cut_off_itself_is_replaced_and_decides_nothing_more() -> Result<()> {
+fn c01_partitioned_controller_is_replaced() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[], &[("min.insync.replicas", "2")])?;
     let (old, term) = simulation.active_controller().expect("a controller");
     write(&mut simulation, 1, -1, 1)?;

@@ -1,4 +1,4 @@
-//! Who stays eligible to lead over stops and starts (C06, KIP-966).
+//! Eligible leader replicas across restarts (C06, KIP-966).
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::support::{TOPIC, cluster, until, write};
 const LEADER: NodeId = NodeId(4);
 const ELIGIBLE: NodeId = NodeId(5);
 
-/// Both replicas are down: one stopped cleanly, then the leader died.
+/// Takes both replicas down: the follower shuts down cleanly, then the leader crashes.
 fn without_a_leader() -> Result<Simulation> {
     let mut simulation = cluster(5, &[4, 5], &[("min.insync.replicas", "2")], &[])?;
     write(&mut simulation, 4, -1, 3)?;
@@ -23,7 +23,7 @@ fn without_a_leader() -> Result<Simulation> {
     Ok(simulation)
 }
 
-/// Starts both, the former leader first; gives who is elected, and why.
+/// Starts both replicas, the former leader first. Returns the elected leader and the reason.
 fn next_election(simulation: &mut Simulation) -> Result<(NodeId, Why)> {
     let from = simulation.event_count();
     simulation.start(LEADER)?;
@@ -37,7 +37,8 @@ fn next_election(simulation: &mut Simulation) -> Result<(NodeId, Why)> {
     elected.context("no election")
 }
 
-/// After seed 232868: the marker of a clean stop had the epoch that the metadata showed, which was none yet.
+/// The clean shutdown marker must have a valid broker epoch even if the metadata has none for this
+/// incarnation yet.
 #[test]
 fn a_broker_that_is_stopped_again_before_it_has_joined_stays_eligible() -> Result<()> {
     for missing in [Kind::MetadataRead, Kind::Call(ApiKey::BrokerRegistration)] {
@@ -53,7 +54,7 @@ fn a_broker_that_is_stopped_again_before_it_has_joined_stays_eligible() -> Resul
 }
 
 #[test]
-fn when_the_last_eligible_one_returns_from_a_crash_the_last_leader_is_elected() -> Result<()> {
+fn last_known_leader_is_elected_after_the_last_eligible_replica_crashes() -> Result<()> {
     let mut simulation = without_a_leader()?;
     simulation.start(ELIGIBLE)?;
     simulation.crash(ELIGIBLE, CrashKind::KeepPageCache)?;

@@ -1,33 +1,32 @@
-//! What producers and consumers of random runs do, as a history that is judged alone: nothing is broken, whatever
-//! happens to the brokers, and recording changes nothing.
+//! Client histories of random runs pass the history checker, and recording does not affect a run.
 
 use testkit::history::{Act, Phase, Recorder, Report, Rule, check, read_history, write_history};
 use testkit::sim::{Recording, RunPlan, Simulation, play_and_record};
 
 fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
     let recording = Recording::default();
-    play_and_record(&plan.script(seed), plan, Some(&recording)).expect("a run that goes well");
+    play_and_record(&plan.script(seed), plan, Some(&recording)).expect("the run passes");
     let report = check(&recording.history.operations());
     (recording.history, report)
 }
 
 #[test]
-fn random_runs_leave_histories_in_which_nothing_is_broken() {
+fn random_runs_produce_valid_histories() {
     for seed in 0..4 {
         let plan = RunPlan { partitions: 2, transactions: 2, ..RunPlan::default() };
         let (recorder, report) = recorded(seed, &plan);
         assert_eq!(report.broken, [], "seed {seed}");
         assert!(report.acknowledged > 5 && report.polls > 10, "seed {seed}: {report:?}");
         assert!(report.committed > 0, "seed {seed}: {report:?}");
-        assert_eq!(report.unseen, 0, "seed {seed}: the last reading has everything");
+        assert_eq!(report.unseen, 0, "seed {seed}: the final read should return every record");
         let mut text = Vec::new();
-        write_history(&recorder.operations(), &mut text).expect("memory takes it");
+        write_history(&recorder.operations(), &mut text).expect("write to memory");
         assert_eq!(read_history(&text[..]).expect("a history"), recorder.operations());
     }
 }
 
 #[test]
-fn a_run_that_is_written_down_is_the_same_run() {
+fn recording_does_not_change_the_run() {
     let plan = RunPlan::default();
     let (first, _) = recorded(7, &plan);
     let (second, _) = recorded(7, &plan);
@@ -41,7 +40,7 @@ fn a_run_that_is_written_down_is_the_same_run() {
 }
 
 #[test]
-fn a_record_taken_out_of_the_last_reading_is_found_lost_and_out_of_one_poll_is_a_gap() {
+fn checker_detects_records_removed_from_the_final_read_or_a_poll() {
     let (recorder, _) = recorded(1, &RunPlan::default());
     let mut operations = recorder.operations();
     let last = operations.iter_mut().rev().find_map(|operation| match &mut operation.act {

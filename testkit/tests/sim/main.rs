@@ -1,19 +1,20 @@
-//! The simulated host under test: whole clusters on one thread, every rule in them, random runs.
+//! Tests on simulated clusters: replication rules, coordinators, historical bugs and random runs.
 
 mod basics;
-mod cleaning;
+mod bugs;
 mod clocks;
+mod compaction;
 mod controllers;
-mod disk_calls;
 mod eligible;
 mod groups;
 mod histories;
+mod io_faults;
+mod kip848_groups;
 mod log_dirs;
 mod racks;
-mod seeds;
-mod subscribers;
+mod random_runs;
+mod rule_coverage;
 mod support;
-mod table;
 mod transactions;
 mod truncation;
 mod watermarks;

@@ -1,4 +1,4 @@
-//! K01, K02 (KIP-392): consumers that read from the replica in their rack, while it is there to be read from.
+//! Follower fetching, and falling back to the leader (K01, K02, KIP-392).
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use testkit::sim::{ConsumerSettings, Plane, SimConfig, Simulation};
 
 use crate::support::*;
 
-/// A cluster of three racks, and a consumer in that of b2.
+/// A cluster with three racks and a consumer in b2's rack.
 fn racks() -> Result<(Simulation, u32)> {
     let mut config = SimConfig::new(11);
     config.settings.racks = true;
@@ -28,22 +28,24 @@ fn until_read(simulation: &mut Simulation, reader: u32, end: i64) -> Result<u32>
 }
 
 #[test]
-fn k01_a_consumer_reads_from_the_replica_in_its_rack_and_from_the_leader_while_that_is_dead()
--> Result<()> {
+fn k01_consumer_reads_from_its_rack_and_falls_back_to_the_leader() -> Result<()> {
     let (mut simulation, reader) = racks()?;
     write(&mut simulation, 1, -1, 3)?;
     let near = until_read(&mut simulation, reader, 3)?;
-    assert!(near > 0, "the replica in its rack gave nothing");
+    assert!(near > 0, "no records came from the same-rack replica");
     simulation.crash(NodeId(2), CrashKind::KeepPageCache)?;
     simulation.wait_for_isr(TOPIC, 0, &[1, 3])?;
     let near = until_read(&mut simulation, reader, 3)?;
     write(&mut simulation, 1, -1, 3)?;
-    assert_eq!(until_read(&mut simulation, reader, 6)?, near, "the leader gives the rest");
+    assert_eq!(until_read(&mut simulation, reader, 6)?, near, "the leader should serve the rest");
     simulation.start(NodeId(2))?;
     simulation.wait_for_isr(TOPIC, 0, &[1, 2, 3])?;
     simulation.run_for(Duration::from_secs(1))?;
     write(&mut simulation, 1, -1, 3)?;
-    assert!(until_read(&mut simulation, reader, 9)? > near, "it is not read from again");
+    assert!(
+        until_read(&mut simulation, reader, 9)? > near,
+        "the consumer did not return to the follower"
+    );
     healthy(&mut simulation)
 }
 
@@ -53,8 +55,8 @@ fn k01_and_k02_a_consumer_leaves_a_replica_that_falls_behind() -> Result<()> {
     write(&mut simulation, 1, -1, 3)?;
     let near = until_read(&mut simulation, reader, 3)?;
     for other in [1, 3] {
-        simulation.cut_one_way(NodeId(2), NodeId(other), Plane::Data);
-        simulation.cut_one_way(NodeId(other), NodeId(2), Plane::Data);
+        simulation.block_one_way(NodeId(2), NodeId(other), Plane::Data);
+        simulation.block_one_way(NodeId(other), NodeId(2), Plane::Data);
     }
     write(&mut simulation, 1, 1, 3)?;
     simulation.wait_for_isr(TOPIC, 0, &[1, 3])?;
@@ -63,6 +65,9 @@ fn k01_and_k02_a_consumer_leaves_a_replica_that_falls_behind() -> Result<()> {
     simulation.wait_for_isr(TOPIC, 0, &[1, 2, 3])?;
     simulation.run_for(Duration::from_secs(1))?;
     write(&mut simulation, 1, -1, 3)?;
-    assert!(until_read(&mut simulation, reader, 9)? > near, "it is not read from again");
+    assert!(
+        until_read(&mut simulation, reader, 9)? > near,
+        "the consumer did not return to the follower"
+    );
     healthy(&mut simulation)
 }

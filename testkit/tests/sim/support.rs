@@ -1,25 +1,38 @@
-//! Short forms for the rules' tests: a cluster, writes, and single requests with every field in hand.
+//! Test helpers: cluster setup, individual requests and replica queries.
 
+use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::records::BatchBuilder;
 use protocol::{NodeId, Offset, ResponseBody, Uuid};
 use replication::trace::Event;
+use testkit::backend::one_fetch;
 use testkit::client::{
     elect_leaders_request, epoch_end_request, list_offsets_request, produce_request,
-    reassignment_request,
+    reassignment_request, responses,
 };
 use testkit::sim::{SimConfig, Simulation};
-use testkit::stage::{answers, one_fetch};
 
-pub use testkit::stage::Ask;
+pub use testkit::backend::FetchParams;
 
 pub const TOPIC: &str = "t";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A live cluster with one topic of one partition; `nodes` of them.
+/// The seed range in `HIGHWATER_SEEDS`, if it is set. Panics if it is malformed or empty.
+pub fn seeds_from_env() -> Option<Range<u64>> {
+    let text = std::env::var_os("HIGHWATER_SEEDS")?;
+    let range = text.to_str().and_then(|text| {
+        let (from, to) = text.split_once("..")?;
+        Some(from.trim().parse().ok()?..to.trim().parse().ok()?)
+    });
+    let range = range.filter(|range: &Range<u64>| !range.is_empty());
+    assert!(range.is_some(), "HIGHWATER_SEEDS={text:?} must be a non-empty range such as 0..100");
+    range
+}
+
+/// A live cluster of `nodes` nodes with one single-partition topic.
 pub fn cluster(
     nodes: i32,
     replicas: &[i32],
@@ -36,7 +49,7 @@ pub fn cluster(
     cluster_of(config, replicas, configs)
 }
 
-/// The same of what is configured already.
+/// Like [`cluster`], from an existing configuration.
 pub fn cluster_of(
     config: SimConfig,
     replicas: &[i32],
@@ -64,19 +77,19 @@ fn batch(values: &[&str]) -> Result<bytes::Bytes> {
     Ok(builder.build()?)
 }
 
-/// Sends a write; the answer is taken with [`produced`].
+/// Sends a Produce request. [`produced`] waits for the response.
 pub fn send(simulation: &mut Simulation, node: i32, acks: i16, values: &[&str]) -> Result<u64> {
     let request = produce_request(TOPIC, 0, acks, batch(values)?, TIMEOUT);
     Ok(simulation.send(NodeId(node), 12, request))
 }
 
-/// Error code and offset of a write that was sent, once it is answered.
+/// Waits for a Produce response and returns its error code and base offset.
 pub fn produced(simulation: &mut Simulation, sent: u64) -> Result<(i16, i64)> {
-    let answered = answers::of_produce(simulation.wait_for_answer(sent)?)?;
-    Ok((answered.error_code, answered.base_offset))
+    let result = responses::of_produce(simulation.wait_for_response(sent)?)?;
+    Ok((result.error_code, result.base_offset))
 }
 
-/// Writes one batch and gives error code and offset.
+/// Produces one batch and returns the error code and base offset.
 pub fn produce(
     simulation: &mut Simulation,
     node: i32,
@@ -96,16 +109,15 @@ pub fn write(simulation: &mut Simulation, node: i32, acks: i16, count: usize) ->
     Ok(())
 }
 
-pub fn fetch(simulation: &mut Simulation, node: i32, ask: Ask) -> Result<PartitionData> {
-    let by_name = ask.version < 13;
+pub fn fetch(simulation: &mut Simulation, node: i32, params: FetchParams) -> Result<PartitionData> {
+    let by_name = params.version < 13;
     let topic_id = if by_name { Uuid::ZERO } else { simulation.partition_id(TOPIC, 0)?.topic_id };
-    let request = one_fetch(TOPIC, topic_id, ask, Duration::ZERO);
-    let ResponseBody::Fetch(response) = simulation.call(NodeId(node), ask.version, request)? else {
-        bail!("not an answer to Fetch");
+    let request = one_fetch(TOPIC, topic_id, params, Duration::ZERO);
+    let ResponseBody::Fetch(response) = simulation.call(NodeId(node), params.version, request)?
+    else {
+        bail!("expected a Fetch response");
     };
-    anyhow::ensure!(response.error_code == 0, "the fetch failed whole: {}", response.error_code);
-    let topic = response.responses.into_iter().next().context("no topic in the answer")?;
-    topic.partitions.into_iter().next().context("no partition in the answer")
+    responses::fetch_partition(response)
 }
 
 /// ListOffsets with this timestamp: error code and offset.
@@ -117,10 +129,10 @@ pub fn list_offset(
     timestamp: i64,
 ) -> Result<(i16, i64)> {
     let request = list_offsets_request(TOPIC, 0, current_epoch, timestamp);
-    answers::of_list_offsets(simulation.call(NodeId(node), version, request)?)
+    responses::of_list_offsets(simulation.call(NodeId(node), version, request)?)
 }
 
-/// OffsetForLeaderEpoch: error code, epoch and end.
+/// OffsetForLeaderEpoch: error code, epoch and end offset.
 pub fn epoch_end(
     simulation: &mut Simulation,
     node: i32,
@@ -128,11 +140,11 @@ pub fn epoch_end(
     epoch: i32,
 ) -> Result<(i16, i32, i64)> {
     let request = epoch_end_request(TOPIC, 0, current_epoch, epoch);
-    answers::of_epoch_end(simulation.call(NodeId(node), 4, request)?)
+    responses::of_epoch_end(simulation.call(NodeId(node), 4, request)?)
 }
 
 /// High watermark and log end of a replica.
-pub fn marks(simulation: &Simulation, node: i32) -> (i64, i64) {
+pub fn offsets(simulation: &Simulation, node: i32) -> (i64, i64) {
     let facts = simulation.replica(NodeId(node), TOPIC, 0);
     facts.map_or((-1, -1), |facts| (facts.high_watermark.get(), facts.log_end.get()))
 }
@@ -145,7 +157,7 @@ pub fn until(
     simulation.run_until(what, Duration::from_secs(30), reached)
 }
 
-/// The events of a node since place `from` that `pick` takes.
+/// A node's trace events from index `from`, filtered and mapped by `pick`.
 pub fn events<T>(
     simulation: &Simulation,
     from: usize,
@@ -160,15 +172,15 @@ pub fn events<T>(
         .collect()
 }
 
-/// Cuts of a node's log since place `from`.
-pub fn cuts(simulation: &Simulation, from: usize, node: i32) -> Vec<(i64, i64)> {
+/// A node's log truncations from trace index `from`.
+pub fn truncations(simulation: &Simulation, from: usize, node: i32) -> Vec<(i64, i64)> {
     events(simulation, from, node, |event| match event {
         Event::Truncated { from, to, .. } => Some((from.get(), to.get())),
         _ => None,
     })
 }
 
-/// The controllers' ISR, sorted.
+/// The committed ISR, sorted.
 pub fn isr(simulation: &Simulation) -> Vec<i32> {
     let mut isr: Vec<i32> = simulation
         .partition_image(TOPIC, 0)
@@ -178,22 +190,22 @@ pub fn isr(simulation: &Simulation) -> Vec<i32> {
     isr
 }
 
-/// All logs are the same and every replica is in the ISR.
+/// Waits until every replica is in sync, then compares the logs.
 pub fn healthy(simulation: &mut Simulation) -> Result<()> {
     until(simulation, "a healthy cluster", Simulation::is_healthy)?;
     simulation.check_everything()
 }
 
-/// Asks for an election of a kind (0 preferred, 1 unclean); gives the partition's error code, or -1
-/// when the answer names none.
+/// Requests an election (0 preferred, 1 unclean). Returns the partition's error code, or -1 if the
+/// response omits the partition.
 pub fn elect(simulation: &mut Simulation, kind: i8) -> Result<i16> {
     let request = elect_leaders_request(TOPIC, 0, kind);
-    let answered = answers::of_elect_leaders(simulation.call_controller(2, request)?)?;
-    Ok(answered.unwrap_or(-1))
+    let result = responses::of_elect_leaders(simulation.call_controller(2, request)?)?;
+    Ok(result.unwrap_or(-1))
 }
 
-/// Asks for other replicas; gives the error code.
+/// Requests a reassignment and returns the error code.
 pub fn reassign(simulation: &mut Simulation, replicas: &[i32]) -> Result<i16> {
     let request = reassignment_request(TOPIC, 0, replicas);
-    answers::of_reassignment(simulation.call_controller(0, request)?)
+    responses::of_reassignment(simulation.call_controller(0, request)?)
 }

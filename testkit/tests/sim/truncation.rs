@@ -1,16 +1,14 @@
-//! T02 and T04 to T12 in whole clusters: how logs part and how they are brought together. (T01 and T03
-//! are stories.)
+//! Log divergence and truncation in a cluster (T02, T04 to T12). Scenarios cover T01 and T03.
 
 use std::time::Duration;
 
 use anyhow::Result;
-use protocol::messages::DeleteRecordsRequest;
-use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::{ApiKey, NodeId, ResponseBody};
 use replication::trace::Event;
+use testkit::backend::CONSUMER;
+use testkit::client::delete_records_request;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{ConsumerSettings, Kind, Plane, Simulation};
-use testkit::stage::CONSUMER;
 
 use crate::support::*;
 
@@ -20,7 +18,8 @@ fn kill(simulation: &mut Simulation, node: i32) -> Result<()> {
     simulation.crash(NodeId(node), CrashKind::KeepPageCache)
 }
 
-/// Kills the leader, waits until nobody leads, and starts `next`, which is elected.
+/// Kills the leader, waits until the partition is offline, then starts `next` and waits for its
+/// election.
 fn hand_over(simulation: &mut Simulation, from: i32, next: i32) -> Result<()> {
     kill(simulation, from)?;
     until(simulation, "no leader", |simulation| {
@@ -33,14 +32,14 @@ fn hand_over(simulation: &mut Simulation, from: i32, next: i32) -> Result<()> {
 }
 
 #[test]
-fn t02_a_log_is_cut_below_its_own_high_watermark_only_after_an_unclean_election() -> Result<()> {
+fn t02_truncation_below_the_high_watermark_follows_an_unclean_election() -> Result<()> {
     let mut simulation = cluster(5, &[4, 5], &[UNCLEAN], &[UNCLEAN])?;
     write(&mut simulation, 4, -1, 1)?;
-    simulation.cut_one_way(NodeId(5), NodeId(4), Plane::Data);
-    simulation.cut_one_way(NodeId(4), NodeId(5), Plane::Data);
+    simulation.block_one_way(NodeId(5), NodeId(4), Plane::Data);
+    simulation.block_one_way(NodeId(4), NodeId(5), Plane::Data);
     write(&mut simulation, 4, 1, 1)?;
     simulation.wait_for_isr(TOPIC, 0, &[4])?;
-    until(&mut simulation, "b4 alone commits", |simulation| marks(simulation, 4) == (2, 2))?;
+    until(&mut simulation, "b4 alone commits", |simulation| offsets(simulation, 4) == (2, 2))?;
     kill(&mut simulation, 5)?;
     simulation.heal_network();
     hand_over(&mut simulation, 4, 5)?;
@@ -50,19 +49,19 @@ fn t02_a_log_is_cut_below_its_own_high_watermark_only_after_an_unclean_election(
     let from = simulation.event_count();
     simulation.start(NodeId(4))?;
     healthy(&mut simulation)?;
-    assert_eq!(cuts(&simulation, from, 4), [(2, 1)]);
+    assert_eq!(truncations(&simulation, from, 4), [(2, 1)]);
     assert_eq!(simulation.shape(NodeId(4), TOPIC, 0), simulation.shape(NodeId(5), TOPIC, 0));
     Ok(())
 }
 
 #[test]
-fn t04_a_chain_of_divergent_epochs_is_walked_down_one_by_one() -> Result<()> {
+fn t04_divergent_epochs_are_truncated_one_by_one() -> Result<()> {
     let mut simulation = cluster(5, &[4, 5], &[UNCLEAN], &[UNCLEAN])?;
     write(&mut simulation, 4, -1, 10)?;
-    until(&mut simulation, "both have it", |simulation| marks(simulation, 5).1 == 10)?;
+    until(&mut simulation, "both have it", |simulation| offsets(simulation, 5).1 == 10)?;
     kill(&mut simulation, 5)?;
     simulation.wait_for_isr(TOPIC, 0, &[4])?;
-    // From here on each writes alone, in turns: no epoch above the first is common.
+    // The replicas take turns writing alone, so they share only the first epoch.
     for round in 0..3 {
         hand_over(&mut simulation, 4, 5)?;
         write(&mut simulation, 5, 1, 2)?;
@@ -72,8 +71,13 @@ fn t04_a_chain_of_divergent_epochs_is_walked_down_one_by_one() -> Result<()> {
     let from = simulation.event_count();
     simulation.start(NodeId(5))?;
     healthy(&mut simulation)?;
-    let cuts = cuts(&simulation, from, 5);
-    assert_eq!(cuts, [(16, 14), (14, 12), (12, 10)], "{}", simulation.shape(NodeId(4), TOPIC, 0));
+    let truncations = truncations(&simulation, from, 5);
+    assert_eq!(
+        truncations,
+        [(16, 14), (14, 12), (12, 10)],
+        "{}",
+        simulation.shape(NodeId(4), TOPIC, 0)
+    );
     let progressed = events(&simulation, from, 4, |event| match event {
         Event::FollowerProgressed { replica: NodeId(5), to, .. } => Some(to.get()),
         _ => None,
@@ -83,8 +87,8 @@ fn t04_a_chain_of_divergent_epochs_is_walked_down_one_by_one() -> Result<()> {
 }
 
 #[test]
-fn t05_a_reader_is_told_where_its_epochs_end() -> Result<()> {
-    // One replica that is restarted: every return is two epochs later.
+fn t05_fetch_returns_the_diverging_epoch() -> Result<()> {
+    // Each restart of the only replica advances the leader epoch by two.
     let mut simulation = cluster(3, &[3], &[], &[])?;
     write(&mut simulation, 3, 1, 2)?;
     for count in [3, 3] {
@@ -104,13 +108,17 @@ fn t05_a_reader_is_told_where_its_epochs_end() -> Result<()> {
         (3, 2, Some((2, 5))),
         (4, 9, Some((4, 8))),
     ] {
-        let ask = Ask { offset, last_epoch, current_epoch: 4, ..CONSUMER };
-        let data = fetch(&mut simulation, 3, ask)?;
+        let params = FetchParams { offset, last_epoch, current_epoch: 4, ..CONSUMER };
+        let data = fetch(&mut simulation, 3, params)?;
         let diverging = &data.diverging_epoch;
         let seen = (diverging.epoch >= 0).then_some((diverging.epoch, diverging.end_offset));
-        assert_eq!((data.error_code, seen), (0, expected), "asked with ({last_epoch}, {offset})");
+        assert_eq!(
+            (data.error_code, seen),
+            (0, expected),
+            "fetch with epoch {last_epoch} at offset {offset}"
+        );
     }
-    let above = Ask { offset: 5, last_epoch: 11, current_epoch: 4, ..CONSUMER };
+    let above = FetchParams { offset: 5, last_epoch: 11, current_epoch: 4, ..CONSUMER };
     assert_eq!(fetch(&mut simulation, 3, above)?.error_code, 1);
     Ok(())
 }
@@ -121,10 +129,10 @@ fn t07_a_follower_that_missed_two_epochs_of_the_same_leader_is_truncated() -> Re
     write(&mut simulation, 1, -1, 2)?;
     healthy(&mut simulation)?;
     // Three records at epoch 0 that only b1 and b2 have.
-    simulation.cut_one_way(NodeId(1), NodeId(3), Plane::Data);
-    simulation.cut_one_way(NodeId(3), NodeId(1), Plane::Data);
+    simulation.block_one_way(NodeId(1), NodeId(3), Plane::Data);
+    simulation.block_one_way(NodeId(3), NodeId(1), Plane::Data);
     write(&mut simulation, 1, 1, 3)?;
-    until(&mut simulation, "b2 has them", |simulation| marks(simulation, 2).1 == 5)?;
+    until(&mut simulation, "b2 has them", |simulation| offsets(simulation, 2).1 == 5)?;
     simulation.isolate(NodeId(2), Plane::All);
     simulation.freeze(NodeId(1));
     simulation.wait_for_isr(TOPIC, 0, &[3])?;
@@ -140,13 +148,13 @@ fn t07_a_follower_that_missed_two_epochs_of_the_same_leader_is_truncated() -> Re
     let from = simulation.event_count();
     simulation.heal_network();
     healthy(&mut simulation)?;
-    assert_eq!(cuts(&simulation, from, 2), [(5, 2)]);
+    assert_eq!(truncations(&simulation, from, 2), [(5, 2)]);
     assert_eq!(simulation.shape(NodeId(2), TOPIC, 0), simulation.shape(NodeId(1), TOPIC, 0));
     Ok(())
 }
 
 #[test]
-fn t08_a_diverging_answer_moves_no_watermark() -> Result<()> {
+fn t08_diverging_response_does_not_move_the_high_watermark() -> Result<()> {
     let mut simulation = cluster(3, &[2, 3, 1], &[], &[])?;
     write(&mut simulation, 2, -1, 1)?;
     healthy(&mut simulation)?;
@@ -157,35 +165,42 @@ fn t08_a_diverging_answer_moves_no_watermark() -> Result<()> {
     let from = simulation.event_count();
     simulation.heal_network();
     healthy(&mut simulation)?;
-    // The leader's watermark 3 lies within b2's four records: it must not reach b2 before the cut.
-    let told = events(&simulation, from, 2, |event| match event {
-        Event::Truncated { from, to, .. } => Some(format!("cut {from}>{to}")),
+    // The leader's high watermark, 3, is within b2's four records. b2 must not adopt it before
+    // truncating.
+    let observed = events(&simulation, from, 2, |event| match event {
+        Event::Truncated { from, to, .. } => Some(format!("truncate {from}>{to}")),
         Event::HighWatermarkMoved { to, .. } => Some(format!("hw {to}")),
         Event::AppendedAsFollower { log_end, .. } => Some(format!("copy to {log_end}")),
         _ => None,
     });
-    assert_eq!(told, ["cut 4>1", "copy to 3", "hw 3"]);
+    assert_eq!(observed, ["truncate 4>1", "copy to 3", "hw 3"]);
     Ok(())
 }
 
 #[test]
-fn t09_and_e01_other_epochs_are_told_apart_and_move_nothing() -> Result<()> {
+fn t09_and_e01_fetch_with_a_mismatched_epoch_is_rejected_without_effect() -> Result<()> {
     let mut simulation = cluster(3, &[2, 3, 1], &[], &[])?;
     write(&mut simulation, 2, -1, 1)?;
     simulation.isolate(NodeId(2), Plane::Control);
     simulation.wait_for_leader(TOPIC, 0, Some(NodeId(2)))?;
-    let before = marks(&simulation, 2);
+    let before = offsets(&simulation, 2);
     let epoch = simulation.partition_image(TOPIC, 0).expect("a partition").leader_epoch.get();
-    let ask = |current_epoch| Ask { version: 12, replica: 1, offset: 1, current_epoch, ..CONSUMER };
-    assert_eq!(fetch(&mut simulation, 2, ask(epoch))?.error_code, 75, "the old leader");
-    assert_eq!(fetch(&mut simulation, 3, ask(epoch - 1))?.error_code, 74, "the new leader");
-    assert_eq!(marks(&simulation, 2), before);
+    let params = |current_epoch| FetchParams {
+        version: 12,
+        replica: 1,
+        offset: 1,
+        current_epoch,
+        ..CONSUMER
+    };
+    assert_eq!(fetch(&mut simulation, 2, params(epoch))?.error_code, 75, "the old leader");
+    assert_eq!(fetch(&mut simulation, 3, params(epoch - 1))?.error_code, 74, "the new leader");
+    assert_eq!(offsets(&simulation, 2), before);
     simulation.heal_network();
     healthy(&mut simulation)
 }
 
 #[test]
-fn t10_an_answer_from_before_a_new_epoch_of_the_same_leader_is_dropped_whole() -> Result<()> {
+fn t10_response_from_an_earlier_epoch_of_the_same_leader_is_dropped() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
     // A second topic keeps the fetcher, and with it the connection, in use.
     simulation.create_topic("other", &[&[1, 2]], &[])?;
@@ -194,8 +209,8 @@ fn t10_an_answer_from_before_a_new_epoch_of_the_same_leader_is_dropped_whole() -
     let answers = Kind::Response(ApiKey::Fetch);
     let late = simulation.hold(answers, Some(NodeId(1)), Some(NodeId(2)));
     write(&mut simulation, 1, 1, 2)?;
-    until(&mut simulation, "an answer is held", |simulation| simulation.network.held(late) > 0)?;
-    // b3 leaves the replica set, which bumps the epoch; b1 goes on leading.
+    until(&mut simulation, "a held response", |simulation| simulation.network.held(late) > 0)?;
+    // Removing b3 from the replica set bumps the epoch while b1 stays leader.
     assert_eq!(reassign(&mut simulation, &[1, 2])?, 0);
     until(&mut simulation, "b2 follows the new epoch", |simulation| {
         simulation
@@ -205,23 +220,23 @@ fn t10_an_answer_from_before_a_new_epoch_of_the_same_leader_is_dropped_whole() -
     let newer = simulation.hold(answers, Some(NodeId(1)), Some(NodeId(2)));
     simulation.release(late);
     simulation.run_for(Duration::from_millis(50))?;
-    assert_eq!(marks(&simulation, 2).1, 2, "the late answer reached the log");
+    assert_eq!(offsets(&simulation, 2).1, 2, "the stale response was appended");
     simulation.release(newer);
     healthy(&mut simulation)
 }
 
 #[test]
-fn t11_a_follower_below_the_leaders_start_begins_there_with_a_whole_batch() -> Result<()> {
+fn t11_follower_below_the_leader_log_start_restarts_from_there() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2], &[], &[])?;
     let five: Vec<String> = (0..10).map(|at| format!("v{at}")).collect();
     let ten: Vec<&str> = five.iter().map(String::as_str).collect();
     produce(&mut simulation, 1, -1, &ten[..5])?;
     healthy(&mut simulation)?;
-    simulation.cut(NodeId(1), NodeId(2));
+    simulation.block_link(NodeId(1), NodeId(2));
     produce(&mut simulation, 1, 1, &ten[5..])?;
     produce(&mut simulation, 1, 1, &ten)?;
     simulation.wait_for_isr(TOPIC, 0, &[1])?;
-    until(&mut simulation, "b1 commits", |simulation| marks(simulation, 1) == (20, 20))?;
+    until(&mut simulation, "b1 commits", |simulation| offsets(simulation, 1) == (20, 20))?;
     assert_eq!(delete_records(&mut simulation, 1, 15)?, (0, 15));
     let from = simulation.event_count();
     simulation.heal(NodeId(1), NodeId(2));
@@ -238,28 +253,16 @@ fn t11_a_follower_below_the_leaders_start_begins_there_with_a_whole_batch() -> R
 }
 
 fn delete_records(simulation: &mut Simulation, node: i32, offset: i64) -> Result<(i16, i64)> {
-    let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: TOPIC.into(),
-            partitions: vec![DeleteRecordsPartition {
-                partition_index: 0,
-                offset,
-                ..DeleteRecordsPartition::default()
-            }],
-            ..DeleteRecordsTopic::default()
-        }],
-        timeout_ms: 5000,
-        ..DeleteRecordsRequest::default()
-    };
+    let request = delete_records_request(TOPIC, 0, offset);
     let ResponseBody::DeleteRecords(response) = simulation.call(NodeId(node), 2, request)? else {
-        anyhow::bail!("not an answer to DeleteRecords");
+        anyhow::bail!("expected a DeleteRecords response");
     };
-    let answered = &response.topics[0].partitions[0];
-    Ok((answered.error_code, answered.low_watermark))
+    let result = &response.topics[0].partitions[0];
+    Ok((result.error_code, result.low_watermark))
 }
 
 #[test]
-fn t12_a_power_cut_leaves_whole_batches_and_epochs_that_fit_them() -> Result<()> {
+fn t12_power_loss_leaves_complete_batches_and_a_matching_epoch_cache() -> Result<()> {
     let mut shorter = 0;
     for round in 0..8 {
         let mut simulation = cluster(3, &[1, 2, 3], &[], &[("min.insync.replicas", "2")])?;
@@ -272,25 +275,26 @@ fn t12_a_power_cut_leaves_whole_batches_and_epochs_that_fit_them() -> Result<()>
         let leader = simulation.leads(TOPIC, 0).expect("a leader");
         write(&mut simulation, leader.get(), -1, 10)?;
         healthy(&mut simulation)?;
-        let before = marks(&simulation, 3).1;
+        let before = offsets(&simulation, 3).1;
         simulation.crash(NodeId(3), CrashKind::LoseUnsynced)?;
-        // The invariants look at the recovered log at once: I9 for its epochs, I1 for its records.
+        // The recovered log's epoch cache (INV-I9) and records (INV-I1) are checked at startup.
         simulation.start(NodeId(3))?;
-        if marks(&simulation, 3).1 < before {
+        if offsets(&simulation, 3).1 < before {
             shorter += 1;
         }
         healthy(&mut simulation)?;
     }
-    assert!(shorter > 0, "no power cut lost anything");
+    assert!(shorter > 0, "no power loss dropped any records");
     Ok(())
 }
 
-/// Both ways of KIP-320: one asks where its epoch ends as soon as another began, one tells its epoch with the fetch.
+/// Covers both KIP-320 mechanisms: OffsetForLeaderEpoch after an epoch change, and the last fetched
+/// epoch in Fetch.
 #[test]
-fn e03_a_consumer_whose_records_are_gone_goes_back_to_where_the_logs_part() -> Result<()> {
+fn e03_consumer_rewinds_to_the_divergence_point() -> Result<()> {
     let mut simulation = cluster(5, &[4, 5], &[UNCLEAN], &[UNCLEAN])?;
     write(&mut simulation, 4, -1, 6)?;
-    until(&mut simulation, "both have it", |simulation| marks(simulation, 5).1 == 6)?;
+    until(&mut simulation, "both have it", |simulation| offsets(simulation, 5).1 == 6)?;
     let partition = simulation.partition_id(TOPIC, 0)?;
     let readers = [true, false].map(|validates| {
         let settings = ConsumerSettings { validates, ..ConsumerSettings::default() };
@@ -305,7 +309,8 @@ fn e03_a_consumer_whose_records_are_gone_goes_back_to_where_the_logs_part() -> R
     };
     until(&mut simulation, "ten records read", |simulation| are_at(simulation, 10))?;
     hand_over(&mut simulation, 4, 5)?;
-    // More than were lost: who does not look goes on at 10 and misses four of them.
+    // Write more than was lost, so that a consumer without validation would resume at 10 and skip
+    // four records.
     write(&mut simulation, 5, 1, 6)?;
     until(&mut simulation, "the new end", |simulation| are_at(simulation, 12))?;
     for reader in readers {

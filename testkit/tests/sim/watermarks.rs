@@ -1,14 +1,14 @@
-//! H02 to H12 and E02 in whole clusters: what is committed, who is in sync, what is answered. (H01 and
-//! the network cut are stories.)
+//! High watermark and ISR rules (H02 to H12) and leader epoch checks (E01, E02) in a cluster. A
+//! scenario covers H01.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use protocol::{ApiKey, NodeId};
 use replication::trace::Event;
+use testkit::backend::CONSUMER;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{Kind, Plane, Simulation};
-use testkit::stage::CONSUMER;
 
 use crate::support::*;
 
@@ -21,28 +21,28 @@ fn effective(simulation: &Simulation, node: i32) -> (Vec<i32>, Vec<i32>, bool) {
     (ids(&facts.effective_isr), ids(&facts.maximal_isr), facts.alter_in_flight)
 }
 
-/// b3 out of the ISR of [1,2,3], led by b1, and cut off from it.
+/// A partition on brokers 1 to 3 in which b3 is partitioned from leader b1 and out of the ISR.
 fn without_b3(min_isr: &str) -> Result<Simulation> {
     let mut simulation = cluster(3, &[1, 2, 3], &[("min.insync.replicas", min_isr)], &[])?;
     write(&mut simulation, 1, -1, 2)?;
     for (from, to) in [(1, 3), (3, 1)] {
-        simulation.cut_one_way(NodeId(from), NodeId(to), Plane::Data);
+        simulation.block_one_way(NodeId(from), NodeId(to), Plane::Data);
     }
     write(&mut simulation, 1, 1, 1)?;
     simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
-    until(&mut simulation, "committed by two", |simulation| marks(simulation, 1) == (3, 3))?;
+    until(&mut simulation, "committed by two", |simulation| offsets(simulation, 1) == (3, 3))?;
     Ok(simulation)
 }
 
 #[test]
-fn h02_the_latest_offset_is_not_told_before_it_can_be_no_smaller_than_before() -> Result<()> {
+fn h02_latest_offset_is_unavailable_until_it_is_monotonic() -> Result<()> {
     let mut simulation = cluster(5, &[1, 2, 3], &[], &[])?;
     write(&mut simulation, 1, -1, 3)?;
     healthy(&mut simulation)?;
-    // b1 commits up to 6; b2 and b3 have the records and have not heard of it.
+    // b1 commits up to 6. The followers have the records but not the new high watermark.
     write(&mut simulation, 1, -1, 3)?;
-    assert_eq!(marks(&simulation, 1), (6, 6));
-    let known = marks(&simulation, 2);
+    assert_eq!(offsets(&simulation, 1), (6, 6));
+    let known = offsets(&simulation, 2);
     assert!(known.0 < 6 && known.1 == 6, "{known:?}");
     simulation.crash(NodeId(1), CrashKind::KeepPageCache)?;
     let hold = simulation.hold(FETCHES, Some(NodeId(3)), Some(NodeId(2)));
@@ -51,9 +51,9 @@ fn h02_the_latest_offset_is_not_told_before_it_can_be_no_smaller_than_before() -
     assert_eq!(list_offset(&mut simulation, 2, 7, epoch, -1)?.0, 78);
     assert_eq!(list_offset(&mut simulation, 2, 4, epoch, -1)?.0, 5);
     assert_eq!(list_offset(&mut simulation, 2, 7, epoch, -2)?, (0, 0));
-    let waiting = fetch(&mut simulation, 2, Ask { offset: 5, ..CONSUMER })?;
+    let waiting = fetch(&mut simulation, 2, FetchParams { offset: 5, ..CONSUMER })?;
     assert_eq!((waiting.error_code, waiting.records.map_or(0, |r| r.len())), (0, 0));
-    assert_eq!(fetch(&mut simulation, 2, Ask { offset: 7, ..CONSUMER })?.error_code, 1);
+    assert_eq!(fetch(&mut simulation, 2, FetchParams { offset: 7, ..CONSUMER })?.error_code, 1);
     simulation.release(hold);
     simulation.wait_for_high_watermark(NodeId(2), TOPIC, 0, 6)?;
     assert_eq!(list_offset(&mut simulation, 2, 7, epoch, -1)?, (0, 6));
@@ -61,81 +61,82 @@ fn h02_the_latest_offset_is_not_told_before_it_can_be_no_smaller_than_before() -
 }
 
 #[test]
-fn h03_a_newcomer_counts_from_the_moment_it_is_proposed() -> Result<()> {
+fn h03_joining_replica_counts_as_soon_as_it_is_proposed() -> Result<()> {
     let mut simulation = without_b3("1")?;
     let hold = simulation.hold(ALTER, Some(NodeId(1)), None);
     simulation.heal_network_but(hold);
     until(&mut simulation, "b3 is proposed", |simulation| simulation.network.held(hold) > 0)?;
     assert_eq!(effective(&simulation, 1), (vec![1, 2], vec![1, 2, 3], true));
     let fetches = simulation.hold(FETCHES, Some(NodeId(3)), Some(NodeId(1)));
-    // Whatever b3 still has on its way is through.
+    // Let b3's in-flight fetch complete.
     simulation.run_for(Duration::from_millis(400))?;
     write(&mut simulation, 1, 1, 2)?;
-    until(&mut simulation, "b2 has them", |simulation| marks(simulation, 2).1 == 5)?;
+    until(&mut simulation, "b2 has them", |simulation| offsets(simulation, 2).1 == 5)?;
     simulation.run_for(Duration::from_millis(100))?;
-    assert_eq!(marks(&simulation, 1), (3, 5), "the watermark waits for b3");
+    assert_eq!(offsets(&simulation, 1), (3, 5), "the watermark waits for b3");
     simulation.release(hold);
     simulation.wait_for_isr(TOPIC, 0, &[1, 2, 3])?;
-    assert_eq!(marks(&simulation, 1), (3, 5));
+    assert_eq!(offsets(&simulation, 1), (3, 5));
     simulation.release(fetches);
     healthy(&mut simulation)
 }
 
 #[test]
-fn h03_and_h04_who_is_proposed_to_leave_counts_until_the_answer_which_moves_the_watermark()
--> Result<()> {
+fn h03_and_h04_leaving_replica_counts_until_the_shrink_is_confirmed() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[("min.insync.replicas", "2")], &[])?;
     write(&mut simulation, 1, -1, 2)?;
     healthy(&mut simulation)?;
     let hold = simulation.hold(ALTER, Some(NodeId(1)), None);
     for (from, to) in [(1, 3), (3, 1)] {
-        simulation.cut_one_way(NodeId(from), NodeId(to), Plane::Data);
+        simulation.block_one_way(NodeId(from), NodeId(to), Plane::Data);
     }
     write(&mut simulation, 1, 1, 1)?;
     let waiting = send(&mut simulation, 1, -1, &["all"])?;
-    until(&mut simulation, "b3 is to leave", |simulation| simulation.network.held(hold) > 0)?;
+    until(&mut simulation, "the proposal to remove b3", |simulation| {
+        simulation.network.held(hold) > 0
+    })?;
     assert_eq!(effective(&simulation, 1), (vec![1, 2, 3], vec![1, 2, 3], true));
     write(&mut simulation, 1, 1, 1)?;
-    until(&mut simulation, "b2 has it", |simulation| marks(simulation, 2).1 == 5)?;
+    until(&mut simulation, "b2 has it", |simulation| offsets(simulation, 2).1 == 5)?;
     simulation.run_for(Duration::from_millis(50))?;
-    assert_eq!(marks(&simulation, 1), (2, 5), "b3 may still be elected");
-    // From here on nobody fetches: what follows is due to the answer alone.
+    assert_eq!(offsets(&simulation, 1), (2, 5), "b3 may still be elected");
+    // Stop all fetches, so that only the AlterPartition response can move the high watermark.
     simulation.hold(FETCHES, Some(NodeId(2)), Some(NodeId(1)));
     simulation.run_for(Duration::from_millis(400))?;
     simulation.release(hold);
     simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
-    until(&mut simulation, "the watermark moves", |simulation| marks(simulation, 1) == (5, 5))?;
-    // The write itself had waited beyond its own time.
-    let answered = produced(&mut simulation, waiting)?;
-    assert!(answered == (0, 3) || answered.0 == 7, "{answered:?}");
+    until(&mut simulation, "the watermark moves", |simulation| offsets(simulation, 1) == (5, 5))?;
+    // The produce request may already have failed with `REQUEST_TIMED_OUT`.
+    let result = produced(&mut simulation, waiting)?;
+    assert!(result == (0, 3) || result.0 == 7, "{result:?}");
     Ok(())
 }
 
 #[test]
-fn h04_a_waiting_write_is_acknowledged_by_the_isrs_change_alone() -> Result<()> {
+fn h04_isr_shrink_completes_a_delayed_produce() -> Result<()> {
     let mut simulation = cluster(5, &[4, 5], &[("min.insync.replicas", "1")], &[])?;
     write(&mut simulation, 4, -1, 1)?;
     healthy(&mut simulation)?;
     simulation.crash(NodeId(5), CrashKind::KeepPageCache)?;
     let waiting = send(&mut simulation, 4, -1, &["all"])?;
-    let answered = produced(&mut simulation, waiting)?;
-    assert_eq!(answered, (0, 1));
+    let result = produced(&mut simulation, waiting)?;
+    assert_eq!(result, (0, 1));
     assert_eq!(isr(&simulation), [4]);
     Ok(())
 }
 
 #[test]
-fn h05_a_follower_joins_only_from_the_start_of_the_leaders_epoch_on() -> Result<()> {
+fn h05_follower_joins_only_after_reaching_the_leader_epoch_start() -> Result<()> {
     let mut simulation = without_b3("2")?;
-    // b3 catches up, is proposed, and hears nothing of the next record.
+    // b3 catches up and is proposed for the ISR, but does not receive the next record.
     let alter = simulation.hold(ALTER, Some(NodeId(1)), None);
     simulation.heal_network_but(alter);
     until(&mut simulation, "b3 is proposed", |simulation| simulation.network.held(alter) > 0)?;
     simulation.hold(FETCHES, Some(NodeId(3)), Some(NodeId(1)));
     simulation.run_for(Duration::from_millis(400))?;
     write(&mut simulation, 1, 1, 1)?;
-    until(&mut simulation, "b2 has it", |simulation| marks(simulation, 2).1 == 4)?;
-    assert_eq!((marks(&simulation, 2), marks(&simulation, 3)), ((3, 4), (3, 3)));
+    until(&mut simulation, "b2 has it", |simulation| offsets(simulation, 2).1 == 4)?;
+    assert_eq!((offsets(&simulation, 2), offsets(&simulation, 3)), ((3, 4), (3, 3)));
     simulation.crash(NodeId(1), CrashKind::KeepPageCache)?;
     simulation.network.discard(alter);
     let answers = simulation.hold(Kind::Response(ApiKey::Fetch), Some(NodeId(2)), Some(NodeId(3)));
@@ -145,8 +146,8 @@ fn h05_a_follower_joins_only_from_the_start_of_the_leaders_epoch_on() -> Result<
         simulation.network.held(answers) > 0
     })?;
     simulation.run_for(Duration::from_millis(500))?;
-    // b3's end 3 has reached b2's watermark, but not the start of its epoch.
-    assert_eq!((marks(&simulation, 2), isr(&simulation)), ((3, 4), vec![2]));
+    // b3's log end, 3, has reached b2's high watermark but not its epoch start offset.
+    assert_eq!((offsets(&simulation, 2), isr(&simulation)), ((3, 4), vec![2]));
     let proposed = events(&simulation, from, 2, |event| match event {
         Event::IsrProposed { to, .. } => Some(to.clone()),
         _ => None,
@@ -168,10 +169,10 @@ fn h06_and_h07_under_min_isr_nothing_commits_and_acks_all_is_refused_before_the_
     simulation.wait_for_isr(TOPIC, 0, &[3])?;
     write(&mut simulation, 3, 1, 3)?;
     simulation.run_for(Duration::from_secs(1))?;
-    assert_eq!(marks(&simulation, 3), (2, 5));
+    assert_eq!(offsets(&simulation, 3), (2, 5));
     assert_eq!(produce(&mut simulation, 3, -1, &["refused"])?.0, 19);
-    assert_eq!(marks(&simulation, 3), (2, 5), "the refused write is not in the log");
-    let read = fetch(&mut simulation, 3, Ask { offset: 2, ..CONSUMER })?;
+    assert_eq!(offsets(&simulation, 3), (2, 5), "the refused write is not in the log");
+    let read = fetch(&mut simulation, 3, FetchParams { offset: 2, ..CONSUMER })?;
     assert_eq!(read.records.map_or(0, |records| records.len()), 0);
     assert_eq!(produce(&mut simulation, 3, 7, &["acks 7"])?.0, 21);
     simulation.start(NodeId(4))?;
@@ -179,13 +180,12 @@ fn h06_and_h07_under_min_isr_nothing_commits_and_acks_all_is_refused_before_the_
 }
 
 #[test]
-fn h07_a_write_under_way_times_out_under_min_isr_and_fails_at_once_when_the_leader_changes()
--> Result<()> {
+fn h07_delayed_produce_times_out_under_min_isr_and_fails_on_leader_change() -> Result<()> {
     let mut simulation = cluster(5, &[3, 4], &[("min.insync.replicas", "2")], &[])?;
     write(&mut simulation, 3, -1, 1)?;
     simulation.crash(NodeId(4), CrashKind::KeepPageCache)?;
     assert_eq!(produce(&mut simulation, 3, -1, &["waits"])?.0, 7);
-    assert_eq!(marks(&simulation, 3), (1, 2), "it stays in the log");
+    assert_eq!(offsets(&simulation, 3), (1, 2), "the record stays in the log");
     simulation.start(NodeId(4))?;
     healthy(&mut simulation)?;
     let hold = simulation.hold(FETCHES, Some(NodeId(4)), Some(NodeId(3)));
@@ -203,10 +203,10 @@ fn h09_a_silent_follower_leaves_only_when_there_is_something_to_fetch() -> Resul
     write(&mut simulation, 1, -1, 1)?;
     healthy(&mut simulation)?;
     for (from, to) in [(1, 3), (3, 1)] {
-        simulation.cut_one_way(NodeId(from), NodeId(to), Plane::Data);
+        simulation.block_one_way(NodeId(from), NodeId(to), Plane::Data);
     }
     simulation.run_for(Duration::from_secs(10))?;
-    assert_eq!(isr(&simulation), [1, 2, 3], "nothing to fetch, nothing missed");
+    assert_eq!(isr(&simulation), [1, 2, 3], "a follower at the log end is not lagging");
     write(&mut simulation, 1, 1, 1)?;
     simulation.wait_for_isr(TOPIC, 0, &[1, 2])
 }
@@ -223,7 +223,7 @@ fn h09_a_follower_one_batch_behind_under_steady_writes_stays() -> Result<()> {
 }
 
 #[test]
-fn h11_a_fetch_under_an_old_registration_counts_for_nothing() -> Result<()> {
+fn h11_fetch_with_a_stale_broker_epoch_is_rejected() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
     write(&mut simulation, 1, -1, 2)?;
     healthy(&mut simulation)?;
@@ -234,7 +234,7 @@ fn h11_a_fetch_under_an_old_registration_counts_for_nothing() -> Result<()> {
     let new = simulation.cluster().broker(NodeId(3)).expect("registered").epoch.get();
     assert!(new > old);
     let epoch = simulation.partition_image(TOPIC, 0).expect("a partition").leader_epoch.get();
-    let ask = |replica_epoch| Ask {
+    let params = |replica_epoch| FetchParams {
         version: 17,
         replica: 3,
         replica_epoch,
@@ -245,22 +245,21 @@ fn h11_a_fetch_under_an_old_registration_counts_for_nothing() -> Result<()> {
     };
     let leader = simulation.leads(TOPIC, 0).expect("a leader").get();
     let from = simulation.event_count();
-    assert_eq!(fetch(&mut simulation, leader, ask(old))?.error_code, 6);
+    assert_eq!(fetch(&mut simulation, leader, params(old))?.error_code, 6);
     let progressed = events(&simulation, from, leader, |event| match event {
         Event::FollowerProgressed { replica: NodeId(3), to, .. } => Some(to.get()),
         _ => None,
     });
-    assert_eq!(progressed, [0; 0], "the old registration's fetch counted");
-    assert_eq!(fetch(&mut simulation, leader, ask(new))?.error_code, 0);
+    assert_eq!(progressed, [0; 0], "a fetch with a stale broker epoch counted as progress");
+    assert_eq!(fetch(&mut simulation, leader, params(new))?.error_code, 0);
     Ok(())
 }
 
 #[test]
-fn h12_a_restart_begins_with_the_checkpoint_and_a_leader_of_its_own_is_at_its_end_at_once()
--> Result<()> {
+fn h12_restart_loads_the_checkpoint_and_a_sole_replica_commits_immediately() -> Result<()> {
     let mut simulation = cluster(3, &[3], &[], &[])?;
     write(&mut simulation, 3, -1, 4)?;
-    // The checkpoint is written every second; the rest comes after it.
+    // The checkpoint is written every second, so it covers only the first four records.
     simulation.run_for(Duration::from_millis(1500))?;
     write(&mut simulation, 3, -1, 4)?;
     let from = simulation.event_count();
@@ -274,7 +273,7 @@ fn h12_a_restart_begins_with_the_checkpoint_and_a_leader_of_its_own_is_at_its_en
     });
     assert_eq!(recovered, [(8, 4)]);
     simulation.wait_for_leader(TOPIC, 0, None)?;
-    assert_eq!(marks(&simulation, 3), (8, 8));
+    assert_eq!(offsets(&simulation, 3), (8, 8));
     Ok(())
 }
 
@@ -291,8 +290,8 @@ fn e01_the_current_leader_epoch_of_a_request_is_compared_at_leader_and_follower(
     for (epoch, at_leader, consumer, other) in
         [(-1, 0, 0, 6), (n, 0, 0, 6), (n - 1, 74, 74, 74), (n + 1, 75, 75, 75)]
     {
-        let by_consumer = Ask { current_epoch: epoch, ..CONSUMER };
-        let old_consumer = Ask { version: 10, ..by_consumer };
+        let by_consumer = FetchParams { current_epoch: epoch, ..CONSUMER };
+        let old_consumer = FetchParams { version: 10, ..by_consumer };
         let follower = if leader == 1 { 3 } else { 1 };
         assert_eq!(fetch(&mut simulation, leader, by_consumer)?.error_code, at_leader);
         assert_eq!(fetch(&mut simulation, follower, by_consumer)?.error_code, consumer);
@@ -306,7 +305,7 @@ fn e01_the_current_leader_epoch_of_a_request_is_compared_at_leader_and_follower(
 }
 
 #[test]
-fn e02_the_ends_of_epochs_are_told_by_the_largest_one_not_above() -> Result<()> {
+fn e02_epoch_lookup_returns_the_largest_epoch_not_above_the_requested_one() -> Result<()> {
     let mut simulation = cluster(3, &[3], &[], &[])?;
     write(&mut simulation, 3, -1, 4)?;
     for count in [6, 5] {
@@ -319,7 +318,7 @@ fn e02_the_ends_of_epochs_are_told_by_the_largest_one_not_above() -> Result<()> 
         write(&mut simulation, 3, -1, count)?;
     }
     assert_eq!(simulation.shape(NodeId(3), TOPIC, 0), "e0[0,4) e2[4,10) e4[10,15)");
-    for (asked, expected) in [
+    for (requested, expected) in [
         (-1, (0, -1, -1)),
         (4, (0, 4, 15)),
         (2, (0, 2, 10)),
@@ -327,7 +326,11 @@ fn e02_the_ends_of_epochs_are_told_by_the_largest_one_not_above() -> Result<()> 
         (1, (0, 0, 4)),
         (9, (0, -1, -1)),
     ] {
-        assert_eq!(epoch_end(&mut simulation, 3, 4, asked)?, expected, "asked for {asked}");
+        assert_eq!(
+            epoch_end(&mut simulation, 3, 4, requested)?,
+            expected,
+            "requested epoch {requested}"
+        );
     }
     Ok(())
 }

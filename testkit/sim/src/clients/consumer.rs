@@ -1,52 +1,53 @@
-//! A consumer of one partition: it reads on from where it is, in a fetch session, looks for the leader when it has lost
-//! it, and asks for the latest offset now and then (KIP-207). With a rack it reads from the replica to which the leader
-//! sends it (KIP-392), and asks the leader again after a while, and when that replica fails it. With
-//! [`ConsumerSettings::validates`] it asks where its epoch ends whenever another one began (KIP-320), as Kafka's own
-//! consumer does; the others learn it from the fetch itself.
+//! A single-partition consumer.
+//!
+//! It fetches through a fetch session, refreshes metadata after errors and periodically requests
+//! the latest offset (KIP-207). With a rack, it reads from the preferred read replica (KIP-392),
+//! returning to the leader periodically and on errors.
+//!
+//! It detects log truncation (KIP-320) in one of two ways. With [`ConsumerSettings::validates`] it
+//! sends OffsetForLeaderEpoch after each epoch change, like Kafka's Java consumer. Otherwise it
+//! relies on the diverging epoch in Fetch responses.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{
-    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
-    OffsetForLeaderEpochResponse,
+    FetchRequest, FetchResponse, ListOffsetsResponse, OffsetForLeaderEpochResponse,
 };
 use protocol::records::{Batches, ReadBuffer};
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, ResponseBody, SessionId, TopicIdPartition};
 use replication::fetch_session::{
     FetchSessionHandler, PartitionFetch, PartitionKey, ResponseVerdict, TopicKey,
 };
+use testkit_client::{Aborted, epoch_end_request, list_offsets_request, rack_of};
 
-use super::{Effect, LeaderView, PATIENCE};
-use testkit_client::rack_of;
-use testkit_client::{Aborted, epoch_end_request};
+use super::{Effect, LeaderView, REQUEST_TIMEOUT};
 
 const FETCH_VERSION: i16 = 17;
 const LIST_OFFSETS_VERSION: i16 = 8;
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const LATEST: i64 = -1;
 const MAX_RECORDS_BYTES: usize = 1 << 20;
 const EPOCH_END_VERSION: i16 = 4;
-/// So often a nearer replica is asked before the leader may say otherwise.
-const NEAR_FETCHES: u32 = 25;
+/// Number of fetches sent to a preferred read replica before checking with the leader again.
+const READ_REPLICA_FETCHES: u32 = 25;
 
-/// How a consumer reads.
+/// Configuration of a [`SimConsumer`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConsumerSettings {
-    /// The longest wait of a fetch.
+    /// `fetch.max.wait.ms`.
     pub max_wait: Duration,
-    /// The pause after an answer.
+    /// Delay between a response and the next request.
     pub interval: Duration,
-    /// After so many fetches it asks for the latest offset; 0 for never.
+    /// Every n-th request is a ListOffsets for the latest offset; 0 disables this.
     pub latest_every: u32,
-    /// The node in whose rack it is, if racks are known.
+    /// The node whose rack the consumer uses as `client.rack`.
     pub near: Option<NodeId>,
-    /// Whether it asks where its epoch ends, and does not tell its epoch when it fetches.
+    /// Validate the position with OffsetForLeaderEpoch instead of sending the last fetched epoch.
     pub validates: bool,
-    /// Whether it reads committed transactions only: `isolation.level` read_committed.
+    /// Use `isolation.level=read_committed`.
     pub committed: bool,
 }
 
@@ -64,7 +65,7 @@ impl Default for ConsumerSettings {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Waiting {
+enum InFlight {
     Nothing,
     Metadata,
     Fetch,
@@ -72,34 +73,34 @@ enum Waiting {
     EpochEnd,
 }
 
-/// The replica to which a consumer was sent.
+/// The preferred read replica chosen by the leader.
 #[derive(Clone, Copy, Debug)]
-struct Nearer {
+struct ReadReplica {
     node: NodeId,
-    /// So often it is asked before the leader is.
+    /// Fetches left before returning to the leader.
     fetches: u32,
 }
 
-/// A consumer.
+/// A simulated single-partition consumer.
 #[derive(Debug)]
 pub struct SimConsumer {
     id: u32,
     view: LeaderView,
     settings: ConsumerSettings,
     offset: Offset,
-    /// The epoch of the last record read.
+    /// Leader epoch of the last consumed batch.
     last_epoch: LeaderEpoch,
-    /// Grows when the position was set back by the cluster.
+    /// Incremented whenever the position is reset.
     assignment: u32,
     fetches: u32,
-    waiting: Waiting,
+    in_flight: InFlight,
     records: Vec<(Offset, Bytes)>,
-    nearer: Option<Nearer>,
-    /// Fetches of a nearer replica that gave records.
+    read_replica: Option<ReadReplica>,
+    /// Number of non-empty responses from a preferred read replica.
     near_reads: u32,
-    /// The leader's epoch up to which its position is known to be right.
+    /// The latest leader epoch in which the position was validated.
     validated: LeaderEpoch,
-    /// With the broker it asked last.
+    /// Fetch session with the most recently used broker.
     session: (NodeId, FetchSessionHandler),
 }
 
@@ -113,9 +114,9 @@ impl SimConsumer {
             last_epoch: LeaderEpoch::NONE,
             assignment: 0,
             fetches: 0,
-            waiting: Waiting::Nothing,
+            in_flight: InFlight::Nothing,
             records: Vec::new(),
-            nearer: None,
+            read_replica: None,
             near_reads: 0,
             validated: LeaderEpoch::NONE,
             session: (NodeId::NONE, FetchSessionHandler::new()),
@@ -126,38 +127,38 @@ impl SimConsumer {
         &self.view.partition
     }
 
-    /// Whether it reads committed transactions only.
+    /// Whether the isolation level is `read_committed`.
     pub fn reads_committed(&self) -> bool {
         self.settings.committed
     }
 
-    /// The next offset it reads.
+    /// The next offset to fetch.
     pub fn position(&self) -> Offset {
         self.offset
     }
 
-    /// What it read.
+    /// Offsets and values of all consumed records.
     pub fn records(&self) -> &[(Offset, Bytes)] {
         &self.records
     }
 
-    /// How many answers of another replica than the leader gave it records.
+    /// Number of non-empty Fetch responses received from followers.
     pub fn near_reads(&self) -> u32 {
         self.near_reads
     }
 
-    /// How often the cluster took its position back.
+    /// Number of position resets caused by truncation or `OFFSET_OUT_OF_RANGE`.
     pub fn times_set_back(&self) -> u32 {
         self.assignment
     }
 
     pub(super) fn on_wake(&mut self) -> Vec<Effect> {
-        if self.waiting != Waiting::Nothing {
+        if self.in_flight != InFlight::Nothing {
             return Vec::new();
         }
         let Some(leader) = self.view.leader() else {
-            self.waiting = Waiting::Metadata;
-            return vec![self.view.ask()];
+            self.in_flight = InFlight::Metadata;
+            return vec![self.view.request_metadata()];
         };
         if self.settings.validates && self.validated < self.view.epoch {
             return self.validate(leader);
@@ -165,13 +166,13 @@ impl SimConsumer {
         self.fetches += 1;
         if self.settings.latest_every > 0 && self.fetches.is_multiple_of(self.settings.latest_every)
         {
-            return self.ask_latest(leader);
+            return self.request_latest(leader);
         }
-        self.nearer = self.nearer.filter(|nearer| nearer.fetches > 0);
-        match &mut self.nearer {
-            Some(nearer) => {
-                nearer.fetches -= 1;
-                let node = nearer.node;
+        self.read_replica = self.read_replica.filter(|read_replica| read_replica.fetches > 0);
+        match &mut self.read_replica {
+            Some(read_replica) => {
+                read_replica.fetches -= 1;
+                let node = read_replica.node;
                 self.fetch(node)
             }
             None => self.fetch(leader),
@@ -179,12 +180,12 @@ impl SimConsumer {
     }
 
     fn fetch(&mut self, from: NodeId) -> Vec<Effect> {
-        self.waiting = Waiting::Fetch;
+        self.in_flight = InFlight::Fetch;
         if self.session.0 != from {
             self.session = (from, FetchSessionHandler::new());
         }
-        // A follower that is behind would take its own end for that of the epoch.
-        let tells_epoch = self.nearer.is_none() && !self.settings.validates;
+        // A lagging follower would report its own log end as the end of the epoch.
+        let sends_epoch = self.read_replica.is_none() && !self.settings.validates;
         let topic = TopicKey::Id(self.view.partition.topic_id);
         let partition = self.view.partition.topic_partition.partition;
         let wanted = PartitionFetch {
@@ -192,7 +193,7 @@ impl SimConsumer {
             log_start_offset: Offset::NONE,
             max_bytes: 1 << 20,
             current_leader_epoch: self.view.epoch,
-            last_fetched_epoch: if tells_epoch { self.last_epoch } else { LeaderEpoch::NONE },
+            last_fetched_epoch: if sends_epoch { self.last_epoch } else { LeaderEpoch::NONE },
         };
         let session = &mut self.session.1;
         session.set(PartitionKey { topic, partition }, wanted);
@@ -225,74 +226,66 @@ impl SimConsumer {
             to: from,
             version: FETCH_VERSION,
             body: request.into(),
-            timeout: PATIENCE + self.settings.max_wait,
+            timeout: REQUEST_TIMEOUT + self.settings.max_wait,
         }]
     }
 
-    fn ask_latest(&mut self, leader: NodeId) -> Vec<Effect> {
-        self.waiting = Waiting::Latest;
+    fn request_latest(&mut self, leader: NodeId) -> Vec<Effect> {
+        self.in_flight = InFlight::Latest;
         let partition = &self.view.partition.topic_partition;
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: partition.topic.to_string(),
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: partition.partition,
-                    current_leader_epoch: self.view.epoch.get(),
-                    timestamp: LATEST,
-                    ..ListOffsetsPartition::default()
-                }],
-                ..ListOffsetsTopic::default()
-            }],
-            ..ListOffsetsRequest::default()
-        };
-        let (version, timeout) = (LIST_OFFSETS_VERSION, PATIENCE);
+        let request = list_offsets_request(
+            &partition.topic,
+            partition.partition,
+            self.view.epoch.get(),
+            LATEST,
+        );
+        let (version, timeout) = (LIST_OFFSETS_VERSION, REQUEST_TIMEOUT);
         vec![Effect::Send { to: leader, version, body: request.into(), timeout }]
     }
 
-    pub(super) fn on_answer(&mut self, answer: Option<ResponseBody>) -> Vec<Effect> {
-        match std::mem::replace(&mut self.waiting, Waiting::Nothing) {
-            Waiting::Metadata => match answer {
+    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+        match std::mem::replace(&mut self.in_flight, InFlight::Nothing) {
+            InFlight::Metadata => match reply {
                 Some(ResponseBody::Metadata(response)) if self.view.learn(&response) => {
                     self.on_wake()
                 }
-                _ => vec![Effect::Sleep(PAUSE)],
+                _ => vec![Effect::Sleep(RETRY_BACKOFF)],
             },
-            Waiting::Fetch => match answer {
+            InFlight::Fetch => match reply {
                 Some(ResponseBody::Fetch(response)) => self.on_fetched(response),
                 _ => {
                     self.session.1.on_failure();
                     self.lost_leader()
                 }
             },
-            Waiting::Latest => match answer {
+            InFlight::Latest => match reply {
                 Some(ResponseBody::ListOffsets(response)) => self.on_latest(&response),
                 _ => self.lost_leader(),
             },
-            Waiting::EpochEnd => match answer {
+            InFlight::EpochEnd => match reply {
                 Some(ResponseBody::OffsetForLeaderEpoch(response)) => self.on_epoch_end(&response),
                 _ => self.lost_leader(),
             },
-            Waiting::Nothing => Vec::new(),
+            InFlight::Nothing => Vec::new(),
         }
     }
 
     fn lost_leader(&mut self) -> Vec<Effect> {
-        self.nearer = None;
+        self.read_replica = None;
         self.view.forget();
-        vec![Effect::Sleep(PAUSE)]
+        vec![Effect::Sleep(RETRY_BACKOFF)]
     }
 
     fn on_latest(&mut self, response: &ListOffsetsResponse) -> Vec<Effect> {
-        let answered = response.topics.first().and_then(|topic| topic.partitions.first());
-        match answered {
-            Some(answered) if answered.error_code == 0 => {
+        let result = response.topics.first().and_then(|topic| topic.partitions.first());
+        match result {
+            Some(result) if result.error_code == 0 => {
                 let latest =
-                    Effect::Latest(LeaderEpoch(answered.leader_epoch), Offset(answered.offset));
+                    Effect::Latest(LeaderEpoch(result.leader_epoch), Offset(result.offset));
                 vec![latest, Effect::Sleep(self.settings.interval)]
             }
-            Some(answered)
-                if ErrorCode::from_code(answered.error_code) == ErrorCode::OffsetNotAvailable =>
+            Some(result)
+                if ErrorCode::from_code(result.error_code) == ErrorCode::OffsetNotAvailable =>
             {
                 vec![Effect::Sleep(self.settings.interval)]
             }
@@ -300,61 +293,66 @@ impl SimConsumer {
         }
     }
 
-    /// Asks the leader where the epoch of its last record ends.
+    /// Requests the end offset of the last consumed epoch from the leader.
     fn validate(&mut self, leader: NodeId) -> Vec<Effect> {
         if self.last_epoch == LeaderEpoch::NONE {
             self.validated = self.view.epoch;
             return self.on_wake();
         }
-        self.waiting = Waiting::EpochEnd;
+        self.in_flight = InFlight::EpochEnd;
         let partition = &self.view.partition.topic_partition;
         let (current, last) = (self.view.epoch.get(), self.last_epoch.get());
         let body = epoch_end_request(&partition.topic, partition.partition, current, last).into();
-        vec![Effect::Send { to: leader, version: EPOCH_END_VERSION, body, timeout: PATIENCE }]
+        vec![Effect::Send {
+            to: leader,
+            version: EPOCH_END_VERSION,
+            body,
+            timeout: REQUEST_TIMEOUT,
+        }]
     }
 
     fn on_epoch_end(&mut self, response: &OffsetForLeaderEpochResponse) -> Vec<Effect> {
-        let answered = response.topics.first().and_then(|topic| topic.partitions.first());
-        let Some(answered) = answered.filter(|answered| answered.error_code == 0) else {
+        let result = response.topics.first().and_then(|topic| topic.partitions.first());
+        let Some(result) = result.filter(|result| result.error_code == 0) else {
             return self.lost_leader();
         };
         self.validated = self.view.epoch;
-        let end = Offset(answered.end_offset);
+        let end = Offset(result.end_offset);
         if end >= self.offset {
             return self.on_wake();
         }
         let lost = Effect::OutOfRange(self.offset);
         self.assignment += 1;
         self.offset = end.max(Offset::ZERO);
-        self.last_epoch = LeaderEpoch(answered.leader_epoch);
-        vec![lost, Effect::Sleep(PAUSE)]
+        self.last_epoch = LeaderEpoch(result.leader_epoch);
+        vec![lost, Effect::Sleep(RETRY_BACKOFF)]
     }
 
     fn on_fetched(&mut self, response: FetchResponse) -> Vec<Effect> {
-        let told = response.responses.iter().flat_map(|topic| {
+        let returned = response.responses.iter().flat_map(|topic| {
             let key = |partition: &PartitionData| PartitionKey {
                 topic: TopicKey::Id(topic.topic_id),
                 partition: partition.partition_index,
             };
             topic.partitions.iter().map(key)
         });
-        let told: Vec<PartitionKey> = told.collect();
+        let returned: Vec<PartitionKey> = returned.collect();
         let verdict = self.session.1.on_response(
             response.error_code,
             SessionId(response.session_id),
             false,
-            told.iter(),
+            returned.iter(),
         );
         if verdict == ResponseVerdict::Reset {
-            return vec![Effect::Sleep(PAUSE)];
+            return vec![Effect::Sleep(RETRY_BACKOFF)];
         }
-        let answered = response
+        let result = response
             .responses
             .into_iter()
             .next()
             .and_then(|topic| topic.partitions.into_iter().next());
-        // Within a session no news are no partition.
-        let Some(data) = answered else {
+        // An incremental response omits unchanged partitions.
+        let Some(data) = result else {
             return vec![Effect::Sleep(self.settings.interval)];
         };
         match ErrorCode::from_code(data.error_code) {
@@ -363,25 +361,25 @@ impl SimConsumer {
                 self.assignment += 1;
                 self.offset = Offset(data.diverging_epoch.end_offset).min(self.offset);
                 self.last_epoch = LeaderEpoch(data.diverging_epoch.epoch);
-                vec![lost, Effect::Sleep(PAUSE)]
+                vec![lost, Effect::Sleep(RETRY_BACKOFF)]
             }
             ErrorCode::None if data.preferred_read_replica >= 0 => {
                 let node = NodeId(data.preferred_read_replica);
-                self.nearer = Some(Nearer { node, fetches: NEAR_FETCHES });
+                self.read_replica = Some(ReadReplica { node, fetches: READ_REPLICA_FETCHES });
                 self.on_wake()
             }
             ErrorCode::None => self.on_data(data),
-            // Of a follower that is behind this says nothing: the leader must confirm it (K02).
-            ErrorCode::OffsetOutOfRange if self.nearer.is_some() => {
-                self.nearer = None;
-                vec![Effect::Sleep(PAUSE)]
+            // The follower may just be lagging, so the leader must confirm the error (K02).
+            ErrorCode::OffsetOutOfRange if self.read_replica.is_some() => {
+                self.read_replica = None;
+                vec![Effect::Sleep(RETRY_BACKOFF)]
             }
             ErrorCode::OffsetOutOfRange => {
                 let lost = Effect::OutOfRange(self.offset);
                 self.assignment += 1;
                 self.offset = Offset::ZERO;
                 self.last_epoch = LeaderEpoch::NONE;
-                vec![lost, Effect::Sleep(PAUSE)]
+                vec![lost, Effect::Sleep(RETRY_BACKOFF)]
             }
             _ => self.lost_leader(),
         }
@@ -397,7 +395,7 @@ impl SimConsumer {
         for batch in Batches::new(bytes) {
             let Ok(batch) = batch else { break };
             let view = batch.view();
-            // As real clients do: what does not match its checksum is not read, and asked for again.
+            // Like a real client, discard a batch with a bad CRC and fetch it again.
             if view.check_crc().is_err() {
                 break;
             }
@@ -416,7 +414,7 @@ impl SimConsumer {
             }
         }
         self.offset = next;
-        self.near_reads += u32::from(self.nearer.is_some() && !records.is_empty());
+        self.near_reads += u32::from(self.read_replica.is_some() && !records.is_empty());
         self.records.extend(records.iter().cloned());
         let committed = self.settings.committed;
         let end = if committed { data.last_stable_offset } else { data.high_watermark };

@@ -1,8 +1,10 @@
-//! A member of a classic consumer group, as a client behaves: it looks for the coordinator, joins, takes
-//! its assignment (and makes everybody's when it is asked to lead), reads the committed offsets of its
-//! partitions and commits ever larger ones, with heartbeats in between.
+//! A consumer group member using the classic protocol.
 //!
-//! A commit whose end is not known makes it begin anew as another member: see the invariants of groups.
+//! It finds the coordinator, joins, syncs (computing the assignment if it is the group leader),
+//! fetches its committed offsets, then commits increasing offsets between heartbeats.
+//!
+//! After a commit with an unknown outcome it rejoins under a new member id, which the group
+//! invariants rely on.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,59 +20,60 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, NodeId, RequestBody, ResponseBody};
 use replication::time::Instant;
-
-use super::requests::{self, Asker};
-use super::{Effect, PATIENCE, Share};
 use testkit_checker::invariants::GroupEvent;
+use testkit_client::CoordinatorType;
+
+use super::requests::{self, Caller};
+use super::{Effect, Ownership, REQUEST_TIMEOUT};
 
 const JOIN_VERSION: i16 = 9;
 const SYNC_VERSION: i16 = 5;
 const HEARTBEAT_VERSION: i16 = 4;
 const LEAVE_VERSION: i16 = 5;
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// How a member behaves.
+/// Configuration of a simulated group member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberSettings {
-    /// The group.
+    /// `group.id`.
     pub group: String,
-    /// The topic whose partitions the group divides.
+    /// The subscribed topic.
     pub topic: String,
-    /// How many partitions it has.
+    /// The topic's partition count.
     pub partitions: i32,
-    /// Its session's timeout.
+    /// `session.timeout.ms`.
     pub session_timeout: Duration,
-    /// How long the others wait for it in a rebalance.
+    /// How long a rebalance waits for this member to rejoin.
     pub rebalance_timeout: Duration,
-    /// The pause between two requests.
+    /// Delay between requests.
     pub interval: Duration,
-    /// What it speaks inside the classic protocol.
-    pub language: Language,
+    /// Format of the subscription and assignment payloads.
+    pub language: EmbeddedProtocol,
 }
 
-/// What the members of a classic group tell each other.
+/// Format of the payloads that classic group members exchange through JoinGroup and SyncGroup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Language {
-    /// Bytes of their own, which the coordinator cannot read.
+pub enum EmbeddedProtocol {
+    /// A private format that the coordinator cannot parse.
     #[default]
     Opaque,
-    /// Those of consumers (eager, `range`): such a group can be converted to the new protocol.
+    /// The consumer protocol (eager, `range`), which allows the group to upgrade to KIP-848.
     Consumer,
 }
 
-impl Language {
-    /// Protocol type and protocol.
+impl EmbeddedProtocol {
+    /// Protocol type and protocol name.
     fn names(self) -> (&'static str, &'static str) {
         match self {
-            Language::Opaque => ("sim", "in-turn"),
-            Language::Consumer => ("consumer", "range"),
+            EmbeddedProtocol::Opaque => ("sim", "in-turn"),
+            EmbeddedProtocol::Consumer => ("consumer", "range"),
         }
     }
 }
 
-/// What it waits for.
+/// The request in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Waiting {
+enum InFlight {
     Nothing,
     Coordinator,
     Join,
@@ -78,11 +81,11 @@ enum Waiting {
     Heartbeat,
     Leave,
     Commit(BTreeMap<i32, i64>),
-    /// With what had been acknowledged when it asked.
+    /// Holds the offsets already acknowledged when the request was sent.
     Fetch(BTreeMap<i32, i64>),
 }
 
-/// A member.
+/// A simulated classic group member.
 #[derive(Debug)]
 pub struct SimMember {
     settings: MemberSettings,
@@ -91,18 +94,18 @@ pub struct SimMember {
     coordinator: Option<NodeId>,
     member_id: String,
     generation: i32,
-    /// Joined and assigned.
+    /// The member has joined and received its assignment.
     is_stable: bool,
-    /// Its partitions with the offsets it has committed last, once it knows them.
+    /// Owned partitions and their last committed offsets (`None` until fetched).
     owned: BTreeMap<i32, Option<i64>>,
-    waiting: Waiting,
-    turns: u64,
+    in_flight: InFlight,
+    request_count: u64,
     commits: u64,
     quiesced: bool,
     leaving: bool,
     last_error: ErrorCode,
-    /// When it asked what it waits for.
-    asked_at: Instant,
+    /// When the in-flight request was sent.
+    sent_at: Instant,
 }
 
 impl fmt::Display for SimMember {
@@ -110,13 +113,13 @@ impl fmt::Display for SimMember {
         let owned: Vec<_> = self.owned.keys().collect();
         write!(
             f,
-            "member {:?} generation {} owns {owned:?}, stable {}, coordinator {:?}, waits for {:?}, \
+            "member {:?} generation {} owns {owned:?}, stable {}, coordinator {:?}, in flight {:?}, \
              last error {}",
             self.member_id,
             self.generation,
             self.is_stable,
             self.coordinator,
-            self.waiting,
+            self.in_flight,
             self.last_error.kafka_name()
         )
     }
@@ -133,69 +136,68 @@ impl SimMember {
             generation: -1,
             is_stable: false,
             owned: BTreeMap::new(),
-            waiting: Waiting::Nothing,
-            turns: 0,
+            in_flight: InFlight::Nothing,
+            request_count: 0,
             commits: 0,
             quiesced: false,
             leaving: false,
             last_error: ErrorCode::None,
-            asked_at: Instant::ZERO,
+            sent_at: Instant::ZERO,
         }
     }
 
-    /// The generation and the partitions it has, if it has any.
+    /// The generation and assigned partitions, or `None` during a rebalance.
     pub fn assignment(&self) -> Option<(i32, Vec<i32>)> {
         self.is_stable.then(|| (self.generation, self.owned.keys().copied().collect()))
     }
 
-    /// What it has of the group's work.
-    pub(super) fn share(&self) -> Share {
-        Share { assignment: self.assignment(), partitions: self.settings.partitions }
+    pub(super) fn share(&self) -> Ownership {
+        Ownership { assignment: self.assignment(), partitions: self.settings.partitions }
     }
 
-    /// Leaves the group with its next request, and is quiet then.
+    /// Makes the next request a LeaveGroup, after which the member stops.
     pub(super) fn leave(&mut self) {
         self.leaving = true;
     }
 
-    /// Whether it has left, or hangs for good.
+    /// Whether the member has left or is hung.
     pub(super) fn has_left(&self) -> bool {
         self.leaving && self.quiesced
     }
 
-    /// How many commits of it were acknowledged.
+    /// Number of acknowledged offset commits, counted per partition.
     pub fn commits(&self) -> u64 {
         self.commits
     }
 
-    /// Says nothing more, and counts for nothing more.
+    /// Stops sending requests and no longer counts as part of the group.
     pub(super) fn hang(&mut self) {
         self.quiesced = true;
         self.leaving = true;
     }
 
-    /// Says nothing more, as a client that hangs.
+    /// Stops sending requests but keeps the assignment.
     pub(super) fn quiesce(&mut self) {
         self.quiesced = true;
     }
 
-    /// The group it belongs to.
+    /// The member's group id.
     pub(super) fn group(&self) -> &str {
         &self.settings.group
     }
 
-    /// `acknowledged` tells the newest acknowledged offset of a partition.
+    /// `acknowledged` returns the latest acknowledged offset commit of a partition.
     pub(super) fn on_wake(
         &mut self,
         acknowledged: &dyn Fn(i32) -> i64,
         now: Instant,
     ) -> Vec<Effect> {
-        if self.waiting != Waiting::Nothing || self.quiesced {
+        if self.in_flight != InFlight::Nothing || self.quiesced {
             return Vec::new();
         }
-        self.asked_at = now;
+        self.sent_at = now;
         if self.leaving {
-            return self.say_goodbye();
+            return self.send_leave();
         }
         let Some(coordinator) = self.coordinator else {
             return vec![self.find()];
@@ -203,63 +205,63 @@ impl SimMember {
         if !self.is_stable {
             return vec![self.join(coordinator)];
         }
-        self.turns += 1;
-        if self.owned.values().any(Option::is_none) || self.turns.is_multiple_of(7) {
+        self.request_count += 1;
+        if self.owned.values().any(Option::is_none) || self.request_count.is_multiple_of(7) {
             return vec![self.fetch(coordinator, acknowledged)];
         }
-        if self.turns.is_multiple_of(3) || self.owned.is_empty() {
+        if self.request_count.is_multiple_of(3) || self.owned.is_empty() {
             return vec![self.heartbeat(coordinator)];
         }
         vec![self.commit(coordinator)]
     }
 
-    pub(super) fn on_answer(&mut self, answer: Option<ResponseBody>) -> Vec<Effect> {
-        let answered_by = self.coordinator;
+    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+        let responder = self.coordinator;
         let keeps_session =
-            matches!(self.waiting, Waiting::Join | Waiting::Sync | Waiting::Heartbeat);
+            matches!(self.in_flight, InFlight::Join | InFlight::Sync | InFlight::Heartbeat);
         self.last_error = ErrorCode::None;
-        let mut effects = self.take_answer(answer);
+        let mut effects = self.handle_response(reply);
         let is_good = keeps_session && self.last_error == ErrorCode::None;
         effects.insert(
             0,
             Effect::Holds {
                 partitions: self.assignment().map(|(_, own)| own).unwrap_or_default(),
-                answered_by: answered_by.filter(|_| is_good),
-                asked_at: self.asked_at,
+                responder: responder.filter(|_| is_good),
+                sent_at: self.sent_at,
                 lease: self.settings.session_timeout.min(self.settings.rebalance_timeout),
             },
         );
         effects
     }
 
-    fn take_answer(&mut self, answer: Option<ResponseBody>) -> Vec<Effect> {
-        let waiting = std::mem::replace(&mut self.waiting, Waiting::Nothing);
-        let mut effects = match (waiting, answer) {
-            (Waiting::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
+    fn handle_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+        let in_flight = std::mem::replace(&mut self.in_flight, InFlight::Nothing);
+        let mut effects = match (in_flight, reply) {
+            (InFlight::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
                 self.coordinator = requests::found(&response);
                 Vec::new()
             }
-            (Waiting::Join, Some(ResponseBody::JoinGroup(response))) => {
+            (InFlight::Join, Some(ResponseBody::JoinGroup(response))) => {
                 return self.on_joined(response);
             }
-            (Waiting::Sync, Some(ResponseBody::SyncGroup(response))) => self.on_synced(response),
-            (Waiting::Heartbeat, Some(ResponseBody::Heartbeat(response))) => {
+            (InFlight::Sync, Some(ResponseBody::SyncGroup(response))) => self.on_synced(response),
+            (InFlight::Heartbeat, Some(ResponseBody::Heartbeat(response))) => {
                 self.on_error(ErrorCode::from_code(response.error_code));
                 Vec::new()
             }
-            (Waiting::Commit(offsets), Some(ResponseBody::OffsetCommit(response))) => {
+            (InFlight::Commit(offsets), Some(ResponseBody::OffsetCommit(response))) => {
                 self.on_committed(&offsets, &response)
             }
-            (Waiting::Fetch(at_least), Some(ResponseBody::OffsetFetch(response))) => {
+            (InFlight::Fetch(at_least), Some(ResponseBody::OffsetFetch(response))) => {
                 self.on_fetched(&at_least, &response)
             }
-            (Waiting::Leave, _) => {
+            (InFlight::Leave, _) => {
                 self.quiesced = true;
                 return Vec::new();
             }
-            (Waiting::Commit(_), _) => {
+            (InFlight::Commit(_), _) => {
                 self.last_error = ErrorCode::NetworkException;
-                self.begin_anew();
+                self.reset_identity();
                 self.coordinator = None;
                 Vec::new()
             }
@@ -269,7 +271,11 @@ impl SimMember {
                 Vec::new()
             }
         };
-        effects.push(Effect::Sleep(if self.is_stable { self.settings.interval } else { PAUSE }));
+        effects.push(Effect::Sleep(if self.is_stable {
+            self.settings.interval
+        } else {
+            RETRY_BACKOFF
+        }));
         effects
     }
 
@@ -278,14 +284,14 @@ impl SimMember {
     }
 
     fn find(&mut self) -> Effect {
-        self.waiting = Waiting::Coordinator;
+        self.in_flight = InFlight::Coordinator;
         let to = self.nodes[self.next_node % self.nodes.len()];
         self.next_node += 1;
-        requests::find(to, requests::Coordinated::Group, &self.settings.group)
+        requests::find(to, CoordinatorType::Group, &self.settings.group)
     }
 
-    fn asker(&self) -> Asker<'_> {
-        Asker {
+    fn caller(&self) -> Caller<'_> {
+        Caller {
             group: &self.settings.group,
             topic: &self.settings.topic,
             member_id: &self.member_id,
@@ -294,15 +300,15 @@ impl SimMember {
         }
     }
 
-    /// Gives everything up and leaves, as far as anybody hears of it.
-    fn say_goodbye(&mut self) -> Vec<Effect> {
+    /// Releases all partitions and makes one best-effort attempt to notify the coordinator.
+    fn send_leave(&mut self) -> Vec<Effect> {
         self.is_stable = false;
         self.owned.clear();
         let Some(coordinator) = self.coordinator.filter(|_| !self.member_id.is_empty()) else {
             self.quiesced = true;
             return vec![self.holds_nothing()];
         };
-        self.waiting = Waiting::Leave;
+        self.in_flight = InFlight::Leave;
         let identity =
             MemberIdentity { member_id: self.member_id.clone(), ..MemberIdentity::default() };
         let request = LeaveGroupRequest {
@@ -310,20 +316,23 @@ impl SimMember {
             members: vec![identity],
             ..LeaveGroupRequest::default()
         };
-        vec![self.holds_nothing(), self.send(coordinator, LEAVE_VERSION, request.into(), PATIENCE)]
+        vec![
+            self.holds_nothing(),
+            self.send(coordinator, LEAVE_VERSION, request.into(), REQUEST_TIMEOUT),
+        ]
     }
 
     fn holds_nothing(&self) -> Effect {
         Effect::Holds {
             partitions: Vec::new(),
-            answered_by: None,
-            asked_at: self.asked_at,
+            responder: None,
+            sent_at: self.sent_at,
             lease: Duration::ZERO,
         }
     }
 
     fn join(&mut self, to: NodeId) -> Effect {
-        self.waiting = Waiting::Join;
+        self.in_flight = InFlight::Join;
         let (protocol_type, protocol) = self.settings.language.names();
         let request = JoinGroupRequest {
             group_id: self.settings.group.clone(),
@@ -334,14 +343,14 @@ impl SimMember {
             protocols: vec![JoinGroupRequestProtocol {
                 name: protocol.into(),
                 metadata: match self.settings.language {
-                    Language::Opaque => Bytes::new(),
-                    Language::Consumer => requests::subscription(&self.settings.topic),
+                    EmbeddedProtocol::Opaque => Bytes::new(),
+                    EmbeddedProtocol::Consumer => requests::subscription(&self.settings.topic),
                 },
                 ..JoinGroupRequestProtocol::default()
             }],
             ..JoinGroupRequest::default()
         };
-        let timeout = PATIENCE + self.settings.rebalance_timeout * 2;
+        let timeout = REQUEST_TIMEOUT + self.settings.rebalance_timeout * 2;
         self.send(to, JOIN_VERSION, request.into(), timeout)
     }
 
@@ -353,7 +362,7 @@ impl SimMember {
         }
         let Some(coordinator) = self.coordinator.filter(|_| error == ErrorCode::None) else {
             self.on_error(error);
-            return vec![Effect::Sleep(PAUSE)];
+            return vec![Effect::Sleep(RETRY_BACKOFF)];
         };
         self.member_id = response.member_id.clone();
         self.generation = response.generation_id;
@@ -363,15 +372,17 @@ impl SimMember {
     }
 
     fn sync(&mut self, to: NodeId, joined: &JoinGroupResponse) -> Effect {
-        self.waiting = Waiting::Sync;
+        self.in_flight = InFlight::Sync;
         let members = &joined.members;
         let (protocol_type, protocol) = self.settings.language.names();
         let share = |at: usize| -> Bytes {
             let own = (0..self.settings.partitions)
                 .filter(|partition| *partition as usize % members.len() == at);
             match self.settings.language {
-                Language::Opaque => own.map(|partition| partition as u8).collect(),
-                Language::Consumer => requests::assignment(&self.settings.topic, own.collect()),
+                EmbeddedProtocol::Opaque => own.map(|partition| partition as u8).collect(),
+                EmbeddedProtocol::Consumer => {
+                    requests::assignment(&self.settings.topic, own.collect())
+                }
             }
         };
         let assignments =
@@ -386,11 +397,11 @@ impl SimMember {
             member_id: self.member_id.clone(),
             protocol_type: Some(protocol_type.into()),
             protocol_name: Some(protocol.into()),
-            // Only the leader is told of the members.
+            // Only the group leader receives the member list, so this is empty for the others.
             assignments: assignments.collect(),
             ..SyncGroupRequest::default()
         };
-        let timeout = PATIENCE + self.settings.rebalance_timeout;
+        let timeout = REQUEST_TIMEOUT + self.settings.rebalance_timeout;
         self.send(to, SYNC_VERSION, request.into(), timeout)
     }
 
@@ -402,12 +413,15 @@ impl SimMember {
         }
         self.is_stable = true;
         let partitions: Vec<i32> = match self.settings.language {
-            Language::Opaque => response.assignment.iter().map(|at| i32::from(*at)).collect(),
-            Language::Consumer => requests::assigned(&response.assignment),
+            EmbeddedProtocol::Opaque => {
+                response.assignment.iter().map(|at| i32::from(*at)).collect()
+            }
+            EmbeddedProtocol::Consumer => requests::assigned(&response.assignment),
         };
         self.owned = partitions.iter().map(|partition| (*partition, None)).collect();
-        if self.settings.language == Language::Consumer {
-            // The group may have been another kind of group in between, which counts anew: see G4.
+        if self.settings.language == EmbeddedProtocol::Consumer {
+            // A protocol migration can restart generation numbers, so ownership is checked by
+            // leases instead (INV-G4).
             return Vec::new();
         }
         let (member, generation) = (self.member_id.clone(), self.generation);
@@ -415,21 +429,21 @@ impl SimMember {
     }
 
     fn heartbeat(&mut self, to: NodeId) -> Effect {
-        self.waiting = Waiting::Heartbeat;
+        self.in_flight = InFlight::Heartbeat;
         let request = HeartbeatRequest {
             group_id: self.settings.group.clone(),
             generation_id: self.generation,
             member_id: self.member_id.clone(),
             ..HeartbeatRequest::default()
         };
-        self.send(to, HEARTBEAT_VERSION, request.into(), PATIENCE)
+        self.send(to, HEARTBEAT_VERSION, request.into(), REQUEST_TIMEOUT)
     }
 
     fn fetch(&mut self, to: NodeId, acknowledged: &dyn Fn(i32) -> i64) -> Effect {
         let partitions = self.owned.keys();
         let at_least = partitions.map(|partition| (*partition, acknowledged(*partition)));
-        self.waiting = Waiting::Fetch(at_least.collect());
-        requests::fetch(to, self.asker(), self.owned.keys().copied(), false)
+        self.in_flight = InFlight::Fetch(at_least.collect());
+        requests::fetch(to, self.caller(), self.owned.keys().copied(), false)
     }
 
     fn on_fetched(
@@ -449,8 +463,8 @@ impl SimMember {
             .iter()
             .map(|(partition, last)| (*partition, last.unwrap_or(-1) + 1))
             .collect();
-        let request = requests::commit(to, self.asker(), &next);
-        self.waiting = Waiting::Commit(next);
+        let request = requests::commit(to, self.caller(), &next);
+        self.in_flight = InFlight::Commit(next);
         request
     }
 
@@ -474,10 +488,10 @@ impl SimMember {
         effects
     }
 
-    /// Some errors leave open whether the commit is in the log.
+    /// Handles a commit error. After a coordinator error, the commit may still have been written.
     fn on_commit_error(&mut self, error: ErrorCode) {
         if matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) {
-            self.begin_anew();
+            self.reset_identity();
         }
         self.on_error(error);
     }
@@ -492,12 +506,12 @@ impl SimMember {
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
                 self.coordinator = None;
             }
-            ErrorCode::UnknownMemberId => self.begin_anew(),
+            ErrorCode::UnknownMemberId => self.reset_identity(),
             _ => self.is_stable = false,
         }
     }
 
-    fn begin_anew(&mut self) {
+    fn reset_identity(&mut self) {
         self.member_id.clear();
         self.generation = -1;
         self.is_stable = false;

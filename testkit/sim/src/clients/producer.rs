@@ -1,49 +1,49 @@
-//! A producer with one batch at a time: it finds the leader, writes, and on anything but an answer
-//! tries again as it is told to. With idempotence it tries until it knows.
+//! A producer with one batch in flight. It retries a configured number of times, or indefinitely if
+//! it is idempotent.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use protocol::messages::ProduceResponse;
 use protocol::records::{BatchBuilder, ProducerStamp};
 use protocol::{
-    ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, Records, ResponseBody, TopicIdPartition,
+    ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, ResponseBody, TopicIdPartition,
 };
 use replication::time::Now;
-
-use super::{Effect, LeaderView, PATIENCE};
-use crate::random::SimRandom;
 use testkit_checker::history::Act;
 use testkit_checker::invariants::{SendOutcome, SendRecord};
+use testkit_client::{init_producer_id_request, produce_request};
+
+use super::{Effect, LeaderView, REQUEST_TIMEOUT};
+use crate::random::SimRandom;
 
 const PRODUCE_VERSION: i16 = 12;
 const INIT_VERSION: i16 = 4;
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// How a producer writes.
+/// Configuration of a [`SimProducer`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerSettings {
     /// 0, 1 or -1 (all).
     pub acks: i16,
-    /// Whether it numbers its batches, so that it may try again for ever.
+    /// `enable.idempotence`. An idempotent producer retries indefinitely.
     pub idempotent: bool,
-    /// Whether it may begin anew under another id when its sequence does not fit the log any more, as
-    /// after an unclean election; what it then gave up counts as perhaps written.
+    /// Obtain a new producer id when the sequence no longer matches the log, as after an unclean
+    /// election. The abandoned batch has an unknown outcome.
     pub may_begin_anew: bool,
-    /// How often it tries a batch again without that.
+    /// Retries per batch without idempotence.
     pub retries: u32,
-    /// Records in a batch.
+    /// Records per batch.
     pub records: usize,
-    /// How many keys its records have, as compacted topics want it; 0 for none.
+    /// Number of distinct keys, for compacted topics; 0 produces records without keys.
     pub keys: u64,
-    /// With keys: one record of so many is a tombstone; 0 for none.
+    /// On average one keyed record in n is a tombstone; 0 disables tombstones.
     pub tombstone_one_in: u64,
-    /// The pause between batches.
+    /// Delay between batches.
     pub interval: Duration,
-    /// How many batches it writes; 0 for as many as there is time for.
+    /// Number of batches to produce; 0 means unlimited.
     pub batches: u64,
-    /// How long the leader may wait for followers.
+    /// Produce request timeout: how long the leader waits for replication.
     pub timeout: Duration,
 }
 
@@ -67,22 +67,22 @@ impl Default for ProducerSettings {
 #[derive(Clone, Debug)]
 struct Batch {
     keys: Vec<Option<Bytes>>,
-    /// Empty for a tombstone.
+    /// An empty value represents a tombstone.
     values: Vec<Bytes>,
     attempts: u32,
-    /// Some attempt may have been written.
+    /// At least one attempt may have been appended.
     perhaps_written: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Waiting {
+enum InFlight {
     Nothing,
     Metadata,
     ProducerId,
     Produce,
 }
 
-/// A producer.
+/// A simulated non-transactional producer.
 #[derive(Debug)]
 pub struct SimProducer {
     id: u32,
@@ -92,7 +92,7 @@ pub struct SimProducer {
     sequence: i32,
     sent: u64,
     batch: Option<Batch>,
-    waiting: Waiting,
+    in_flight: InFlight,
     quiesced: bool,
     any_node: usize,
     acked: Vec<(Offset, Vec<Bytes>)>,
@@ -109,7 +109,7 @@ impl SimProducer {
             sequence: 0,
             sent: 0,
             batch: None,
-            waiting: Waiting::Nothing,
+            in_flight: InFlight::Nothing,
             quiesced: false,
             acked: Vec::new(),
         }
@@ -123,7 +123,7 @@ impl SimProducer {
         self.quiesced = true;
     }
 
-    /// Whether it has nothing to write and nothing to learn.
+    /// Whether the producer has stopped and has no batch in flight.
     pub fn is_done(&self) -> bool {
         self.batch.is_none() && (self.quiesced || self.is_finished())
     }
@@ -132,18 +132,18 @@ impl SimProducer {
         self.settings.batches > 0 && self.sent >= self.settings.batches
     }
 
-    /// The batch that it writes just now.
+    /// The in-flight batch as a history operation.
     pub(super) fn sending(&self) -> Option<Act> {
         self.batch.as_ref().map(|batch| Act::send(self.settings.acks, &batch.values))
     }
 
-    /// What was acknowledged, with its first offsets.
+    /// Base offset and values of each acknowledged batch.
     pub fn acked(&self) -> &[(Offset, Vec<Bytes>)] {
         &self.acked
     }
 
     pub(super) fn on_wake(&mut self, now: Now) -> Vec<Effect> {
-        if self.waiting != Waiting::Nothing {
+        if self.in_flight != InFlight::Nothing {
             return Vec::new();
         }
         if self.batch.is_none() {
@@ -159,37 +159,36 @@ impl SimProducer {
         self.advance(now)
     }
 
-    /// The key and value of a record. Every value is unique; keys come again in no order.
+    /// Generates a record with a unique value and a pseudorandom key.
     fn record(&self, batch: u64, at: usize) -> (Option<Bytes>, Bytes) {
         let value = Bytes::from(format!("p{}-{batch}-{at}", self.id));
         if self.settings.keys == 0 {
             return (None, value);
         }
-        let place = u64::from(self.id) << 48 | batch << 8 | at as u64;
-        let chance = SimRandom::new(place).below(1 << 32);
-        let key = Bytes::from(format!("k{}", chance % self.settings.keys));
+        let seed = u64::from(self.id) << 48 | batch << 8 | at as u64;
+        let draw = SimRandom::new(seed).below(1 << 32);
+        let key = Bytes::from(format!("k{}", draw % self.settings.keys));
         let every = self.settings.tombstone_one_in;
-        let is_tombstone = every > 0 && (chance / self.settings.keys).is_multiple_of(every);
+        let is_tombstone = every > 0 && (draw / self.settings.keys).is_multiple_of(every);
         (Some(key), if is_tombstone { Bytes::new() } else { value })
     }
 
     fn advance(&mut self, now: Now) -> Vec<Effect> {
         if self.settings.idempotent && self.producer_id.is_none() {
-            self.waiting = Waiting::ProducerId;
+            self.in_flight = InFlight::ProducerId;
             self.any_node += 1;
             let to = self.view.nodes[self.any_node % self.view.nodes.len()];
-            let request = InitProducerIdRequest {
-                transactional_id: None,
-                producer_id: -1,
-                producer_epoch: -1,
-                ..InitProducerIdRequest::default()
-            };
-            let body = request.into();
-            return vec![Effect::Send { to, version: INIT_VERSION, body, timeout: PATIENCE * 2 }];
+            let body = init_producer_id_request(None).into();
+            return vec![Effect::Send {
+                to,
+                version: INIT_VERSION,
+                body,
+                timeout: REQUEST_TIMEOUT * 2,
+            }];
         }
         let Some(leader) = self.view.leader() else {
-            self.waiting = Waiting::Metadata;
-            return vec![self.view.ask()];
+            self.in_flight = InFlight::Metadata;
+            return vec![self.view.request_metadata()];
         };
         self.produce(leader, now)
     }
@@ -207,68 +206,56 @@ impl SimProducer {
             let value = Some(&**value).filter(|value| !value.is_empty());
             builder
                 .append(now.wall_clock_ms, key.as_deref(), value, [])
-                .unwrap_or_else(|error| panic!("a small record fits a batch: {error}"));
+                .unwrap_or_else(|error| panic!("cannot append a test record: {error}"));
         }
         let records =
-            builder.build().unwrap_or_else(|error| panic!("a small batch is built: {error}"));
+            builder.build().unwrap_or_else(|error| panic!("cannot build a test batch: {error}"));
         let partition = &self.view.partition.topic_partition;
-        let request = ProduceRequest {
-            acks: self.settings.acks,
-            timeout_ms: self.settings.timeout.as_millis() as i32,
-            topic_data: vec![TopicProduceData {
-                name: partition.topic.to_string(),
-                partition_data: vec![PartitionProduceData {
-                    index: partition.partition,
-                    records: Some(Records::Bytes(records)),
-                    ..PartitionProduceData::default()
-                }],
-                ..TopicProduceData::default()
-            }],
-            ..ProduceRequest::default()
-        };
-        self.waiting = Waiting::Produce;
+        let ProducerSettings { acks, timeout, .. } = self.settings;
+        let request =
+            produce_request(&partition.topic, partition.partition, acks, records, timeout);
+        self.in_flight = InFlight::Produce;
         vec![Effect::Send {
             to: leader,
             version: PRODUCE_VERSION,
             body: request.into(),
-            timeout: PATIENCE + self.settings.timeout,
+            timeout: REQUEST_TIMEOUT + self.settings.timeout,
         }]
     }
 
-    pub(super) fn on_answer(&mut self, answer: Option<ResponseBody>, now: Now) -> Vec<Effect> {
-        match std::mem::replace(&mut self.waiting, Waiting::Nothing) {
-            Waiting::Metadata => match answer {
+    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>, now: Now) -> Vec<Effect> {
+        match std::mem::replace(&mut self.in_flight, InFlight::Nothing) {
+            InFlight::Metadata => match reply {
                 Some(ResponseBody::Metadata(response)) if self.view.learn(&response) => {
                     self.advance(now)
                 }
-                _ => vec![Effect::Sleep(PAUSE)],
+                _ => vec![Effect::Sleep(RETRY_BACKOFF)],
             },
-            Waiting::ProducerId => match answer {
+            InFlight::ProducerId => match reply {
                 Some(ResponseBody::InitProducerId(response)) if response.error_code == 0 => {
                     let id = ProducerId(response.producer_id);
                     self.producer_id = Some((id, ProducerEpoch(response.producer_epoch)));
                     self.advance(now)
                 }
-                _ => vec![Effect::Sleep(PAUSE)],
+                _ => vec![Effect::Sleep(RETRY_BACKOFF)],
             },
-            Waiting::Produce => match answer {
+            InFlight::Produce => match reply {
                 Some(ResponseBody::Produce(response)) => self.on_produced(&response),
                 _ if self.settings.acks == 0 => self.end(SendOutcome::Unknown),
                 _ => self.on_failure(ErrorCode::NetworkException),
             },
-            Waiting::Nothing => Vec::new(),
+            InFlight::Nothing => Vec::new(),
         }
     }
 
     fn on_produced(&mut self, response: &ProduceResponse) -> Vec<Effect> {
-        let answered =
-            response.responses.first().and_then(|topic| topic.partition_responses.first());
-        let Some(answered) = answered else {
+        let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
+        let Some(result) = result else {
             return self.on_failure(ErrorCode::UnknownServerError);
         };
-        match ErrorCode::from_code(answered.error_code) {
+        match ErrorCode::from_code(result.error_code) {
             ErrorCode::None => {
-                let base = Offset(answered.base_offset);
+                let base = Offset(result.base_offset);
                 if let Some(batch) = &self.batch {
                     self.acked.push((base, batch.values.clone()));
                 }
@@ -283,23 +270,23 @@ impl SimProducer {
         let Some(batch) = &mut self.batch else {
             return Vec::new();
         };
-        // Refused before anything was appended.
+        // `NOT_ENOUGH_REPLICAS` is returned before the append.
         if error != ErrorCode::NotEnoughReplicas {
             batch.perhaps_written = true;
         }
-        let has_lost_its_place = matches!(
+        let is_sequence_invalid = matches!(
             error,
             ErrorCode::OutOfOrderSequenceNumber
                 | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch
         );
-        if self.settings.may_begin_anew && has_lost_its_place {
+        if self.settings.may_begin_anew && is_sequence_invalid {
             self.producer_id = None;
             self.sequence = 0;
             return self.end(SendOutcome::Unknown);
         }
         if self.settings.idempotent || batch.attempts <= self.settings.retries {
-            return vec![Effect::Sleep(PAUSE)];
+            return vec![Effect::Sleep(RETRY_BACKOFF)];
         }
         let outcome =
             if batch.perhaps_written { SendOutcome::Unknown } else { SendOutcome::Failed };

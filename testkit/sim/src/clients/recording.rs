@@ -1,45 +1,47 @@
-//! What producers and consumers do, as a history ([`testkit_checker::history`]). A send begins when its batch is sent for
-//! the first time and ends when the producer knows, or gives up to know, how; a poll is one fetch. A consumer that the
-//! cluster sets back is assigned anew. Nothing of this changes what happens.
+//! Records producer and consumer operations as a history ([`testkit_checker::history`]).
+//!
+//! A send starts with the batch's first attempt and completes when the producer learns the outcome
+//! or gives up. A poll is one fetch. A position reset is recorded as an `assign`. Recording does
+//! not affect the run.
 
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition};
 
 use super::{Client, Effect, SimConsumer, Simulation};
-use testkit_checker::history::{Act, Phase, RecordName, Recorder, name_of};
-use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent, TxnName};
-use testkit_client::{Aborted, fetch_request, read_committed_batches};
 
 use anyhow::{Context, Result, bail, ensure};
+use testkit_checker::history::{Act, Phase, RecordName, Recorder, name_of};
+use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent, TxnName};
+use testkit_client::{fetch_partition, fetch_request, read_records};
 
-/// Who reads everything when a run is over.
+/// Client name used for the final read.
 const LAST_READER: &str = "last reader";
-/// The last version in which a fetch names topics by their names.
+/// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
 
-/// A record at its offset.
+/// An offset and the record's name in the history.
 type NamedRecord = (i64, RecordName);
 
-/// What an answer told a client, as far as its effects do not say.
+/// The information about a response that the client's effects do not carry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
-    /// There was none to wait for.
+pub(super) enum ResponseKind {
+    /// The client was woken by a timer.
     None,
-    /// A fetch's, within a session, without anything new.
-    NoNews,
-    /// Another, or that there is none.
+    /// An incremental Fetch response without partitions.
+    EmptyFetch,
+    /// Any other response, or a connection failure.
     Other,
 }
 
-impl Answer {
-    pub(super) fn of(body: Option<&ResponseBody>) -> Answer {
+impl ResponseKind {
+    pub(super) fn of(body: Option<&ResponseBody>) -> ResponseKind {
         match body {
             Some(ResponseBody::Fetch(FetchResponse { error_code: 0, responses, .. }))
                 if responses.is_empty() =>
             {
-                Answer::NoNews
+                ResponseKind::EmptyFetch
             }
-            _ => Answer::Other,
+            _ => ResponseKind::Other,
         }
     }
 }
@@ -53,12 +55,12 @@ fn named(records: &[(Offset, bytes::Bytes)]) -> Vec<(i64, RecordName)> {
     records.iter().map(|(offset, value)| (offset.get(), name_of(Some(value)))).collect()
 }
 
-/// What histories call a transaction.
+/// A transaction's name in the history.
 pub(super) fn transaction_name((client, number): TxnName) -> String {
     format!("{client}-{number}")
 }
 
-/// How a send ended.
+/// Builds the completion of a send.
 fn ended(begun: Act, sent: &SendRecord) -> (Phase, Act, Option<String>) {
     let (phase, base, error) = match sent.outcome {
         SendOutcome::Acked(base) => (Phase::Ok, base.get(), None),
@@ -73,13 +75,13 @@ fn ended(begun: Act, sent: &SendRecord) -> (Phase, Act, Option<String>) {
 }
 
 impl Simulation {
-    /// From now on producers and consumers write down what they do.
+    /// Starts recording producer and consumer operations.
     pub fn record_history(&mut self, recorder: Recorder) {
         self.history = Some(recorder);
     }
 
-    /// Writes down what a client does next, before it is done.
-    pub(super) fn record_client(&self, id: u32, answer: Answer, effects: &[Effect]) {
+    /// Records a client's effects before they are applied.
+    pub(super) fn record_client(&self, id: u32, reply: ResponseKind, effects: &[Effect]) {
         let Some(history) = &self.history else {
             return;
         };
@@ -88,11 +90,11 @@ impl Simulation {
                 let sending = producer.sending().map(|act| (producer.partition(), act));
                 self.record_producer(history, id, sending, effects);
             }
-            Some(Client::Transactor(producer)) => {
+            Some(Client::TransactionalProducer(producer)) => {
                 self.record_producer(history, id, producer.sending(), effects);
             }
             Some(Client::Consumer(consumer)) => {
-                self.record_consumer(history, id, consumer, answer, effects);
+                self.record_consumer(history, id, consumer, reply, effects);
             }
             _ => {}
         }
@@ -110,9 +112,10 @@ impl Simulation {
         for effect in effects {
             match effect {
                 Effect::Send { body: RequestBody::Produce(_), .. } => {
-                    // The end of a transaction stays open when its producer is fenced.
-                    let is_again = matches!(history.open(&client), Some(Act::Send { .. }));
-                    if !is_again && let Some((partition, act)) = &sending {
+                    // A fenced producer leaves its commit or abort open, so check for a send
+                    // specifically.
+                    let is_retry = matches!(history.open(&client), Some(Act::Send { .. }));
+                    if !is_retry && let Some((partition, act)) = &sending {
                         history.begin(at, &client, &name(partition), act.clone());
                     }
                 }
@@ -138,12 +141,12 @@ impl Simulation {
         history: &Recorder,
         id: u32,
         consumer: &SimConsumer,
-        answer: Answer,
+        reply: ResponseKind,
         effects: &[Effect],
     ) {
         let (at, client) = (self.now().0, format!("consumer {id}"));
         let (partition, position) = (&name(consumer.partition()), consumer.position().get());
-        let mut is_set_back = false;
+        let mut was_reset = false;
         for effect in effects {
             match effect {
                 Effect::Read { records, .. } => {
@@ -152,21 +155,26 @@ impl Simulation {
                     }
                 }
                 Effect::OutOfRange(offset) => {
-                    history.end_without(at, &client, Phase::Fail, format!("no offset {offset}"));
-                    is_set_back = true;
+                    history.end_without(
+                        at,
+                        &client,
+                        Phase::Fail,
+                        format!("offset {offset} is out of range"),
+                    );
+                    was_reset = true;
                 }
                 _ => {}
             }
         }
-        if answer == Answer::NoNews
+        if reply == ResponseKind::EmptyFetch
             && let Some(act) = history.open(&client)
         {
             history.end(at, &client, Phase::Ok, act, None);
         }
-        if answer != Answer::None {
-            history.end_without(at, &client, Phase::Fail, "no records in the answer");
+        if reply != ResponseKind::None {
+            history.end_without(at, &client, Phase::Fail, "no records in the response");
         }
-        if is_set_back || !history.knows(&client) {
+        if was_reset || !history.knows(&client) {
             history.assign(at, &client, partition, position);
         }
         let fetches =
@@ -177,11 +185,17 @@ impl Simulation {
         }
     }
 
-    /// Reads a partition from its leader once more, when everything is over, if a history is written.
+    /// Records a final read of the whole partition from its leader. Does nothing unless a history
+    /// is being recorded.
     ///
     /// # Errors
-    /// When it cannot be read to its high watermark.
-    pub fn read_finally(&mut self, topic: &str, index: i32, read_committed: bool) -> Result<()> {
+    /// If the partition cannot be read up to its high watermark.
+    pub fn record_final_read(
+        &mut self,
+        topic: &str,
+        index: i32,
+        read_committed: bool,
+    ) -> Result<()> {
         let Some(history) = self.history.clone() else {
             return Ok(());
         };
@@ -211,12 +225,15 @@ impl Simulation {
             if after >= end {
                 return Ok(());
             }
-            ensure!(after > next, "{partition} gives nothing at {next}, below {end}");
+            ensure!(
+                after > next,
+                "{partition} returned no records at offset {next}, below high watermark {end}"
+            );
             next = after;
         }
     }
 
-    /// Some records, the offset after them, and the high watermark.
+    /// Returns the fetched records, the next offset and the high watermark.
     fn read_once(
         &mut self,
         leader: NodeId,
@@ -224,16 +241,10 @@ impl Simulation {
         from: i64,
     ) -> Result<(Vec<NamedRecord>, i64, i64)> {
         let ResponseBody::Fetch(response) = self.call(leader, FETCH_BY_NAME, request)? else {
-            bail!("not an answer to Fetch");
+            bail!("expected a Fetch response");
         };
-        let mut topics = response.responses.into_iter();
-        let data = topics.next().and_then(|topic| topic.partitions.into_iter().next());
-        let data = data.context("no partition in the answer")?;
-        ensure!(data.error_code == 0, "error {}", data.error_code);
-        let mut records = Vec::new();
-        let bytes = data.records.unwrap_or_default().read()?;
-        let mut aborted = Aborted::new(data.aborted_transactions);
-        let after = read_committed_batches(bytes, from, &mut aborted, &mut records)?;
+        let data = fetch_partition(response)?;
+        let (records, after) = read_records(&data, from)?;
         let records = records.into_iter();
         let records = records.map(|record| (record.offset, name_of(record.value.as_deref())));
         Ok((records.collect(), after, data.high_watermark))

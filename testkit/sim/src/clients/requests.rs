@@ -1,5 +1,5 @@
-//! What members of groups of both protocols ask alike: the coordinator (as producers of transactions do), their
-//! offsets, and commits; and the bytes of consumers in the classic protocol.
+//! Requests shared by the simulated clients (FindCoordinator, OffsetFetch, OffsetCommit), and the
+//! classic consumer protocol's payloads.
 
 use std::collections::BTreeMap;
 
@@ -10,46 +10,35 @@ use protocol::messages::offset_commit_request::{
 };
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, FindCoordinatorRequest,
-    FindCoordinatorResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse,
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, FindCoordinatorResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use protocol::{ErrorCode, Message, NodeId};
-
-use super::{Effect, PATIENCE};
 use testkit_checker::invariants::GroupEvent;
+use testkit_client::{CoordinatorType, find_coordinator_request};
+
+use super::{Effect, REQUEST_TIMEOUT};
 
 const FIND_VERSION: i16 = 4;
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
-/// The version in which classic consumers write their subscriptions and assignments.
+/// Version of the consumer protocol's subscription and assignment payloads.
 const CONSUMER_VERSION: i16 = 1;
 
-/// Who asks about offsets.
+/// The group member sending an offset request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asker<'a> {
+pub(super) struct Caller<'a> {
     pub(super) group: &'a str,
     pub(super) topic: &'a str,
     pub(super) member_id: &'a str,
     pub(super) instance_id: Option<&'a str>,
-    /// The generation, or the member's epoch.
+    /// Generation id (classic) or member epoch (KIP-848).
     pub(super) epoch: i32,
 }
 
-/// What a coordinator is responsible for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Coordinated {
-    Group = 0,
-    Transactions = 1,
-}
-
-pub(super) fn find(to: NodeId, what: Coordinated, key: &str) -> Effect {
-    let request = FindCoordinatorRequest {
-        key_type: what as i8,
-        coordinator_keys: vec![key.to_owned()],
-        ..FindCoordinatorRequest::default()
-    };
-    Effect::Send { to, version: FIND_VERSION, body: request.into(), timeout: PATIENCE }
+pub(super) fn find(to: NodeId, key_type: CoordinatorType, key: &str) -> Effect {
+    let request = find_coordinator_request(key_type, key);
+    Effect::Send { to, version: FIND_VERSION, body: request.into(), timeout: REQUEST_TIMEOUT }
 }
 
 pub(super) fn found(response: &FindCoordinatorResponse) -> Option<NodeId> {
@@ -57,30 +46,31 @@ pub(super) fn found(response: &FindCoordinatorResponse) -> Option<NodeId> {
     found.map(|found| NodeId(found.node_id))
 }
 
-/// `tells_epoch` is for members of the new protocol: a stale one is refused.
+/// KIP-848 members set `sends_epoch`, so that the coordinator rejects a stale member epoch.
 pub(super) fn fetch(
     to: NodeId,
-    asker: Asker<'_>,
+    caller: Caller<'_>,
     partitions: impl Iterator<Item = i32>,
-    tells_epoch: bool,
+    sends_epoch: bool,
 ) -> Effect {
     let topic = OffsetFetchRequestTopics {
-        name: asker.topic.to_owned(),
+        name: caller.topic.to_owned(),
         partition_indexes: partitions.collect(),
         ..OffsetFetchRequestTopics::default()
     };
     let group = OffsetFetchRequestGroup {
-        group_id: asker.group.to_owned(),
-        member_id: tells_epoch.then(|| asker.member_id.to_owned()),
-        member_epoch: if tells_epoch { asker.epoch } else { -1 },
+        group_id: caller.group.to_owned(),
+        member_id: sends_epoch.then(|| caller.member_id.to_owned()),
+        member_epoch: if sends_epoch { caller.epoch } else { -1 },
         topics: Some(vec![topic]),
         ..OffsetFetchRequestGroup::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
-    Effect::Send { to, version: FETCH_VERSION, body: request.into(), timeout: PATIENCE }
+    Effect::Send { to, version: FETCH_VERSION, body: request.into(), timeout: REQUEST_TIMEOUT }
 }
 
-/// Takes the offsets into `owned`. `at_least` is what had been acknowledged when they were asked for.
+/// Stores the fetched offsets in `owned`. `at_least` holds the offsets already acknowledged when
+/// the request was sent.
 pub(super) fn fetched(
     owned: &mut BTreeMap<i32, Option<i64>>,
     at_least: &BTreeMap<i32, i64>,
@@ -92,8 +82,8 @@ pub(super) fn fetched(
         return Err(error);
     }
     let mut effects = Vec::new();
-    for answered in group.topics.iter().flat_map(|topic| &topic.partitions) {
-        let (partition, offset) = (answered.partition_index, answered.committed_offset);
+    for result in group.topics.iter().flat_map(|topic| &topic.partitions) {
+        let (partition, offset) = (result.partition_index, result.committed_offset);
         if let Some(known) = owned.get_mut(&partition) {
             *known = Some(known.unwrap_or(-1).max(offset));
         }
@@ -103,7 +93,7 @@ pub(super) fn fetched(
     Ok(effects)
 }
 
-pub(super) fn commit(to: NodeId, asker: Asker<'_>, offsets: &BTreeMap<i32, i64>) -> Effect {
+pub(super) fn commit(to: NodeId, caller: Caller<'_>, offsets: &BTreeMap<i32, i64>) -> Effect {
     let partitions = offsets.iter().map(|(partition, offset)| OffsetCommitRequestPartition {
         partition_index: *partition,
         committed_offset: *offset,
@@ -111,36 +101,36 @@ pub(super) fn commit(to: NodeId, asker: Asker<'_>, offsets: &BTreeMap<i32, i64>)
         ..OffsetCommitRequestPartition::default()
     });
     let request = OffsetCommitRequest {
-        group_id: asker.group.to_owned(),
-        generation_id_or_member_epoch: asker.epoch,
-        member_id: asker.member_id.to_owned(),
-        group_instance_id: asker.instance_id.map(str::to_owned),
+        group_id: caller.group.to_owned(),
+        generation_id_or_member_epoch: caller.epoch,
+        member_id: caller.member_id.to_owned(),
+        group_instance_id: caller.instance_id.map(str::to_owned),
         topics: vec![OffsetCommitRequestTopic {
-            name: asker.topic.to_owned(),
+            name: caller.topic.to_owned(),
             partitions: partitions.collect(),
             ..OffsetCommitRequestTopic::default()
         }],
         ..OffsetCommitRequest::default()
     };
-    Effect::Send { to, version: COMMIT_VERSION, body: request.into(), timeout: PATIENCE }
+    Effect::Send { to, version: COMMIT_VERSION, body: request.into(), timeout: REQUEST_TIMEOUT }
 }
 
-/// Each partition of a commit with how it ended.
+/// The error code of each partition in an OffsetCommit response.
 pub(super) fn committed(
     response: &OffsetCommitResponse,
 ) -> impl Iterator<Item = (i32, ErrorCode)> + '_ {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.map(|answered| (answered.partition_index, ErrorCode::from_code(answered.error_code)))
+    partitions.map(|result| (result.partition_index, ErrorCode::from_code(result.error_code)))
 }
 
-/// The subscription of an eager classic consumer: it owns nothing when it joins.
+/// Encodes the subscription of an eager consumer, which owns no partitions when it joins.
 pub(super) fn subscription(topic: &str) -> Bytes {
     let subscription =
         ConsumerProtocolSubscription { topics: vec![topic.to_owned()], ..Default::default() };
     versioned(subscription.to_bytes(CONSUMER_VERSION).unwrap_or_default())
 }
 
-/// An assignment of a topic's partitions, as the leader of a classic group writes it.
+/// Encodes an assignment, as the leader of a classic group does.
 pub(super) fn assignment(topic: &str, partitions: Vec<i32>) -> Bytes {
     let topic = TopicPartition { topic: topic.to_owned(), partitions };
     let assignment =
@@ -148,7 +138,7 @@ pub(super) fn assignment(topic: &str, partitions: Vec<i32>) -> Bytes {
     versioned(assignment.to_bytes(CONSUMER_VERSION).unwrap_or_default())
 }
 
-/// The partitions in such an assignment; none when it is empty or no such thing.
+/// Decodes an assignment. An empty or malformed payload has no partitions.
 pub(super) fn assigned(bytes: &Bytes) -> Vec<i32> {
     let mut rest = bytes.clone();
     if rest.len() < 2 {

@@ -1,85 +1,69 @@
-//! The requests of producers of transactions, in the versions of both kinds of them: those who add their partitions
-//! themselves, and those who leave that to the leaders and raise their epoch with every transaction (KIP-890).
+//! Requests of transactional producers. With transaction version 1 the client adds partitions
+//! itself. With version 2 (KIP-890) leaders add them, and every transaction bumps the producer
+//! epoch.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
-};
+use protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use protocol::{ProducerEpoch, ProducerId, RequestBody, TopicPartition};
-
-use testkit_client::produce_request;
+use testkit_client::{
+    add_partitions_to_txn_request, end_txn_request, init_producer_id_request, produce_request,
+};
 
 const ADD_VERSION: i16 = 3;
 const INIT_VERSION: i16 = 5;
-/// How long a leader may wait for its followers.
+/// How long the leader waits for replication.
 const PRODUCE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// Who asks.
+/// The producer sending a request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asker<'a> {
+pub(super) struct Caller<'a> {
     pub(super) id: &'a str,
     pub(super) producer: Option<(ProducerId, ProducerEpoch)>,
     pub(super) raises_epoch: bool,
 }
 
-impl Asker<'_> {
-    fn named(self) -> (i64, i16) {
+impl Caller<'_> {
+    fn id_and_epoch(self) -> (i64, i16) {
         self.producer.map_or((-1, -1), |(id, epoch)| (id.get(), epoch.get()))
     }
 }
 
-/// A version and a request of it.
+/// A request and its API version.
 type Versioned = (i16, RequestBody);
 
-pub(super) fn init(asker: Asker<'_>, timeout: Duration) -> Versioned {
-    let (producer_id, producer_epoch) = asker.named();
+pub(super) fn init(caller: Caller<'_>, timeout: Duration) -> Versioned {
+    let (producer_id, producer_epoch) = caller.id_and_epoch();
     let request = InitProducerIdRequest {
-        transactional_id: Some(asker.id.to_owned()),
         transaction_timeout_ms: timeout.as_millis() as i32,
         producer_id,
         producer_epoch,
-        ..InitProducerIdRequest::default()
+        ..init_producer_id_request(Some(caller.id))
     };
     (INIT_VERSION, request.into())
 }
 
-pub(super) fn add(asker: Asker<'_>, partition: &TopicPartition) -> Versioned {
-    let (producer_id, producer_epoch) = asker.named();
-    let topic = AddPartitionsToTxnTopic {
-        name: partition.topic.to_string(),
-        partitions: vec![partition.partition],
-        ..AddPartitionsToTxnTopic::default()
-    };
-    let request = AddPartitionsToTxnRequest {
-        v3_and_below_transactional_id: asker.id.to_owned(),
-        v3_and_below_producer_id: producer_id,
-        v3_and_below_producer_epoch: producer_epoch,
-        v3_and_below_topics: vec![topic],
-        ..AddPartitionsToTxnRequest::default()
-    };
+pub(super) fn add(caller: Caller<'_>, partition: &TopicPartition) -> Versioned {
+    let request = add_partitions_to_txn_request(
+        caller.id,
+        caller.id_and_epoch(),
+        &partition.topic,
+        &[partition.partition],
+    );
     (ADD_VERSION, request.into())
 }
 
-pub(super) fn write(asker: Asker<'_>, partition: &TopicPartition, records: Bytes) -> Versioned {
+pub(super) fn write(caller: Caller<'_>, partition: &TopicPartition, records: Bytes) -> Versioned {
     let (topic, index) = (&partition.topic, partition.partition);
     let request = ProduceRequest {
-        transactional_id: Some(asker.id.to_owned()),
+        transactional_id: Some(caller.id.to_owned()),
         ..produce_request(topic, index, -1, records, PRODUCE_TIMEOUT)
     };
-    (if asker.raises_epoch { 12 } else { 11 }, request.into())
+    (if caller.raises_epoch { 12 } else { 11 }, request.into())
 }
 
-pub(super) fn end(asker: Asker<'_>, committed: bool) -> Versioned {
-    let (producer_id, producer_epoch) = asker.named();
-    let request = EndTxnRequest {
-        transactional_id: asker.id.to_owned(),
-        producer_id,
-        producer_epoch,
-        committed,
-        ..EndTxnRequest::default()
-    };
-    (if asker.raises_epoch { 5 } else { 4 }, request.into())
+pub(super) fn end(caller: Caller<'_>, committed: bool) -> Versioned {
+    let request = end_txn_request(caller.id, caller.id_and_epoch(), committed);
+    (if caller.raises_epoch { 5 } else { 4 }, request.into())
 }

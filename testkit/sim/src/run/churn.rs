@@ -1,9 +1,9 @@
-//! The group of a random run: who belongs to it, and how its members come and go.
+//! Consumer group membership changes in random runs.
 
 use std::time::Duration;
 
-use super::super::clients::{Language, MemberSettings, SubscriberSettings};
 use super::{Run, TOPIC};
+use crate::clients::{EmbeddedProtocol, Kip848MemberSettings, MemberSettings};
 
 const GROUP: &str = "g";
 const SESSION: Duration = Duration::from_millis(1500);
@@ -12,9 +12,12 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 impl Run<'_> {
     pub(super) fn add_classic(&mut self) {
-        // A group that may be converted must speak what the coordinator understands.
-        let language =
-            if self.plan.subscribers > 0 { Language::Consumer } else { Language::Opaque };
+        // The coordinator can only upgrade a group whose payloads it can parse.
+        let language = if self.plan.subscribers > 0 {
+            EmbeddedProtocol::Consumer
+        } else {
+            EmbeddedProtocol::Opaque
+        };
         let member = self.simulation.add_member(MemberSettings {
             group: GROUP.into(),
             topic: TOPIC.into(),
@@ -27,8 +30,8 @@ impl Run<'_> {
         self.group.push(member);
     }
 
-    pub(super) fn add_subscriber(&mut self, is_static: bool, revocation: Duration) {
-        let member = self.simulation.add_subscriber(SubscriberSettings {
+    pub(super) fn add_kip848_member(&mut self, is_static: bool, revocation: Duration) {
+        let member = self.simulation.add_kip848_member(Kip848MemberSettings {
             group: GROUP.into(),
             topic: TOPIC.into(),
             partitions: self.partitions(),
@@ -41,7 +44,7 @@ impl Run<'_> {
         self.group.push(member);
     }
 
-    /// A member goes, with a word or without, and another one comes, of either protocol.
+    /// Replaces a member, which leaves or hangs, with a new member of either protocol.
     pub(super) fn change_group(
         &mut self,
         which: u64,
@@ -53,17 +56,18 @@ impl Run<'_> {
             return;
         }
         let gone = self.group.remove(which as usize % self.group.len());
-        let was_static = self.simulation.subscriber(gone).is_some_and(|member| member.is_static());
+        let was_static =
+            self.simulation.kip848_member(gone).is_some_and(|member| member.is_static());
         if hangs {
-            self.tell(format!("client {gone} hangs"));
+            self.log(format!("client {gone} hangs"));
             self.simulation.hang(gone);
         } else {
-            self.tell(format!("client {gone} leaves, for a while: {returns}"));
+            self.log(format!("client {gone} leaves the group (temporarily: {returns})"));
             self.simulation.leave_group(gone, returns);
         }
-        // An instance id belongs to the new protocol here, so that it has one owner at most.
+        // Only KIP-848 members use the instance id, so it has at most one owner.
         if was_static || !classic {
-            self.add_subscriber(was_static, revocation);
+            self.add_kip848_member(was_static, revocation);
         } else {
             self.add_classic();
         }

@@ -1,76 +1,81 @@
-//! What a random run consists of: events, each with a number and a moment, each whole in itself: what is
-//! broken says for how long, so that a run without some of its events is still a run.
+//! The events of a random run. Each fault carries its own duration, so any subset of a script is
+//! also a valid script.
 
 use std::fmt;
 use std::time::Duration;
 
 use protocol::ApiKey;
 
-use super::super::clients::{ConsumerSettings, ProducerSettings, TransactorSettings};
-use super::super::disk::{CallFault, DiskCall, Flaw};
-use super::super::network::{Kind, Plane, Sort};
-use super::single_calls::told;
+use super::io_faults::describe;
+use crate::clients::{ConsumerSettings, ProducerSettings, TransactionalProducerSettings};
+use crate::disk::{IoFault, IoFaultKind, IoOperation};
+use crate::network::{Kind, MessageClass, Plane};
 
-/// Something that a run does, at a moment after its topic was made.
+/// A scheduled action in a [`Script`](crate::Script).
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// Its number, from 1: the same in every run of that seed and plan.
+    /// One-based number, stable for a given seed and plan.
     pub number: u32,
-    /// When.
+    /// Time since the run's topic was created.
     pub at: Duration,
-    /// What.
-    pub(crate) act: Act,
+    /// The event's content.
+    pub(crate) action: Action,
+}
+
+impl Event {
+    /// Sorts by time, keeping simultaneous events in order.
+    pub(super) fn sort_by_time(events: &mut [Event]) {
+        events.sort_by_key(|event| event.at);
+    }
 }
 
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{:<3} {:>8.3} {}", self.number, self.at.as_secs_f64(), self.act)
+        write!(f, "#{:<3} {:>8.3} {}", self.number, self.at.as_secs_f64(), self.action)
     }
 }
 
-/// A node, by name or by what it is when it happens. Partitions are those of the run's topic.
+/// A node, selected by id or by its role when the event fires. Partitions belong to the run's
+/// topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Who {
-    /// This one.
+pub(crate) enum Target {
+    /// The node with this id.
     Node(i32),
-    /// Who leads this partition by the controllers' word.
+    /// This partition's leader in the committed metadata.
     Leader(i32),
-    /// One of the partition's other replicas, by its place among them.
+    /// This partition's n-th non-leader replica.
     Follower(i32, usize),
-    /// Who decides.
+    /// The active controller.
     Controller,
-    /// Who coordinates the transactions.
+    /// The transaction coordinator.
     Coordinator,
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Who::Node(id) => write!(f, "b{id}"),
-            Who::Leader(partition) => write!(f, "the leader of {partition}"),
-            Who::Follower(partition, at) => write!(f, "follower {at} of {partition}"),
-            Who::Controller => f.write_str("the controller"),
-            Who::Coordinator => f.write_str("the transactions' coordinator"),
+            Target::Node(id) => write!(f, "b{id}"),
+            Target::Leader(partition) => write!(f, "the leader of partition {partition}"),
+            Target::Follower(partition, at) => write!(f, "follower {at} of partition {partition}"),
+            Target::Controller => f.write_str("the controller"),
+            Target::Coordinator => f.write_str("the transaction coordinator"),
         }
     }
 }
 
-/// Some messages, from and to whom; `None` for everybody.
+/// Selects messages by class and endpoints. `None` matches any endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Messages {
-    /// Which.
-    pub(crate) sort: Sort,
-    /// Whose.
-    pub(crate) from: Option<Who>,
-    /// For whom.
-    pub(crate) to: Option<Who>,
+pub(crate) struct MessageFilter {
+    pub(crate) sort: MessageClass,
+    pub(crate) from: Option<Target>,
+    pub(crate) to: Option<Target>,
 }
 
-impl fmt::Display for Messages {
+impl fmt::Display for MessageFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.sort {
-            Sort::Of(kind) => write!(f, "{kind}")?,
-            Sort::On(plane) => write!(f, "messages ({plane:?})")?,
+            MessageClass::Of(kind) => write!(f, "{kind}")?,
+            MessageClass::On(plane) => write!(f, "messages ({plane:?})")?,
         }
         if let Some(from) = self.from {
             write!(f, " from {from}")?;
@@ -82,7 +87,7 @@ impl fmt::Display for Messages {
     }
 }
 
-/// The kinds of messages that runs hold and slow down.
+/// The message types that random runs hold and delay.
 pub(super) const KINDS: [Kind; 10] = [
     Kind::Call(ApiKey::AlterPartition),
     Kind::CallAnswer(ApiKey::AlterPartition),
@@ -96,217 +101,224 @@ pub(super) const KINDS: [Kind; 10] = [
     Kind::Raft,
 ];
 
-/// What happens. Durations say for how long: then it is mended, or the node started again.
+/// A fault or client action. A fault is repaired after `lasts`, and a node restarts after `down`.
 #[derive(Clone, Debug)]
-pub(crate) enum Act {
-    /// A process is killed; its machine keeps what it wrote.
-    Crash { who: Who, down: Duration },
-    /// A machine dies and loses what was not synced; only where the fault model allows it just then.
-    PowerCut { who: Who, down: Duration },
-    /// A process dies in the middle of the cleaner's next work, after so many changes to the disk.
-    CrashInCleaning { who: Who, loses: bool, changes: u64, down: Duration },
-    /// A clean stop.
-    Stop { who: Who, down: Duration },
-    /// A process that gets no processor.
-    Freeze { who: Who, lasts: Duration },
-    /// A node whose messages to and from all others are lost.
-    Isolate { who: Who, plane: Plane, lasts: Duration },
-    /// Messages between two nodes are lost.
-    Cut { from: Who, to: Who, both_ways: bool, plane: Plane, lasts: Duration },
-    /// Some of all messages between nodes are lost.
+pub(crate) enum Action {
+    /// Kill the process. The page cache survives.
+    Crash { target: Target, down: Duration },
+    /// Lose unsynced writes. Skipped unless the fault model allows data loss at that point.
+    PowerLoss { target: Target, down: Duration },
+    /// Crash after the log cleaner has made `changes` more disk mutations.
+    CrashInCleaning { target: Target, loses: bool, changes: u64, down: Duration },
+    /// Controlled shutdown.
+    Stop { target: Target, down: Duration },
+    /// Pause the process.
+    Freeze { target: Target, lasts: Duration },
+    /// Partition a node from all others.
+    Isolate { target: Target, plane: Plane, lasts: Duration },
+    /// Drop the messages between two nodes.
+    BlockLink { from: Target, to: Target, both_ways: bool, plane: Plane, lasts: Duration },
+    /// Drop a fraction of all messages between nodes.
     Lose { per_mille: u64, lasts: Duration },
-    /// Messages are held back, all or the next few; then they arrive, or are lost.
-    Hold { messages: Messages, limit: usize, arrives: bool, lasts: Duration },
-    /// Messages take longer, each by a random time up to `by`.
-    Slow { messages: Messages, by: Duration, lasts: Duration },
-    /// A wall clock jumps.
-    JumpClock { who: Who, by_ms: i64 },
-    /// A wall clock goes too fast, or too slow.
-    DriftClock { who: Who, millionths: i64, lasts: Duration },
-    /// A disk takes long for every change.
-    SlowDisk { who: Who, each: Duration, lasts: Duration },
-    /// A disk is full, or refuses every access to the log directory; then the node is started again.
-    BreakDisk { who: Who, full: bool, lasts: Duration },
-    /// A single call of a disk goes wrong; then the node is started again, if it has ended by it.
-    FailCall { who: Who, fault: CallFault, lasts: Duration },
-    /// A bit of a batch decays, in what its checksum covers; later the disk is replaced by an empty one.
-    FlipBit { who: Who, place: u64, lasts: Duration },
-    /// A partition gets other replicas, or the same in another order.
+    /// Hold up to `limit` messages, then deliver or drop them.
+    Hold { messages: MessageFilter, limit: usize, arrives: bool, lasts: Duration },
+    /// Delay each message by a random time up to `by`.
+    Slow { messages: MessageFilter, by: Duration, lasts: Duration },
+    /// Step a wall clock.
+    JumpClock { target: Target, by_ms: i64 },
+    /// Make a wall clock run fast or slow.
+    DriftClock { target: Target, millionths: i64, lasts: Duration },
+    /// Add latency to every disk mutation.
+    SlowDisk { target: Target, each: Duration, lasts: Duration },
+    /// Fill the disk or fail the log directory. The node restarts after the repair.
+    BreakDisk { target: Target, full: bool, lasts: Duration },
+    /// Inject a one-shot I/O fault, and restart the node if it exits as a result.
+    FailIo { target: Target, fault: IoFault, lasts: Duration },
+    /// Flip a CRC-protected bit in a stored batch, and later replace the disk with an empty one.
+    FlipBit { target: Target, selector: u64, lasts: Duration },
+    /// Change or reorder a partition's replicas.
     Reassign { partition: i32, replicas: Vec<i32> },
-    /// The preferred leader is elected.
+    /// Run a preferred leader election.
     Elect { partition: i32 },
-    /// Something happens as soon as such a message is sent.
-    When { messages: Messages, then: Box<Act> },
-    /// A producer begins.
+    /// Perform `then` as soon as a matching message is sent.
+    When { messages: MessageFilter, then: Box<Action> },
+    /// Start a producer.
     Produce { partition: i32, settings: ProducerSettings },
-    /// A consumer begins.
+    /// Start a consumer.
     Consume { partition: i32, settings: ConsumerSettings },
-    /// A member of the classic protocol joins the group.
+    /// Add a classic member to the group.
     JoinClassic,
-    /// A member of the new protocol joins the group.
-    JoinSubscriber { is_static: bool, revocation: Duration },
-    /// A member goes, with a word or without, and another one comes.
+    /// Add a KIP-848 member to the group.
+    JoinKip848 { is_static: bool, revocation: Duration },
+    /// Replace a group member, which either leaves or hangs.
     Churn { which: u64, hangs: bool, returns: bool, classic: bool, revocation: Duration },
-    /// A producer of transactions begins.
-    Transact { partitions: Vec<i32>, settings: TransactorSettings },
-    /// A producer of transactions hangs, or another one of its id comes, or both.
-    Renew { which: u64, hangs: bool, comes: bool },
+    /// Start a transactional producer.
+    Transact { partitions: Vec<i32>, settings: TransactionalProducerSettings },
+    /// Hang a transactional producer, start another with the same id, or both.
+    Renew { which: u64, hangs: bool, replaced: bool },
 }
 
-impl Act {
-    /// Whether a machine dies, at once or later.
-    pub(super) fn is_power_cut(&self) -> bool {
+impl Action {
+    /// Whether this causes a power loss, immediately or on a trigger.
+    pub(super) fn is_power_loss(&self) -> bool {
         match self {
-            Act::PowerCut { .. } => true,
-            Act::When { then, .. } => then.is_power_cut(),
+            Action::PowerLoss { .. } => true,
+            Action::When { then, .. } => then.is_power_loss(),
             _ => false,
         }
     }
 
-    /// Whether a process may end by it as by a crash.
+    /// Whether this can cause an unclean process exit.
     pub(super) fn ends_a_process(&self) -> bool {
-        if let Act::FailCall { fault, .. } = self {
-            return fault.flaw != Flaw::FlipsABit || fault.call != DiskCall::Read;
+        if let Action::FailIo { fault, .. } = self {
+            return fault.flaw != IoFaultKind::FlipsABit || fault.call != IoOperation::Read;
         }
         matches!(
             self,
-            Act::Crash { .. }
-                | Act::PowerCut { .. }
-                | Act::CrashInCleaning { .. }
-                | Act::BreakDisk { .. }
-                | Act::FlipBit { .. }
+            Action::Crash { .. }
+                | Action::PowerLoss { .. }
+                | Action::CrashInCleaning { .. }
+                | Action::BreakDisk { .. }
+                | Action::FlipBit { .. }
         )
     }
 
-    /// Whether it harms the cluster, so that it must wait while a machine recovers.
+    /// Whether this disrupts the cluster, and so may be skipped while a node recovers from data
+    /// loss.
     pub(super) fn breaks(&self) -> bool {
         !matches!(
             self,
-            Act::Produce { .. }
-                | Act::Consume { .. }
-                | Act::JoinClassic
-                | Act::JoinSubscriber { .. }
-                | Act::Churn { .. }
-                | Act::Transact { .. }
-                | Act::Renew { .. }
-                | Act::JumpClock { .. }
-                | Act::DriftClock { .. }
-                | Act::When { .. }
+            Action::Produce { .. }
+                | Action::Consume { .. }
+                | Action::JoinClassic
+                | Action::JoinKip848 { .. }
+                | Action::Churn { .. }
+                | Action::Transact { .. }
+                | Action::Renew { .. }
+                | Action::JumpClock { .. }
+                | Action::DriftClock { .. }
+                | Action::When { .. }
         )
     }
 }
 
-impl fmt::Display for Act {
+impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Act::Crash { who, down } => write!(f, "kill {who}, down for {down:?}"),
-            Act::PowerCut { who, down } => write!(f, "power cut at {who}, down for {down:?}"),
-            Act::CrashInCleaning { who, loses, changes, down } => {
-                let how = if *loses { "power cut at" } else { "kill" };
-                write!(f, "{how} {who} cleaning, after {changes} changes, down for {down:?}")
+            Action::Crash { target, down } => write!(f, "kill {target}, down for {down:?}"),
+            Action::PowerLoss { target, down } => {
+                write!(f, "power loss on {target}, down for {down:?}")
             }
-            Act::Stop { who, down } => write!(f, "stop {who}, start after {down:?}"),
-            Act::Freeze { who, lasts } => write!(f, "freeze {who} for {lasts:?}"),
-            Act::Isolate { who, plane, lasts } => {
-                write!(f, "isolate {who} ({plane:?}) for {lasts:?}")
+            Action::CrashInCleaning { target, loses, changes, down } => {
+                let how = if *loses { "power loss on" } else { "kill" };
+                write!(f, "{how} {target} {changes} writes into compaction, down for {down:?}")
             }
-            Act::Cut { from, to, both_ways, plane, lasts } => {
+            Action::Stop { target, down } => write!(f, "stop {target}, start after {down:?}"),
+            Action::Freeze { target, lasts } => write!(f, "freeze {target} for {lasts:?}"),
+            Action::Isolate { target, plane, lasts } => {
+                write!(f, "isolate {target} ({plane:?}) for {lasts:?}")
+            }
+            Action::BlockLink { from, to, both_ways, plane, lasts } => {
                 let arrow = if *both_ways { "<->" } else { "->" };
-                write!(f, "cut {from} {arrow} {to} ({plane:?}) for {lasts:?}")
+                write!(f, "block link {from} {arrow} {to} ({plane:?}) for {lasts:?}")
             }
-            Act::Lose { per_mille, lasts } => {
-                write!(f, "lose {per_mille} of 1000 messages for {lasts:?}")
+            Action::Lose { per_mille, lasts } => {
+                write!(f, "drop {per_mille} in 1000 messages for {lasts:?}")
             }
-            Act::Hold { messages, limit, arrives, lasts } => {
+            Action::Hold { messages, limit, arrives, lasts } => {
                 let next = match limit {
                     &usize::MAX => String::new(),
                     some => format!("the next {some} "),
                 };
-                let end = if *arrives { "" } else { ", then lose them" };
+                let end = if *arrives { "" } else { ", then drop them" };
                 write!(f, "hold {next}{messages} for {lasts:?}{end}")
             }
-            Act::Slow { messages, by, lasts } => {
-                write!(f, "slow {messages} by up to {by:?} for {lasts:?}")
+            Action::Slow { messages, by, lasts } => {
+                write!(f, "delay {messages} by up to {by:?} for {lasts:?}")
             }
-            Act::JumpClock { who, by_ms } => write!(f, "the clock of {who} jumps by {by_ms} ms"),
-            Act::DriftClock { who, millionths, lasts } => {
-                write!(f, "the clock of {who} drifts by {millionths}/1000000 for {lasts:?}")
+            Action::JumpClock { target, by_ms } => {
+                write!(f, "the clock of {target} jumps by {by_ms} ms")
             }
-            Act::SlowDisk { who, each, lasts } => {
-                write!(f, "the disk of {who} takes {each:?} per change for {lasts:?}")
+            Action::DriftClock { target, millionths, lasts } => {
+                write!(f, "the clock of {target} drifts by {millionths} ppm for {lasts:?}")
             }
-            Act::BreakDisk { who, full, lasts } => {
+            Action::SlowDisk { target, each, lasts } => {
+                write!(f, "the disk of {target} takes {each:?} per write for {lasts:?}")
+            }
+            Action::BreakDisk { target, full, lasts } => {
                 let what = if *full { "is full" } else { "fails" };
-                write!(f, "the disk of {who} {what} for {lasts:?}")
+                write!(f, "the disk of {target} {what} for {lasts:?}")
             }
-            Act::FailCall { who, fault: CallFault { call, flaw, after, .. }, lasts } => {
-                let what = told(*flaw);
-                write!(f, "one {call:?} of {who} {what}, after {after} others, within {lasts:?}")
+            Action::FailIo { target, fault: IoFault { call, flaw, after, .. }, lasts } => {
+                let what = describe(*flaw);
+                write!(f, "arm {what} on {target} after {after} {call:?} operations, for {lasts:?}")
             }
-            Act::FlipBit { who, lasts, .. } => {
-                write!(f, "a bit of a batch of {who} flips, its disk is replaced after {lasts:?}")
+            Action::FlipBit { target, lasts, .. } => {
+                write!(f, "flip a bit in a batch on {target}, replace the disk after {lasts:?}")
             }
-            Act::Reassign { partition, replicas } => {
-                write!(f, "reassign {partition} to {replicas:?}")
+            Action::Reassign { partition, replicas } => {
+                write!(f, "reassign partition {partition} to {replicas:?}")
             }
-            Act::Elect { partition } => write!(f, "elect the preferred leader of {partition}"),
-            Act::When { messages, then } => write!(f, "as soon as {messages} are sent: {then}"),
-            Act::Produce { .. }
-            | Act::Consume { .. }
-            | Act::JoinClassic
-            | Act::JoinSubscriber { .. }
-            | Act::Churn { .. }
-            | Act::Transact { .. }
-            | Act::Renew { .. } => self.fmt_client(f),
+            Action::Elect { partition } => {
+                write!(f, "elect the preferred leader of partition {partition}")
+            }
+            Action::When { messages, then } => write!(f, "as soon as {messages} are sent: {then}"),
+            Action::Produce { .. }
+            | Action::Consume { .. }
+            | Action::JoinClassic
+            | Action::JoinKip848 { .. }
+            | Action::Churn { .. }
+            | Action::Transact { .. }
+            | Action::Renew { .. } => self.fmt_client(f),
         }
     }
 }
 
-impl Act {
-    /// In words, what clients do.
+impl Action {
+    /// Formats the client actions.
     fn fmt_client(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Act::Produce { partition, settings } => write!(
+            Action::Produce { partition, settings } => write!(
                 f,
-                "a producer of {partition}, acks={}{}, a batch every {:?}",
+                "start a producer on partition {partition}, acks={}{}, a batch every {:?}",
                 settings.acks,
                 if settings.idempotent { ", idempotent" } else { "" },
                 settings.interval
             ),
-            Act::Consume { partition, settings } => {
-                let what = if settings.committed { ", committed transactions only" } else { "" };
-                write!(f, "a consumer of {partition}{what}")?;
+            Action::Consume { partition, settings } => {
+                let what = if settings.committed { ", read_committed" } else { "" };
+                write!(f, "start a consumer on partition {partition}{what}")?;
                 match settings.near {
                     Some(node) => write!(f, " in b{node}'s rack"),
                     None => Ok(()),
                 }
             }
-            Act::JoinClassic => f.write_str("a classic member joins"),
-            Act::JoinSubscriber { is_static, .. } => {
-                write!(f, "a {}member joins", if *is_static { "static " } else { "" })
+            Action::JoinClassic => f.write_str("a classic member joins"),
+            Action::JoinKip848 { is_static, .. } => {
+                write!(f, "a {}KIP-848 member joins", if *is_static { "static " } else { "" })
             }
-            Act::Churn { which, hangs, returns, classic, .. } => write!(
+            Action::Churn { which, hangs, returns, classic, .. } => write!(
                 f,
-                "member {which} {}, another comes{}",
+                "member {which} {}, a new member joins{}",
                 match (hangs, returns) {
                     (true, _) => "hangs",
-                    (false, true) => "leaves for a while",
+                    (false, true) => "leaves temporarily",
                     (false, false) => "leaves",
                 },
                 if *classic { " (classic)" } else { "" }
             ),
-            Act::Transact { partitions, settings } => write!(
+            Action::Transact { partitions, settings } => write!(
                 f,
-                "a producer of transactions, {}, to {partitions:?}{}, {} batches each",
+                "start transactional producer {} on {partitions:?}{}, {} batches per transaction",
                 settings.id,
-                if settings.raises_epoch { ", raising its epoch" } else { "" },
+                if settings.raises_epoch { ", transaction version 2" } else { "" },
                 settings.batches
             ),
-            Act::Renew { which, hangs, comes } => write!(
+            Action::Renew { which, hangs, replaced } => write!(
                 f,
-                "producer {which} of transactions{}{}",
-                if *hangs { " hangs" } else { " goes on" },
-                if *comes { ", another of its id comes" } else { "" }
+                "transactional producer {which}{}{}",
+                if *hangs { " hangs" } else { " keeps running" },
+                if *replaced { ", a new one starts with the same id" } else { "" }
             ),
             _ => Ok(()),
         }

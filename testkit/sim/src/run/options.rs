@@ -1,6 +1,25 @@
-//! A plan in the words of `highwater sim`, so that whoever finds a failure can tell the command that repeats it.
+//! Converts a plan to `highwater sim` options, so that a failure report can include the command
+//! that reproduces it.
 
-use super::{Faults, RunPlan, Theme};
+use super::{FaultPattern, Faults, RunPlan};
+
+/// Preferred command-line spellings of faults and fault patterns, each paired with the name that
+/// [`Faults::names`] or [`FaultPattern::name`] returns. `highwater sim` accepts both.
+pub const NAME_ALIASES: &[(&str, &str)] = &[
+    ("power-loss", "lossy-crashes"),
+    ("network-partitions", "cuts"),
+    ("io-faults", "single-calls"),
+    ("lost-isr-update", "deaf-leader"),
+    ("isolated-leader", "lonely"),
+    ("restart-during-isr-change", "restart-in-change"),
+    ("replica-moves", "moves"),
+    ("metadata-lag", "behind-in-metadata"),
+    ("cascading-failures", "dominoes"),
+];
+
+fn preferred_name(name: &str) -> &str {
+    NAME_ALIASES.iter().find(|(_, alias)| *alias == name).map_or(name, |(preferred, _)| preferred)
+}
 
 impl Faults {
     fn switches(&mut self) -> [(&'static str, &mut bool); 17] {
@@ -25,12 +44,12 @@ impl Faults {
         ]
     }
 
-    /// The names of those that may happen.
+    /// Command-line names of the enabled faults.
     pub fn names(mut self) -> Vec<&'static str> {
         self.switches().into_iter().filter(|(_, is_on)| **is_on).map(|(name, _)| name).collect()
     }
 
-    /// Those whose names are wanted.
+    /// Enables the faults whose command-line names satisfy `is_wanted`.
     pub fn named(is_wanted: impl Fn(&str) -> bool) -> Faults {
         let mut faults = Faults::NONE;
         for (name, is_on) in faults.switches() {
@@ -40,29 +59,29 @@ impl Faults {
     }
 }
 
-impl Theme {
-    /// Its name on the command line.
+impl FaultPattern {
+    /// The pattern's command-line name.
     pub fn name(self) -> &'static str {
         match self {
-            Theme::LateFetch => "late-fetch",
-            Theme::DeafLeader => "deaf-leader",
-            Theme::LateJoiner => "late-joiner",
-            Theme::Lonely => "lonely",
-            Theme::RestartInChange => "restart-in-change",
-            Theme::Moves => "moves",
-            Theme::BehindInMetadata => "behind-in-metadata",
-            Theme::Dominoes => "dominoes",
+            FaultPattern::LateFetch => "late-fetch",
+            FaultPattern::DeafLeader => "deaf-leader",
+            FaultPattern::LateJoiner => "late-joiner",
+            FaultPattern::Lonely => "lonely",
+            FaultPattern::RestartInChange => "restart-in-change",
+            FaultPattern::Moves => "moves",
+            FaultPattern::BehindInMetadata => "behind-in-metadata",
+            FaultPattern::Dominoes => "dominoes",
         }
     }
 }
 
 impl RunPlan {
-    /// The command that makes the run of this seed, with only these of its events if any are named. What is usual
-    /// is left out.
+    /// The command that reproduces the run for `seed`, restricted to `only_events` unless that is
+    /// empty. Options with default values are omitted.
     pub fn command(&self, seed: u64, only_events: &[u32]) -> String {
-        let usual = RunPlan::default().options();
+        let defaults = RunPlan::default().options();
         let mut words = vec![format!("highwater sim --seed {seed}")];
-        words.extend(self.options().into_iter().filter(|option| !usual.contains(option)));
+        words.extend(self.options().into_iter().filter(|option| !defaults.contains(option)));
         if !only_events.is_empty() {
             let numbers: Vec<String> = only_events.iter().map(u32::to_string).collect();
             words.push(format!("--only-events {}", numbers.join(",")));
@@ -71,24 +90,29 @@ impl RunPlan {
     }
 
     fn options(&self) -> Vec<String> {
-        let list =
-            |names: Vec<&str>| if names.is_empty() { "none".into() } else { names.join(",") };
+        let list = |names: Vec<&str>| {
+            let names: Vec<&str> = names.into_iter().map(preferred_name).collect();
+            if names.is_empty() { "none".into() } else { names.join(",") }
+        };
         let mut options = vec![
             format!("--duration {}", self.duration.as_secs()),
-            format!("--patience {}", self.patience.as_secs()),
+            format!("--timeout {}", self.patience.as_secs()),
             format!("--faults {}", list(self.faults.names())),
-            format!("--themes {}", list(self.themes.iter().map(|theme| theme.name()).collect())),
+            format!(
+                "--patterns {}",
+                list(self.themes.iter().map(|pattern| pattern.name()).collect())
+            ),
             format!("--pause-ms {}", self.pause.as_millis()),
             format!("--interval-ms {}", self.interval.as_millis()),
             format!("--partitions {}", self.partitions),
             format!("--min-isr {}", self.min_isr),
-            format!("--members {}", self.members),
-            format!("--subscribers {}", self.subscribers),
+            format!("--classic-members {}", self.members),
+            format!("--consumer-members {}", self.subscribers),
             format!("--transactions {}", self.transactions),
         ];
         for (flag, is_set) in [
-            ("--late-ends", self.late_ends),
-            ("--cleaning", self.cleaning),
+            ("--late-end-txn", self.late_ends),
+            ("--compaction", self.cleaning),
             ("--racks", self.racks),
             ("--unclean", self.unclean),
         ] {

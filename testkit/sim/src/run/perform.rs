@@ -1,46 +1,46 @@
-//! Does what a run's events say, and takes it back when its time is over.
+//! Executes a run's events and repairs each fault when it expires.
 //!
-//! After a machine has lost data no other process ends by a crash until the cluster is whole again, and under
-//! min.insync.replicas of 1 nothing else breaks: what a run may claim then is what one such crash may do
-//! (`FaultModel::lossy_crashes`).
+//! The invariants tolerate data loss on one node at a time (`FaultModel::lossy_crashes`). After
+//! such a loss, no other process crashes until the cluster is fully replicated again. With
+//! `min.insync.replicas=1`, no other fault is injected either.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use protocol::{BrokerEpoch, NodeId, TopicPartition};
 use replication::time::Instant;
-
-use super::super::disk::CrashKind;
-use super::super::network::{HoldId, Pattern, Plane};
-use super::event::{Act, Messages, Who};
-use super::{Run, TOPIC};
 use testkit_client::{elect_leaders_request, reassignment_request};
 
-/// What ends when its time is over.
+use super::event::{Action, MessageFilter, Target};
+use super::{Run, TOPIC};
+use crate::disk::CrashKind;
+use crate::network::{HoldId, Pattern, Plane};
+
+/// A scheduled repair.
 #[derive(Debug)]
 pub(super) enum Undo {
     Start(NodeId),
     Thaw(NodeId),
-    EndCuts(Vec<(NodeId, NodeId)>, Plane),
+    Unblock(Vec<(NodeId, NodeId)>, Plane),
     EndLoss,
     EndHold(HoldId, bool),
     SpeedUp(HoldId),
     EndDrift(NodeId),
     EndSlowDisk(NodeId),
-    MendDisk(NodeId),
+    RepairDisk(NodeId),
     ReplaceDisk(NodeId),
     EndCallFault(NodeId),
 }
 
-/// What waits for a message.
+/// An action waiting for its trigger message.
 #[derive(Debug)]
 pub(super) struct Armed {
     watch: HoldId,
-    then: Act,
+    then: Action,
 }
 
 impl Run<'_> {
-    /// Lets time pass until `to`; what is over ends meanwhile, and what waited for a message happens.
+    /// Runs until `to`, performing due repairs and triggered actions along the way.
     pub(super) fn advance(&mut self, to: Instant) -> Result<()> {
         loop {
             let due = self.undos.first_key_value().map(|((at, _), _)| *at);
@@ -67,37 +67,37 @@ impl Run<'_> {
             return Ok(());
         };
         let armed = self.armed.remove(at);
-        network.look_away(armed.watch);
+        network.unwatch(armed.watch);
         self.perform(&armed.then)
     }
 
-    pub(super) fn later(&mut self, after: Duration, undo: Undo) {
+    pub(super) fn schedule_undo(&mut self, after: Duration, undo: Undo) {
         self.next_undo += 1;
         self.undos.insert((self.simulation.now() + after, self.next_undo), undo);
     }
 
     pub(super) fn undo(&mut self, undo: Undo) -> Result<()> {
         match undo {
-            // Who has no disk cannot start.
+            // A node cannot start until its disk is repaired.
             Undo::Start(node) if self.simulation.node(node).disk.is_broken() => {
-                self.later(Duration::from_millis(200), Undo::Start(node));
+                self.schedule_undo(Duration::from_millis(200), Undo::Start(node));
             }
             Undo::Start(node) if self.simulation.node(node).running().is_none() => {
-                self.tell(format!("start {node}"));
-                // A log that is opened believes what it reads.
+                self.log(format!("start {node}"));
+                // Log recovery trusts what it reads, so disarm any read corruption.
                 self.simulation.node(node).disk.end_call_fault();
                 self.simulation.start(node)?;
             }
             Undo::Start(node) => {
-                // A clean stop takes its time.
+                // The controlled shutdown may still be in progress.
                 if self.simulation.node(node).running().is_some_and(|process| process.stopping) {
-                    self.later(Duration::from_millis(200), Undo::Start(node));
+                    self.schedule_undo(Duration::from_millis(200), Undo::Start(node));
                 }
             }
             Undo::Thaw(node) => self.simulation.thaw(node)?,
-            Undo::EndCuts(ways, plane) => {
-                for (from, to) in ways {
-                    self.simulation.network.end_cut(from, to, plane);
+            Undo::Unblock(links, plane) => {
+                for (from, to) in links {
+                    self.simulation.network.unblock(from, to, plane);
                 }
             }
             Undo::EndLoss => self.simulation.network.set_loss(0),
@@ -105,188 +105,196 @@ impl Run<'_> {
             Undo::EndHold(hold, false) => self.simulation.network.discard(hold),
             Undo::SpeedUp(slow) => self.simulation.network.speed_up(slow),
             Undo::EndCallFault(node) => self.end_call_fault(node)?,
-            Undo::EndDrift(_) | Undo::EndSlowDisk(_) | Undo::MendDisk(_) | Undo::ReplaceDisk(_) => {
-                self.undo_at_disk(undo)?;
+            Undo::EndDrift(_)
+            | Undo::EndSlowDisk(_)
+            | Undo::RepairDisk(_)
+            | Undo::ReplaceDisk(_) => {
+                self.undo_disk_or_clock_fault(undo)?;
             }
         }
         Ok(())
     }
 
-    /// Everything is to be mended: what is not over is not waited for.
-    pub(super) fn forget_what_is_due(&mut self) {
+    /// Drops scheduled repairs and triggers before all faults are cleared.
+    pub(super) fn cancel_scheduled(&mut self) {
         self.undos.clear();
         for armed in self.armed.drain(..) {
-            self.simulation.network.look_away(armed.watch);
+            self.simulation.network.unwatch(armed.watch);
         }
     }
 
-    fn node(&self, who: Who) -> Option<NodeId> {
+    fn node(&self, target: Target) -> Option<NodeId> {
         let image = |partition| self.simulation.partition_image(TOPIC, partition);
-        let found = match who {
-            Who::Node(id) => Some(NodeId(id)),
-            Who::Leader(partition) => image(partition).map(|image| image.leader),
-            Who::Follower(partition, at) => image(partition).and_then(|image| {
+        let found = match target {
+            Target::Node(id) => Some(NodeId(id)),
+            Target::Leader(partition) => image(partition).map(|image| image.leader),
+            Target::Follower(partition, at) => image(partition).and_then(|image| {
                 let others: Vec<NodeId> =
                     image.replicas.iter().copied().filter(|id| *id != image.leader).collect();
                 others.get(at % others.len().max(1)).copied()
             }),
-            Who::Controller => self.simulation.active_controller().map(|(id, _)| id),
-            Who::Coordinator => self.coordinator(),
+            Target::Controller => self.simulation.active_controller().map(|(id, _)| id),
+            Target::Coordinator => self.coordinator(),
         };
         found.filter(|id| self.simulation.node_ids().contains(id))
     }
 
-    /// `None` when somebody named is nobody just now.
-    fn pattern(&self, messages: Messages) -> Option<Pattern> {
-        let find = |who: Option<Who>| match who {
-            Some(who) => self.node(who).map(Some),
+    /// Resolves roles to nodes. Returns `None` if a role is currently vacant.
+    fn pattern(&self, messages: MessageFilter) -> Option<Pattern> {
+        let find = |target: Option<Target>| match target {
+            Some(target) => self.node(target).map(Some),
             None => Some(None),
         };
         Some(Pattern { sort: messages.sort, from: find(messages.from)?, to: find(messages.to)? })
     }
 
-    /// Does it, or leaves it out where it cannot be done or may not be done just now.
-    pub(super) fn perform(&mut self, act: &Act) -> Result<()> {
-        self.is_unhurt |= self.simulation.is_replicated_everywhere();
-        let ends_uncleanly = self.ends_uncleanly(act);
-        if act.breaks() && self.is_recovering() {
-            let may_go_on = self.min_isr > 1 && self.decayed.is_none();
+    /// Performs an action, or skips it if it is impossible or outside the fault model at this
+    /// point.
+    pub(super) fn perform(&mut self, action: &Action) -> Result<()> {
+        self.is_crash_free |= self.simulation.is_replicated_everywhere();
+        let ends_uncleanly = self.ends_uncleanly(action);
+        if action.breaks() && self.is_recovering() {
+            let may_go_on = self.min_isr > 1 && self.corrupted.is_none();
             if !may_go_on || ends_uncleanly {
                 return Ok(());
             }
         }
-        // Whatever comes of it: what follows may claim less, not more.
-        let was_unhurt = self.is_unhurt;
-        self.is_unhurt &= !ends_uncleanly;
-        match act {
-            Act::Crash { who, .. }
-            | Act::PowerCut { who, .. }
-            | Act::CrashInCleaning { who, .. }
-            | Act::Stop { who, .. }
-            | Act::Freeze { who, .. }
-            | Act::Isolate { who, .. }
-            | Act::JumpClock { who, .. }
-            | Act::DriftClock { who, .. }
-            | Act::SlowDisk { who, .. }
-            | Act::BreakDisk { who, .. }
-            | Act::FailCall { who, .. }
-            | Act::FlipBit { who, .. } => match self.node(*who) {
-                Some(node) => self.perform_at(node, act, was_unhurt),
+        // Count the exit even if the action ends up skipped, which errs on the safe side.
+        let was_crash_free = self.is_crash_free;
+        self.is_crash_free &= !ends_uncleanly;
+        match action {
+            Action::Crash { target, .. }
+            | Action::PowerLoss { target, .. }
+            | Action::CrashInCleaning { target, .. }
+            | Action::Stop { target, .. }
+            | Action::Freeze { target, .. }
+            | Action::Isolate { target, .. }
+            | Action::JumpClock { target, .. }
+            | Action::DriftClock { target, .. }
+            | Action::SlowDisk { target, .. }
+            | Action::BreakDisk { target, .. }
+            | Action::FailIo { target, .. }
+            | Action::FlipBit { target, .. } => match self.node(*target) {
+                Some(node) => self.perform_at(node, action, was_crash_free),
                 None => Ok(()),
             },
-            Act::Cut { .. } | Act::Lose { .. } | Act::Hold { .. } | Act::Slow { .. } => {
-                self.disturb(act);
+            Action::BlockLink { .. }
+            | Action::Lose { .. }
+            | Action::Hold { .. }
+            | Action::Slow { .. } => {
+                self.inject_network_fault(action);
                 Ok(())
             }
-            Act::When { messages, then } => {
+            Action::When { messages, then } => {
                 if let Some(pattern) = self.pattern(*messages) {
                     let watch = self.simulation.network.watch(pattern);
                     self.armed.push(Armed { watch, then: (**then).clone() });
                 }
                 Ok(())
             }
-            Act::Reassign { partition, replicas } => {
+            Action::Reassign { partition, replicas } => {
                 self.reassign(*partition, replicas);
                 Ok(())
             }
-            Act::Elect { partition } => {
+            Action::Elect { partition } => {
                 self.elect(*partition);
                 Ok(())
             }
-            Act::Produce { partition, settings } => {
+            Action::Produce { partition, settings } => {
                 let partition = self.simulation.partition_id(TOPIC, *partition)?;
                 self.simulation.add_producer(partition, *settings);
                 Ok(())
             }
-            Act::Consume { partition, settings } => {
+            Action::Consume { partition, settings } => {
                 let id = self.simulation.partition_id(TOPIC, *partition)?;
                 let consumer = self.simulation.add_consumer(id, *settings);
                 let readers = match settings.committed {
-                    true => &mut self.readers_of_committed,
+                    true => &mut self.committed_consumers,
                     false => &mut self.consumers,
                 };
                 readers.push((*partition, consumer));
                 Ok(())
             }
-            Act::JoinClassic => {
+            Action::JoinClassic => {
                 self.add_classic();
                 Ok(())
             }
-            Act::JoinSubscriber { is_static, revocation } => {
-                self.add_subscriber(*is_static, *revocation);
+            Action::JoinKip848 { is_static, revocation } => {
+                self.add_kip848_member(*is_static, *revocation);
                 Ok(())
             }
-            Act::Churn { which, hangs, returns, classic, revocation } => {
+            Action::Churn { which, hangs, returns, classic, revocation } => {
                 self.change_group(*which, (*hangs, *returns), *classic, *revocation);
                 Ok(())
             }
-            Act::Transact { partitions, settings } => self.transact(partitions, settings),
-            Act::Renew { which, hangs, comes } => self.renew(*which, *hangs, *comes),
+            Action::Transact { partitions, settings } => self.transact(partitions, settings),
+            Action::Renew { which, hangs, replaced } => self.renew(*which, *hangs, *replaced),
         }
     }
 
-    /// A stop proves to be clean by the epoch that it ends, which a broker that is still registering may not know.
-    fn ends_uncleanly(&self, act: &Act) -> bool {
-        let Act::Stop { who, .. } = act else {
-            return act.ends_a_process();
+    /// Whether the action counts as an unclean exit. A broker proves a clean shutdown with its
+    /// broker epoch, which it may not have while still registering.
+    fn ends_uncleanly(&self, action: &Action) -> bool {
+        let Action::Stop { target, .. } = action else {
+            return action.ends_a_process();
         };
-        let process = self.node(*who).and_then(|node| self.simulation.node(node).running());
-        process.is_some_and(|process| process.core.lifecycle.epoch() == BrokerEpoch::NONE)
+        let process = self.node(*target).and_then(|node| self.simulation.node(node).running());
+        process.is_some_and(|process| process.broker.lifecycle.epoch() == BrokerEpoch::NONE)
     }
 
-    fn perform_at(&mut self, node: NodeId, act: &Act, was_unhurt: bool) -> Result<()> {
+    fn perform_at(&mut self, node: NodeId, action: &Action, was_crash_free: bool) -> Result<()> {
         let runs = self.simulation.node(node).running().is_some();
-        match act {
-            Act::Crash { down, .. } if runs => {
-                self.tell(format!("kill {node}"));
+        match action {
+            Action::Crash { down, .. } if runs => {
+                self.log(format!("kill {node}"));
                 self.simulation.crash(node, CrashKind::KeepPageCache)?;
-                self.later(*down, Undo::Start(node));
+                self.schedule_undo(*down, Undo::Start(node));
             }
-            // Under min.insync.replicas of 2, of those that have everything committed, in the ISR or eligible,
-            // one is left (C06).
-            Act::PowerCut { down, .. }
-                if runs && (self.may_lose(node) || self.min_isr > 1 && was_unhurt) =>
+            // With `min.insync.replicas` of 2 or more, another ISR member or eligible leader
+            // replica still has every committed record (C06).
+            Action::PowerLoss { down, .. }
+                if runs && (self.may_lose(node) || self.min_isr > 1 && was_crash_free) =>
             {
-                self.tell(format!("power cut at {node}"));
+                self.log(format!("power loss on {node}"));
                 self.recovering = Some(node);
                 self.simulation.crash(node, CrashKind::LoseUnsynced)?;
-                self.later(*down, Undo::Start(node));
+                self.schedule_undo(*down, Undo::Start(node));
             }
-            Act::CrashInCleaning { loses, changes, down, .. } => {
+            Action::CrashInCleaning { loses, changes, down, .. } => {
                 self.crash_in_cleaning(node, *loses, *changes, *down)?;
             }
-            Act::Stop { down, .. } if self.simulation.node(node).is_responsive() => {
-                self.tell(format!("stop {node}"));
+            Action::Stop { down, .. } if self.simulation.node(node).is_responsive() => {
+                self.log(format!("stop {node}"));
                 self.simulation.stop(node)?;
-                self.later(*down, Undo::Start(node));
+                self.schedule_undo(*down, Undo::Start(node));
             }
-            Act::Freeze { lasts, .. } if runs => {
-                self.tell(format!("freeze {node} for {lasts:?}"));
+            Action::Freeze { lasts, .. } if runs => {
+                self.log(format!("freeze {node} for {lasts:?}"));
                 self.simulation.freeze(node);
-                self.later(*lasts, Undo::Thaw(node));
+                self.schedule_undo(*lasts, Undo::Thaw(node));
             }
-            Act::Isolate { plane, lasts, .. } => {
-                self.tell(format!("isolate {node}, {plane:?}, for {lasts:?}"));
+            Action::Isolate { plane, lasts, .. } => {
+                self.log(format!("isolate {node}, {plane:?}, for {lasts:?}"));
                 self.simulation.isolate(node, *plane);
                 let others = self.simulation.node_ids().iter().filter(|other| **other != node);
-                let ways = others.flat_map(|other| [(node, *other), (*other, node)]).collect();
-                self.later(*lasts, Undo::EndCuts(ways, *plane));
+                let links = others.flat_map(|other| [(node, *other), (*other, node)]).collect();
+                self.schedule_undo(*lasts, Undo::Unblock(links, *plane));
             }
-            Act::JumpClock { by_ms, .. } => {
-                self.tell(format!("clock of {node} jumps by {by_ms} ms"));
+            Action::JumpClock { by_ms, .. } => {
+                self.log(format!("clock of {node} jumps by {by_ms} ms"));
                 self.simulation.jump_clock(node, *by_ms);
             }
-            Act::DriftClock { .. }
-            | Act::SlowDisk { .. }
-            | Act::BreakDisk { .. }
-            | Act::FailCall { .. }
-            | Act::FlipBit { .. } => self.harm_disk(node, act)?,
+            Action::DriftClock { .. }
+            | Action::SlowDisk { .. }
+            | Action::BreakDisk { .. }
+            | Action::FailIo { .. }
+            | Action::FlipBit { .. } => self.inject_disk_or_clock_fault(node, action)?,
             _ => {}
         }
         Ok(())
     }
 
-    /// Waits for the cleaner's next work, and ends the node in the middle of it.
+    /// Waits for the log cleaner to run and crashes the node partway through.
     fn crash_in_cleaning(
         &mut self,
         node: NodeId,
@@ -297,34 +305,35 @@ impl Run<'_> {
         if !self.simulation.node(node).is_responsive() {
             return Ok(());
         }
-        let loses = loses && self.simulation.network.is_whole() && self.may_lose(node);
+        let loses = loses && self.simulation.network.is_fault_free() && self.may_lose(node);
         let kind = if loses { CrashKind::LoseUnsynced } else { CrashKind::KeepPageCache };
-        // Nothing else breaks until it has died.
+        // No other event fires until the node has crashed.
         self.recovering = loses.then_some(node);
         self.simulation.crash_in_cleaning(node, kind, changes);
         let end = self.simulation.now() + Duration::from_millis(1500);
         let died =
             self.simulation.run_to(end, |simulation| simulation.node(node).running().is_none())?;
         if died {
-            self.tell(format!("{node} died cleaning, after {changes} changes, {kind:?}"));
-            self.later(down, Undo::Start(node));
+            self.log(format!("{node} crashed {changes} writes into compaction ({kind:?})"));
+            self.schedule_undo(down, Undo::Start(node));
         } else {
             self.recovering = None;
-            self.simulation.crash_no_more(node);
+            self.simulation.cancel_crash_in_cleaning(node);
         }
         Ok(())
     }
 
-    /// Whether a machine may die without more being lost than is claimed: the controllers hear of it
-    /// from each other, every replica is in its ISR, and another one keeps what this one loses.
+    /// Whether the node can lose data within the fault model: the control plane is healthy, every
+    /// ISR is full, and another replica has everything this node might lose.
     pub(super) fn may_lose(&self, node: NodeId) -> bool {
         let simulation = &self.simulation;
-        if !simulation.is_replicated_everywhere() || !simulation.network.is_whole_for_controllers()
+        if !simulation.is_replicated_everywhere()
+            || !simulation.network.is_control_plane_fault_free()
         {
             return false;
         }
-        // A heartbeat that was lost a while ago may still cost another broker its place in the ISR, and under
-        // min.insync.replicas of 1 it is not eligible then.
+        // An earlier lost heartbeat may still get another broker fenced. With
+        // `min.insync.replicas=1`, that broker leaves the ISR without becoming an eligible leader.
         let others = simulation.node_ids().iter().filter(|other| **other != node);
         let mut others = others.filter_map(|other| simulation.node(*other).running());
         if self.min_isr == 1 && others.any(|process| !process.calls.is_empty()) {
@@ -338,14 +347,14 @@ impl Run<'_> {
             image.isr.len() > 1
                 && !image.is_reassigning()
                 && !in_change
-                && (image.leader != node || simulation.network.is_whole())
+                && (image.leader != node || simulation.network.is_fault_free())
         })
     }
 
-    /// Whether a machine that lost data may still be elected, or the cluster is not whole after it.
+    /// Whether the cluster has yet to become fully replicated after a node lost data.
     fn is_recovering(&mut self) -> bool {
         if let Some(node) = self.recovering
-            && self.decayed.is_none()
+            && self.corrupted.is_none()
             && self.simulation.node(node).running().is_some()
             && self.simulation.is_replicated_everywhere()
         {
@@ -354,42 +363,42 @@ impl Run<'_> {
         self.recovering.is_some()
     }
 
-    fn disturb(&mut self, act: &Act) {
-        match act {
-            Act::Cut { from, to, both_ways, plane, lasts } => {
+    fn inject_network_fault(&mut self, action: &Action) {
+        match action {
+            Action::BlockLink { from, to, both_ways, plane, lasts } => {
                 let (Some(from), Some(to)) = (self.node(*from), self.node(*to)) else {
                     return;
                 };
                 if from == to {
                     return;
                 }
-                let mut ways = vec![(from, to)];
+                let mut links = vec![(from, to)];
                 if *both_ways {
-                    ways.push((to, from));
+                    links.push((to, from));
                 }
-                self.tell(format!("cut {ways:?}, {plane:?}, for {lasts:?}"));
-                for (from, to) in &ways {
-                    self.simulation.cut_one_way(*from, *to, *plane);
+                self.log(format!("block links {links:?}, {plane:?}, for {lasts:?}"));
+                for (from, to) in &links {
+                    self.simulation.block_one_way(*from, *to, *plane);
                 }
-                self.later(*lasts, Undo::EndCuts(ways, *plane));
+                self.schedule_undo(*lasts, Undo::Unblock(links, *plane));
             }
-            Act::Lose { per_mille, lasts } => {
-                self.tell(format!("lose {per_mille} of 1000 messages for {lasts:?}"));
+            Action::Lose { per_mille, lasts } => {
+                self.log(format!("drop {per_mille} in 1000 messages for {lasts:?}"));
                 self.simulation.network.set_loss(*per_mille);
-                self.later(*lasts, Undo::EndLoss);
+                self.schedule_undo(*lasts, Undo::EndLoss);
             }
-            Act::Hold { messages, limit, arrives, lasts } => {
+            Action::Hold { messages, limit, arrives, lasts } => {
                 if let Some(pattern) = self.pattern(*messages) {
-                    self.tell(format!("{act}: {} to {}", name(pattern.from), name(pattern.to)));
+                    self.log(format!("{action}: {} to {}", name(pattern.from), name(pattern.to)));
                     let hold = self.simulation.network.hold_some(pattern, *limit);
-                    self.later(*lasts, Undo::EndHold(hold, *arrives));
+                    self.schedule_undo(*lasts, Undo::EndHold(hold, *arrives));
                 }
             }
-            Act::Slow { messages, by, lasts } => {
+            Action::Slow { messages, by, lasts } => {
                 if let Some(pattern) = self.pattern(*messages) {
-                    self.tell(format!("{act}: {} to {}", name(pattern.from), name(pattern.to)));
+                    self.log(format!("{action}: {} to {}", name(pattern.from), name(pattern.to)));
                     let slow = self.simulation.network.slow_down(pattern, *by);
-                    self.later(*lasts, Undo::SpeedUp(slow));
+                    self.schedule_undo(*lasts, Undo::SpeedUp(slow));
                 }
             }
             _ => {}
@@ -397,15 +406,15 @@ impl Run<'_> {
     }
 
     fn reassign(&mut self, partition: i32, replicas: &[i32]) {
-        self.tell(format!("reassign {partition} to {replicas:?}"));
+        self.log(format!("reassign partition {partition} to {replicas:?}"));
         let request = reassignment_request(TOPIC, partition, replicas);
-        self.simulation.tell_controller(0, request);
+        self.simulation.send_to_controller(0, request);
     }
 
     fn elect(&mut self, partition: i32) {
-        self.tell(format!("elect the preferred leader of {partition}"));
+        self.log(format!("elect the preferred leader of partition {partition}"));
         let request = elect_leaders_request(TOPIC, partition, 0);
-        self.simulation.tell_controller(2, request);
+        self.simulation.send_to_controller(2, request);
     }
 }
 

@@ -1,51 +1,51 @@
-//! What a random run may do.
+//! Configuration of random runs: workload and enabled faults.
 
 use std::time::Duration;
 
-use super::draw::Theme;
+use super::generate::FaultPattern;
 
-/// Which faults a run may have.
+/// The kinds of faults a run may inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Faults {
-    /// Processes that die and keep what they gave to the system.
+    /// Process kills. The page cache survives.
     pub crashes: bool,
-    /// Machines that die; one at a time, see [`testkit_checker::invariants::FaultModel`].
+    /// Power loss, on one node at a time; see [`testkit_checker::invariants::FaultModel`].
     pub lossy_crashes: bool,
-    /// Clean stops.
+    /// Controlled shutdowns.
     pub stops: bool,
-    /// Freezes.
+    /// Process pauses.
     pub freezes: bool,
-    /// Cuts, one way and both, of all messages or of one plane.
+    /// Network partitions: one-way or two-way, on one plane or both.
     pub cuts: bool,
-    /// Messages lost.
+    /// Random message loss.
     pub loss: bool,
-    /// Messages held back for a while, all of a kind or a single one.
+    /// Temporary holds of one message or of all messages of a type.
     pub holds: bool,
-    /// Messages that take longer.
+    /// Added network latency.
     pub slow: bool,
-    /// Wall clocks that jump.
+    /// Wall-clock jumps.
     pub clock_jumps: bool,
-    /// Wall clocks that go too fast or too slow.
+    /// Wall-clock drift.
     pub clock_drifts: bool,
-    /// Disks that take long.
+    /// Added disk latency.
     pub slow_disks: bool,
-    /// Disks that are full or fail, until the node is started again.
+    /// Full or failed disks, followed by a repair and restart.
     pub broken_disks: bool,
-    /// Single calls of disks that fail, store a part or lie; see `run/single_calls.rs`.
+    /// One-shot I/O faults: errors, torn writes and silent corruption.
     pub single_calls: bool,
-    /// Bits that flip at rest, in what a batch's checksum covers, on one disk at a time, which is then replaced:
-    /// as much as one machine that loses everything, and claimed under the same condition.
+    /// Bit rot in CRC-protected bytes, on one disk at a time. The disk is then replaced, so this is
+    /// a total data loss on that node and also requires `lossy_crashes`.
     pub bit_flips: bool,
-    /// Partitions that get other replicas.
+    /// Partition reassignments.
     pub reassignments: bool,
-    /// Preferred leaders elected.
+    /// Preferred leader elections.
     pub elections: bool,
-    /// Controllers that make snapshots so often that who falls behind gets one.
+    /// Frequent metadata snapshots, so that lagging nodes catch up from a snapshot.
     pub snapshots: bool,
 }
 
 impl Faults {
-    /// All of them.
+    /// Every kind.
     pub const ALL: Faults = Faults {
         crashes: true,
         lossy_crashes: true,
@@ -66,7 +66,7 @@ impl Faults {
         snapshots: true,
     };
 
-    /// None.
+    /// No faults.
     pub const NONE: Faults = Faults {
         crashes: false,
         lossy_crashes: false,
@@ -88,42 +88,43 @@ impl Faults {
     };
 }
 
-/// What a random run does.
+/// The workload and faults from which random runs are generated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunPlan {
-    /// For how long faults happen, in virtual time.
+    /// Length of the fault injection phase, in virtual time.
     pub duration: Duration,
-    /// The mean pause between two faults.
+    /// Mean interval between opportunities to inject a fault.
     pub pause: Duration,
-    /// The single faults.
+    /// The enabled individual faults.
     pub faults: Faults,
-    /// The incidents of several faults that runs draw from.
-    pub themes: Vec<Theme>,
-    /// The pause between two batches of a producer; zero to draw it.
+    /// The enabled fault patterns.
+    pub themes: Vec<FaultPattern>,
+    /// Delay between a producer's batches; zero picks one at random.
     pub interval: Duration,
-    /// Partitions of the topic.
+    /// The topic's partition count, from 1 to 3.
     pub partitions: i32,
-    /// How long the healed cluster may take.
+    /// Timeout for each stage of recovery after the faults are cleared, in virtual time.
     pub patience: Duration,
-    /// min.insync.replicas; 0 to draw it.
+    /// `min.insync.replicas`; 0 picks 1 or 2 at random.
     pub min_isr: i32,
     /// Whether unclean elections are allowed.
     pub unclean: bool,
-    /// Members of a classic consumer group beside the other clients.
+    /// Number of classic consumer group members.
     pub members: usize,
-    /// Members of the new protocol in the same group; members of both kinds then come and go.
+    /// Number of KIP-848 members in the same group. If nonzero, members of both protocols join and
+    /// leave during the run.
     pub subscribers: usize,
-    /// Producers of transactions beside the other clients, and a consumer of committed transactions for every
-    /// partition; more of the same ids come, and coordinators are hit. None with unclean elections.
+    /// Number of transactional producers. Also adds a `read_committed` consumer per partition,
+    /// producer fencing and coordinator faults. Ignored with unclean elections.
     pub transactions: usize,
-    /// Whether the topic, and the groups', are compacted, with small segments and an eager cleaner.
+    /// Compact the topic and `__consumer_offsets`, with small segments and an aggressive cleaner.
     pub cleaning: bool,
-    /// Whether nodes are in racks, and two consumers more read from the replicas in theirs (KIP-392); one of them asks
-    /// where its epoch ends instead of telling it (KIP-320).
+    /// Assign racks and add two consumers that fetch from followers (KIP-392). One of them
+    /// validates its position with OffsetForLeaderEpoch (KIP-320).
     pub racks: bool,
-    /// See [`crate::SimConfig::late_ends`]. Runs with it are meant to fail now and then.
+    /// See [`crate::SimConfig::late_ends`]. Some runs are expected to fail with this enabled.
     pub late_ends: bool,
-    /// The historical bugs that are on.
+    /// The historical bugs to enable.
     pub bugs: Vec<replication::bugs::Bug>,
 }
 
@@ -133,7 +134,7 @@ impl Default for RunPlan {
             duration: Duration::from_secs(6),
             pause: Duration::from_millis(400),
             faults: Faults::ALL,
-            themes: Theme::ALL.to_vec(),
+            themes: FaultPattern::ALL.to_vec(),
             interval: Duration::ZERO,
             partitions: 1,
             patience: Duration::from_secs(40),

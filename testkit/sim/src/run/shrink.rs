@@ -1,52 +1,53 @@
-//! Makes a failing run smaller: its list of events is thinned by delta debugging, as long as what is left
-//! still fails by the same invariant. The result is played like any run, from the same seed.
+//! Shrinks a failing run by delta debugging: events are removed as long as the run, with the same
+//! seed, still violates the same invariant.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::super::world::Simulation;
-use super::draw::Script;
-use super::event::Event;
-use super::plan::RunPlan;
-use super::{Recording, RunReport};
 use testkit_checker::invariants::Violation;
 
-/// Why a run failed.
+use super::event::Event;
+use super::generate::Script;
+use super::plan::RunPlan;
+use super::{Recording, RunReport};
+use crate::world::Simulation;
+
+/// A failed run.
 #[derive(Clone, Debug)]
 pub struct RunFailure {
-    /// What it is known by: the invariant's id, or the beginning of what else went wrong.
+    /// The failure's signature: an invariant id, or the start of any other error message.
     pub by: String,
-    /// In one line.
+    /// A one-line summary.
     pub what: String,
-    /// With what was done and the last events.
+    /// The full report, with the injected faults and the last trace events.
     pub whole: String,
 }
 
-/// A run that was made smaller.
+/// The result of shrinking a run.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// It.
+    /// The minimized script.
     pub script: Script,
-    /// How it fails.
+    /// The minimized script's failure.
     pub failure: RunFailure,
-    /// How many events there were before.
+    /// Number of events in the original script.
     pub events_before: usize,
-    /// How many runs it took.
+    /// Number of runs spent on shrinking.
     pub runs: usize,
 }
 
-/// Plays a script; a panic is a failure too.
+/// Executes a script.
 ///
 /// # Errors
-/// How it failed.
+/// If the run fails or panics.
 pub fn play(script: &Script, plan: &RunPlan) -> Result<RunReport, RunFailure> {
     play_and_record(script, plan, None)
 }
 
-/// Plays a script and writes down what its nodes and clients do, also when it fails.
+/// Executes a script, optionally recording its trace and client history.
 ///
 /// # Errors
-/// How it failed.
+/// If the run fails or panics. The recording is kept.
 pub fn play_and_record(
     script: &Script,
     plan: &RunPlan,
@@ -80,11 +81,11 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
 }
 
-/// Makes a run that fails smaller, in at most `budget` runs; `None` when it does not fail.
+/// Shrinks a failing script in at most `budget` runs. Returns `None` if the script passes.
 pub fn shrink(script: &Script, plan: &RunPlan, budget: usize) -> Option<Shrunk> {
     let mut failure = play(script, plan).err()?;
     let mut runs = 1;
-    let events = thinned(&script.events, |events: &[Event]| {
+    let events = minimize(&script.events, |events: &[Event]| {
         if runs >= budget {
             return false;
         }
@@ -103,9 +104,8 @@ pub fn shrink(script: &Script, plan: &RunPlan, budget: usize) -> Option<Shrunk> 
     Some(Shrunk { script, failure, events_before, runs })
 }
 
-/// The least list that could be found by leaving out parts, halves first and single items at last, such
-/// that `holds` is still true of it.
-fn thinned<T: Clone>(items: &[T], mut holds: impl FnMut(&[T]) -> bool) -> Vec<T> {
+/// Removes chunks of decreasing size, from halves down to single items, while `holds` stays true.
+fn minimize<T: Clone>(items: &[T], mut holds: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut left = items.to_vec();
     let mut size = left.len().div_ceil(2).max(1);
     loop {
@@ -134,10 +134,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thinning_leaves_exactly_what_is_needed() {
+    fn minimizing_keeps_exactly_the_needed_items() {
         let items: Vec<u32> = (0..100).collect();
         let mut tries = 0;
-        let left = thinned(&items, |some| {
+        let left = minimize(&items, |some| {
             tries += 1;
             [3, 47, 48, 99].iter().all(|needed| some.contains(needed))
         });
@@ -146,8 +146,8 @@ mod tests {
     }
 
     #[test]
-    fn thinning_may_leave_nothing() {
-        assert!(thinned(&[1, 2, 3], |_| true).is_empty());
-        assert_eq!(thinned(&[1, 2, 3], |some| some.len() == 3), [1, 2, 3]);
+    fn minimizing_can_remove_all_items_or_none() {
+        assert!(minimize(&[1, 2, 3], |_| true).is_empty());
+        assert_eq!(minimize(&[1, 2, 3], |some| some.len() == 3), [1, 2, 3]);
     }
 }

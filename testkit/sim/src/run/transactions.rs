@@ -1,6 +1,6 @@
-//! Transactions in a random run: who makes them, who reads what they commit, newer producers of the same ids, and
-//! faults where they hurt them: at their coordinator, and at the messages that decide on them. Drawn by a chance of
-//! their own and numbered behind a run's other events, which are the same with and without them.
+//! The transactional workload of random runs: producers, `read_committed` consumers, fencing, and
+//! faults aimed at the coordinator and its messages. These events use a separate RNG and are
+//! numbered last, so enabling them leaves the other events unchanged.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use anyhow::{Context, Result, ensure};
 use broker::core::internal_topics::TRANSACTION_TOPIC;
 use protocol::{ApiKey, NodeId};
 
-use super::super::clients::{ConsumerSettings, TransactorSettings};
-use super::super::network::{Kind, Sort};
-use super::super::random::SimRandom;
-use super::super::world::Simulation;
-use super::event::{Act, Event, Messages, Who};
+use super::event::{Action, Event, MessageFilter, Target};
 use super::plan::RunPlan;
 use super::{Run, TOPIC};
+use crate::clients::{ConsumerSettings, TransactionalProducerSettings};
+use crate::network::{Kind, MessageClass};
+use crate::random::SimRandom;
+use crate::world::Simulation;
 
-/// The messages that make and decide transactions.
+/// The message types involved in transactions. Produce is listed twice for extra weight.
 const KINDS: [Kind; 8] = [
     Kind::Request(ApiKey::Produce),
     Kind::Request(ApiKey::Produce),
@@ -33,23 +33,23 @@ fn millis(random: &mut SimRandom, from: u64, to: u64) -> Duration {
 }
 
 impl RunPlan {
-    /// Adds a run's transactions, and what is aimed at them, to its other events.
+    /// Adds the transactional workload and its faults to a run's events.
     pub(super) fn add_transactions(&self, seed: u64, events: &mut Vec<Event>) {
-        // An unclean election may lose a decision and leave its transaction open for ever, in Kafka too.
+        // An unclean election can lose a marker and leave a transaction open forever, as in Kafka.
         if self.transactions == 0 || self.unclean {
             return;
         }
         let random = &mut SimRandom::new(seed ^ 0x7a11_5ac7);
         let partitions = self.partitions.clamp(1, 3);
-        let mut acts: Vec<(Duration, Act)> = Vec::new();
+        let mut actions: Vec<(Duration, Action)> = Vec::new();
         for partition in 0..partitions {
             let near = self.racks.then_some(NodeId(2));
             let settings =
                 ConsumerSettings { committed: true, near, ..ConsumerSettings::default() };
-            acts.push((Duration::ZERO, Act::Consume { partition, settings }));
+            actions.push((Duration::ZERO, Action::Consume { partition, settings }));
         }
         for at in 0..self.transactions {
-            let settings = TransactorSettings {
+            let settings = TransactionalProducerSettings {
                 id: format!("tx{at}"),
                 raises_epoch: random.one_in(2),
                 timeout: millis(random, 1000, 6000),
@@ -57,12 +57,13 @@ impl RunPlan {
                 records: 1 + random.below(2) as usize,
                 tries: random.between(1, 4) as u32,
                 interval: millis(random, 0, 300),
-                ..TransactorSettings::default()
+                ..TransactionalProducerSettings::default()
             };
             let first = random.below(partitions as u64) as i32;
             let some = (0..random.between(1, partitions as u64 + 1) as i32)
                 .map(|next| (first + next) % partitions);
-            acts.push((Duration::ZERO, Act::Transact { partitions: some.collect(), settings }));
+            actions
+                .push((Duration::ZERO, Action::Transact { partitions: some.collect(), settings }));
         }
         let mut at = Duration::ZERO;
         loop {
@@ -70,44 +71,46 @@ impl RunPlan {
             if at >= self.duration {
                 break;
             }
-            acts.extend(self.against_transactions(random).map(|act| (at, act)));
+            actions.extend(self.transaction_fault(random).map(|action| (at, action)));
         }
-        for (number, (at, act)) in (events.len() as u32 + 1..).zip(acts) {
-            events.push(Event { number, at, act });
+        for (number, (at, action)) in (events.len() as u32 + 1..).zip(actions) {
+            events.push(Event { number, at, action });
         }
-        events.sort_by_key(|event| event.at);
+        Event::sort_by_time(events);
     }
 
-    fn against_transactions(&self, random: &mut SimRandom) -> Option<Act> {
-        let (who, faults) = (Who::Coordinator, self.faults);
+    fn transaction_fault(&self, random: &mut SimRandom) -> Option<Action> {
+        let (target, faults) = (Target::Coordinator, self.faults);
         let lasts = millis(random, 20, 6000);
         let kind = *random.choose(&KINDS).unwrap_or(&KINDS[0]);
-        let messages = Messages { sort: Sort::Of(kind), from: None, to: None };
+        let messages = MessageFilter { sort: MessageClass::Of(kind), from: None, to: None };
         let down = millis(random, 0, 3000);
         match random.below(8) {
-            0 | 1 => Some(Act::Renew {
+            0 | 1 => Some(Action::Renew {
                 which: random.below(64),
                 hangs: random.one_in(2),
-                comes: !random.one_in(3),
+                replaced: !random.one_in(3),
             }),
             2 | 3 if faults.holds => {
                 let limit = if random.one_in(2) { 1 } else { usize::MAX };
-                Some(Act::Hold { messages, limit, arrives: !random.one_in(4), lasts })
+                Some(Action::Hold { messages, limit, arrives: !random.one_in(4), lasts })
             }
-            4 if faults.slow => Some(Act::Slow { messages, by: millis(random, 20, 1500), lasts }),
+            4 if faults.slow => {
+                Some(Action::Slow { messages, by: millis(random, 20, 1500), lasts })
+            }
             5 if faults.crashes => {
-                let who = if random.one_in(2) { who } else { Who::Leader(0) };
-                Some(Act::When { messages, then: Box::new(Act::Crash { who, down }) })
+                let target = if random.one_in(2) { target } else { Target::Leader(0) };
+                Some(Action::When { messages, then: Box::new(Action::Crash { target, down }) })
             }
-            6 if faults.crashes => Some(Act::Crash { who, down }),
-            7 if faults.freezes => Some(Act::Freeze { who, lasts }),
+            6 if faults.crashes => Some(Action::Crash { target, down }),
+            7 if faults.freezes => Some(Action::Freeze { target, lasts }),
             _ => None,
         }
     }
 }
 
 impl Run<'_> {
-    /// Who leads the partition that keeps the transactions.
+    /// The leader of the only `__transaction_state` partition.
     pub(super) fn coordinator(&self) -> Option<NodeId> {
         self.simulation.partition_image(TRANSACTION_TOPIC, 0).map(|image| image.leader)
     }
@@ -115,50 +118,51 @@ impl Run<'_> {
     pub(super) fn transact(
         &mut self,
         partitions: &[i32],
-        settings: &TransactorSettings,
+        settings: &TransactionalProducerSettings,
     ) -> Result<()> {
         let ids = partitions.iter().map(|index| self.simulation.partition_id(TOPIC, *index));
-        let producer =
-            self.simulation.add_transactor(ids.collect::<Result<_>>()?, settings.clone());
-        self.transactors.push((producer, partitions.to_vec(), settings.clone()));
+        let producer = self
+            .simulation
+            .add_transactional_producer(ids.collect::<Result<_>>()?, settings.clone());
+        self.transactional_producers.push((producer, partitions.to_vec(), settings.clone()));
         Ok(())
     }
 
-    /// A producer of transactions hangs or does not know it yet, and another one of its id comes, or none does.
-    pub(super) fn renew(&mut self, which: u64, hangs: bool, comes: bool) -> Result<()> {
-        if self.transactors.is_empty() {
+    /// Optionally hangs a transactional producer, and optionally starts another with the same id.
+    pub(super) fn renew(&mut self, which: u64, hangs: bool, replaced: bool) -> Result<()> {
+        if self.transactional_producers.is_empty() {
             return Ok(());
         }
-        let at = which as usize % self.transactors.len();
-        let (client, partitions, settings) = self.transactors[at].clone();
+        let at = which as usize % self.transactional_producers.len();
+        let (client, partitions, settings) = self.transactional_producers[at].clone();
         if hangs {
-            self.tell(format!("client {client} hangs in its transaction"));
+            self.log(format!("client {client} hangs in its transaction"));
             self.simulation.hang(client);
         }
-        if comes {
-            self.tell(format!("another producer of {} comes", settings.id));
-            self.transactors.remove(at);
+        if replaced {
+            self.log(format!("start another producer with transactional id {}", settings.id));
+            self.transactional_producers.remove(at);
             self.transact(&partitions, &settings)?;
         }
         Ok(())
     }
 
-    /// What a reader of committed transactions has read is what they committed (X1).
+    /// Checks that a `read_committed` consumer read exactly the committed records (INV-X1).
     pub(super) fn check_committed_reading(&self, index: i32, consumer: u32) -> Result<()> {
         let partition = self.simulation.partition_id(TOPIC, index)?;
         let committed = self.simulation.checker().committed_records(&partition)?;
         let consumer = self.simulation.consumer(consumer).context("no consumer")?;
-        // What was cleaned before it came there it did not miss.
+        // Compaction may remove records before the consumer reaches them.
         ensure!(
             self.plan.cleaning || consumer.records() == committed,
-            "a reader of committed transactions read something else than they committed"
+            "the records read with read_committed differ from the committed records"
         );
         Ok(())
     }
 }
 
 impl Simulation {
-    /// Whether no transaction is open anywhere, and none waits for its markers to be committed.
+    /// Whether every partition's last stable offset has reached its log end.
     pub fn transactions_are_ended(&self) -> bool {
         self.cluster().partitions().all(|(topic, index, _)| {
             let leader = self.leads(&topic.name, index);

@@ -1,4 +1,4 @@
-//! A failing run is made smaller, and what is left of it fails again, the same way, from its numbers.
+//! A shrunk run is minimal and can be reproduced from its event numbers.
 
 use replication::bugs::Bug;
 use testkit::sim::{RunPlan, Script, play, shrink};
@@ -12,15 +12,15 @@ fn first_failure(plan: &RunPlan) -> Script {
 fn a_failing_run_shrinks_to_a_few_events_that_break_the_same_invariant() {
     let plan = RunPlan { bugs: vec![Bug::TruncateToHighWatermark], ..RunPlan::default() };
     let whole = first_failure(&plan);
-    let failure = play(&whole, &plan).expect_err("it fails");
-    let shrunk = shrink(&whole, &plan, 300).expect("it fails");
+    let failure = play(&whole, &plan).expect_err("the run fails");
+    let shrunk = shrink(&whole, &plan, 300).expect("the run fails");
     assert_eq!(shrunk.failure.by, failure.by);
     assert!(shrunk.script.events.len() * 2 <= whole.events.len(), "{:#?}", shrunk.script.events);
-    // Its numbers are enough to have it again, and nothing of it can be left out.
+    // The event numbers reproduce the failure, and every event is necessary.
     let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
     let mut again = plan.script(whole.seed);
     again.events.retain(|event| numbers.contains(&event.number));
-    let failed = play(&again, &plan).expect_err("it fails again");
+    let failed = play(&again, &plan).expect_err("the shrunk run fails");
     assert_eq!((failed.by, failed.whole), (shrunk.failure.by, shrunk.failure.whole));
     for left_out in &numbers {
         let mut less = again.clone();
@@ -33,7 +33,7 @@ fn a_failing_run_shrinks_to_a_few_events_that_break_the_same_invariant() {
 }
 
 #[test]
-fn a_run_that_does_not_fail_is_not_made_smaller() {
+fn passing_run_is_not_shrunk() {
     let plan = RunPlan::default();
     assert!(shrink(&plan.script(0), &plan, 10).is_none());
 }

@@ -1,4 +1,5 @@
-//! One story for each bug (two for fencing, which has two sides): what it takes to lose or to diverge.
+//! One scripted case per historical bug. Epoch fencing has two: one at the controller and one at
+//! the leader.
 
 use std::time::Duration;
 
@@ -8,10 +9,10 @@ use replication::bugs::Bug;
 use testkit::invariants::FaultModel;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{
-    ConsumerSettings, Kind, Plane, ProducerSettings, Simulation, TransactorSettings,
+    ConsumerSettings, Kind, Plane, ProducerSettings, Simulation, TransactionalProducerSettings,
 };
 
-use crate::Story;
+use super::Case;
 use crate::support::*;
 
 const FETCHES: Kind = Kind::Request(ApiKey::Fetch);
@@ -28,29 +29,32 @@ fn pass(simulation: &mut Simulation, millis: u64) -> Result<()> {
     simulation.run_for(Duration::from_millis(millis))
 }
 
-/// No replica of the one gets records of the other any more.
-fn part(simulation: &mut Simulation, one: i32, other: i32) {
-    simulation.cut_one_way(NodeId(one), NodeId(other), Plane::Data);
-    simulation.cut_one_way(NodeId(other), NodeId(one), Plane::Data);
+/// Blocks replication between two nodes in both directions.
+fn block_replication(simulation: &mut Simulation, one: i32, other: i32) {
+    simulation.block_one_way(NodeId(one), NodeId(other), Plane::Data);
+    simulation.block_one_way(NodeId(other), NodeId(one), Plane::Data);
 }
 
 fn until_end(simulation: &mut Simulation, node: i32, end: i64) -> Result<()> {
-    until(simulation, "a log's end", |simulation| marks(simulation, node).1 == end)
+    until(simulation, "the expected log end offset", |simulation| {
+        offsets(simulation, node).1 == end
+    })
 }
 
 fn until_led(simulation: &mut Simulation, node: i32) -> Result<()> {
     until(simulation, "the leader", |simulation| simulation.leads(TOPIC, 0) == Some(NodeId(node)))
 }
 
-/// Kills the leader, waits until nobody leads, and starts `next`, which is elected.
+/// Kills the leader, waits until the partition is offline, then starts `next` and waits for its
+/// election.
 fn hand_over(simulation: &mut Simulation, from: i32, next: i32) -> Result<()> {
     kill(simulation, from)?;
-    until_led_by_none(simulation)?;
+    until_leaderless(simulation)?;
     simulation.start(NodeId(next))?;
     until_led(simulation, next)
 }
 
-fn until_led_by_none(simulation: &mut Simulation) -> Result<()> {
+fn until_leaderless(simulation: &mut Simulation) -> Result<()> {
     until(simulation, "no leader", |simulation| {
         simulation.partition_image(TOPIC, 0).is_some_and(|image| image.leader == NodeId::NONE)
     })
@@ -60,23 +64,23 @@ fn leader_epoch(simulation: &Simulation) -> i32 {
     simulation.partition_image(TOPIC, 0).map_or(-1, |image| image.leader_epoch.get())
 }
 
-/// Who has the last record and has not heard that it is committed must not cut it off.
+/// A follower must keep a committed record even if its own high watermark does not cover it yet.
 #[test]
 fn t01_truncating_to_the_high_watermark_loses_what_the_isr_had() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 1, -1, 1)?;
         healthy(simulation)?;
         write(simulation, 1, -1, 1)?;
-        ensure!(marks(simulation, 3) == (1, 2), "b3 has heard of it");
+        ensure!(offsets(simulation, 3) == (1, 2), "b3's high watermark should lag by one record");
         kill(simulation, 1)?;
         simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?;
         pass(simulation, 500)
     };
     let bug = Bug::TruncateToHighWatermark;
-    Story { bug, breaks: "I3", nodes: 5, script, ..Story::USUAL }.tell();
+    Case { bug, violates: "I3", nodes: 5, script, ..Case::DEFAULT }.verify();
 }
 
-/// b5 wrote five records that b4, which leads, has never heard of; b4 has ten in an older epoch.
+/// b5 has five records from an epoch unknown to leader b4, which has ten from an older epoch.
 #[test]
 fn t03_a_one_step_epoch_lookup_leaves_records_of_an_unknown_epoch() {
     let script = |simulation: &mut Simulation| {
@@ -93,11 +97,11 @@ fn t03_a_one_step_epoch_lookup_leaves_records_of_an_unknown_epoch() {
         until_end(simulation, 5, 20)
     };
     let bug = Bug::OneStepEpochLookup;
-    let usual = Story { nodes: 5, replicas: &[4, 5], model: UNCLEAN, ..Story::USUAL };
-    Story { bug, breaks: "I1", script, ..usual }.tell();
+    let base = Case { nodes: 5, replicas: &[4, 5], model: UNCLEAN, ..Case::DEFAULT };
+    Case { bug, violates: "I1", script, ..base }.verify();
 }
 
-/// b1 was deposed, does not know it, and asks for an ISR of its own.
+/// b1 is a stale leader and requests an ISR change.
 #[test]
 fn h13_without_epoch_fencing_a_deposed_leader_sets_the_isr() {
     let script = |simulation: &mut Simulation| {
@@ -109,14 +113,14 @@ fn h13_without_epoch_fencing_a_deposed_leader_sets_the_isr() {
         simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(1)));
         simulation.thaw(NodeId(1))?;
         let late = send(simulation, 1, 1, &["late"])?;
-        ensure!(produced(simulation, late)?.0 == 0, "b1 knows that it was deposed");
+        ensure!(produced(simulation, late)?.0 == 0, "b1 should still act as leader");
         pass(simulation, 8000)
     };
-    Story { bug: Bug::NoEpochFencing, breaks: "I3", nodes: 5, script, ..Story::USUAL }.tell();
+    Case { bug: Bug::NoEpochFencing, violates: "I3", nodes: 5, script, ..Case::DEFAULT }.verify();
 }
 
-/// b1 leads at epoch 0, and again at epoch 2, and hears of both changes at once: it still has what b3 had
-/// got from it before, and cut in epoch 1.
+/// b1 leads in epochs 0 and 2 and learns of both leader changes at once. It still has the records
+/// that b3 fetched in epoch 0 and truncated in epoch 1.
 fn led_in_between(simulation: &mut Simulation) -> Result<()> {
     write(simulation, 1, -1, 2)?;
     healthy(simulation)?;
@@ -125,8 +129,8 @@ fn led_in_between(simulation: &mut Simulation) -> Result<()> {
     write(simulation, 1, 1, 3)?;
     until_end(simulation, 3, 5)?;
     pass(simulation, 20)?;
-    ensure!(marks(simulation, 2).1 == 2, "b2 got the records");
-    let deaf = simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(1)));
+    ensure!(offsets(simulation, 2).1 == 2, "b2 got the records");
+    let metadata = simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(1)));
     ensure!(reassign(simulation, &[2, 1, 3])? == 0, "b2 is not the first replica");
     ensure!(elect(simulation, 0)? == 0, "b2 is not elected");
     until_led(simulation, 2)?;
@@ -134,19 +138,19 @@ fn led_in_between(simulation: &mut Simulation) -> Result<()> {
     simulation.hold(FETCHES, Some(NodeId(3)), Some(NodeId(1)));
     ensure!(reassign(simulation, &[1, 2, 3])? == 0, "b1 is not the first replica");
     ensure!(elect(simulation, 0)? == 0, "b1 is not elected");
-    simulation.network.discard(deaf);
+    simulation.network.discard(metadata);
     until_led(simulation, 1)?;
     simulation.release(slow);
-    ensure!(marks(simulation, 3).1 == 2, "b3 has them again");
+    ensure!(offsets(simulation, 3).1 == 2, "b3 has them again");
     Ok(())
 }
 
-/// A fetch of b3 that was made in epoch 0, when b3 had five records, arrives in epoch 2.
+/// A fetch that b3 sent in epoch 0, when it had five records, arrives in epoch 2.
 #[test]
-fn t09_without_epoch_fencing_a_late_fetch_counts_what_is_gone() {
+fn t09_without_epoch_fencing_a_stale_fetch_counts_truncated_records() {
     let script = |simulation: &mut Simulation| {
         led_in_between(simulation)?;
-        let late = Ask {
+        let late = FetchParams {
             version: 17,
             replica: 3,
             replica_epoch: simulation.cluster().broker(NodeId(3)).map_or(-1, |b| b.epoch.get()),
@@ -158,33 +162,41 @@ fn t09_without_epoch_fencing_a_late_fetch_counts_what_is_gone() {
         fetch(simulation, 1, late)?;
         pass(simulation, 500)
     };
-    Story { bug: Bug::NoEpochFencing, breaks: "I3", nodes: 5, script, ..Story::USUAL }.tell();
+    Case { bug: Bug::NoEpochFencing, violates: "I3", nodes: 5, script, ..Case::DEFAULT }.verify();
 }
 
-/// The proposal that b3 leave is on its way: the controller has not agreed.
+/// The proposal to remove b3 has not reached the controller.
 #[test]
 fn h03_a_watermark_from_the_proposed_isr_passes_a_member() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 1, -1, 2)?;
         healthy(simulation)?;
         let hold = simulation.hold(ALTER, Some(NodeId(1)), None);
-        part(simulation, 1, 3);
+        block_replication(simulation, 1, 3);
         write(simulation, 1, 1, 1)?;
-        until(simulation, "b3 is to leave", |simulation| simulation.network.held(hold) > 0)?;
+        until(simulation, "the proposal to remove b3", |simulation| {
+            simulation.network.held(hold) > 0
+        })?;
         write(simulation, 1, 1, 1)?;
         until_end(simulation, 2, 4)?;
         pass(simulation, 100)
     };
-    Story { bug: Bug::WatermarkFromProposedIsr, breaks: "I3", min_isr: 2, script, ..Story::USUAL }
-        .tell();
+    Case {
+        bug: Bug::WatermarkFromProposedIsr,
+        violates: "I3",
+        min_isr: 2,
+        script,
+        ..Case::DEFAULT
+    }
+    .verify();
 }
 
-/// The controller has agreed that b3 join, and b1 does not know it.
+/// The controller has added b3 to the ISR, but b1 has not learned of it.
 #[test]
 fn h03_a_watermark_from_the_committed_isr_passes_a_new_member() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 1, -1, 2)?;
-        part(simulation, 1, 3);
+        block_replication(simulation, 1, 3);
         write(simulation, 1, 1, 1)?;
         simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
         simulation.hold(Kind::CallAnswer(ApiKey::AlterPartition), None, Some(NodeId(1)));
@@ -196,10 +208,10 @@ fn h03_a_watermark_from_the_committed_isr_passes_a_new_member() {
         write(simulation, 1, 1, 2)?;
         pass(simulation, 5000)
     };
-    Story { bug: Bug::WatermarkFromCommittedIsr, breaks: "I3", script, ..Story::USUAL }.tell();
+    Case { bug: Bug::WatermarkFromCommittedIsr, violates: "I3", script, ..Case::DEFAULT }.verify();
 }
 
-/// b3 lost its machine and what was not synced; then a fetch arrives that it made before.
+/// b3 loses its unsynced records, and then a fetch from its previous incarnation arrives.
 #[test]
 fn h11_a_fetch_under_an_old_broker_epoch_lets_a_shorter_log_join() {
     let script = |simulation: &mut Simulation| {
@@ -210,13 +222,13 @@ fn h11_a_fetch_under_an_old_broker_epoch_lets_a_shorter_log_join() {
         };
         let old = epoch_of(simulation);
         simulation.crash(NodeId(3), CrashKind::LoseUnsynced)?;
-        part(simulation, 1, 3);
+        block_replication(simulation, 1, 3);
         simulation.start(NodeId(3))?;
         until(simulation, "b3 is back", |simulation| {
             epoch_of(simulation) > old && simulation.all_live()
         })?;
-        ensure!(marks(simulation, 3).1 < 5, "b3 lost nothing: {:?}", marks(simulation, 3));
-        let late = Ask {
+        ensure!(offsets(simulation, 3).1 < 5, "b3 lost nothing: {:?}", offsets(simulation, 3));
+        let late = FetchParams {
             version: 17,
             replica: 3,
             replica_epoch: old,
@@ -229,10 +241,10 @@ fn h11_a_fetch_under_an_old_broker_epoch_lets_a_shorter_log_join() {
         pass(simulation, 500)
     };
     let bug = Bug::StaleBrokerEpochJoins;
-    Story { bug, breaks: "I3", model: LOSSY, script, ..Story::USUAL }.tell();
+    Case { bug, violates: "I3", model: LOSSY, script, ..Case::DEFAULT }.verify();
 }
 
-/// b2 leads, has four committed records and knows of three; b3 has three.
+/// Leader b2 has four committed records and a high watermark of 3. b3 has three records.
 #[test]
 fn h05_a_replica_that_joins_below_the_epochs_start_lacks_what_was_committed() {
     let script = |simulation: &mut Simulation| {
@@ -241,7 +253,7 @@ fn h05_a_replica_that_joins_below_the_epochs_start_lacks_what_was_committed() {
         kill(simulation, 3)?;
         simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
         write(simulation, 1, -1, 1)?;
-        ensure!(marks(simulation, 2) == (3, 4), "{:?}", marks(simulation, 2));
+        ensure!(offsets(simulation, 2) == (3, 4), "{:?}", offsets(simulation, 2));
         kill(simulation, 1)?;
         let answers = simulation.hold(FETCHED, Some(NodeId(2)), Some(NodeId(3)));
         simulation.start(NodeId(3))?;
@@ -251,11 +263,11 @@ fn h05_a_replica_that_joins_below_the_epochs_start_lacks_what_was_committed() {
         simulation.wait_for_isr(TOPIC, 0, &[2, 3])
     };
     let bug = Bug::JoinsBelowEpochStart;
-    Story { bug, breaks: "I3", nodes: 5, min_isr: 2, script, ..Story::USUAL }.tell();
+    Case { bug, violates: "I3", nodes: 5, min_isr: 2, script, ..Case::DEFAULT }.verify();
 }
 
 #[test]
-fn h06_a_watermark_that_moves_under_min_isr_is_an_invariant_of_its_own() {
+fn h06_advancing_the_high_watermark_under_min_isr_is_detected() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 3, -1, 2)?;
         healthy(simulation)?;
@@ -266,13 +278,13 @@ fn h06_a_watermark_that_moves_under_min_isr_is_an_invariant_of_its_own() {
         pass(simulation, 1000)
     };
     let bug = Bug::WatermarkUnderMinIsr;
-    let usual = Story { nodes: 5, replicas: &[3, 4, 5], min_isr: 2, ..Story::USUAL };
-    Story { bug, breaks: "I16", script, ..usual }.tell();
+    let base = Case { nodes: 5, replicas: &[3, 4, 5], min_isr: 2, ..Case::DEFAULT };
+    Case { bug, violates: "I16", script, ..base }.verify();
 }
 
-/// b2 was deposed with three records of its own above the common one.
+/// b2 loses leadership with three unreplicated records after the common one.
 #[test]
-fn t08_a_watermark_from_a_diverging_answer_covers_what_is_to_be_cut() {
+fn t08_high_watermark_from_a_diverging_response_covers_divergent_records() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 2, -1, 1)?;
         healthy(simulation)?;
@@ -284,33 +296,34 @@ fn t08_a_watermark_from_a_diverging_answer_covers_what_is_to_be_cut() {
         healthy(simulation)
     };
     let bug = Bug::WatermarkFromDivergingAnswer;
-    Story { bug, breaks: "I1", replicas: &[2, 3, 1], script, ..Story::USUAL }.tell();
+    Case { bug, violates: "I1", replicas: &[2, 3, 1], script, ..Case::DEFAULT }.verify();
 }
 
-/// A client was told 6 by b1; b2 has all six records and does not know that the last is committed.
+/// b1 returned latest offset 6 to a client. b2 has all six records but a lower high watermark.
 #[test]
 fn h02_a_latest_offset_that_goes_back_is_seen_by_a_client() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 1, -1, 3)?;
         healthy(simulation)?;
         let partition = simulation.partition_id(TOPIC, 0)?;
-        let asks = ConsumerSettings { latest_every: 1, ..ConsumerSettings::default() };
-        simulation.add_consumer(partition, asks);
+        let settings = ConsumerSettings { latest_every: 1, ..ConsumerSettings::default() };
+        simulation.add_consumer(partition, settings);
         pass(simulation, 300)?;
         write(simulation, 1, -1, 3)?;
         pass(simulation, 60)?;
-        let known = marks(simulation, 2);
+        let known = offsets(simulation, 2);
         ensure!(known.0 < 6 && known.1 == 6, "{known:?}");
         kill(simulation, 1)?;
         simulation.hold(FETCHES, Some(NodeId(3)), Some(NodeId(2)));
         until_led(simulation, 2)?;
         pass(simulation, 1000)
     };
-    Story { bug: Bug::LatestOffsetGoesBack, breaks: "I8", nodes: 5, script, ..Story::USUAL }.tell();
+    Case { bug: Bug::LatestOffsetGoesBack, violates: "I8", nodes: 5, script, ..Case::DEFAULT }
+        .verify();
 }
 
 #[test]
-fn h07_an_acknowledgement_before_the_watermark_promises_what_nobody_else_has() {
+fn h07_acknowledging_on_append_acknowledges_unreplicated_records() {
     let script = |simulation: &mut Simulation| {
         for follower in [2, 3] {
             simulation.hold(FETCHES, Some(NodeId(follower)), Some(NodeId(1)));
@@ -320,26 +333,26 @@ fn h07_an_acknowledgement_before_the_watermark_promises_what_nobody_else_has() {
         simulation.add_producer(partition, ProducerSettings::default());
         pass(simulation, 1000)
     };
-    Story { bug: Bug::AckedByAppendAlone, breaks: "I2", script, ..Story::USUAL }.tell();
+    Case { bug: Bug::AckedByAppendAlone, violates: "I2", script, ..Case::DEFAULT }.verify();
 }
 
 #[test]
-fn c05_an_unclean_leader_that_nobody_asked_for_gives_up_committed_records() {
+fn c05_unrequested_unclean_election_loses_committed_records() {
     let script = |simulation: &mut Simulation| {
         kill(simulation, 4)?;
         simulation.wait_for_isr(TOPIC, 0, &[3])?;
         write(simulation, 3, -1, 2)?;
         kill(simulation, 3)?;
-        until_led_by_none(simulation)?;
+        until_leaderless(simulation)?;
         simulation.start(NodeId(4))?;
         pass(simulation, 5000)
     };
     let bug = Bug::UncleanLeaderUnasked;
-    Story { bug, breaks: "I3", nodes: 5, replicas: &[3, 4], script, ..Story::USUAL }.tell();
+    Case { bug, violates: "I3", nodes: 5, replicas: &[3, 4], script, ..Case::DEFAULT }.verify();
 }
 
-/// b5 wrote alone in epoch 0, and in a later one; b4, which leads, has less of epoch 0: one cut takes
-/// the later epoch whole.
+/// b5 wrote alone in epoch 0 and in a later epoch. Leader b4 has less of epoch 0, so one truncation
+/// removes the later epoch entirely.
 #[test]
 fn t04_epochs_that_outlive_a_truncation_start_beyond_the_log() {
     let script = |simulation: &mut Simulation| {
@@ -355,25 +368,25 @@ fn t04_epochs_that_outlive_a_truncation_start_beyond_the_log() {
         healthy(simulation)
     };
     let bug = Bug::EpochsOutliveTruncation;
-    let usual = Story { nodes: 5, replicas: &[5, 4], model: UNCLEAN, ..Story::USUAL };
-    Story { bug, breaks: "I9", script, ..usual }.tell();
+    let base = Case { nodes: 5, replicas: &[5, 4], model: UNCLEAN, ..Case::DEFAULT };
+    Case { bug, violates: "I9", script, ..base }.verify();
 }
 
-/// b3 leaves the replicas, which begins a new epoch of the same leader.
+/// Removing b3 from the replica set bumps the epoch without changing the leader.
 #[test]
 fn t07_a_follower_that_ignores_a_new_epoch_of_the_same_leader_stays_behind() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 1, -1, 2)?;
         healthy(simulation)?;
-        ensure!(reassign(simulation, &[1, 2])? == 0, "b3 stays");
+        ensure!(reassign(simulation, &[1, 2])? == 0, "the reassignment failed");
         pass(simulation, 500)?;
         write(simulation, 1, 1, 1)?;
         healthy(simulation)
     };
-    Story { bug: Bug::SameLeaderNotFollowedAnew, breaks: "L1", script, ..Story::USUAL }.tell();
+    Case { bug: Bug::SameLeaderNotFollowedAnew, violates: "L1", script, ..Case::DEFAULT }.verify();
 }
 
-/// b3 hears nothing of the controller and goes on fetching.
+/// b3 is partitioned from the controller but keeps fetching.
 #[test]
 fn h10_a_fenced_replica_that_joins_is_in_an_isr() {
     let script = |simulation: &mut Simulation| {
@@ -383,26 +396,27 @@ fn h10_a_fenced_replica_that_joins_is_in_an_isr() {
         simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
         pass(simulation, 2000)
     };
-    Story { bug: Bug::FencedReplicaJoins, breaks: "I11", nodes: 5, script, ..Story::USUAL }.tell();
+    Case { bug: Bug::FencedReplicaJoins, violates: "I11", nodes: 5, script, ..Case::DEFAULT }
+        .verify();
 }
 
-/// b5 is gone, b4 is alone in the ISR, and nobody fetches any more.
+/// b5 is partitioned and b4 is the only ISR member, so no further fetch arrives.
 #[test]
 fn h04_a_watermark_that_waits_for_the_next_fetch_waits_for_ever() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 4, -1, 1)?;
         healthy(simulation)?;
         simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(4)));
-        part(simulation, 4, 5);
+        block_replication(simulation, 4, 5);
         write(simulation, 4, 1, 1)?;
         simulation.wait_for_isr(TOPIC, 0, &[4])?;
-        until(simulation, "b4 commits", |simulation| marks(simulation, 4) == (2, 2))
+        until(simulation, "b4 commits", |simulation| offsets(simulation, 4) == (2, 2))
     };
     let bug = Bug::WatermarkWaitsForNextFetch;
-    Story { bug, breaks: "I17", nodes: 5, replicas: &[4, 5], script, ..Story::USUAL }.tell();
+    Case { bug, violates: "I17", nodes: 5, replicas: &[4, 5], script, ..Case::DEFAULT }.verify();
 }
 
-/// b5 loses what it had not synced, and comes back while b4, which has everything, is away.
+/// b5 loses its unsynced records and returns while b4, which has all of them, is down.
 #[test]
 fn c06_an_unclean_replica_that_stays_eligible_loses_what_was_committed() {
     let script = |simulation: &mut Simulation| {
@@ -411,38 +425,40 @@ fn c06_an_unclean_replica_that_stays_eligible_loses_what_was_committed() {
         simulation.crash(NodeId(5), CrashKind::LoseUnsynced)?;
         simulation.wait_for_isr(TOPIC, 0, &[4])?;
         simulation.stop_and_wait(NodeId(4))?;
-        until_led_by_none(simulation)?;
+        until_leaderless(simulation)?;
         simulation.start(NodeId(5))?;
         pass(simulation, 3000)?;
         simulation.start(NodeId(4))?;
         healthy(simulation)
     };
-    let usual = Story { nodes: 5, replicas: &[4, 5], min_isr: 2, model: LOSSY, ..Story::USUAL };
-    Story { bug: Bug::UncleanReplicaStaysEligible, breaks: "I3", script, ..usual }.tell();
+    let base = Case { nodes: 5, replicas: &[4, 5], min_isr: 2, model: LOSSY, ..Case::DEFAULT };
+    Case { bug: Bug::UncleanReplicaStaysEligible, violates: "I3", script, ..base }.verify();
 }
 
-/// Adds a producer that makes one transaction of one batch, and tries everything once.
+/// Adds a producer that runs one single-batch transaction without retrying the batch.
 fn one_transaction(simulation: &mut Simulation) -> Result<u32> {
     let partition = simulation.partition_id(TOPIC, 0)?;
-    let settings = TransactorSettings {
+    let settings = TransactionalProducerSettings {
         transactions: 1,
         batches: 1,
         tries: 1,
         aborts_one_in: 0,
-        ..TransactorSettings::default()
+        ..TransactionalProducerSettings::default()
     };
-    Ok(simulation.add_transactor(vec![partition], settings))
+    Ok(simulation.add_transactional_producer(vec![partition], settings))
 }
 
 fn until_ended(simulation: &mut Simulation, producer: u32, ended: (u64, u64)) -> Result<()> {
     until(simulation, "the transaction to end", |simulation| {
-        simulation.transactor(producer).is_some_and(|producer| producer.ended() == ended)
+        simulation
+            .transactional_producer(producer)
+            .is_some_and(|producer| producer.ended() == ended)
     })
 }
 
-/// The producer has given its batch up, and the transaction is aborted, when the batch arrives.
+/// The batch arrives after the producer has abandoned it and aborted the transaction.
 #[test]
-fn x03_a_late_batch_begins_a_transaction_that_nobody_ends() {
+fn x03_late_batch_starts_a_hanging_transaction() {
     let script = |simulation: &mut Simulation| {
         let late = simulation.hold(Kind::Request(ApiKey::Produce), None, None);
         let producer = one_transaction(simulation)?;
@@ -452,15 +468,16 @@ fn x03_a_late_batch_begins_a_transaction_that_nobody_ends() {
         pass(simulation, 500)?;
         until(simulation, "no transaction is open", Simulation::transactions_are_ended)
     };
-    Story { bug: Bug::TransactionBegunUnasked, breaks: "L1", script, ..Story::USUAL }.tell();
+    Case { bug: Bug::TransactionBegunUnasked, violates: "L1", script, ..Case::DEFAULT }.verify();
 }
 
 #[test]
-fn x03_a_marker_that_only_the_leader_has_ends_nothing() {
+fn x03_unreplicated_marker_does_not_complete_a_transaction() {
     let script = |simulation: &mut Simulation| {
         let producer = one_transaction(simulation)?;
         until_ended(simulation, producer, (1, 0))?;
         pass(simulation, 1000)
     };
-    Story { bug: Bug::StableBeforeMarkerIsCommitted, breaks: "X3", script, ..Story::USUAL }.tell();
+    Case { bug: Bug::StableBeforeMarkerIsCommitted, violates: "X3", script, ..Case::DEFAULT }
+        .verify();
 }

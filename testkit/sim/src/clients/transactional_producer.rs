@@ -1,9 +1,11 @@
-//! A producer of transactions: it finds its coordinator, begins a producer's life, writes some batches to its partitions
-//! and ends the transaction, one request at a time, each again until it is answered. A batch that does not get through
-//! is given up with its transaction, as by `delivery.timeout.ms`: then it may still arrive, long after (KIP-890).
+//! A transactional producer.
 //!
-//! Who is fenced ends if a newer producer of the same id is there, and else begins anew, as a process that is started
-//! again.
+//! It finds its coordinator, obtains a producer id, writes some batches and ends the transaction,
+//! retrying each request. When a batch runs out of attempts, the transaction is aborted, as with
+//! `delivery.timeout.ms`. That batch may still reach the broker much later (KIP-890).
+//!
+//! A fenced producer stops if a newer one has the same transactional id. Otherwise it
+//! reinitializes, like a restarted process.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,41 +19,42 @@ use protocol::{
     ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, ResponseBody, TopicIdPartition,
 };
 use replication::time::Now;
-
-use super::recording::transaction_name;
-use super::requests::{Coordinated, found};
-use super::transactions::{Asker, add, end, init, write};
-use super::{Effect, LeaderView, PATIENCE};
-use crate::random::SimRandom;
 use testkit_checker::history::Act;
 use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent};
+use testkit_client::CoordinatorType;
 
-const PAUSE: Duration = Duration::from_millis(50);
+use super::recording::transaction_name;
+use super::requests::found;
+use super::transactions::{Caller, add, end, init, write};
+use super::{Effect, LeaderView, REQUEST_TIMEOUT};
+use crate::random::SimRandom;
 
-/// How a producer of transactions works.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Configuration of a [`SimTransactionalProducer`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TransactorSettings {
+pub struct TransactionalProducerSettings {
     /// `transactional.id`.
     pub id: String,
-    /// Whether its epoch is raised with every transaction (transaction version 2, KIP-890).
+    /// Bump the epoch with every transaction (transaction version 2, KIP-890).
     pub raises_epoch: bool,
     /// `transaction.timeout.ms`.
     pub timeout: Duration,
-    /// Batches in a transaction, to its partitions in turn.
+    /// Batches per transaction, spread round-robin over the partitions.
     pub batches: u64,
-    /// Records in a batch.
+    /// Records per batch.
     pub records: usize,
-    /// One transaction of so many is aborted, by chance; 0 for none.
+    /// On average one transaction in n is aborted; 0 disables deliberate aborts.
     pub aborts_one_in: u64,
-    /// How often it tries a batch before it gives the transaction up.
+    /// Attempts per batch before the transaction is aborted.
     pub tries: u32,
-    /// The pause between two batches.
+    /// Delay between batches.
     pub interval: Duration,
-    /// How many transactions it makes; 0 for as many as there is time for.
+    /// Number of transactions to run; 0 means unlimited.
     pub transactions: u64,
 }
 
-impl Default for TransactorSettings {
+impl Default for TransactionalProducerSettings {
     fn default() -> Self {
         Self {
             id: "tx".into(),
@@ -74,20 +77,20 @@ struct Batch {
     attempts: u32,
 }
 
-/// A transaction under way.
+/// An ongoing transaction.
 #[derive(Clone, Debug)]
 struct Open {
     number: u64,
-    /// Its partitions, as far as the coordinator has agreed to them.
+    /// Partitions that the coordinator has added to the transaction.
     added: BTreeSet<usize>,
     begun: u64,
     batch: Option<Batch>,
-    /// How it is to end, once that is known; whether the coordinator was asked for it.
+    /// Once the outcome is chosen: whether to commit, and whether EndTxn has been sent.
     end: Option<(bool, bool)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Waiting {
+enum InFlight {
     Nothing,
     Coordinator,
     Init,
@@ -97,33 +100,38 @@ enum Waiting {
     End,
 }
 
-/// A producer of transactions.
+/// A simulated transactional producer.
 #[derive(Debug)]
-pub struct SimTransactor {
+pub struct SimTransactionalProducer {
     client: u32,
     views: Vec<LeaderView>,
-    settings: TransactorSettings,
+    settings: TransactionalProducerSettings,
     coordinator: Option<NodeId>,
     any_node: usize,
     producer: Option<(ProducerId, ProducerEpoch)>,
-    /// Its sequences are of no use any more: it asks for the next epoch before it goes on.
-    is_unsure: bool,
-    /// By partition.
+    /// The next sequence numbers are unknown, so the epoch must be bumped before the next
+    /// transaction.
+    needs_epoch_bump: bool,
+    /// Next sequence number of each partition.
     sequences: Vec<i32>,
     begun: u64,
     open: Option<Open>,
-    waiting: Waiting,
-    /// A newer one of its id is there.
+    in_flight: InFlight,
+    /// A newer producer has the same transactional id.
     is_superseded: bool,
-    is_over: bool,
+    is_stopped: bool,
     quiesced: bool,
     committed: u64,
     aborted: u64,
     times_fenced: u64,
 }
 
-impl SimTransactor {
-    pub(super) fn new(client: u32, views: Vec<LeaderView>, settings: TransactorSettings) -> Self {
+impl SimTransactionalProducer {
+    pub(super) fn new(
+        client: u32,
+        views: Vec<LeaderView>,
+        settings: TransactionalProducerSettings,
+    ) -> Self {
         Self {
             client,
             sequences: vec![0; views.len()],
@@ -132,12 +140,12 @@ impl SimTransactor {
             coordinator: None,
             any_node: client as usize,
             producer: None,
-            is_unsure: false,
+            needs_epoch_bump: false,
             begun: 0,
             open: None,
-            waiting: Waiting::Nothing,
+            in_flight: InFlight::Nothing,
             is_superseded: false,
-            is_over: false,
+            is_stopped: false,
             quiesced: false,
             committed: 0,
             aborted: 0,
@@ -145,22 +153,22 @@ impl SimTransactor {
         }
     }
 
-    /// Its `transactional.id`.
+    /// The producer's `transactional.id`.
     pub fn transactional_id(&self) -> &str {
         &self.settings.id
     }
 
-    /// How many transactions it was told to be committed, and to be aborted.
+    /// Numbers of acknowledged commits and aborts.
     pub fn ended(&self) -> (u64, u64) {
         (self.committed, self.aborted)
     }
 
-    /// How often another producer or the coordinator fenced it.
+    /// Number of times the producer was fenced, by a newer producer or a transaction timeout.
     pub fn times_fenced(&self) -> u64 {
         self.times_fenced
     }
 
-    /// The producer it is just now.
+    /// The current producer id and epoch.
     pub fn producer(&self) -> Option<(ProducerId, ProducerEpoch)> {
         self.producer
     }
@@ -174,19 +182,19 @@ impl SimTransactor {
     }
 
     pub(super) fn hang(&mut self) {
-        self.is_over = true;
+        self.is_stopped = true;
     }
 
-    /// Whether it has nothing to end and nothing to learn.
+    /// Whether the producer will send no more requests.
     pub fn is_done(&self) -> bool {
-        self.is_over || (self.open.is_none() && (self.quiesced || self.is_finished()))
+        self.is_stopped || (self.open.is_none() && (self.quiesced || self.is_finished()))
     }
 
     fn is_finished(&self) -> bool {
         self.settings.transactions > 0 && self.begun >= self.settings.transactions
     }
 
-    /// The batch that it writes just now, and where to.
+    /// The in-flight batch's partition and history operation.
     pub(super) fn sending(&self) -> Option<(&TopicIdPartition, Act)> {
         let open = self.open.as_ref()?;
         let batch = open.batch.as_ref()?;
@@ -194,8 +202,8 @@ impl SimTransactor {
         Some((&self.views[batch.partition].partition, act))
     }
 
-    /// Whether this request of an earlier transaction would be taken for an end of the open one that it has not
-    /// asked for.
+    /// Whether this delayed EndTxn from an earlier transaction would end the ongoing one in a way
+    /// the producer has not requested.
     pub(crate) fn would_be_torn_by(&self, end: &EndTxnRequest) -> bool {
         let named = (ProducerId(end.producer_id), ProducerEpoch(end.producer_epoch));
         !self.settings.raises_epoch
@@ -204,7 +212,7 @@ impl SimTransactor {
     }
 
     pub(super) fn on_wake(&mut self, now: Now) -> Vec<Effect> {
-        if self.waiting != Waiting::Nothing || self.is_done() {
+        if self.in_flight != InFlight::Nothing || self.is_done() {
             return Vec::new();
         }
         self.advance(now)
@@ -215,10 +223,10 @@ impl SimTransactor {
         name.map(|name| Effect::Transaction(name, event)).into_iter().collect()
     }
 
-    /// Takes the next step, whatever it is.
+    /// Sends the next request that the current state calls for.
     fn advance(&mut self, now: Now) -> Vec<Effect> {
-        if self.producer.is_none() || (self.is_unsure && self.open.is_none()) {
-            return self.ask_coordinator(Waiting::Init);
+        if self.producer.is_none() || (self.needs_epoch_bump && self.open.is_none()) {
+            return self.send_to_coordinator(InFlight::Init);
         }
         let Some(open) = &mut self.open else {
             self.begun += 1;
@@ -227,34 +235,34 @@ impl SimTransactor {
             return self.next_batch(now);
         };
         if open.end.is_some() {
-            return self.ask_coordinator(Waiting::End);
+            return self.send_to_coordinator(InFlight::End);
         }
         let Some(batch) = &open.batch else {
             return self.next_batch(now);
         };
         let (at, is_added) = (batch.partition, open.added.contains(&batch.partition));
         if !is_added && !self.settings.raises_epoch {
-            return self.ask_coordinator(Waiting::Add);
+            return self.send_to_coordinator(InFlight::Add);
         }
         match self.views[at].leader() {
             Some(leader) => vec![self.produce(leader, now)],
             None => {
-                self.waiting = Waiting::Metadata;
-                vec![self.views[at].ask()]
+                self.in_flight = InFlight::Metadata;
+                vec![self.views[at].request_metadata()]
             }
         }
     }
 
-    /// Draws the next batch of the transaction, or its end.
+    /// Starts the transaction's next batch, or ends the transaction.
     fn next_batch(&mut self, now: Now) -> Vec<Effect> {
         let (client, partitions) = (self.client, self.views.len() as u64);
         let Some(open) = &mut self.open else {
             return Vec::new();
         };
         if open.begun >= self.settings.batches {
-            let place = u64::from(client) << 32 | open.number;
+            let seed = u64::from(client) << 32 | open.number;
             let every = self.settings.aborts_one_in;
-            let aborts = every > 0 && SimRandom::new(place).one_in(every);
+            let aborts = every > 0 && SimRandom::new(seed).one_in(every);
             open.end = Some((!aborts, false));
             return self.advance(now);
         }
@@ -269,45 +277,49 @@ impl SimTransactor {
         effects
     }
 
-    fn asker(&self) -> Asker<'_> {
+    fn caller(&self) -> Caller<'_> {
         let settings = &self.settings;
-        Asker { id: &settings.id, producer: self.producer, raises_epoch: settings.raises_epoch }
+        Caller { id: &settings.id, producer: self.producer, raises_epoch: settings.raises_epoch }
     }
 
-    fn ask_coordinator(&mut self, what: Waiting) -> Vec<Effect> {
+    fn send_to_coordinator(&mut self, what: InFlight) -> Vec<Effect> {
         let Some(to) = self.coordinator else {
-            self.waiting = Waiting::Coordinator;
+            self.in_flight = InFlight::Coordinator;
             self.any_node += 1;
             let nodes = &self.views[0].nodes;
             let to = nodes[self.any_node % nodes.len()];
-            return vec![super::requests::find(to, Coordinated::Transactions, &self.settings.id)];
+            return vec![super::requests::find(
+                to,
+                CoordinatorType::Transaction,
+                &self.settings.id,
+            )];
         };
-        self.waiting = what;
+        self.in_flight = what;
         let mut effects = Vec::new();
         let body = match (what, &mut self.open) {
-            (Waiting::Add, Some(Open { batch: Some(batch), .. })) => {
+            (InFlight::Add, Some(Open { batch: Some(batch), .. })) => {
                 let at = batch.partition;
-                add(self.asker(), &self.views[at].partition.topic_partition)
+                add(self.caller(), &self.views[at].partition.topic_partition)
             }
-            (Waiting::End, Some(Open { end: Some((commit, is_asked)), .. })) => {
-                let (commit, first) = (*commit, !std::mem::replace(is_asked, true));
+            (InFlight::End, Some(Open { end: Some((commit, is_sent)), .. })) => {
+                let (commit, first) = (*commit, !std::mem::replace(is_sent, true));
                 if first {
                     effects = self.event(TxnEvent::Asks { commit });
                 }
-                end(self.asker(), commit)
+                end(self.caller(), commit)
             }
-            _ => init(self.asker(), self.settings.timeout),
+            _ => init(self.caller(), self.settings.timeout),
         };
         let (version, body) = body;
-        effects.push(Effect::Send { to, version, body, timeout: PATIENCE * 2 });
+        effects.push(Effect::Send { to, version, body, timeout: REQUEST_TIMEOUT * 2 });
         effects
     }
 
     fn produce(&mut self, leader: NodeId, now: Now) -> Effect {
-        self.waiting = Waiting::Produce;
+        self.in_flight = InFlight::Produce;
         let batch = self.open.as_mut().and_then(|open| open.batch.as_mut());
         let (Some(batch), Some((id, epoch))) = (batch, self.producer) else {
-            return Effect::Sleep(PAUSE);
+            return Effect::Sleep(RETRY_BACKOFF);
         };
         batch.attempts += 1;
         let base_sequence = self.sequences[batch.partition];
@@ -316,57 +328,61 @@ impl SimTransactor {
         for value in &batch.values {
             builder
                 .append(now.wall_clock_ms, None, Some(value), [])
-                .unwrap_or_else(|error| panic!("a small record fits a batch: {error}"));
+                .unwrap_or_else(|error| panic!("cannot append a test record: {error}"));
         }
         let records =
-            builder.build().unwrap_or_else(|error| panic!("a small batch is built: {error}"));
+            builder.build().unwrap_or_else(|error| panic!("cannot build a test batch: {error}"));
         let partition = self.views[batch.partition].partition.topic_partition.clone();
-        let (version, body) = write(self.asker(), &partition, records);
-        Effect::Send { to: leader, version, body, timeout: PATIENCE }
+        let (version, body) = write(self.caller(), &partition, records);
+        Effect::Send { to: leader, version, body, timeout: REQUEST_TIMEOUT }
     }
 
-    pub(super) fn on_answer(&mut self, answer: Option<ResponseBody>, now: Now) -> Vec<Effect> {
-        let waited = std::mem::replace(&mut self.waiting, Waiting::Nothing);
-        if self.is_over {
+    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>, now: Now) -> Vec<Effect> {
+        let waited = std::mem::replace(&mut self.in_flight, InFlight::Nothing);
+        if self.is_stopped {
             return Vec::new();
         }
-        match (waited, answer) {
-            (Waiting::Nothing, _) => Vec::new(),
-            (Waiting::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
+        match (waited, reply) {
+            (InFlight::Nothing, _) => Vec::new(),
+            (InFlight::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
                 self.coordinator = found(&response);
                 match self.coordinator {
                     Some(_) => self.advance(now),
-                    None => vec![Effect::Sleep(PAUSE)],
+                    None => vec![Effect::Sleep(RETRY_BACKOFF)],
                 }
             }
-            (Waiting::Metadata, Some(ResponseBody::Metadata(response))) => {
+            (InFlight::Metadata, Some(ResponseBody::Metadata(response))) => {
                 let batch = self.open.as_ref().and_then(|open| open.batch.as_ref());
                 let at = batch.map_or(0, |batch| batch.partition);
                 match self.views[at].learn(&response) {
                     true => self.advance(now),
-                    false => vec![Effect::Sleep(PAUSE)],
+                    false => vec![Effect::Sleep(RETRY_BACKOFF)],
                 }
             }
-            (Waiting::Init, Some(ResponseBody::InitProducerId(response))) => {
+            (InFlight::Init, Some(ResponseBody::InitProducerId(response))) => {
                 self.on_init(&response, now)
             }
-            (Waiting::Add, Some(ResponseBody::AddPartitionsToTxn(response))) => {
+            (InFlight::Add, Some(ResponseBody::AddPartitionsToTxn(response))) => {
                 self.on_added(&response, now)
             }
-            (Waiting::End, Some(ResponseBody::EndTxn(response))) => self.on_ended(&response),
-            (Waiting::Produce, Some(ResponseBody::Produce(response))) => {
+            (InFlight::End, Some(ResponseBody::EndTxn(response))) => self.on_ended(&response),
+            (InFlight::Produce, Some(ResponseBody::Produce(response))) => {
                 let mut topics = response.responses.iter();
-                let answered = topics.next().and_then(|topic| topic.partition_responses.first());
-                match answered.map(|told| (ErrorCode::from_code(told.error_code), told)) {
-                    Some((ErrorCode::None, told)) => self.on_written(Offset(told.base_offset)),
-                    Some((error, _)) => self.on_refused(error),
-                    None => self.on_refused(ErrorCode::UnknownServerError),
+                let result = topics.next().and_then(|topic| topic.partition_responses.first());
+                match result
+                    .map(|partition| (ErrorCode::from_code(partition.error_code), partition))
+                {
+                    Some((ErrorCode::None, partition)) => {
+                        self.on_written(Offset(partition.base_offset))
+                    }
+                    Some((error, _)) => self.on_produce_error(error),
+                    None => self.on_produce_error(ErrorCode::UnknownServerError),
                 }
             }
-            (Waiting::Produce, _) => self.on_refused(ErrorCode::NetworkException),
+            (InFlight::Produce, _) => self.on_produce_error(ErrorCode::NetworkException),
             (_, _) => {
                 self.coordinator = None;
-                vec![Effect::Sleep(PAUSE)]
+                vec![Effect::Sleep(RETRY_BACKOFF)]
             }
         }
     }
@@ -374,27 +390,27 @@ impl SimTransactor {
     fn on_init(&mut self, response: &InitProducerIdResponse, now: Now) -> Vec<Effect> {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
-                self.take_up(response.producer_id, response.producer_epoch);
+                self.set_producer(response.producer_id, response.producer_epoch);
                 self.advance(now)
             }
-            error => self.on_coordinators_error(error),
+            error => self.on_coordinator_error(error),
         }
     }
 
-    /// It is this producer from now on.
-    fn take_up(&mut self, id: i64, epoch: i16) {
+    /// Adopts a producer id and epoch, resetting the sequences if either changed.
+    fn set_producer(&mut self, id: i64, epoch: i16) {
         let producer = Some((ProducerId(id), ProducerEpoch(epoch)));
         if self.producer != producer {
             self.sequences.fill(0);
         }
         self.producer = producer;
-        self.is_unsure = false;
+        self.needs_epoch_bump = false;
     }
 
     fn on_added(&mut self, response: &AddPartitionsToTxnResponse, now: Now) -> Vec<Effect> {
         let mut topics = response.results_by_topic_v3_and_below.iter();
-        let answered = topics.next().and_then(|topic| topic.results_by_partition.first());
-        let code = answered.map(|told| told.partition_error_code);
+        let result = topics.next().and_then(|topic| topic.results_by_partition.first());
+        let code = result.map(|partition| partition.partition_error_code);
         match code.map_or(ErrorCode::UnknownServerError, ErrorCode::from_code) {
             ErrorCode::None => {
                 if let Some(open) = &mut self.open
@@ -404,7 +420,7 @@ impl SimTransactor {
                 }
                 self.advance(now)
             }
-            error => self.on_coordinators_error(error),
+            error => self.on_coordinator_error(error),
         }
     }
 
@@ -417,18 +433,19 @@ impl SimTransactor {
                 self.committed += u64::from(commit);
                 self.aborted += u64::from(!commit);
                 if self.settings.raises_epoch {
-                    self.take_up(response.producer_id, response.producer_epoch);
+                    self.set_producer(response.producer_id, response.producer_epoch);
                 }
                 effects.push(Effect::Sleep(self.settings.interval));
                 effects
             }
-            error => self.on_coordinators_error(error),
+            error => self.on_coordinator_error(error),
         }
     }
 
-    fn on_coordinators_error(&mut self, error: ErrorCode) -> Vec<Effect> {
+    fn on_coordinator_error(&mut self, error: ErrorCode) -> Vec<Effect> {
         match error {
-            // The last one is the answer to a commit of what was aborted because it took too long (KIP-890).
+            // `INVALID_TXN_STATE` is the response to committing a transaction that timed out
+            // (KIP-890).
             ErrorCode::ProducerFenced
             | ErrorCode::InvalidProducerEpoch
             | ErrorCode::InvalidProducerIdMapping
@@ -436,17 +453,17 @@ impl SimTransactor {
             ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress => {}
             _ => self.coordinator = None,
         }
-        vec![Effect::Sleep(PAUSE)]
+        vec![Effect::Sleep(RETRY_BACKOFF)]
     }
 
-    /// Another producer has its id now, or its transaction took too long.
+    /// Handles fencing by a newer producer or a transaction timeout.
     fn on_fenced(&mut self) -> Vec<Effect> {
         self.times_fenced += 1;
         let mut effects = self.end_batch(SendOutcome::Unknown);
         self.open = None;
         self.producer = None;
-        self.is_over = self.is_superseded;
-        effects.push(Effect::Sleep(PAUSE));
+        self.is_stopped = self.is_superseded;
+        effects.push(Effect::Sleep(RETRY_BACKOFF));
         effects
     }
 
@@ -456,12 +473,12 @@ impl SimTransactor {
         effects
     }
 
-    fn on_refused(&mut self, error: ErrorCode) -> Vec<Effect> {
+    fn on_produce_error(&mut self, error: ErrorCode) -> Vec<Effect> {
         let Some(batch) = self.open.as_ref().and_then(|open| open.batch.as_ref()) else {
             return Vec::new();
         };
         self.views[batch.partition].forget();
-        let is_hopeless = matches!(
+        let is_fatal = matches!(
             error,
             ErrorCode::InvalidTxnState
                 | ErrorCode::TransactionAbortable
@@ -470,16 +487,16 @@ impl SimTransactor {
                 | ErrorCode::OutOfOrderSequenceNumber
                 | ErrorCode::UnknownProducerId
         );
-        if !is_hopeless && batch.attempts < self.settings.tries {
-            return vec![Effect::Sleep(PAUSE)];
+        if !is_fatal && batch.attempts < self.settings.tries {
+            return vec![Effect::Sleep(RETRY_BACKOFF)];
         }
-        // Whether it is there nobody knows, nor which sequence is next.
+        // The batch may or may not have been appended, so the next sequence is unknown.
         let mut effects = self.end_batch(SendOutcome::Unknown);
-        self.is_unsure = true;
+        self.needs_epoch_bump = true;
         if let Some(open) = &mut self.open {
             open.end = Some((false, false));
         }
-        effects.push(Effect::Sleep(PAUSE));
+        effects.push(Effect::Sleep(RETRY_BACKOFF));
         effects
     }
 

@@ -1,4 +1,4 @@
-//! An open file of the simulator's disk: every call looks at the faults first.
+//! File handles of the in-memory disk. Every operation checks for injected faults first.
 
 use std::fs;
 use std::io;
@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::disk::DiskFile;
 use parking_lot::Mutex;
-use storage::disk::DiskFile;
 
-use super::{DiskCall, Faults, FileData, calls};
+use super::{Faults, FileData, IoOperation, io_faults};
 
-/// An open file of a [`SimDisk`].
+/// An open file on a [`SimDisk`](super::SimDisk).
 #[derive(Clone, Debug)]
 pub struct SimFile {
     handle: Arc<Handle>,
@@ -27,7 +27,7 @@ struct Handle {
 
 impl Handle {
     fn new(data: Arc<Mutex<FileData>>, path: PathBuf, faults: Arc<Mutex<Faults>>) -> Self {
-        /// Only told apart, never ordered: the count leaves no trace in a run.
+        /// Ids are only compared for equality, so this global does not affect determinism.
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), data, path, faults }
     }
@@ -59,11 +59,11 @@ impl SimFile {
         self.handle.faults.lock().check_change(&self.handle.path)
     }
 
-    fn before(&self, call: DiskCall) -> io::Result<()> {
-        // A length that is set cannot be torn.
-        match self.handle.faults.lock().calls.before(call, &self.handle.path)? {
+    fn before(&self, call: IoOperation) -> io::Result<()> {
+        // `set_len` cannot be torn, so it fails instead.
+        match self.handle.faults.lock().io_faults.before(call, &self.handle.path)? {
             None => Ok(()),
-            Some(_) => Err(calls::failed(call, &self.handle.path)),
+            Some(_) => Err(io_faults::failed(call, &self.handle.path)),
         }
     }
 }
@@ -72,19 +72,19 @@ impl DiskFile for SimFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.check()?;
         let mut faults = self.handle.faults.lock();
-        faults.calls.before(DiskCall::Read, &self.handle.path)?;
+        faults.io_faults.before(IoOperation::Read, &self.handle.path)?;
         let data = self.handle.data.lock();
         let start = usize::try_from(position).unwrap_or(usize::MAX).min(data.bytes.len());
         let available = &data.bytes[start..];
         let count = available.len().min(buffer.len());
         buffer[..count].copy_from_slice(&available[..count]);
         let range = start..start + count;
-        if faults.calls.is_aside() {
-            for (at, mask) in data.lies.iter().filter(|(at, _)| range.contains(at)) {
+        if faults.io_faults.is_inspecting() {
+            for (at, mask) in data.bit_flips.iter().filter(|(at, _)| range.contains(at)) {
                 buffer[at - start] ^= mask;
             }
         } else if let Some((at, mask)) =
-            faults.calls.flips(DiskCall::Read, &self.handle.path, &data.bytes, range)
+            faults.io_faults.flips(IoOperation::Read, &self.handle.path, &data.bytes, range)
         {
             buffer[at - start] ^= mask;
         }
@@ -94,12 +94,12 @@ impl DiskFile for SimFile {
     fn write_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         self.check_change()?;
         let mut faults = self.handle.faults.lock();
-        let torn = faults.calls.before(DiskCall::Write, &self.handle.path)?;
+        let torn = faults.io_faults.before(IoOperation::Write, &self.handle.path)?;
         let mut data = self.handle.data.lock();
         let start = usize::try_from(position).map_err(io::Error::other)?;
         let mut bytes = parts.concat();
-        if let Some(place) = torn {
-            bytes.truncate(place as usize % bytes.len().max(1));
+        if let Some(selector) = torn {
+            bytes.truncate(selector as usize % bytes.len().max(1));
         }
         let end = start + bytes.len();
         if end > data.bytes.len() {
@@ -109,14 +109,16 @@ impl DiskFile for SimFile {
             data.bytes.resize(end, 0);
         }
         data.bytes[start..end].copy_from_slice(&bytes);
-        data.lies.retain(|(at, _)| !(start..end).contains(at));
+        data.bit_flips.retain(|(at, _)| !(start..end).contains(at));
         if torn.is_some() {
-            return Err(calls::failed(DiskCall::Write, &self.handle.path));
+            return Err(io_faults::failed(IoOperation::Write, &self.handle.path));
         }
         let path = &self.handle.path;
-        if let Some(lie) = faults.calls.flips(DiskCall::Write, path, &data.bytes, start..end) {
-            data.bytes[lie.0] ^= lie.1;
-            data.lies.push(lie);
+        if let Some(flip) =
+            faults.io_faults.flips(IoOperation::Write, path, &data.bytes, start..end)
+        {
+            data.bytes[flip.0] ^= flip.1;
+            data.bit_flips.push(flip);
         }
         Ok(())
     }
@@ -128,17 +130,18 @@ impl DiskFile for SimFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.check_change()?;
-        self.before(DiskCall::Write)?;
+        self.before(IoOperation::Write)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
         let mut data = self.handle.data.lock();
         data.bytes.resize(len, 0);
-        data.lies.retain(|(at, _)| *at < len);
+        data.bit_flips.retain(|(at, _)| *at < len);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.check_change()?;
-        self.before(DiskCall::Sync)?;
+        self.before(IoOperation::Sync)?;
+        self.handle.faults.lock().counters.syncs += 1;
         let mut data = self.handle.data.lock();
         let FileData { bytes, durable, .. } = &mut *data;
         if bytes.len() >= durable.len() && bytes.starts_with(durable) {

@@ -1,26 +1,22 @@
-//! The historical bugs of `replication::bugs`, on and off: for each a story in which an invariant fails
-//! with the bug on and none fails with it off, and a random search that finds it. This is the proof that
-//! the invariants can fail.
+//! Shows that the invariants can fail. Each historical bug in `replication::bugs` has a scripted
+//! case that violates an invariant only with the bug enabled, and a random search that finds it.
 
+mod scripted;
 mod search;
 mod shrinking;
-mod stories;
-#[allow(dead_code)]
-#[path = "../sim/support.rs"]
-mod support;
 
 use anyhow::Result;
 use replication::bugs::Bug;
 use testkit::invariants::{FaultModel, Violation};
 use testkit::sim::{SimConfig, Simulation};
 
-use support::cluster_of;
+use crate::support::cluster_of;
 
-/// A cluster and what happens to it.
-struct Story {
+/// A cluster configuration and a script that exposes one bug.
+struct Case {
     bug: Bug,
-    /// The invariant that fails with the bug on.
-    breaks: &'static str,
+    /// The invariant violated with the bug enabled.
+    violates: &'static str,
     seed: u64,
     nodes: i32,
     replicas: &'static [i32],
@@ -29,10 +25,10 @@ struct Story {
     script: fn(&mut Simulation) -> Result<()>,
 }
 
-impl Story {
-    const USUAL: Story = Story {
+impl Case {
+    const DEFAULT: Case = Case {
         bug: Bug::ALL[0],
-        breaks: "",
+        violates: "",
         seed: 11,
         nodes: 3,
         replicas: &[1, 2, 3],
@@ -53,20 +49,22 @@ impl Story {
         simulation.check_everything()
     }
 
-    /// The story is told twice.
-    fn tell(&self) {
+    /// Runs the script with the bug disabled, then enabled.
+    fn verify(&self) {
         if let Err(error) = self.play(&[]) {
-            panic!("{:?} off, and yet: {error:?}", self.bug);
+            panic!("failed with {:?} disabled: {error:?}", self.bug);
         }
         let Err(error) = self.play(&[self.bug]) else {
-            panic!("{:?} is on, and every invariant holds", self.bug);
+            panic!("no invariant was violated with {:?} enabled", self.bug);
         };
         match error.downcast_ref::<Violation>() {
             Some(violation) => {
                 println!("{:?}: {violation}", self.bug);
-                assert_eq!(violation.invariant, self.breaks, "{error:?}");
+                assert_eq!(violation.invariant, self.violates, "{error:?}");
             }
-            None => panic!("{:?} breaks the story and no invariant: {error:?}", self.bug),
+            None => {
+                panic!("{:?} failed the script without violating an invariant: {error:?}", self.bug)
+            }
         }
     }
 }

@@ -1,41 +1,42 @@
-//! Draws a run from its seed: who reads and writes, which faults and when. Besides single faults there
-//! are themes: a few events close together that meet in one place, as incidents do. Every run draws a
-//! few kinds of faults and themes out of all (swarm testing), so that runs differ from each other more
-//! than many equal mixtures would.
+//! Generates a run's clients and faults from its seed.
+//!
+//! Faults occur individually or in fault patterns, which are groups of related faults. Most runs
+//! enable only a random subset of the fault kinds and patterns (swarm testing), which gives more
+//! varied runs than always mixing all of them.
 
 use std::time::Duration;
 
 use protocol::{ApiKey, NodeId};
 
-use super::super::clients::{ConsumerSettings, ProducerSettings};
-use super::super::network::{Kind, Plane, Sort};
-use super::super::random::SimRandom;
-use super::event::{Act, Event, KINDS, Messages, Who};
+use super::event::{Action, Event, KINDS, MessageFilter, Target};
 use super::plan::{Faults, RunPlan};
+use crate::clients::{ConsumerSettings, ProducerSettings};
+use crate::network::{Kind, MessageClass, Plane};
+use crate::random::SimRandom;
 
-mod themes;
+mod patterns;
 
-pub use themes::Theme;
+pub use patterns::FaultPattern;
 
-/// A run as drawn.
+/// The cluster settings and events of one run.
 #[derive(Clone, Debug)]
 pub struct Script {
-    /// Where the simulation's own chance comes from.
+    /// Seed for the simulation itself: latencies, elections and crash outcomes.
     pub seed: u64,
-    /// min.insync.replicas.
+    /// `min.insync.replicas`.
     pub min_isr: u64,
-    /// The longest way of a message in a whole network.
+    /// Maximum one-way network latency without faults.
     pub latency_max: Duration,
-    /// See [`super::super::NodeSettings::snapshots`].
+    /// See [`crate::NodeSettings::snapshots`].
     pub snapshots: Option<(u64, u64)>,
-    /// Properties of all nodes.
+    /// Server properties for all nodes.
     pub properties: Vec<(String, String)>,
-    /// What happens.
+    /// The events, in time order.
     pub events: Vec<Event>,
 }
 
 impl RunPlan {
-    /// The run of a seed.
+    /// Generates the script for `seed`.
     pub fn script(&self, seed: u64) -> Script {
         let mut random = SimRandom::new(seed ^ 0x5eed_5eed);
         let min_isr = if self.min_isr > 0 { self.min_isr as u64 } else { random.between(1, 3) };
@@ -45,29 +46,29 @@ impl RunPlan {
         let properties = if self.cleaning { eager_cleaner(&mut random) } else { Vec::new() };
         let drawn = *random.choose(&[40, 40, 150, 700, 1500, 3000]).unwrap_or(&40);
         let interval = Some(self.interval).filter(|interval| !interval.is_zero());
-        let mut drawing = Drawing {
+        let mut generator = Generator {
             plan: self,
             interval: interval.unwrap_or(Duration::from_millis(drawn)),
-            kinds: Single::of(self.faults, self.cleaning),
-            themes: self.themes.clone(),
+            kinds: FaultKind::of(self.faults, self.cleaning),
+            patterns: self.themes.clone(),
             random,
             events: Vec::new(),
         };
-        drawing.narrow();
-        drawing.add_clients();
-        drawing.add_faults();
-        let mut events = drawing.events;
+        generator.narrow();
+        generator.add_clients();
+        generator.add_faults();
+        let mut events = generator.events;
         events.sort_by_key(|(at, _)| *at);
-        let events = (1..).zip(events).map(|(number, (at, act))| Event { number, at, act });
+        let events = (1..).zip(events).map(|(number, (at, action))| Event { number, at, action });
         let latency_max = Duration::from_micros(latency_max);
         let mut events: Vec<Event> = events.collect();
-        self.add_single_calls(seed, &mut events);
+        self.add_io_faults(seed, &mut events);
         self.add_transactions(seed, &mut events);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 }
 
-/// Segments of a part of a second, and a cleaner that is always at work, in small steps.
+/// Properties for sub-second segments and a log cleaner that runs constantly in small steps.
 fn eager_cleaner(random: &mut SimRandom) -> Vec<(String, String)> {
     let map_bytes = *random.choose(&[200, 1000, 1 << 20]).unwrap_or(&1000);
     let mut properties = vec![("log.cleaner.min.cleanable.ratio".into(), "0.01".into())];
@@ -85,15 +86,15 @@ fn eager_cleaner(random: &mut SimRandom) -> Vec<(String, String)> {
     properties
 }
 
-/// The kinds of single faults.
+/// The kinds of individual faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Single {
+enum FaultKind {
     Crash,
-    PowerCut,
+    PowerLoss,
     CrashInCleaning,
     Stop,
     Freeze,
-    Cut,
+    BlockLink,
     Lose,
     Hold,
     Slow,
@@ -106,65 +107,65 @@ enum Single {
     Elect,
 }
 
-impl Single {
-    fn of(faults: Faults, cleaning: bool) -> Vec<Single> {
+impl FaultKind {
+    fn of(faults: Faults, cleaning: bool) -> Vec<FaultKind> {
         let all = [
-            (faults.crashes, Single::Crash),
-            (faults.lossy_crashes, Single::PowerCut),
-            (faults.crashes && cleaning, Single::CrashInCleaning),
-            (faults.stops, Single::Stop),
-            (faults.freezes, Single::Freeze),
-            (faults.cuts, Single::Cut),
-            (faults.loss, Single::Lose),
-            (faults.holds, Single::Hold),
-            (faults.slow, Single::Slow),
-            (faults.clock_jumps, Single::JumpClock),
-            (faults.clock_drifts, Single::DriftClock),
-            (faults.slow_disks, Single::SlowDisk),
-            (faults.broken_disks, Single::BreakDisk),
-            (faults.bit_flips && faults.lossy_crashes, Single::FlipBit),
-            (faults.reassignments, Single::Reassign),
-            (faults.elections, Single::Elect),
+            (faults.crashes, FaultKind::Crash),
+            (faults.lossy_crashes, FaultKind::PowerLoss),
+            (faults.crashes && cleaning, FaultKind::CrashInCleaning),
+            (faults.stops, FaultKind::Stop),
+            (faults.freezes, FaultKind::Freeze),
+            (faults.cuts, FaultKind::BlockLink),
+            (faults.loss, FaultKind::Lose),
+            (faults.holds, FaultKind::Hold),
+            (faults.slow, FaultKind::Slow),
+            (faults.clock_jumps, FaultKind::JumpClock),
+            (faults.clock_drifts, FaultKind::DriftClock),
+            (faults.slow_disks, FaultKind::SlowDisk),
+            (faults.broken_disks, FaultKind::BreakDisk),
+            (faults.bit_flips && faults.lossy_crashes, FaultKind::FlipBit),
+            (faults.reassignments, FaultKind::Reassign),
+            (faults.elections, FaultKind::Elect),
         ];
         all.into_iter().filter(|(may, _)| *may).map(|(_, single)| single).collect()
     }
 }
 
-/// A run being drawn.
-struct Drawing<'a> {
+/// State of script generation.
+struct Generator<'a> {
     plan: &'a RunPlan,
     random: SimRandom,
-    /// Between two batches of a producer.
+    /// Delay between a producer's batches.
     interval: Duration,
-    kinds: Vec<Single>,
-    themes: Vec<Theme>,
-    events: Vec<(Duration, Act)>,
+    kinds: Vec<FaultKind>,
+    patterns: Vec<FaultPattern>,
+    events: Vec<(Duration, Action)>,
 }
 
-impl Drawing<'_> {
-    /// Leaves some of all kinds.
+impl Generator<'_> {
+    /// Restricts this run to a random subset of the fault kinds and patterns.
     fn narrow(&mut self) {
         let random = &mut self.random;
-        // Every third run has all of them.
+        // One run in three keeps all of them.
         if random.one_in(3) {
             return;
         }
-        let (kinds, themes) = (self.kinds.clone(), self.themes.clone());
+        let (kinds, patterns) = (self.kinds.clone(), self.patterns.clone());
         self.kinds.retain(|_| random.one_in(2));
-        self.themes.retain(|_| random.one_in(3));
+        self.patterns.retain(|_| random.one_in(3));
         if self.kinds.len() < 2 {
             self.kinds = kinds;
         }
-        if self.themes.is_empty() {
-            self.themes = random.choose(&themes).copied().into_iter().collect();
+        if self.patterns.is_empty() {
+            self.patterns = random.choose(&patterns).copied().into_iter().collect();
         }
     }
 
-    fn add(&mut self, at: Duration, act: Act) {
-        if act.is_power_cut() && !self.plan.faults.lossy_crashes {
+    fn add(&mut self, at: Duration, action: Action) {
+        if action.is_power_loss() && !self.plan.faults.lossy_crashes {
             return;
         }
-        self.events.push((at, act));
+        self.events.push((at, action));
     }
 
     fn partitions(&self) -> i32 {
@@ -183,7 +184,7 @@ impl Drawing<'_> {
                 interval,
                 ..ProducerSettings::default()
             };
-            self.add(Duration::ZERO, Act::Produce { partition, settings: all });
+            self.add(Duration::ZERO, Action::Produce { partition, settings: all });
             let one = ProducerSettings {
                 acks: *self.random.choose(&[1, -1, 0]).unwrap_or(&1),
                 idempotent: false,
@@ -192,21 +193,21 @@ impl Drawing<'_> {
                 interval,
                 ..ProducerSettings::default()
             };
-            self.add(Duration::ZERO, Act::Produce { partition, settings: one });
+            self.add(Duration::ZERO, Action::Produce { partition, settings: one });
             let settings = ConsumerSettings::default();
-            self.add(Duration::ZERO, Act::Consume { partition, settings });
+            self.add(Duration::ZERO, Action::Consume { partition, settings });
             for node in [2, 3].into_iter().filter(|_| self.plan.racks) {
                 let near = Some(NodeId(node));
                 let settings = ConsumerSettings { near, validates: node == 3, ..settings };
-                self.add(Duration::ZERO, Act::Consume { partition, settings });
+                self.add(Duration::ZERO, Action::Consume { partition, settings });
             }
         }
         for _ in 0..self.plan.members {
-            self.add(Duration::ZERO, Act::JoinClassic);
+            self.add(Duration::ZERO, Action::JoinClassic);
         }
         for at in 0..self.plan.subscribers {
             let revocation = self.millis(0, 400);
-            self.add(Duration::ZERO, Act::JoinSubscriber { is_static: at == 0, revocation });
+            self.add(Duration::ZERO, Action::JoinKip848 { is_static: at == 0, revocation });
         }
     }
 
@@ -219,7 +220,7 @@ impl Drawing<'_> {
                 return;
             }
             if self.plan.subscribers > 0 && self.random.one_in(3) {
-                let churn = Act::Churn {
+                let churn = Action::Churn {
                     which: self.random.below(64),
                     hangs: self.random.one_in(3),
                     returns: self.random.one_in(3),
@@ -228,14 +229,15 @@ impl Drawing<'_> {
                 };
                 self.add(at, churn);
             }
-            let theme = self.random.one_in(5).then(|| self.random.choose(&self.themes).copied());
-            if let Some(theme) = theme.flatten() {
-                at += self.add_theme(theme, at);
+            let pattern =
+                self.random.one_in(5).then(|| self.random.choose(&self.patterns).copied());
+            if let Some(pattern) = pattern.flatten() {
+                at += self.add_pattern(pattern, at);
             } else if self.random.one_in(2)
                 && let Some(kind) = self.random.choose(&self.kinds).copied()
             {
-                let act = self.single(kind);
-                self.add(at, act);
+                let action = self.single(kind);
+                self.add(at, action);
             }
         }
     }
@@ -244,7 +246,8 @@ impl Drawing<'_> {
         Duration::from_millis(self.random.between(from, to))
     }
 
-    /// Mostly short, sometimes longer than the session timeout and the lag limit.
+    /// A fault duration: usually short, sometimes beyond the session timeout and
+    /// `replica.lag.time.max.ms`.
     fn lasts(&mut self) -> Duration {
         match self.random.below(4) {
             0 => self.millis(20, 400),
@@ -253,7 +256,7 @@ impl Drawing<'_> {
         }
     }
 
-    /// How long a node that ended stays away; often no longer than a start takes.
+    /// A node's downtime. One restart in three is almost immediate.
     fn down(&mut self) -> Duration {
         if self.random.one_in(3) { self.millis(0, 60) } else { self.lasts() }
     }
@@ -262,13 +265,13 @@ impl Drawing<'_> {
         self.random.below(self.partitions() as u64) as i32
     }
 
-    fn who(&mut self) -> Who {
+    fn target(&mut self) -> Target {
         let partition = self.partition();
         match self.random.below(6) {
-            0 | 1 => Who::Leader(partition),
-            2 => Who::Follower(partition, self.random.below(2) as usize),
-            3 if self.random.one_in(2) => Who::Controller,
-            _ => Who::Node(self.random.between(1, 4) as i32),
+            0 | 1 => Target::Leader(partition),
+            2 => Target::Follower(partition, self.random.below(2) as usize),
+            3 if self.random.one_in(2) => Target::Controller,
+            _ => Target::Node(self.random.between(1, 4) as i32),
         }
     }
 
@@ -276,86 +279,87 @@ impl Drawing<'_> {
         *self.random.choose(&[Plane::All, Plane::Control, Plane::Data]).unwrap_or(&Plane::All)
     }
 
-    fn messages(&mut self) -> Messages {
+    fn messages(&mut self) -> MessageFilter {
         let kind = *self.random.choose(&KINDS).unwrap_or(&Kind::Raft);
-        let who = self.who();
-        let (from, to) = if self.random.one_in(2) { (Some(who), None) } else { (None, Some(who)) };
-        Messages { sort: Sort::Of(kind), from, to }
+        let target = self.target();
+        let (from, to) =
+            if self.random.one_in(2) { (Some(target), None) } else { (None, Some(target)) };
+        MessageFilter { sort: MessageClass::Of(kind), from, to }
     }
 
-    fn single(&mut self, kind: Single) -> Act {
-        let who = self.who();
+    fn single(&mut self, kind: FaultKind) -> Action {
+        let target = self.target();
         match kind {
-            Single::Crash => Act::Crash { who, down: self.down() },
-            Single::PowerCut => Act::PowerCut { who, down: self.down() },
-            Single::CrashInCleaning => {
+            FaultKind::Crash => Action::Crash { target, down: self.down() },
+            FaultKind::PowerLoss => Action::PowerLoss { target, down: self.down() },
+            FaultKind::CrashInCleaning => {
                 let loses = self.plan.faults.lossy_crashes && self.random.one_in(2);
                 let changes = self.random.below(40);
-                Act::CrashInCleaning { who, loses, changes, down: self.down() }
+                Action::CrashInCleaning { target, loses, changes, down: self.down() }
             }
-            Single::Stop => Act::Stop { who, down: self.down() },
-            Single::Freeze => Act::Freeze { who, lasts: self.lasts() },
-            Single::Cut if self.random.one_in(3) => {
-                Act::Isolate { who, plane: self.plane(), lasts: self.lasts() }
+            FaultKind::Stop => Action::Stop { target, down: self.down() },
+            FaultKind::Freeze => Action::Freeze { target, lasts: self.lasts() },
+            FaultKind::BlockLink if self.random.one_in(3) => {
+                Action::Isolate { target, plane: self.plane(), lasts: self.lasts() }
             }
-            Single::Cut => Act::Cut {
-                from: who,
-                to: self.who(),
+            FaultKind::BlockLink => Action::BlockLink {
+                from: target,
+                to: self.target(),
                 both_ways: self.random.one_in(2),
                 plane: self.plane(),
                 lasts: self.lasts(),
             },
-            Single::Lose => {
-                Act::Lose { per_mille: self.random.between(5, 60), lasts: self.lasts() }
+            FaultKind::Lose => {
+                Action::Lose { per_mille: self.random.between(5, 60), lasts: self.lasts() }
             }
-            Single::Hold => {
+            FaultKind::Hold => {
                 let limit = if self.random.one_in(2) { usize::MAX } else { 1 };
                 let arrives = !self.random.one_in(4);
-                Act::Hold { messages: self.messages(), limit, arrives, lasts: self.lasts() }
+                Action::Hold { messages: self.messages(), limit, arrives, lasts: self.lasts() }
             }
-            Single::Slow => {
+            FaultKind::Slow => {
                 let mut messages = self.messages();
                 if self.random.one_in(2) {
-                    messages.sort = Sort::On(self.plane());
+                    messages.sort = MessageClass::On(self.plane());
                 }
-                Act::Slow { messages, by: self.millis(2, 400), lasts: self.lasts() }
+                Action::Slow { messages, by: self.millis(2, 400), lasts: self.lasts() }
             }
-            Single::JumpClock => {
-                Act::JumpClock { who, by_ms: self.random.below(20_000) as i64 - 10_000 }
+            FaultKind::JumpClock => {
+                Action::JumpClock { target, by_ms: self.random.below(20_000) as i64 - 10_000 }
             }
-            Single::DriftClock => {
+            FaultKind::DriftClock => {
                 let millionths = self.random.below(400_000) as i64 - 200_000;
-                Act::DriftClock { who, millionths, lasts: self.lasts() }
+                Action::DriftClock { target, millionths, lasts: self.lasts() }
             }
-            Single::SlowDisk => {
-                Act::SlowDisk { who, each: self.millis(1, 60), lasts: self.lasts() }
+            FaultKind::SlowDisk => {
+                Action::SlowDisk { target, each: self.millis(1, 60), lasts: self.lasts() }
             }
-            Single::BreakDisk => {
-                Act::BreakDisk { who, full: self.random.one_in(2), lasts: self.lasts() }
+            FaultKind::BreakDisk => {
+                Action::BreakDisk { target, full: self.random.one_in(2), lasts: self.lasts() }
             }
-            Single::FlipBit => {
-                Act::FlipBit { who, place: self.random.next_u64(), lasts: self.lasts() }
+            FaultKind::FlipBit => {
+                Action::FlipBit { target, selector: self.random.next_u64(), lasts: self.lasts() }
             }
-            Single::Reassign => self.reassign(),
-            Single::Elect => Act::Elect { partition: self.partition() },
+            FaultKind::Reassign => self.reassign(),
+            FaultKind::Elect => Action::Elect { partition: self.partition() },
         }
     }
 
-    /// Two or three of the nodes in any order.
-    fn reassign(&mut self) -> Act {
+    /// A reassignment to two or three nodes in random order.
+    fn reassign(&mut self) -> Action {
         let mut left = vec![1, 2, 3];
         let mut replicas = Vec::new();
         let count = self.random.between(2, 4) as usize;
         while replicas.len() < count && !left.is_empty() {
             replicas.push(left.remove(self.random.below(left.len() as u64) as usize));
         }
-        Act::Reassign { partition: self.partition(), replicas }
+        Action::Reassign { partition: self.partition(), replicas }
     }
 }
 
-/// Messages of one kind.
-fn of(kind: Kind, from: Option<Who>, to: Option<Who>) -> Messages {
-    Messages { sort: Sort::Of(kind), from, to }
+/// A filter for one message type.
+fn of(kind: Kind, from: Option<Target>, to: Option<Target>) -> MessageFilter {
+    MessageFilter { sort: MessageClass::Of(kind), from, to }
 }
 
 const FETCHES: Kind = Kind::Request(ApiKey::Fetch);

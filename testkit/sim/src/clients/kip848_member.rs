@@ -1,9 +1,12 @@
-//! A member of the new protocol (KIP-848), as a client behaves: it joins under an id of its own making,
-//! gives up what it is told to before it says so, takes what it is then given, reads the committed offsets
-//! of its partitions and commits ever larger ones with its member epoch. Fenced, it gives everything up and
-//! joins again; after a lost answer it tells everything again.
+//! A consumer group member using the KIP-848 protocol.
 //!
-//! A commit whose end is not known makes it begin anew as another member: see the invariants of groups.
+//! It joins with a client-generated id, revokes partitions before acknowledging the revocation,
+//! fetches the committed offsets of new partitions, then commits increasing offsets with its member
+//! epoch. When fenced, it releases all partitions and rejoins. After a lost response it sends a
+//! full heartbeat.
+//!
+//! After a commit with an unknown outcome it rejoins under a new member id, which the group
+//! invariants rely on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,106 +19,107 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, NodeId, ResponseBody, TopicId};
 use replication::time::Instant;
-
-use super::requests::{self, Asker};
-use super::{Effect, PATIENCE, Share};
 use testkit_checker::invariants::GroupEvent;
+use testkit_client::CoordinatorType;
+
+use super::requests::{self, Caller};
+use super::{Effect, Ownership, REQUEST_TIMEOUT};
 
 const HEARTBEAT_VERSION: i16 = 1;
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const LEAVE_EPOCH: i32 = -1;
 const LEAVE_STATIC_EPOCH: i32 = -2;
 
-/// How a member behaves.
+/// Configuration of a simulated group member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SubscriberSettings {
-    /// The group.
+pub struct Kip848MemberSettings {
+    /// `group.id`.
     pub group: String,
-    /// The topic it subscribes to.
+    /// The subscribed topic.
     pub topic: String,
-    /// How many partitions it has.
+    /// The topic's partition count.
     pub partitions: i32,
     /// `group.instance.id`, for a static member.
     pub instance_id: Option<String>,
-    /// The session's timeout that the coordinator has for the group.
+    /// The group's session timeout, as configured on the coordinator.
     pub session_timeout: Duration,
-    /// How long it may take to give partitions up.
+    /// Time the coordinator allows for revoking partitions.
     pub rebalance_timeout: Duration,
-    /// The pause between two requests.
+    /// Delay between requests.
     pub interval: Duration,
-    /// How long it takes to give partitions up.
+    /// Time the member actually takes to revoke partitions.
     pub revocation: Duration,
 }
 
-/// What it waits for.
+/// The request in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Waiting {
+enum InFlight {
     Nothing,
     Coordinator,
     Heartbeat,
     Leave,
     Commit(BTreeMap<i32, i64>),
-    /// With what had been acknowledged when it asked.
+    /// Holds the offsets already acknowledged when the request was sent.
     Fetch(BTreeMap<i32, i64>),
 }
 
-/// A member of the new protocol.
+/// A simulated KIP-848 group member.
 #[derive(Debug)]
-pub struct SimSubscriber {
+pub struct SimKip848Member {
     id: u32,
-    settings: SubscriberSettings,
+    settings: Kip848MemberSettings,
     topic_id: TopicId,
     nodes: Vec<NodeId>,
     next_node: usize,
     coordinator: Option<NodeId>,
-    /// How often it began anew.
-    lives: u32,
+    /// Number of member ids used so far.
+    incarnations: u32,
     member_id: String,
-    /// 0 while it has to join.
+    /// Member epoch; 0 until the member has joined.
     epoch: i32,
-    /// What it was told to have.
-    told: BTreeSet<i32>,
-    /// Its partitions with the offsets it has committed last, once it knows them.
+    /// The assignment most recently received from the coordinator.
+    assigned: BTreeSet<i32>,
+    /// Owned partitions and their last committed offsets (`None` until fetched).
     owned: BTreeMap<i32, Option<i64>>,
-    /// When it has done what is to be done before it gives partitions up.
+    /// When the revocation in progress completes.
     revoked_at: Option<Instant>,
-    /// It owns something else than it has said.
-    has_news: bool,
-    /// An answer was lost, so it says everything again.
-    tell_all: bool,
-    waiting: Waiting,
-    asked_at: Instant,
-    turns: u64,
+    /// The owned partitions differ from those last reported.
+    owned_changed: bool,
+    /// A response was lost, so the next heartbeat must carry every field.
+    needs_full_heartbeat: bool,
+    in_flight: InFlight,
+    sent_at: Instant,
+    request_count: u64,
     commits: u64,
     quiesced: bool,
-    /// It leaves with this epoch.
+    /// The epoch to send in the final heartbeat, if the member is leaving.
     leaving: Option<i32>,
     last_error: ErrorCode,
 }
 
-impl fmt::Display for SimSubscriber {
+impl fmt::Display for SimKip848Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let owned: Vec<_> = self.owned.keys().collect();
         write!(
             f,
-            "subscriber {:?} epoch {} owns {owned:?} of {:?}, coordinator {:?}, waits for {:?}, last \
-             error {}",
+            "KIP-848 member {:?} epoch {} owns {owned:?} of {:?}, coordinator {:?}, in flight {:?}, \
+             last error {}",
             self.member_id,
             self.epoch,
-            self.told,
+            self.assigned,
             self.coordinator,
-            self.waiting,
+            self.in_flight,
             self.last_error.kafka_name()
         )
     }
 }
 
-impl SimSubscriber {
+impl SimKip848Member {
     pub(super) fn new(
         id: u32,
         nodes: &[NodeId],
         topic_id: TopicId,
-        settings: SubscriberSettings,
+        settings: Kip848MemberSettings,
     ) -> Self {
         let mut made = Self {
             id,
@@ -124,70 +128,71 @@ impl SimSubscriber {
             nodes: nodes.to_vec(),
             next_node: id as usize,
             coordinator: None,
-            lives: 0,
+            incarnations: 0,
             member_id: String::new(),
             epoch: 0,
-            told: BTreeSet::new(),
+            assigned: BTreeSet::new(),
             owned: BTreeMap::new(),
             revoked_at: None,
-            has_news: false,
-            tell_all: false,
-            waiting: Waiting::Nothing,
-            asked_at: Instant::ZERO,
-            turns: 0,
+            owned_changed: false,
+            needs_full_heartbeat: false,
+            in_flight: InFlight::Nothing,
+            sent_at: Instant::ZERO,
+            request_count: 0,
             commits: 0,
             quiesced: false,
             leaving: None,
             last_error: ErrorCode::None,
         };
-        made.begin_anew();
+        made.reset_identity();
         made
     }
 
-    /// Its epoch and the partitions it has, once it has all that it was told to.
+    /// The member epoch and owned partitions, once reconciliation is complete.
     pub fn assignment(&self) -> Option<(i32, Vec<i32>)> {
-        let is_settled = self.epoch > 0 && !self.has_news && self.owned.keys().eq(&self.told);
+        let is_settled =
+            self.epoch > 0 && !self.owned_changed && self.owned.keys().eq(&self.assigned);
         is_settled.then(|| (self.epoch, self.owned.keys().copied().collect()))
     }
 
-    /// How many commits of it were acknowledged.
+    /// Number of acknowledged offset commits, counted per partition.
     pub fn commits(&self) -> u64 {
         self.commits
     }
 
-    /// Whether it has an instance id.
+    /// Whether the member has a `group.instance.id`.
     pub fn is_static(&self) -> bool {
         self.settings.instance_id.is_some()
     }
 
-    /// Whether it was told to give partitions up and still has them.
+    /// Whether the member still owns partitions that are no longer assigned to it.
     pub fn is_revoking(&self) -> bool {
-        self.owned.keys().any(|partition| !self.told.contains(partition))
+        self.owned.keys().any(|partition| !self.assigned.contains(partition))
     }
 
     pub(super) fn group(&self) -> &str {
         &self.settings.group
     }
 
-    pub(super) fn share(&self) -> Share {
-        Share { assignment: self.assignment(), partitions: self.settings.partitions }
+    pub(super) fn share(&self) -> Ownership {
+        Ownership { assignment: self.assignment(), partitions: self.settings.partitions }
     }
 
-    /// Says nothing more, and counts for nothing more.
+    /// Stops sending requests and no longer counts as part of the group.
     pub(super) fn hang(&mut self) {
         self.quiesced = true;
         self.leaving = Some(LEAVE_EPOCH);
     }
 
-    /// Says nothing more, as a client that hangs.
+    /// Stops sending requests but keeps the assignment.
     pub(super) fn quiesce(&mut self) {
         self.quiesced = true;
     }
 
-    /// Leaves the group with its next request, and is quiet then; a static member perhaps for a while
-    /// only.
-    pub(super) fn leave(&mut self, for_a_while: bool) {
-        let is_static = for_a_while && self.settings.instance_id.is_some();
+    /// Leaves the group with the next request and then stops. Only a static member can leave
+    /// `temporarily`.
+    pub(super) fn leave(&mut self, temporarily: bool) {
+        let is_static = temporarily && self.settings.instance_id.is_some();
         self.leaving = Some(if is_static { LEAVE_STATIC_EPOCH } else { LEAVE_EPOCH });
     }
 
@@ -195,24 +200,24 @@ impl SimSubscriber {
         self.leaving.is_some() && self.quiesced
     }
 
-    /// `acknowledged` tells the newest acknowledged offset of a partition.
+    /// `acknowledged` returns the latest acknowledged offset commit of a partition.
     pub(super) fn on_wake(
         &mut self,
         acknowledged: &dyn Fn(i32) -> i64,
         now: Instant,
     ) -> Vec<Effect> {
-        if self.waiting != Waiting::Nothing || self.quiesced {
+        if self.in_flight != InFlight::Nothing || self.quiesced {
             return Vec::new();
         }
-        self.asked_at = now;
+        self.sent_at = now;
         if let Some(epoch) = self.leaving {
-            return self.say_goodbye(epoch);
+            return self.send_leave(epoch);
         }
         let Some(coordinator) = self.coordinator else {
-            self.waiting = Waiting::Coordinator;
+            self.in_flight = InFlight::Coordinator;
             let to = self.nodes[self.next_node % self.nodes.len()];
             self.next_node += 1;
-            return vec![requests::find(to, requests::Coordinated::Group, &self.settings.group)];
+            return vec![requests::find(to, CoordinatorType::Group, &self.settings.group)];
         };
         if self.epoch == 0 {
             return vec![self.heartbeat(coordinator)];
@@ -221,77 +226,85 @@ impl SimSubscriber {
             let at = *self.revoked_at.get_or_insert(now + self.settings.revocation);
             if at <= now {
                 self.revoked_at = None;
-                self.owned.retain(|partition, _| self.told.contains(partition));
-                self.has_news = true;
+                self.owned.retain(|partition, _| self.assigned.contains(partition));
+                self.owned_changed = true;
                 return vec![self.holds(None), self.heartbeat(coordinator)];
             }
         }
-        self.turns += 1;
-        if self.has_news || self.tell_all || self.owned.is_empty() || self.turns.is_multiple_of(3) {
+        self.request_count += 1;
+        if self.owned_changed
+            || self.needs_full_heartbeat
+            || self.owned.is_empty()
+            || self.request_count.is_multiple_of(3)
+        {
             return vec![self.heartbeat(coordinator)];
         }
-        if self.owned.values().any(Option::is_none) || self.turns.is_multiple_of(7) {
+        if self.owned.values().any(Option::is_none) || self.request_count.is_multiple_of(7) {
             let at_least = self.owned.keys().map(|at| (*at, acknowledged(*at))).collect();
-            self.waiting = Waiting::Fetch(at_least);
+            self.in_flight = InFlight::Fetch(at_least);
             let partitions = self.owned.keys().copied();
-            return vec![requests::fetch(coordinator, self.asker(), partitions, true)];
+            return vec![requests::fetch(coordinator, self.caller(), partitions, true)];
         }
         let known = self.owned.iter();
         let next: BTreeMap<i32, i64> =
             known.map(|(partition, last)| (*partition, last.unwrap_or(-1) + 1)).collect();
-        let request = requests::commit(coordinator, self.asker(), &next);
-        self.waiting = Waiting::Commit(next);
+        let request = requests::commit(coordinator, self.caller(), &next);
+        self.in_flight = InFlight::Commit(next);
         vec![request]
     }
 
-    pub(super) fn on_answer(&mut self, answer: Option<ResponseBody>) -> Vec<Effect> {
-        let answered_by = self.coordinator;
-        let is_heartbeat = self.waiting == Waiting::Heartbeat;
+    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+        let responder = self.coordinator;
+        let is_heartbeat = self.in_flight == InFlight::Heartbeat;
         self.last_error = ErrorCode::None;
-        let mut effects = self.take_answer(answer);
+        let mut effects = self.handle_response(reply);
         if self.quiesced {
             return effects;
         }
         let is_good = is_heartbeat && self.last_error == ErrorCode::None;
-        effects.push(self.holds(answered_by.filter(|_| is_good)));
-        effects.push(Effect::Sleep(if self.epoch > 0 { self.settings.interval } else { PAUSE }));
+        effects.push(self.holds(responder.filter(|_| is_good)));
+        effects.push(Effect::Sleep(if self.epoch > 0 {
+            self.settings.interval
+        } else {
+            RETRY_BACKOFF
+        }));
         effects
     }
 
-    fn take_answer(&mut self, answer: Option<ResponseBody>) -> Vec<Effect> {
-        let waiting = std::mem::replace(&mut self.waiting, Waiting::Nothing);
-        match (waiting, answer) {
-            (Waiting::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
+    fn handle_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+        let in_flight = std::mem::replace(&mut self.in_flight, InFlight::Nothing);
+        match (in_flight, reply) {
+            (InFlight::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
                 self.coordinator = requests::found(&response);
                 Vec::new()
             }
-            (Waiting::Heartbeat, Some(ResponseBody::ConsumerGroupHeartbeat(response))) => {
+            (InFlight::Heartbeat, Some(ResponseBody::ConsumerGroupHeartbeat(response))) => {
                 self.on_heartbeat(response)
             }
-            (Waiting::Commit(offsets), Some(ResponseBody::OffsetCommit(response))) => {
+            (InFlight::Commit(offsets), Some(ResponseBody::OffsetCommit(response))) => {
                 self.on_committed(&offsets, &response)
             }
-            (Waiting::Fetch(at_least), Some(ResponseBody::OffsetFetch(response))) => {
+            (InFlight::Fetch(at_least), Some(ResponseBody::OffsetFetch(response))) => {
                 self.on_fetched(&at_least, &response)
             }
-            (Waiting::Leave, _) => {
+            (InFlight::Leave, _) => {
                 self.quiesced = true;
                 Vec::new()
             }
-            (waiting, _) => {
+            (in_flight, _) => {
                 self.last_error = ErrorCode::NetworkException;
                 self.coordinator = None;
-                self.tell_all = true;
-                if let Waiting::Commit(_) = waiting {
-                    self.begin_anew();
+                self.needs_full_heartbeat = true;
+                if let InFlight::Commit(_) = in_flight {
+                    self.reset_identity();
                 }
                 Vec::new()
             }
         }
     }
 
-    fn asker(&self) -> Asker<'_> {
-        Asker {
+    fn caller(&self) -> Caller<'_> {
+        Caller {
             group: &self.settings.group,
             topic: &self.settings.topic,
             member_id: &self.member_id,
@@ -300,19 +313,19 @@ impl SimSubscriber {
         }
     }
 
-    fn holds(&self, answered_by: Option<NodeId>) -> Effect {
+    fn holds(&self, responder: Option<NodeId>) -> Effect {
         Effect::Holds {
             partitions: self.owned.keys().copied().collect(),
-            answered_by,
-            asked_at: self.asked_at,
+            responder,
+            sent_at: self.sent_at,
             lease: self.settings.session_timeout.min(self.settings.rebalance_timeout),
         }
     }
 
     fn heartbeat(&mut self, to: NodeId) -> Effect {
-        self.waiting = Waiting::Heartbeat;
+        self.in_flight = InFlight::Heartbeat;
         let joins = self.epoch == 0;
-        let all = joins || self.tell_all;
+        let all = joins || self.needs_full_heartbeat;
         let owned = TopicPartitions {
             topic_id: self.topic_id,
             partitions: self.owned.keys().copied().collect(),
@@ -330,10 +343,15 @@ impl SimSubscriber {
                 -1
             },
             subscribed_topic_names: all.then(|| vec![self.settings.topic.clone()]),
-            topic_partitions: (all || self.has_news).then_some(owned),
+            topic_partitions: (all || self.owned_changed).then_some(owned),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        Effect::Send { to, version: HEARTBEAT_VERSION, body: request.into(), timeout: PATIENCE * 2 }
+        Effect::Send {
+            to,
+            version: HEARTBEAT_VERSION,
+            body: request.into(),
+            timeout: REQUEST_TIMEOUT * 2,
+        }
     }
 
     fn on_heartbeat(&mut self, response: ConsumerGroupHeartbeatResponse) -> Vec<Effect> {
@@ -345,33 +363,33 @@ impl SimSubscriber {
         let (member, epoch) = (self.member_id.clone(), response.member_epoch);
         let joins = self.epoch == 0;
         self.epoch = epoch;
-        self.has_news = false;
-        self.tell_all = false;
+        self.owned_changed = false;
+        self.needs_full_heartbeat = false;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            self.told = topics
+            self.assigned = topics
                 .filter(|topic| topic.topic_id == self.topic_id)
                 .flat_map(|topic| topic.partitions)
                 .collect();
         }
-        // All that is to go must be gone before anything is taken.
+        // Revocation must complete before new partitions are taken.
         if !self.is_revoking() {
-            let new = self.told.iter().filter(|partition| !self.owned.contains_key(partition));
+            let new = self.assigned.iter().filter(|partition| !self.owned.contains_key(partition));
             let new: Vec<i32> = new.copied().collect();
-            self.has_news = !new.is_empty();
+            self.owned_changed = !new.is_empty();
             self.owned.extend(new.into_iter().map(|partition| (partition, None)));
         }
         vec![Effect::Group(GroupEvent::Epoch { member, epoch, joins })]
     }
 
-    /// Gives everything up and leaves, as far as anybody hears of it.
-    fn say_goodbye(&mut self, epoch: i32) -> Vec<Effect> {
+    /// Releases all partitions and makes one best-effort attempt to notify the coordinator.
+    fn send_leave(&mut self, epoch: i32) -> Vec<Effect> {
         self.owned.clear();
         let Some(to) = self.coordinator.filter(|_| self.epoch > 0) else {
             self.quiesced = true;
             return vec![self.holds(None)];
         };
-        self.waiting = Waiting::Leave;
+        self.in_flight = InFlight::Leave;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: self.settings.group.clone(),
             member_id: self.member_id.clone(),
@@ -379,7 +397,7 @@ impl SimSubscriber {
             instance_id: self.settings.instance_id.clone(),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        let (version, timeout) = (HEARTBEAT_VERSION, PATIENCE * 2);
+        let (version, timeout) = (HEARTBEAT_VERSION, REQUEST_TIMEOUT * 2);
         vec![self.holds(None), Effect::Send { to, version, body: request.into(), timeout }]
     }
 
@@ -408,9 +426,9 @@ impl SimSubscriber {
                     self.commits += 1;
                     effects.push(Effect::Group(GroupEvent::Committed { partition, offset }));
                 }
-                // These leave open whether the commit is in the log.
+                // After these errors, the commit may still have been written.
                 ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
-                    self.begin_anew();
+                    self.reset_identity();
                     self.on_error(error);
                 }
                 error => self.on_error(error),
@@ -422,33 +440,33 @@ impl SimSubscriber {
     fn on_error(&mut self, error: ErrorCode) {
         self.last_error = error;
         match error {
-            // The next heartbeat tells the newer epoch.
+            // These are retriable. A stale epoch is refreshed by the next heartbeat.
             ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::StaleMemberEpoch
             | ErrorCode::UnreleasedInstanceId => {}
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
                 self.coordinator = None;
-                self.tell_all = true;
+                self.needs_full_heartbeat = true;
             }
             ErrorCode::FencedMemberEpoch
             | ErrorCode::UnknownMemberId
-            | ErrorCode::GroupIdNotFound => self.give_up(),
-            _ => self.begin_anew(),
+            | ErrorCode::GroupIdNotFound => self.rejoin(),
+            _ => self.reset_identity(),
         }
     }
 
-    /// It is no member any more, and joins again.
-    fn give_up(&mut self) {
+    /// Releases all partitions and rejoins with epoch 0.
+    fn rejoin(&mut self) {
         self.epoch = 0;
-        self.told.clear();
+        self.assigned.clear();
         self.owned.clear();
         self.revoked_at = None;
-        self.has_news = false;
+        self.owned_changed = false;
     }
 
-    fn begin_anew(&mut self) {
-        self.give_up();
-        self.lives += 1;
-        self.member_id = format!("subscriber-{}-{}", self.id, self.lives);
+    fn reset_identity(&mut self) {
+        self.rejoin();
+        self.incarnations += 1;
+        self.member_id = format!("subscriber-{}-{}", self.id, self.incarnations);
     }
 }

@@ -1,6 +1,6 @@
-//! What crashes and faults leave of a simulated disk.
+//! Tests of the in-memory disk's crash models and faults.
 
-use storage::disk::DiskFile;
+use crate::disk::{Disk, DiskFile, OpenMode};
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn read(disk: &SimDisk, path: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn a_killed_process_loses_nothing_it_wrote() {
+fn process_kill_loses_no_writes() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d")).expect("create");
     write(&disk, "/d/a", "hello", false);
@@ -26,7 +26,7 @@ fn a_killed_process_loses_nothing_it_wrote() {
 }
 
 #[test]
-fn a_power_cut_keeps_what_was_synced_and_a_prefix_of_the_rest() {
+fn power_loss_keeps_synced_data_and_a_prefix_of_the_rest() {
     let mut lost = 0;
     for seed in 0..50 {
         let disk = SimDisk::new();
@@ -44,7 +44,7 @@ fn a_power_cut_keeps_what_was_synced_and_a_prefix_of_the_rest() {
 }
 
 #[test]
-fn a_renamed_file_survives_a_power_cut_under_one_of_its_names() {
+fn renamed_file_survives_power_loss_under_exactly_one_name() {
     for seed in 0..50 {
         let disk = SimDisk::new();
         disk.create_dir_all(Path::new("/d")).expect("create");
@@ -58,16 +58,16 @@ fn a_renamed_file_survives_a_power_cut_under_one_of_its_names() {
 }
 
 #[test]
-fn a_full_disk_refuses_growth_and_a_failed_folder_everything() {
+fn full_disk_rejects_growth_and_failed_directory_rejects_all_access() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d")).expect("create");
     write(&disk, "/d/a", "hello", false);
     disk.set_full(true);
     let file = disk.open(Path::new("/d/a"), OpenMode::ReadWrite).expect("open");
-    let error = file.write_at(&[b"longer than before"], 0).expect_err("no room");
+    let error = file.write_at(&[b"longer than before"], 0).expect_err("disk is full");
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     disk.heal();
-    disk.fail_folder(Path::new("/d"));
+    disk.fail_dir(Path::new("/d"));
     assert!(file.len().is_err());
     assert!(disk.list(Path::new("/d")).is_err());
 }
@@ -84,57 +84,57 @@ fn a_lock_is_held_until_its_last_handle_is_dropped() {
     assert!(second.try_lock().expect("lock"));
 }
 
-fn one_call(call: DiskCall, flaw: Flaw, after: u64) -> CallFault {
-    CallFault { call, flaw, after, place: 3 << 32 | 5, folders: PathBuf::from("/d/t-") }
+fn io_fault(call: IoOperation, flaw: IoFaultKind, after: u64) -> IoFault {
+    IoFault { call, flaw, after, place: 3 << 32 | 5, folders: PathBuf::from("/d/t-") }
 }
 
 #[test]
-fn a_single_call_of_its_kind_fails_and_those_before_and_after_it_do_not() {
+fn io_fault_hits_only_the_selected_operation() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d")).expect("create");
     write(&disk, "/d/a", "hello", false);
     let file = disk.open(Path::new("/d/a"), OpenMode::ReadWrite).expect("open");
     type Call<'a> = Box<dyn Fn() -> io::Result<()> + 'a>;
-    let calls: [(DiskCall, Call<'_>); 5] = [
-        (DiskCall::Open, Box::new(|| disk.open(Path::new("/d/a"), OpenMode::Read).map(|_| ()))),
-        (DiskCall::Read, Box::new(|| file.read_at(&mut [0], 0).map(|_| ()))),
-        (DiskCall::Write, Box::new(|| file.write_at(&[b"h"], 0))),
-        (DiskCall::Sync, Box::new(|| file.sync_data())),
-        (DiskCall::Rename, Box::new(|| disk.rename(Path::new("/d/a"), Path::new("/d/a")))),
+    let io_faults: [(IoOperation, Call<'_>); 5] = [
+        (IoOperation::Open, Box::new(|| disk.open(Path::new("/d/a"), OpenMode::Read).map(|_| ()))),
+        (IoOperation::Read, Box::new(|| file.read_at(&mut [0], 0).map(|_| ()))),
+        (IoOperation::Write, Box::new(|| file.write_at(&[b"h"], 0))),
+        (IoOperation::Sync, Box::new(|| file.sync_data())),
+        (IoOperation::Rename, Box::new(|| disk.rename(Path::new("/d/a"), Path::new("/d/a")))),
     ];
-    for (call, make) in &calls {
-        disk.fail_call(one_call(*call, Flaw::Fails, 1));
-        assert!(disk.is_broken(), "a process may end by it");
-        for (other, make) in &calls {
+    for (call, make) in &io_faults {
+        disk.fail_call(io_fault(*call, IoFaultKind::Fails, 1));
+        assert!(disk.is_broken(), "a pending fault can stop the broker");
+        for (other, make) in &io_faults {
             assert!(other == call || make().is_ok(), "{other:?} is not {call:?}");
         }
-        assert!(make().is_ok(), "the first goes well");
+        assert!(make().is_ok(), "the first operation succeeds");
         {
-            let _aside = disk.aside();
-            assert!(make().is_ok(), "who looks from outside meets nothing");
+            let _inspection = disk.inspect();
+            assert!(make().is_ok(), "inspection bypasses faults");
         }
         assert!(make().is_err(), "{call:?}");
-        assert!(make().is_ok(), "one call and no more");
-        assert!(disk.is_broken(), "what ends by it may still be to come");
-        assert_eq!(disk.end_call_fault(), Some(Flaw::Fails));
+        assert!(make().is_ok(), "the fault triggers only once");
+        assert!(disk.is_broken(), "the broker may not have exited yet");
+        assert_eq!(disk.end_call_fault(), Some(IoFaultKind::Fails));
         assert!(!disk.is_broken());
     }
 }
 
 #[test]
-fn a_torn_write_stores_a_part_and_tells_of_its_failure() {
+fn torn_write_stores_a_prefix_and_fails() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d")).expect("create");
     write(&disk, "/d/a", "12", true);
     let file = disk.open(Path::new("/d/a"), OpenMode::ReadWrite).expect("open");
-    disk.fail_call(one_call(DiskCall::Write, Flaw::IsTorn, 0));
+    disk.fail_call(io_fault(IoOperation::Write, IoFaultKind::IsTorn, 0));
     file.write_at(&[b"345", b"6789"], 2).expect_err("torn");
-    assert_eq!(disk.end_call_fault(), Some(Flaw::IsTorn));
+    assert_eq!(disk.end_call_fault(), Some(IoFaultKind::IsTorn));
     let length = 2 + ((3u64 << 32 | 5) % 7) as usize;
     assert_eq!(read(&disk, "/d/a").as_deref(), Some(&b"123456789"[..length]));
 }
 
-/// A batch of 12 bytes before its length's end and 60 behind it.
+/// A fake batch: 12 bytes of offset and length, then 60 more.
 fn batch() -> Vec<u8> {
     let mut bytes = vec![7; 72];
     bytes[8..12].copy_from_slice(&60u32.to_be_bytes());
@@ -147,48 +147,87 @@ fn flipped(one: &[u8], other: &[u8]) -> Vec<(usize, u8)> {
 }
 
 #[test]
-fn a_lying_write_flips_one_bit_on_the_medium_that_a_checksum_sees_and_only_outsiders_do_not_see() {
+fn corrupt_write_stores_a_bit_flip_that_inspection_hides() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d/t-0")).expect("create");
     disk.create_dir_all(Path::new("/d/u-0")).expect("create");
-    disk.fail_call(one_call(DiskCall::Write, Flaw::FlipsABit, 0));
+    disk.fail_call(io_fault(IoOperation::Write, IoFaultKind::FlipsABit, 0));
     for other in ["/d/u-0/0.log", "/d/t-0/0.index"] {
         write(&disk, other, std::str::from_utf8(&batch()).expect("text"), false);
         assert_eq!(read(&disk, other), Some(batch()), "{other}");
     }
-    assert!(!disk.is_broken(), "nobody is told");
+    assert!(!disk.is_broken(), "corruption is silent");
     let path = Path::new("/d/t-0/0.log");
     let file = disk.open(path, OpenMode::Create).expect("open");
-    file.write_at(&[&batch()], 0).expect("it says that all is well");
-    file.write_at(&[&batch()], 72).expect("and only one write lies");
+    file.write_at(&[&batch()], 0).expect("the corrupt write succeeds");
+    file.write_at(&[&batch()], 72).expect("the next write succeeds");
     file.sync_data().expect("sync");
     disk.sync_dir(Path::new("/d")).expect("sync");
     let both = [batch(), batch()].concat();
-    let lies = flipped(&file.read_all().expect("read"), &both);
-    assert!(matches!(lies[..], [(17..72, 8)]), "{lies:?}");
+    let bit_flips = flipped(&file.read_all().expect("read"), &both);
+    assert!(matches!(bit_flips[..], [(17..72, 8)]), "{bit_flips:?}");
     {
-        let _aside = disk.aside();
+        let _inspection = disk.inspect();
         assert_eq!(file.read_all().expect("read"), both);
     }
     disk.crash(CrashKind::LoseUnsynced, &mut SimRandom::new(1));
     let kept = read(&disk, "/d/t-0/0.log").expect("synced");
-    assert_eq!(flipped(&kept, &both), lies, "the medium has it");
+    assert_eq!(flipped(&kept, &both), bit_flips, "the flip is durable");
 }
 
 #[test]
-fn a_lying_read_leaves_the_medium_and_the_heads_of_batches_as_they_are() {
+fn corrupt_read_spares_batch_headers_and_stored_data() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d/t-0")).expect("create");
     let file = disk.open(Path::new("/d/t-0/0.log"), OpenMode::Create).expect("open");
     file.write_at(&[&batch()], 0).expect("write");
-    disk.fail_call(one_call(DiskCall::Read, Flaw::FlipsABit, 0));
+    disk.fail_call(io_fault(IoOperation::Read, IoFaultKind::FlipsABit, 0));
     let mut head = [0; 61];
     file.read_at(&mut head, 0).expect("read");
-    assert_eq!(flipped(&head, &batch()), [], "heads do not lie");
+    assert_eq!(flipped(&head, &batch()), [], "headers are not corrupted");
     let mut whole = vec![0; 72];
     file.read_at(&mut whole, 0).expect("read");
-    let lies = flipped(&whole, &batch());
-    assert!(matches!(lies[..], [(61..72, 8)]), "{lies:?}");
+    let bit_flips = flipped(&whole, &batch());
+    assert!(matches!(bit_flips[..], [(61..72, 8)]), "{bit_flips:?}");
     assert_eq!(file.read_all().expect("read"), batch(), "once");
-    assert_eq!(disk.end_call_fault(), Some(Flaw::FlipsABit));
+    assert_eq!(disk.end_call_fault(), Some(IoFaultKind::FlipsABit));
+}
+
+#[test]
+fn unordered_disk_syncs_one_directory_and_keeps_any_subset_of_the_rest() {
+    let disk = SimDisk::unordered();
+    for dir in ["/d", "/e"] {
+        disk.create_dir_all(Path::new(dir)).expect("create");
+    }
+    let paths = ["/d/a", "/d/b", "/e/c"];
+    for path in paths {
+        write(&disk, path, "x", true);
+    }
+    disk.sync_dir(Path::new("/e")).expect("sync");
+    let survivors = |crash| {
+        let disk = disk.after_crash(crash);
+        paths.map(|path| read(&disk, path).is_some())
+    };
+    assert_eq!(survivors(Crash::LoseUnsynced), [false, false, true]);
+    for (a, b) in [(false, false), (false, true), (true, false), (true, true)] {
+        assert!((0..50).any(|seed| survivors(Crash::Torn(seed)) == [a, b, true]), "{a} {b}");
+    }
+}
+
+#[test]
+fn copy_after_a_kill_is_independent_and_still_unsynced() {
+    let disk = SimDisk::unordered();
+    disk.create_dir_all(Path::new("/d")).expect("create");
+    write(&disk, "/d/a", "old", false);
+    let copy = disk.after_crash(Crash::KeepAll);
+    assert_eq!(read(&copy.after_crash(Crash::LoseUnsynced), "/d/a"), None);
+    write(&copy, "/d/a", "new", true);
+    copy.sync_dir(Path::new("/d")).expect("sync");
+    assert_eq!(read(&copy.after_crash(Crash::LoseUnsynced), "/d/a"), Some(b"new".to_vec()));
+    assert_eq!(read(&disk, "/d/a"), Some(b"old".to_vec()));
+}
+
+#[test]
+fn generator_matches_the_splitmix64_reference_output() {
+    assert_eq!(SimRandom::new(0).next_u64(), 0xe220_a839_7b1d_cdaf);
 }

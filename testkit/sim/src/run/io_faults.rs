@@ -1,0 +1,129 @@
+//! One-shot I/O faults, injected in half of all runs. They use a separate RNG and are numbered
+//! after the other events, so enabling them leaves those events unchanged.
+//!
+//! - A failed operation or torn write loses no acknowledged data. The broker fails its log
+//!   directory, exits and recovers on restart. It counts as a crash from the moment the fault is
+//!   armed.
+//! - A corrupt read loses nothing. It affects only record bytes, so the receiver detects it by CRC
+//!   and fetches again. A pending fault is disarmed when the process exits, because log recovery
+//!   trusts what it reads, as in Kafka.
+//! - A corrupt write is treated like bit rot (`disk_faults.rs`): the disk is replaced later, under
+//!   the preconditions for data loss. A batch corrupted on the leader can never be replicated, so
+//!   leaders are exempt with `min.insync.replicas=1`: they would commit alone and lose those
+//!   records with the disk.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use protocol::NodeId;
+
+use super::event::{Action, Event, Target};
+use super::perform::Undo;
+use super::plan::RunPlan;
+use super::{Run, TOPIC};
+use crate::disk::{IoFault, IoFaultKind, IoOperation};
+use crate::node::log_dir;
+use crate::random::SimRandom;
+
+const CALLS: [IoOperation; 6] = [
+    IoOperation::Open,
+    IoOperation::Read,
+    IoOperation::Write,
+    IoOperation::Write,
+    IoOperation::Sync,
+    IoOperation::Rename,
+];
+
+impl RunPlan {
+    /// Adds I/O faults to a run's events.
+    pub(super) fn add_io_faults(&self, seed: u64, events: &mut Vec<Event>) {
+        let mut random = SimRandom::new(seed ^ 0xd15c_ca11);
+        if !self.faults.single_calls || random.one_in(2) {
+            return;
+        }
+        let mut at = Duration::ZERO;
+        loop {
+            at += Duration::from_millis(random.between(200, 2500));
+            if at >= self.duration {
+                break;
+            }
+            let number = events.len() as u32 + 1;
+            events.push(Event { number, at, action: self.io_fault(&mut random) });
+        }
+        Event::sort_by_time(events);
+    }
+
+    fn io_fault(&self, random: &mut SimRandom) -> Action {
+        let partition = random.below(self.partitions.clamp(1, 3) as u64) as i32;
+        let target = match random.below(3) {
+            0 => Target::Leader(partition),
+            1 => Target::Follower(partition, random.below(2) as usize),
+            _ => Target::Node(random.between(1, 4) as i32),
+        };
+        let call = *random.choose(&CALLS).unwrap_or(&IoOperation::Write);
+        let may_corrupt_disk = self.faults.bit_flips && self.faults.lossy_crashes;
+        let mut flaws = vec![IoFaultKind::Fails];
+        if call == IoOperation::Write {
+            flaws.push(IoFaultKind::IsTorn);
+        }
+        let may_flip_bit =
+            call == IoOperation::Read || call == IoOperation::Write && may_corrupt_disk;
+        // The log cleaner copies batches without validating them, as in Kafka.
+        if may_flip_bit && !self.cleaning {
+            flaws.push(IoFaultKind::FlipsABit);
+        }
+        let flaw = *random.choose(&flaws).unwrap_or(&IoFaultKind::Fails);
+        let after = if random.one_in(2) { random.below(3) } else { random.below(40) };
+        let folders = PathBuf::from(format!("{}/{TOPIC}-", log_dir(0).display()));
+        let fault = IoFault { call, flaw, after, place: random.next_u64(), folders };
+        Action::FailIo { target, fault, lasts: Duration::from_millis(random.between(100, 3000)) }
+    }
+}
+
+impl Run<'_> {
+    /// Arms an I/O fault on a running node, if the fault model allows it.
+    pub(super) fn fail_call(&mut self, node: NodeId, fault: &IoFault, lasts: Duration) {
+        let IoFault { call, flaw, after, .. } = fault;
+        let flips_bit = *flaw == IoFaultKind::FlipsABit;
+        let corrupts_disk = flips_bit && *call == IoOperation::Write;
+        let runs = self.simulation.node(node).running().is_some();
+        if !runs || corrupts_disk && !self.may_corrupt_disk(node) {
+            return;
+        }
+        self.simulation.node(node).disk.fail_call(fault.clone());
+        self.log(format!("arm {} on {node} after {after} {call:?} operations", describe(*flaw)));
+        if corrupts_disk {
+            self.recovering = Some(node);
+            self.corrupted = Some(node);
+            self.schedule_undo(lasts, Undo::ReplaceDisk(node));
+        } else {
+            self.schedule_undo(lasts, Undo::EndCallFault(node));
+        }
+    }
+
+    fn may_corrupt_disk(&self, node: NodeId) -> bool {
+        let mut partitions = self.simulation.cluster().partitions();
+        let leads_nothing = partitions.all(|(_, _, image)| image.leader != node);
+        self.corrupted.is_none() && self.may_lose(node) && (self.min_isr > 1 || leads_nothing)
+    }
+
+    /// Clears the I/O fault and restarts the broker if it exited. A broker that is still running
+    /// must satisfy the invariants like any other.
+    pub(super) fn end_call_fault(&mut self, node: NodeId) -> Result<()> {
+        let triggered = self.simulation.node(node).disk.end_call_fault();
+        if let Some(flaw) = triggered {
+            self.log(format!("node {node} hit {}", describe(flaw)));
+        }
+        self.undo(Undo::Start(node))
+    }
+}
+
+/// Describes an I/O fault for the event log.
+pub(super) fn describe(flaw: IoFaultKind) -> &'static str {
+    match flaw {
+        IoFaultKind::Fails => "an I/O error",
+        IoFaultKind::IsTorn => "a torn write",
+        IoFaultKind::FlipsABit => "silent corruption",
+    }
+}

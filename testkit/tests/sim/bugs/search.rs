@@ -1,0 +1,105 @@
+//! Searches for each historical bug with random runs. In the long sweep, `HIGHWATER_SEEDS=from..to`
+//! sets the seed range and `HIGHWATER_BUG` selects one bug.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use replication::bugs::Bug;
+use testkit::sim::{FaultPattern, Faults, RunFailure, RunPlan, play};
+
+use crate::support::seeds_from_env;
+
+/// The default plan, adjusted for bugs that need a particular configuration or fault pattern.
+fn plan(bug: Bug) -> RunPlan {
+    let base = RunPlan { bugs: vec![bug], ..RunPlan::default() };
+    match bug {
+        // Logs diverge across several epochs only with unclean elections.
+        Bug::OneStepEpochLookup | Bug::EpochsOutliveTruncation => {
+            RunPlan { unclean: true, min_isr: 1, ..base }
+        }
+        Bug::JoinsBelowEpochStart => RunPlan {
+            min_isr: 2,
+            interval: Duration::from_secs(1),
+            ..only(FaultPattern::LateJoiner, base)
+        },
+        Bug::WatermarkFromCommittedIsr => only(FaultPattern::DeafLeader, base),
+        Bug::StaleBrokerEpochJoins => {
+            let interval = Duration::from_secs(3);
+            RunPlan { interval, ..only(FaultPattern::LateFetch, base) }
+        }
+        Bug::UncleanReplicaStaysEligible => RunPlan { min_isr: 2, ..base },
+        Bug::LatestOffsetGoesBack => RunPlan { min_isr: 1, ..base },
+        // This needs only a delayed batch.
+        Bug::TransactionBegunUnasked => RunPlan {
+            transactions: 6,
+            interval: Duration::from_secs(1),
+            faults: Faults { holds: true, slow: true, ..Faults::NONE },
+            themes: Vec::new(),
+            ..base
+        },
+        Bug::StableBeforeMarkerIsCommitted => RunPlan { transactions: 2, ..base },
+        _ => base,
+    }
+}
+
+/// A plan with one fault pattern and few other faults.
+fn only(pattern: FaultPattern, base: RunPlan) -> RunPlan {
+    let faults = Faults { lossy_crashes: true, slow: true, elections: true, ..Faults::NONE };
+    RunPlan { themes: vec![pattern], faults, ..base }
+}
+
+/// The first failing seed and its failure.
+fn find(bug: Bug, seeds: Range<u64>) -> Option<(u64, RunFailure)> {
+    let plan = plan(bug);
+    seeds
+        .into_iter()
+        .find_map(|seed| play(&plan.script(seed), &plan).err().map(|failure| (seed, failure)))
+}
+
+/// These bugs typically show within the first ten seeds.
+#[test]
+fn random_runs_find_the_shallow_bugs() {
+    let bugs = [
+        Bug::TruncateToHighWatermark,
+        Bug::NoEpochFencing,
+        Bug::StaleBrokerEpochJoins,
+        Bug::WatermarkUnderMinIsr,
+        Bug::AckedByAppendAlone,
+        Bug::FencedReplicaJoins,
+        Bug::WatermarkWaitsForNextFetch,
+        Bug::UncleanReplicaStaysEligible,
+        Bug::StableBeforeMarkerIsCommitted,
+    ];
+    search(&bugs, 0..1000);
+}
+
+#[test]
+#[ignore = "long sweep"]
+fn long_sweep_finds_every_bug() {
+    let mut bugs = Bug::ALL.to_vec();
+    if let Some(name) = std::env::var_os("HIGHWATER_BUG") {
+        bugs.retain(|bug| name == bug.description().name);
+        let names = Bug::ALL.map(|bug| bug.description().name);
+        assert!(!bugs.is_empty(), "HIGHWATER_BUG={name:?} is not one of {names:?}");
+    }
+    search(&bugs, seeds_from_env().unwrap_or(0..1000));
+}
+
+/// Finds each bug and prints the table in `docs/simulator.md`.
+fn search(bugs: &[Bug], range: Range<u64>) {
+    let mut missed = Vec::new();
+    println!("| bug | origin | seeds needed | violation | command |");
+    println!("|---|---|---|---|---|");
+    for &bug in bugs {
+        let about = bug.description();
+        let Some((seed, RunFailure { by, .. })) = find(bug, range.clone()) else {
+            missed.push(about.name);
+            continue;
+        };
+        let (needed, command) = (seed - range.start + 1, plan(bug).command(seed, &[]));
+        println!("| {} | {} | {needed} | INV-{by} | `{command}` |", about.name, about.origin);
+        let without = RunPlan { bugs: Vec::new(), ..plan(bug) };
+        play(&without.script(seed), &without).expect("the same run passes without the bug");
+    }
+    assert!(missed.is_empty(), "not found by random runs: {missed:?}");
+}

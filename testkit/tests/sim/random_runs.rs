@@ -1,0 +1,96 @@
+//! Random runs of each workload must satisfy the invariants and recover.
+//!
+//! Every plan has a short default sweep and an ignored `long_sweep`. `HIGHWATER_SEEDS=from..to`
+//! overrides the seeds of both.
+
+use testkit::sim::{Faults, RunPlan, Simulation};
+
+use crate::support::seeds_from_env;
+
+fn sweep(seed_count: u64, plan: &RunPlan) {
+    let mut failures = Vec::new();
+    for seed in seeds_from_env().unwrap_or(0..seed_count) {
+        if let Err(error) = Simulation::random(seed, plan) {
+            failures.push(format!("{}\n{error:?}", plan.command(seed, &[])));
+        }
+    }
+    assert!(failures.is_empty(), "{} runs failed; the first:\n{}", failures.len(), failures[0]);
+}
+
+/// Each entry is `name(short seed count, long seed count) { RunPlan fields }`.
+macro_rules! sweeps {
+    ($($name:ident($short:literal, $long:literal) { $($field:ident: $value:expr),* })*) => {$(
+        mod $name {
+            use super::*;
+
+            fn plan() -> RunPlan {
+                RunPlan { $($field: $value,)* ..RunPlan::default() }
+            }
+
+            #[test]
+            fn short_sweep() {
+                sweep($short, &plan());
+            }
+
+            #[test]
+            #[ignore = "long sweep"]
+            fn long_sweep() {
+                sweep($long, &plan());
+            }
+        }
+    )*};
+}
+
+sweeps! {
+    default_plan(100, 1000) {}
+    unclean_elections(15, 100) { unclean: true }
+    three_partitions(8, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
+    classic_group(10, 100) { partitions: 3, members: 3 }
+    mixed_protocol_group(5, 25) { partitions: 3, members: 1, subscribers: 2 }
+    kip848_group_with_compaction(3, 15) { subscribers: 3, cleaning: true }
+    classic_group_with_compaction(5, 40) { members: 2, cleaning: true }
+    follower_fetching(15, 150) { racks: true }
+    follower_fetching_with_unclean_elections(5, 50) { racks: true, unclean: true }
+    follower_fetching_with_compaction(3, 15) { racks: true, cleaning: true }
+    transactions(10, 100) { transactions: 2 }
+    transactions_with_follower_fetching(5, 50) { transactions: 2, racks: true }
+    transactions_on_three_partitions(5, 50) { transactions: 3, partitions: 3 }
+}
+
+/// Faults outside the fault model are skipped, so check that none is always skipped.
+#[test]
+fn every_kind_of_fault_is_injected() {
+    let mut missing = vec![
+        "kill",
+        "power loss",
+        "stop",
+        "freeze",
+        "isolate",
+        "block links",
+        "in 1000 messages",
+        "hold",
+        "delay",
+        "jumps",
+        "drifts",
+        "per write",
+        "is full",
+        "fails",
+        "is repaired",
+        "arm an I/O error",
+        "hit an I/O error",
+        "hit a torn write",
+        "arm silent corruption",
+        "bit flip",
+        "is replaced",
+        "reassign",
+        "elect",
+    ];
+    for seed in 0..60 {
+        let report = Simulation::random(seed, &RunPlan::default()).expect("the run passes");
+        missing.retain(|fault| !report.faults.iter().any(|line| line.contains(fault)));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("never injected: {missing:?}");
+}
