@@ -1,35 +1,30 @@
-//! `highwater describe`: a cluster that `up --control` runs, as tables.
+//! `highwater describe`: prints the control API's cluster snapshot as tables.
 
 use std::fmt::Write as _;
 
 use anyhow::Result;
 use clap::Args;
 use serde_json::Value;
-
-use crate::control::DEFAULT_ADDRESS;
-use crate::control::client::ask;
+use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 
 /// Options of `describe`.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
-    /// The control port of `up --control`: HOST:PORT, or a port of this machine.
+    /// Address of the control API, or its port on loopback.
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
     control: String,
-    /// Shows internal topics too.
+    /// Include internal topics.
     #[arg(long)]
     internal: bool,
-    /// Prints what the port answered, as JSON.
+    /// Print the response of GET /cluster as JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// Prints the cluster.
-///
-/// # Errors
-/// When there is no control port.
+/// Fetches and prints the snapshot.
 pub fn run(arguments: &DescribeArguments) -> Result<()> {
     let path = if arguments.internal { "/cluster?internal=true" } else { "/cluster" };
-    let cluster = ask(&arguments.control, "GET", path, None)?;
+    let cluster = ControlClient::new(&arguments.control).get(path)?;
     if arguments.json {
         println!("{cluster:#}");
     } else {
@@ -42,7 +37,7 @@ fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A value in a cell; `-` for what is not told.
+/// Formats a table cell, with `-` for an unknown value.
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".into(),
@@ -52,22 +47,22 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// A fault in a line.
+/// Formats a fault on one line.
 pub fn fault_line(fault: &Value) -> String {
-    let end = |value: &Value| if value.is_null() { "any".to_owned() } else { cell(value) };
+    let endpoint = |value: &Value| if value.is_null() { "any".to_owned() } else { cell(value) };
     let mut line = format!("{}: {}", cell(&fault["id"]), cell(&fault["kind"]));
     if fault["message"].is_string() {
-        let _ = write!(line, " {}", cell(&fault["message"]));
+        let _ = write!(line, " {}", cell(&fault["message"]).replace("answer:", "response:"));
     }
-    let _ = write!(line, ", {} to {}", end(&fault["from"]), end(&fault["to"]));
+    let _ = write!(line, ", {} to {}", endpoint(&fault["from"]), endpoint(&fault["to"]));
     if fault["plane"].is_string() {
         let _ = write!(line, " ({})", cell(&fault["plane"]));
     }
     let numbers = [
-        ("latency_ms", "ms late"),
-        ("bytes_per_second", "bytes a second"),
+        ("latency_ms", "ms latency"),
+        ("bytes_per_second", "bytes/s"),
         ("held", "held"),
-        ("met", "met"),
+        ("met", "matched"),
     ];
     for (field, words) in numbers {
         if fault[field].is_u64() {
@@ -81,18 +76,23 @@ fn tables(cluster: &Value) -> String {
     let mut text = table(&["NODE", "STATE", "ROLES", "ADDRESS", "PID"], &node_rows(cluster));
     let rows = partition_rows(cluster);
     if rows.is_empty() {
-        text.push_str("\nno topics that a running broker knows of\n");
+        text.push_str("\nno topics reported by the running brokers\n");
     } else {
-        let head = ["TOPIC", "PARTITION", "NODE", "ROLE", "EPOCH", "START", "END", "HW", "ISR"];
-        let _ = write!(text, "\n{}", table(&head, &rows));
+        let header = ["TOPIC", "PARTITION", "NODE", "ROLE", "EPOCH", "START", "END", "HW", "ISR"];
+        let _ = write!(text, "\n{}", table(&header, &rows));
     }
     for node in items(&cluster["nodes"]) {
         for dir in items(&node["log_dirs"]).iter().filter(|dir| dir["taken_away"] == true) {
-            let _ = write!(text, "\nnode {} lost {}\n", cell(&node["id"]), cell(&dir["path"]));
+            let _ = write!(
+                text,
+                "\nnode {}: log directory {} has failed\n",
+                cell(&node["id"]),
+                cell(&dir["path"])
+            );
         }
     }
-    for (node, why) in cluster["silent"].as_object().into_iter().flatten() {
-        let _ = write!(text, "\nnode {node} does not answer: {}\n", cell(why));
+    for (node, error) in cluster["silent"].as_object().into_iter().flatten() {
+        let _ = write!(text, "\nnode {node} is not responding: {}\n", cell(error));
     }
     let faults = items(&cluster["faults"]);
     if !faults.is_empty() {
@@ -107,9 +107,8 @@ fn tables(cluster: &Value) -> String {
 
 fn node_rows(cluster: &Value) -> Vec<Vec<String>> {
     let rows = items(&cluster["nodes"]).iter().map(|node| {
-        let roles = [("broker", "broker"), ("controller", "controller")];
-        let roles = roles.iter().filter(|(field, _)| node[*field] == true);
-        let roles: Vec<&str> = roles.map(|(_, word)| *word).collect();
+        let mut roles = vec!["broker", "controller"];
+        roles.retain(|role| node[*role] == true);
         vec![
             cell(&node["id"]),
             cell(&node["state"]),
@@ -146,12 +145,12 @@ fn partition_rows(cluster: &Value) -> Vec<Vec<String>> {
     rows
 }
 
-/// Columns as wide as their widest cell.
-fn table(head: &[&str], rows: &[Vec<String>]) -> String {
-    let head: Vec<String> = head.iter().map(|name| (*name).to_owned()).collect();
-    let lines: Vec<&Vec<String>> = std::iter::once(&head).chain(rows).collect();
+/// Formats a table, padding each column to its widest cell.
+fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+    let header: Vec<String> = header.iter().map(|name| (*name).to_owned()).collect();
+    let lines: Vec<&Vec<String>> = std::iter::once(&header).chain(rows).collect();
     let width = |column: usize| lines.iter().map(|line| line[column].len()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..head.len()).map(width).collect();
+    let widths: Vec<usize> = (0..header.len()).map(width).collect();
     let mut text = String::new();
     for line in lines {
         let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
@@ -168,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_is_told_replica_by_replica_with_what_is_broken() {
+    fn tables_show_every_replica_and_fault() {
         let cluster = json!({
             "nodes": [
                 { "id": 1, "state": "running", "broker": true, "controller": true,
@@ -178,7 +177,7 @@ mod tests {
                   "log_dirs": [{ "path": "/d", "taken_away": true }] },
             ],
             "faults": [{ "id": 1, "kind": "cut", "from": 1, "to": 2, "plane": "data" }],
-            "silent": { "3": "no answer" },
+            "silent": { "3": "timed out" },
             "topics": [{ "name": "t", "partitions": [{
                 "partition": 0, "leader": 1, "leader_epoch": 4, "isr": [1],
                 "replicas": [
@@ -196,9 +195,9 @@ TOPIC  PARTITION  NODE  ROLE      EPOCH  START  END  HW  ISR
 t      0          1     leader    4      0      12   12  in
 t      0          2     follower  4      -      -    -   out
 
-node 2 lost /d
+node 2: log directory /d has failed
 
-node 3 does not answer: no answer
+node 3 is not responding: timed out
 
 FAULTS
 1: cut, 1 to 2 (data)

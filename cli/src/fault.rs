@@ -1,97 +1,114 @@
-//! `highwater fault`: breaks a cluster that `up --control` runs, and mends it.
+//! `highwater fault`: injects and removes faults through the control API.
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 
-use crate::control::DEFAULT_ADDRESS;
-use crate::control::client::ask;
 use crate::describe::fault_line;
 
 /// Options of `fault`.
 #[derive(Debug, Args)]
 pub struct FaultArguments {
-    /// The control port of `up --control`: HOST:PORT, or a port of this machine.
+    /// Address of the control API, or its port on loopback.
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS, global = true)]
     control: String,
     #[command(subcommand)]
     command: FaultCommand,
 }
 
-/// On which links.
+/// Restricts a fault to one plane.
 #[derive(Debug, Args)]
-struct On {
-    /// Only there: data (between brokers) or control (to controllers and between them).
+struct PlaneFilter {
+    /// Affect only one plane: data (between brokers) or control (to and between controllers)
     #[arg(long, value_name = "PLANE")]
     plane: Option<String>,
 }
 
-/// A message and its way.
+/// Selects messages by type, sender and receiver.
 #[derive(Debug, Args)]
-struct Named {
-    /// Fetch, AlterPartition, heartbeat, ...; answer:Fetch, answer:AlterPartition, ...; metadata-stream,
-    /// raft.
+struct MessageFilter {
+    /// Message type: an API name (Fetch, AlterPartition, heartbeat), its response (response:Fetch),
+    /// metadata-stream or raft.
     message: String,
-    /// Who sends it; any node otherwise.
+    /// Sending node (default: any)
     #[arg(long, value_name = "NODE")]
     from: Option<i32>,
-    /// Who receives it; any node otherwise.
+    /// Receiving node (default: any)
     #[arg(long, value_name = "NODE")]
     to: Option<i32>,
     #[command(flatten)]
-    on: On,
+    filter: PlaneFilter,
 }
 
-/// The ends of a link: a node's id, or `any`.
+/// Selects links by their endpoints.
 #[derive(Debug, Args)]
 struct Link {
-    /// A node, or `any`.
-    #[arg(value_parser = end)]
-    from: End,
-    /// A node, or `any`.
-    #[arg(value_parser = end)]
-    to: End,
+    /// Node id, or `any`.
+    #[arg(value_parser = endpoint)]
+    from: Endpoint,
+    /// Node id, or `any`.
+    #[arg(value_parser = endpoint)]
+    to: Endpoint,
     #[command(flatten)]
-    on: On,
+    filter: PlaneFilter,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct End(Option<i32>);
+struct Endpoint(Option<i32>);
 
-fn end(text: &str) -> Result<End, String> {
+fn endpoint(text: &str) -> Result<Endpoint, String> {
     match text {
-        "any" => Ok(End(None)),
-        _ => text.parse().map(|node| End(Some(node))).map_err(|_| "expected a node or any".into()),
+        "any" => Ok(Endpoint(None)),
+        _ => text
+            .parse()
+            .map(|node| Endpoint(Some(node)))
+            .map_err(|_| "expected a node id or `any`".into()),
     }
 }
 
 #[derive(Debug, Subcommand)]
 enum FaultCommand {
-    /// Tells the faults in force.
+    /// List active network faults.
     List,
-    /// Kills a node as a crash does.
-    Kill { node: i32 },
-    /// Stops a node cleanly.
-    Stop { node: i32 },
-    /// Starts a node that does not run.
-    Start { node: i32 },
-    /// Freezes a node: alive, and silent.
-    Freeze { node: i32 },
-    /// Ends a freeze.
-    Thaw { node: i32 },
-    /// Cuts a link, both ways.
+    /// Crash a node.
+    Kill {
+        /// Node id.
+        node: i32,
+    },
+    /// Shut a node down cleanly.
+    Stop {
+        /// Node id.
+        node: i32,
+    },
+    /// Start a node that is down.
+    Start {
+        /// Node id.
+        node: i32,
+    },
+    /// Freeze a node: its sockets stay open but it does not respond.
+    Freeze {
+        /// Node id.
+        node: i32,
+    },
+    /// Resume a frozen node.
+    Thaw {
+        /// Node id.
+        node: i32,
+    },
+    /// Partition the network between two nodes.
     Cut {
         #[command(flatten)]
         link: Link,
-        /// Only from the first to the second.
+        /// Block only traffic from FROM to TO.
         #[arg(long)]
         one_way: bool,
     },
-    /// Slows a link, from the first to the second.
+    /// Add latency or limit bandwidth from one node to another.
     Slow {
         #[command(flatten)]
         link: Link,
-        /// Everything arrives so much later.
+        /// Added latency in milliseconds.
         #[arg(
             long,
             value_name = "N",
@@ -99,78 +116,86 @@ enum FaultCommand {
             required_unless_present = "bytes_per_second"
         )]
         latency_ms: u64,
-        /// At most so many bytes a second on each connection.
+        /// Bandwidth limit per connection.
         #[arg(long, value_name = "N")]
         bytes_per_second: Option<u64>,
-        /// And from the second to the first.
+        /// Also slow the reverse direction.
         #[arg(long)]
         both_ways: bool,
     },
-    /// Holds messages back.
-    Hold(Named),
-    /// Loses requests.
-    Drop(Named),
-    /// Ends a fault by its id; what it held goes on.
+    /// Hold messages of one type until they are released.
+    Hold(MessageFilter),
+    /// Drop messages of one type.
+    Drop(MessageFilter),
+    /// Remove a network fault and deliver the messages it holds.
     Release {
+        /// Fault id, as shown by `fault list`.
         id: u64,
-        /// What it held is lost.
-        #[arg(long)]
-        lost: bool,
+        /// Discard held messages instead of delivering them.
+        #[arg(long, alias = "lost")]
+        discard: bool,
     },
-    /// Ends all faults of links; what they held goes on.
+    /// Remove all network faults and deliver held messages.
     Heal,
-    /// Takes a log directory away from a node.
+    /// Fail one of a node's log directories.
     FailDisk {
+        /// Node id.
         node: i32,
-        /// Its place in log.dirs.
+        /// Index in log.dirs.
         #[arg(default_value_t = 0)]
         dir: usize,
     },
-    /// Gives a node its log directories back; it takes them up when it starts.
-    MendDisk { node: i32 },
+    /// Repair a node's failed log directories; takes effect at its next start.
+    #[command(alias = "mend-disk")]
+    RepairDisk {
+        /// Node id.
+        node: i32,
+    },
 }
 
-/// Asks for the fault, and prints what came of it.
-///
-/// # Errors
-/// When there is no control port, or it refuses.
+/// Sends the command to the control API and prints the result.
 pub fn run(arguments: &FaultArguments) -> Result<()> {
-    let (method, path, body) = request(&arguments.command);
-    let answer = ask(&arguments.control, method, &path, body.as_ref())?;
-    print!("{}", told(&answer).context("an answer of another kind")?);
+    let response = send(&ControlClient::new(&arguments.control), &arguments.command)?;
+    print!("{}", format_response(&response).context("unexpected response from the control API")?);
     Ok(())
 }
 
-fn request(command: &FaultCommand) -> (&'static str, String, Option<Value>) {
-    let post = |what: &str, body: Value| ("POST", format!("/faults/{what}"), Some(body));
-    let named = |what: &str, Named { message, from, to, on }: &Named| {
-        post(what, json!({ "message": message, "from": from, "to": to, "plane": on.plane }))
-    };
+fn send(client: &ControlClient, command: &FaultCommand) -> Result<Value> {
+    let post = |operation: &str, body: Value| client.post(&format!("/faults/{operation}"), &body);
+    let intercept =
+        |operation: &str, MessageFilter { message, from, to, filter }: &MessageFilter| {
+            post(
+                operation,
+                json!({ "message": message, "from": from, "to": to, "plane": filter.plane }),
+            )
+        };
     match command {
-        FaultCommand::List => ("GET", "/faults".into(), None),
-        FaultCommand::Heal => ("DELETE", "/faults".into(), None),
+        FaultCommand::List => client.get("/faults"),
+        FaultCommand::Heal => post("heal", json!({})),
         FaultCommand::Kill { node } => post("kill", json!({ "node": node })),
         FaultCommand::Stop { node } => post("stop", json!({ "node": node })),
         FaultCommand::Start { node } => post("start", json!({ "node": node })),
         FaultCommand::Freeze { node } => post("freeze", json!({ "node": node })),
         FaultCommand::Thaw { node } => post("thaw", json!({ "node": node })),
-        FaultCommand::MendDisk { node } => post("mend-disk", json!({ "node": node })),
+        FaultCommand::RepairDisk { node } => post("repair-disk", json!({ "node": node })),
         FaultCommand::FailDisk { node, dir } => {
             post("fail-disk", json!({ "node": node, "dir": dir }))
         }
-        FaultCommand::Release { id, lost } => post("release", json!({ "id": id, "lost": lost })),
-        FaultCommand::Hold(it) => named("hold", it),
-        FaultCommand::Drop(it) => named("drop", it),
-        FaultCommand::Cut { link: Link { from, to, on }, one_way } => post(
+        FaultCommand::Release { id, discard } => {
+            post("release", json!({ "id": id, "lost": discard }))
+        }
+        FaultCommand::Hold(messages) => intercept("hold", messages),
+        FaultCommand::Drop(messages) => intercept("drop", messages),
+        FaultCommand::Cut { link: Link { from, to, filter }, one_way } => post(
             "cut",
-            json!({ "from": from.0, "to": to.0, "plane": on.plane, "both_ways": !one_way }),
+            json!({ "from": from.0, "to": to.0, "plane": filter.plane, "both_ways": !one_way }),
         ),
         FaultCommand::Slow { link, latency_ms, bytes_per_second, both_ways } => post(
             "slow",
             json!({
                 "from": link.from.0,
                 "to": link.to.0,
-                "plane": link.on.plane,
+                "plane": link.filter.plane,
                 "both_ways": both_ways,
                 "latency_ms": latency_ms,
                 "bytes_per_second": bytes_per_second,
@@ -179,29 +204,29 @@ fn request(command: &FaultCommand) -> (&'static str, String, Option<Value>) {
     }
 }
 
-/// An answer in lines for a person.
-fn told(answer: &Value) -> Option<String> {
-    let faults = answer.as_array().or_else(|| answer["faults"].as_array());
+/// Formats a response for the terminal, or returns `None` if it is not recognized.
+fn format_response(response: &Value) -> Option<String> {
+    let faults = response.as_array().or_else(|| response["faults"].as_array());
     if let Some(faults) = faults {
         let lines: Vec<String> = faults.iter().map(|fault| fault_line(fault) + "\n").collect();
         return Some(if lines.is_empty() { "no faults\n".into() } else { lines.concat() });
     }
-    let ended = &answer["ended"];
+    let ended = &response["ended"];
     if let Some(count) = ended.as_u64() {
-        return Some(format!("{count} ended\n"));
+        return Some(format!("{count} removed\n"));
     }
     if ended.is_object() {
-        return Some(format!("ended: {}\n", fault_line(ended)));
+        return Some(format!("removed fault {}\n", fault_line(ended)));
     }
-    let node = answer["node"].as_i64()?;
-    let what = match (&answer["state"], &answer["taken_away"], &answer["given_back"]) {
-        (Value::String(state), ..) => format!("is {state}"),
-        (_, Value::String(dir), _) => format!("lost {dir}"),
+    let node = response["node"].as_i64()?;
+    Some(match (&response["state"], &response["taken_away"], &response["given_back"]) {
+        (Value::String(state), ..) => format!("node {node} is {state}\n"),
+        (_, Value::String(dir), _) => format!("node {node}: log directory {dir} has failed\n"),
         (_, _, count) => {
-            format!("has {count} log directories again, which it takes up with its next start")
+            let noun = if count == 1 { "directory" } else { "directories" };
+            format!("node {node}: repaired {count} log {noun}; takes effect at its next start\n")
         }
-    };
-    Some(format!("node {node} {what}\n"))
+    })
 }
 
 #[cfg(test)]
@@ -209,17 +234,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_is_told_in_a_line() {
+    fn responses_are_formatted_on_one_line() {
         let fault = json!({
             "id": 3, "kind": "hold", "from": 2, "to": null, "plane": null, "message": "Fetch", "held": 1,
             "met": 4,
         });
-        let line = told(&json!({ "faults": [fault] })).expect("a line");
-        assert_eq!(line, "3: hold Fetch, 2 to any, 1 held, 4 met\n");
-        assert_eq!(told(&json!({ "ended": 2 })).as_deref(), Some("2 ended\n"));
-        assert_eq!(told(&json!([])).as_deref(), Some("no faults\n"));
-        let killed = told(&json!({ "node": 1, "state": "down" }));
+        let line = format_response(&json!({ "faults": [fault] })).expect("a line");
+        assert_eq!(line, "3: hold Fetch, 2 to any, 1 held, 4 matched\n");
+        assert_eq!(format_response(&json!({ "ended": 2 })).as_deref(), Some("2 removed\n"));
+        assert_eq!(format_response(&json!([])).as_deref(), Some("no faults\n"));
+        let killed = format_response(&json!({ "node": 1, "state": "down" }));
         assert_eq!(killed.as_deref(), Some("node 1 is down\n"));
-        assert_eq!(told(&json!({ "something": "else" })), None);
+        assert_eq!(format_response(&json!({ "something": "else" })), None);
     }
 }

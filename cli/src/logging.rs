@@ -1,5 +1,5 @@
-//! What the program tells on stderr: events of a level and above, or what `RUST_LOG` asks for, until a
-//! request for this process's loggers changes that.
+//! Logging to standard error. `RUST_LOG` sets the initial levels, and `BROKER_LOGGER` config
+//! requests (KIP-412) change them at run time.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -12,11 +12,11 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
-/// Begins to print events as `directives` say, unless `RUST_LOG` says otherwise.
+/// Installs the logger, using `directives` unless `RUST_LOG` is set and valid.
 pub fn start(directives: &str) {
     let from_environment = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
-    let wanted = from_environment.as_deref().unwrap_or(directives);
-    let targets: Targets = match wanted.parse().or_else(|_| directives.parse()) {
+    let requested = from_environment.as_deref().unwrap_or(directives);
+    let targets: Targets = match requested.parse().or_else(|_| directives.parse()) {
         Ok(targets) => targets,
         Err(_) => Targets::new().with_default(LevelFilter::ERROR),
     };
@@ -27,17 +27,17 @@ pub fn start(directives: &str) {
         .with_writer(std::io::stderr)
         .with_target(false);
     if tracing_subscriber::registry().with(filter).with(printer).try_init().is_ok() {
-        log_levels::install(Box::new(Printed { handle, levels: Mutex::new(levels) }));
+        log_levels::install(Box::new(ReloadableFilter { handle, levels: Mutex::new(levels) }));
     }
 }
 
-/// The events that are printed, and the filter that decides it.
-struct Printed {
+/// The current log levels and a handle to the filter that applies them.
+struct ReloadableFilter {
     handle: reload::Handle<Targets, Registry>,
     levels: Mutex<Levels>,
 }
 
-impl LogLevels for Printed {
+impl LogLevels for ReloadableFilter {
     fn levels(&self) -> Levels {
         self.levels.lock().clone()
     }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directives_are_levels_and_levels_are_directives_again() {
+    fn directives_and_levels_round_trip() {
         let targets: Targets = "info,h2=warn,broker::network=off".parse().expect("directives");
         let levels = levels_of(&targets);
         assert_eq!(levels.root, LogLevel::Info);

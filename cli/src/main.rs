@@ -1,63 +1,57 @@
-//! The `highwater` binary: starts clusters and nodes, and looks at them.
+//! The `highwater` binary: argument parsing and output, with one module per command.
 
 mod bugs;
 mod check;
-mod control;
 mod describe;
 mod fault;
 mod health;
 mod history_file;
-mod kept_data;
 mod logging;
-mod ready;
 mod run_files;
 mod scenario;
 mod serve;
 mod settings;
+mod signals;
 mod sim;
 mod tls;
 mod trace;
 mod up;
-mod up_controlled;
-mod up_processes;
-mod up_threads;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// A Kafka-compatible cluster that you can see, break and trust.
+/// A Kafka-compatible cluster for local development, failure testing and teaching.
 #[derive(Debug, Parser)]
 #[command(version, about, args_conflicts_with_subcommands = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Without a command: the options of `up`.
+    /// `up` is the default command.
     #[command(flatten)]
     up: up::UpArguments,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Starts a cluster on this machine and runs it until Ctrl-C.
+    /// Run a local cluster until Ctrl-C (the default command)
     Up(up::UpArguments),
-    /// Runs one node from a Kafka-style properties file.
+    /// Run a single node from a Kafka properties file.
     Serve(serve::ServeArguments),
-    /// Asks a broker whether it serves; exits with 0 if it does.
+    /// Check that a broker is serving requests; exit with 0 if it is.
     Health(health::HealthArguments),
-    /// Watches a running cluster, this one or Apache Kafka, for broken promises, or judges a history of what clients
-    /// did; exits with 1 if it saw any.
+    /// Check a running Highwater or Kafka cluster, or a client history, for invariant violations.
     Check(check::CheckArguments),
-    /// Shows a cluster that `up --control` runs: nodes, partitions, every replica, faults.
+    /// Show the nodes, replicas and faults of a cluster started with `up --control`.
     Describe(describe::DescribeArguments),
-    /// Breaks a cluster that `up --control` runs: kills, cuts, holds messages back, and mends.
+    /// Inject or remove faults in a cluster started with `up --control`.
     Fault(fault::FaultArguments),
-    /// Makes a page or a diagram of a trace.
+    /// Convert a trace to an HTML page, a sequence diagram or a client history.
     Trace(trace::TraceArguments),
-    /// Tells stories of replication: what breaks, what every broker decides, what must be true.
+    /// List and run replication scenarios.
     #[command(subcommand)]
     Scenario(scenario::ScenarioCommand),
-    /// Runs a simulated cluster through random faults, many times.
+    /// Run the deterministic simulator with random faults.
     Sim(sim::SimArguments),
 }
 
@@ -78,35 +72,8 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("highwater: {}", told(&error));
+            eprintln!("highwater: {}", testkit::real::error_chain(&*error));
             ExitCode::FAILURE
         }
-    }
-}
-
-/// An error and its causes, leaving out those that an error before them has told already.
-fn told(error: &anyhow::Error) -> String {
-    let mut text = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use anyhow::Context;
-
-    #[test]
-    fn a_cause_is_told_once() {
-        let told = |text: &str| {
-            let error =
-                Err::<(), _>(std::io::Error::other("disk on fire")).context(text.to_owned());
-            super::told(&error.expect_err("a failure"))
-        };
-        assert_eq!(told("cannot read x: disk on fire"), "cannot read x: disk on fire");
-        assert_eq!(told("cannot read x"), "cannot read x: disk on fire");
     }
 }

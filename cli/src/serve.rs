@@ -1,4 +1,4 @@
-//! `highwater serve`: one node from a properties file, until SIGTERM or Ctrl-C.
+//! `highwater serve`: runs a single node until SIGINT or SIGTERM.
 
 use std::path::PathBuf;
 
@@ -7,25 +7,24 @@ use broker::config::environment;
 use broker::config::properties::{self, PropertiesError};
 use broker::host::{Node, NodeOptions, cluster_id_of};
 use clap::Args;
-use tokio::signal::unix::{SignalKind, signal};
 
-use crate::logging;
 use crate::settings::{Settings, configure, parse_sets};
+use crate::{logging, signals};
 
 /// Options of `serve`.
 #[derive(Debug, Args)]
 pub struct ServeArguments {
-    /// The properties file; may be left out when the environment (`KAFKA_NODE_ID`, ...) or `--set` say all.
+    /// Properties file; optional if KAFKA_* variables or --set provide the configuration.
     file: Option<PathBuf>,
-    /// Sets a config key; stronger than the file and the environment. Repeatable.
+    /// Set a configuration key, overriding the file and the environment (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE")]
     sets: Vec<String>,
-    /// Stops when standard input ends, as it does when whoever started the node with a pipe is killed.
+    /// Shut down when standard input closes, for example because the parent process died.
     #[arg(long)]
     while_stdin: bool,
 }
 
-/// Runs a node until it is told to stop.
+/// Runs the node until it fails or is asked to shut down.
 pub fn run(arguments: &ServeArguments) -> Result<()> {
     logging::start("info,h2=warn,tower=warn,hyper=warn");
     let file = match &arguments.file {
@@ -38,7 +37,7 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     let from_environment = environment::from_variables(std::env::vars());
     let sets = parse_sets(&arguments.sets)?;
     if arguments.file.is_none() && from_environment.settings.is_empty() && sets.is_empty() {
-        bail!("no properties file named, no KAFKA_ variables in the environment and no --set");
+        bail!("no configuration; pass a properties file, KAFKA_* environment variables or --set");
     }
     let config = configure(&[&file, &from_environment.settings, &sets])?;
     let cluster_id = match from_environment.cluster_id {
@@ -48,17 +47,15 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let while_stdin = arguments.while_stdin;
     runtime.block_on(async move {
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
+        let shutdown = signals::shutdown()?;
         let id = config.node_id;
         let own = config.listeners.broker.iter().chain(&config.listeners.controller);
         let listeners = own.map(ToString::to_string).collect::<Vec<_>>().join(",");
         let mut node = Node::start(config, NodeOptions::new(cluster_id)).await?;
         tracing::info!(%id, %listeners, version = env!("CARGO_PKG_VERSION"), "node started");
         tokio::select! {
-            () = end_of_stdin(while_stdin) => tracing::info!(%id, "standard input has ended"),
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            () = end_of_stdin(while_stdin) => tracing::info!(%id, "standard input closed"),
+            () = shutdown => {}
             error = node.failed() => return Err(error.into()),
         }
         tracing::info!(%id, "stopping");
@@ -68,9 +65,10 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     })
 }
 
-/// Ends with standard input, if that is watched. A thread waits, for reading from it cannot be given up.
-async fn end_of_stdin(is_watched: bool) {
-    if !is_watched {
+/// Resolves when standard input closes, if enabled. The read cannot be cancelled, so it gets a
+/// detached thread.
+async fn end_of_stdin(enabled: bool) {
+    if !enabled {
         return std::future::pending().await;
     }
     let (sender, ended) = tokio::sync::oneshot::channel();

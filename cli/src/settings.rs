@@ -1,14 +1,14 @@
-//! `--set key=value`, and the configuration that comes of all layers.
+//! Parses `--set` options and merges configuration layers.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
-use broker::config::{BrokerConfig, ConfigWarning, merge};
+use broker::config::{BrokerConfig, merge};
 
 /// Config keys and values.
 pub type Settings = BTreeMap<String, String>;
 
-/// Takes `--set` apart.
+/// Parses `KEY=VALUE` arguments.
 pub fn parse_sets(sets: &[String]) -> Result<Settings> {
     let mut settings = Settings::new();
     for set in sets {
@@ -22,15 +22,9 @@ pub fn parse_sets(sets: &[String]) -> Result<Settings> {
     Ok(settings)
 }
 
-/// Checks merged layers, and gives what is odd about them.
-pub fn check(layers: &[&Settings]) -> Result<(BrokerConfig, Vec<ConfigWarning>)> {
-    let merged = merge(layers.iter().copied());
-    Ok(BrokerConfig::from_settings(&merged)?)
-}
-
-/// Checks merged layers, printing each warning once.
+/// Merges and validates the layers, and logs any warnings. Later layers take precedence.
 pub fn configure(layers: &[&Settings]) -> Result<BrokerConfig> {
-    let (config, warnings) = check(layers)?;
+    let (config, warnings) = BrokerConfig::from_settings(&merge(layers.iter().copied()))?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -42,10 +36,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_without_an_equals_sign_is_refused_by_name() {
+    fn set_splits_at_the_first_equals_sign_and_requires_one() {
         let error = parse_sets(&["num.partitions".into()]).expect_err("no value");
         assert!(error.to_string().contains("num.partitions"), "{error}");
-        let settings = parse_sets(&["a=b=c".into()]).expect("a value with a sign in it");
+        let settings = parse_sets(&["a=b=c".into()]).expect("a value may contain '='");
         assert_eq!(settings["a"], "b=c");
     }
 }

@@ -1,4 +1,4 @@
-//! TLS of the subcommands that ask a cluster as clients do.
+//! TLS options for commands that connect to a cluster as a client.
 
 use std::path::PathBuf;
 
@@ -6,23 +6,22 @@ use anyhow::Result;
 use clap::Args;
 use testkit::client::ClientTls;
 
-/// Options of TLS.
+/// Client TLS options.
 #[derive(Debug, Args)]
 pub struct TlsArguments {
-    /// Speaks TLS, and trusts the certificates in this PEM file.
+    /// Connect with TLS, trusting the CA certificates in this PEM file.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Shows brokers that ask for one the certificate in this PEM file: a private key, its certificate, and
-    /// those that lead to one that they trust.
+    /// PEM file with the private key and certificate chain for client authentication.
     #[arg(long, value_name = "FILE", requires = "ca")]
     certificate: Option<PathBuf>,
 }
 
 impl TlsArguments {
-    /// What to connect with; nothing where plain connections are asked for.
+    /// Loads the TLS configuration, or returns `None` for plaintext.
     ///
     /// # Errors
-    /// Files that are not what they should be.
+    /// A file is unreadable or invalid.
     pub fn read(&self) -> Result<Option<ClientTls>> {
         let certificate = self.certificate.as_deref();
         self.ca.as_ref().map(|ca| ClientTls::from_files(ca, certificate)).transpose()

@@ -1,4 +1,45 @@
-//! Clusters for tests: real ones as child processes, simulated ones on one thread, and a plain client.
+//! Kafka-compatible clusters for tests, with fault injection and correctness checkers.
+//!
+//! This starts three brokers in the test's own process, stops the leader of a partition, and checks
+//! that an acknowledged record survives:
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use testkit::client::batch_of;
+//! use testkit::real::Cluster;
+//!
+//! let mut cluster = Cluster::builder().brokers(3).in_one_process().start()?;
+//! cluster.create_topic("orders", &[&[1, 2, 3]], &[("min.insync.replicas", "2")])?;
+//!
+//! // Any Kafka client can connect to `cluster.bootstrap()`.
+//! let batch = batch_of(&[b"first order"])?;
+//! let response = cluster.client(1)?.produce("orders", 0, -1, batch, Duration::from_secs(30))?;
+//! assert_eq!(response.error_code, 0);
+//!
+//! cluster.stop(1)?;
+//! let leader = cluster.wait_for_other_leader("orders", 0, 1)?;
+//! assert_eq!(cluster.read_replica(leader, "orders", 0)?.len(), 1);
+//! # anyhow::Ok(())
+//! ```
+//!
+//! # Layout
+//!
+//! This crate is a facade over four others. Depend on it instead of on them.
+//!
+//! | modules | purpose | crate |
+//! |---|---|---|
+//! | [`real`], [`metrics`] | Clusters with real sockets and files | `testkit-cluster` |
+//! | [`sim`] | The deterministic simulator | `testkit-sim` |
+//! | [`client`], [`group`], [`producer`] | Low-level Kafka clients | `testkit-client` |
+//! | [`invariants`], [`history`], [`online`], [`trace`] | Checkers and traces | `testkit-checker` |
+//!
+//! [`backend`] lets one scenario run on the simulator, a real cluster or Apache Kafka.
+//!
+//! # Features
+//!
+//! `historical-bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
+//! checkers detect them.
 
 pub mod backend;
 mod compat;

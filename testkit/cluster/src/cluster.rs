@@ -1,135 +1,144 @@
-//! A cluster on free ports of the loopback interface, its nodes child processes or threads of this one: started,
-//! broken, waited on, and read replica by replica.
+//! A running cluster: its addresses, node lifecycle and fault injection. Replica inspection is in
+//! `topics.rs`, and polling in `waits.rs`.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use protocol::ErrorCode;
+use anyhow::{Context, Result};
 use protocol::messages::MetadataResponse;
-use protocol::messages::metadata_response::MetadataResponsePartition;
-use tempfile::TempDir;
+use testkit_client::Client;
 
-use super::builder::{self, ClusterBuilder};
-use super::crew::{Crew, NodeState};
-use super::links::Links;
-use super::mesh::Mesh;
-use super::proxy::{FaultId, Faults, Harm, Message, Plane, Way};
-use super::view::{self, ClusterView, EpochStart, ReplicaView};
-use testkit_client::{Client, ReadRecord, fetch_request};
+use crate::plan::{NodeLayout, Plan};
+use crate::{
+    ClusterBuilder, FaultId, FaultKind, Faults, LinkFilter, Mesh, Message, NetworkNamespaces,
+    NodeState, Plane, Supervisor,
+};
 
-/// The number of a node, from 1.
+/// A `node.id`. Brokers are numbered from 1.
 pub type NodeId = i32;
 
-/// Pause between two looks at the cluster.
-const POLL: Duration = Duration::from_millis(10);
-/// The file with a log's epochs.
-const EPOCHS: &str = "leader-epoch-checkpoint";
-/// How long a node may take to answer a question about its replicas.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A running cluster; dropping it kills its nodes and removes its files.
+/// A running cluster. Dropping it kills its nodes and removes its temporary directory.
 #[derive(Debug)]
 pub struct Cluster {
-    pub(super) crew: Crew,
-    pub(super) ports: BTreeMap<NodeId, u16>,
-    pub(super) controller_ports: BTreeMap<NodeId, u16>,
-    pub(super) ssl_ports: BTreeMap<NodeId, u16>,
-    pub(super) patience: Duration,
-    pub(super) mesh: Option<Mesh>,
-    /// Late: the network goes when nobody is in it any more.
-    pub(super) links: Option<Links>,
-    pub(super) folder: TempDir,
+    pub(crate) supervisor: Supervisor,
+    pub(crate) mesh: Option<Mesh>,
+    /// Dropped last, so that namespaces, files and port reservations outlive the nodes.
+    pub(crate) plan: Plan,
 }
 
 impl Cluster {
-    /// Three nodes with Kafka's defaults, unless the builder is told otherwise.
+    /// Returns a builder that defaults to three nodes with Kafka's default configuration.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder::default()
     }
 
-    /// The folder with a node's logs; the first one if it has several.
-    pub fn data_folder(&self, node: NodeId) -> PathBuf {
-        self.folder.path().join(format!("node{node}")).join("data")
+    /// The node's first log directory.
+    pub fn data_dir(&self, node: NodeId) -> PathBuf {
+        self.plan.node_dir(node).join("data")
     }
 
-    /// What a node printed so far, over all its lives.
+    /// The node's output across all restarts.
     pub fn output(&self, node: NodeId) -> String {
-        self.crew.output(node)
+        self.supervisor.output(node)
+    }
+
+    /// The configuration that a node is started with.
+    ///
+    /// # Errors
+    /// The node does not exist.
+    pub fn settings(&self, node: NodeId) -> Result<&BTreeMap<String, String>> {
+        Ok(&self.supervisor.spec(node)?.settings)
     }
 
     /// The node's client port.
     pub fn port(&self, node: NodeId) -> u16 {
-        self.ports[&node]
+        self.layout(node).client_port
     }
 
     /// The port of a node's controller.
     pub fn controller_port(&self, node: NodeId) -> u16 {
-        self.controller_ports.get(&node).copied().unwrap_or(0)
+        self.plan.node(node).map_or(0, |node| node.controller_port)
     }
 
-    /// The node's address.
-    fn host(&self, node: NodeId) -> String {
-        builder::host(self.links.as_ref(), node)
+    fn layout(&self, node: NodeId) -> &NodeLayout {
+        self.plan.node(node).unwrap_or_else(|| panic!("no node {node} in this cluster"))
     }
 
-    /// Whether links can be cut.
+    /// The running brokers, including frozen ones.
+    pub(crate) fn running_brokers(&self) -> Vec<NodeId> {
+        let mut nodes = self.supervisor.running();
+        nodes.retain(|node| self.layout(*node).is_broker);
+        nodes
+    }
+
+    /// The client addresses of the brokers that are running and not frozen.
+    pub(crate) fn responsive_brokers(&self) -> BTreeMap<NodeId, String> {
+        let mut addresses = BTreeMap::new();
+        for node in self.plan.brokers().filter(|node| self.state(node.id) == NodeState::Runs) {
+            addresses.insert(node.id, node.client_address());
+        }
+        addresses
+    }
+
+    /// Whether the cluster supports network partitions.
     pub fn can_cut(&self) -> bool {
-        self.links.is_some() || self.mesh.is_some()
+        self.plan.namespaces.is_some() || self.mesh.is_some()
     }
 
-    /// Cuts the link between two nodes, both ways, until [`Cluster::heal`].
+    /// Partitions two nodes from each other on one plane, until [`Cluster::heal`].
     ///
     /// # Errors
-    /// In a cluster that was built without links and without faults.
+    /// The cluster has neither a fault proxy nor network namespaces.
     pub fn cut(&mut self, one: NodeId, other: NodeId, plane: Plane) -> Result<()> {
         if self.mesh.is_some() {
             return self.faults()?.cut_both_ways(one, other, Some(plane)).map(|_| ());
         }
-        let ports = match plane {
-            Plane::Data => &self.ports,
-            Plane::Control => &self.controller_ports,
+        let endpoint = |node| match plane {
+            Plane::Data => (node, self.port(node)),
+            Plane::Control => (node, self.controller_port(node)),
         };
-        let (one, other) = ((one, ports[&one]), (other, ports[&other]));
-        let links = self.links.as_mut().context("this cluster has no links that can be cut")?;
-        links.cut(one, other)
+        let (one, other) = (endpoint(one), endpoint(other));
+        let namespaces = self
+            .plan
+            .namespaces
+            .as_mut()
+            .context("network partitions require `with_faults(true)`")?;
+        namespaces.cut(one, other)
     }
 
-    /// Makes all links whole; messages that were held go on.
+    /// Removes all network faults and delivers held messages.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// A namespace routing rule cannot be removed.
     pub fn heal(&mut self) -> Result<()> {
         if let Some(mesh) = &self.mesh {
             mesh.faults().heal(|_| true);
         }
-        self.links.as_mut().map_or(Ok(()), Links::heal)
+        self.plan.namespaces.as_mut().map_or(Ok(()), NetworkNamespaces::heal)
     }
 
-    /// The faults of the links between nodes.
+    /// The handle for injecting network faults.
     ///
     /// # Errors
-    /// In a cluster that was built without [`ClusterBuilder::with_faults`].
+    /// The cluster was built without [`ClusterBuilder::with_faults`].
     pub fn faults(&self) -> Result<&Faults> {
         let mesh = self.mesh.as_ref();
         mesh.map(Mesh::faults).context("this cluster was built without `with_faults(true)`")
     }
 
-    /// Cuts one way only: nothing from one node arrives at the other, on either plane.
+    /// Blocks traffic in one direction, on both planes.
     ///
     /// # Errors
-    /// As [`Cluster::faults`].
+    /// See [`Cluster::faults`].
     pub fn cut_one_way(&self, from: NodeId, to: NodeId) -> Result<FaultId> {
-        self.faults()?.add(Way::between(from, to), Harm::Cut)
+        self.faults()?.add(LinkFilter::between(from, to), FaultKind::Cut)
     }
 
-    /// Has everything from one node arrive at the other so much later, and at most so many bytes a second
-    /// on each connection.
+    /// Adds latency from one node to another, with an optional bandwidth limit per connection.
     ///
     /// # Errors
-    /// As [`Faults::add`].
+    /// See [`Faults::add`].
     pub fn slow(
         &self,
         from: NodeId,
@@ -137,368 +146,180 @@ impl Cluster {
         latency: Duration,
         bytes_per_second: Option<u64>,
     ) -> Result<FaultId> {
-        self.faults()?.add(Way::between(from, to), Harm::Slow { latency, bytes_per_second })
+        self.faults()?
+            .add(LinkFilter::between(from, to), FaultKind::Slow { latency, bytes_per_second })
     }
 
-    /// Holds messages back on a way until they are released, lost or healed.
+    /// Holds matching messages until [`Cluster::release`], [`Cluster::discard`] or
+    /// [`Cluster::heal`].
     ///
     /// # Errors
-    /// As [`Faults::add`].
-    pub fn hold(&self, message: Message, way: Way) -> Result<FaultId> {
-        self.faults()?.add(way, Harm::Hold(message))
+    /// See [`Faults::add`].
+    pub fn hold(&self, message: Message, filter: LinkFilter) -> Result<FaultId> {
+        self.faults()?.add(filter, FaultKind::Hold(message))
     }
 
-    /// Loses messages on a way until that is ended.
+    /// Drops matching messages until the fault is removed.
     ///
     /// # Errors
-    /// As [`Faults::add`].
-    pub fn drop_messages(&self, message: Message, way: Way) -> Result<FaultId> {
-        self.faults()?.add(way, Harm::Drop(message))
+    /// See [`Faults::add`].
+    pub fn drop_messages(&self, message: Message, filter: LinkFilter) -> Result<FaultId> {
+        self.faults()?.add(filter, FaultKind::Drop(message))
     }
 
-    /// How many messages a fault holds back.
+    /// The number of messages that a fault currently holds.
     ///
     /// # Errors
-    /// As [`Cluster::faults`], and when it is over.
+    /// The fault is not active.
     pub fn held(&self, fault: FaultId) -> Result<u64> {
-        Ok(self.faults()?.get(fault).with_context(|| format!("no fault {fault} is in force"))?.held)
+        Ok(self
+            .faults()?
+            .get(fault)
+            .with_context(|| format!("no active fault has id {fault}"))?
+            .held)
     }
 
-    /// Ends a fault; messages that it held go on, in their order.
+    /// Removes a fault and delivers its held messages in order.
     ///
     /// # Errors
-    /// As [`Cluster::held`].
+    /// The fault is not active.
     pub fn release(&self, fault: FaultId) -> Result<()> {
         let ended = self.faults()?.end(fault);
-        ended.map(|_| ()).with_context(|| format!("no fault {fault} is in force"))
+        ended.map(|_| ()).with_context(|| format!("no active fault has id {fault}"))
     }
 
-    /// Ends a fault; messages that it held are lost.
+    /// Removes a fault and discards its held messages.
     ///
     /// # Errors
-    /// As [`Cluster::held`].
-    pub fn lose(&self, fault: FaultId) -> Result<()> {
-        let ended = self.faults()?.end_and_lose(fault);
-        ended.map(|_| ()).with_context(|| format!("no fault {fault} is in force"))
+    /// The fault is not active.
+    pub fn discard(&self, fault: FaultId) -> Result<()> {
+        let ended = self.faults()?.end_and_discard(fault);
+        ended.map(|_| ()).with_context(|| format!("no active fault has id {fault}"))
     }
 
-    /// Takes a log directory (its place in `log.dirs`) away from a node; see [`Crew::fail_disk`].
+    /// Fails the log directory at index `dir` of `log.dirs`; see [`Supervisor::fail_disk`].
     ///
     /// # Errors
-    /// When it has no such directory, or that is taken away already.
+    /// The directory does not exist or has already failed.
     pub fn fail_disk(&mut self, node: NodeId, dir: usize) -> Result<()> {
-        let dirs = self.crew.log_dirs(node)?;
-        let dir = dirs
-            .get(dir)
-            .with_context(|| format!("node {node} has {} log directories", dirs.len()))?;
-        self.crew.fail_disk(node, dir)
+        let dir = self.log_dir(node, dir)?;
+        self.supervisor.fail_disk(node, &dir)
     }
 
-    /// Gives a node's log directories back; it takes them up when it starts.
-    ///
-    /// # Errors
-    /// When files cannot be moved.
-    pub fn mend_disk(&mut self, node: NodeId) -> Result<()> {
-        self.crew.mend_disk(node).map(|_| ())
+    pub(crate) fn log_dir(&self, node: NodeId, index: usize) -> Result<PathBuf> {
+        let dirs = self.supervisor.log_dirs(node)?;
+        dirs.get(index).cloned().with_context(|| {
+            format!(
+                "index {index} is out of range: the log directories of node {node} are {dirs:?}"
+            )
+        })
     }
 
-    /// The place in `log.dirs` of the directory that has a node's replica.
+    /// Restores a node's failed log directories. The node uses them again after its next start.
     ///
     /// # Errors
-    /// When there is none.
+    /// A directory cannot be moved back.
+    pub fn repair_disk(&mut self, node: NodeId) -> Result<()> {
+        self.supervisor.repair_disk(node).map(|_| ())
+    }
+
+    /// The index in `log.dirs` of the directory that contains a replica.
+    ///
+    /// # Errors
+    /// The node has no such replica.
     pub fn log_dir_of(&self, node: NodeId, topic: &str, partition: i32) -> Result<usize> {
-        let dirs = self.crew.log_dirs(node)?;
+        let dirs = self.supervisor.log_dirs(node)?;
         let name = format!("{topic}-{partition}");
-        let found = dirs.iter().position(|dir| Crew::files_of(dir).join(&name).is_dir());
+        let found = dirs.iter().position(|dir| Supervisor::files_of(dir).join(&name).is_dir());
         found.with_context(|| format!("node {node} has no log of {name}"))
     }
 
-    /// All client addresses, as clients take them.
+    /// The value for a client's `bootstrap.servers`.
     pub fn bootstrap(&self) -> String {
-        let addresses: Vec<String> =
-            self.ports.iter().map(|(node, port)| format!("{}:{port}", self.host(*node))).collect();
+        let addresses: Vec<String> = self.plan.brokers().map(NodeLayout::client_address).collect();
         addresses.join(",")
     }
 
-    /// The addresses under TLS of all nodes, if the cluster is encrypted.
+    /// The `bootstrap.servers` value for TLS clients. Usable only if the cluster is encrypted.
     pub fn ssl_bootstrap(&self) -> String {
-        let ports = self.ssl_ports.iter();
-        let addresses = ports.map(|(node, port)| format!("{}:{port}", self.host(*node)));
+        let addresses = self.plan.brokers().map(|node| node.address(node.ssl_port));
         addresses.collect::<Vec<_>>().join(",")
     }
 
     /// The ids of all nodes, running or not.
     pub fn nodes(&self) -> Vec<NodeId> {
-        self.ports.keys().copied().collect()
+        self.supervisor.nodes()
     }
 
-    /// The process id of a running node that is a process of its own.
+    /// The process id of a node that is running as a child process.
     pub fn pid(&self, node: NodeId) -> Option<u32> {
-        self.crew.pid(node)
+        self.supervisor.pid(node)
     }
 
-    /// How a node is.
+    /// The node's lifecycle state.
     pub fn state(&self, node: NodeId) -> NodeState {
-        self.crew.state(node)
+        self.supervisor.state(node)
     }
 
-    /// Starts a node that does not run; returns at once.
+    /// Starts a node without waiting for it to become ready.
     ///
     /// # Errors
-    /// When it runs, or cannot be started.
+    /// The node is already running or cannot be started.
     pub fn start(&mut self, node: NodeId) -> Result<()> {
-        self.crew.start(node)
+        self.supervisor.start(node)
     }
 
-    /// Kills a node as a crash does.
+    /// Crashes a node.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The node is not running.
     pub fn kill(&mut self, node: NodeId) -> Result<()> {
-        self.crew.kill(node)
+        self.supervisor.kill(node)
     }
 
-    /// Stops a node cleanly: its leaders move first.
+    /// Performs a controlled shutdown, which moves leadership off the node first.
     ///
     /// # Errors
-    /// When it does not run, or does not stop well.
+    /// The node is not running or does not stop cleanly.
     pub fn stop(&mut self, node: NodeId) -> Result<()> {
-        self.crew.stop(node, self.patience)
+        self.supervisor.stop(node, self.plan.spec.timeout)
     }
 
-    /// Freezes a node: alive, and silent.
+    /// Suspends a node. Its sockets stay open but it does not respond.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The node is not running.
     pub fn freeze(&mut self, node: NodeId) -> Result<()> {
-        self.crew.freeze(node)
+        self.supervisor.freeze(node)
     }
 
-    /// Ends a freeze.
+    /// Resumes a frozen node.
     ///
     /// # Errors
-    /// When it is not frozen.
+    /// The node is not frozen.
     pub fn thaw(&mut self, node: NodeId) -> Result<()> {
-        self.crew.thaw(node)
+        self.supervisor.thaw(node)
     }
 
-    /// A connection to a node.
+    /// Connects a test client to a broker.
     pub fn client(&self, node: NodeId) -> Result<Client> {
-        Client::connect(&self.address(node), self.patience)
+        Client::connect(&self.address(node), self.plan.spec.timeout)
     }
 
-    /// Where clients reach a node: `host:port`.
+    /// The node's client address, as `host:port`.
     pub fn address(&self, node: NodeId) -> String {
-        format!("{}:{}", self.host(node), self.port(node))
+        self.layout(node).client_address()
     }
 
-    /// The cluster as some responsive node sees it.
+    /// Fetches metadata from the first broker that responds.
     pub fn metadata(&self) -> Result<MetadataResponse> {
         let mut last = None;
-        for node in self.crew.responsive() {
+        for node in self.responsive_brokers().into_keys() {
             match self.client(node).and_then(|mut client| client.metadata()) {
                 Ok(metadata) => return Ok(metadata),
                 Err(error) => last = Some(error),
             }
         }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no node runs")))
+        Err(last.unwrap_or_else(|| anyhow::anyhow!("no broker is running")))
     }
-
-    /// Waits for `what` to come true; fails after the cluster's patience with what was seen last.
-    pub fn wait_for<T>(
-        &mut self,
-        what: &str,
-        mut look: impl FnMut(&Cluster) -> Result<std::result::Result<T, String>>,
-    ) -> Result<T> {
-        let deadline = Instant::now() + self.patience;
-        loop {
-            let seen = match look(self) {
-                Ok(Ok(value)) => return Ok(value),
-                Ok(Err(seen)) => seen,
-                Err(error) => format!("{error:#}"),
-            };
-            self.check_alive()?;
-            if Instant::now() > deadline {
-                bail!("waited {:?} for {what}; last: {seen}", self.patience);
-            }
-            std::thread::sleep(POLL);
-        }
-    }
-
-    /// A node whose disk was taken away may end; any other may not.
-    fn check_alive(&mut self) -> Result<()> {
-        for node in self.crew.find_ended()? {
-            let dirs = self.crew.log_dirs(node)?;
-            if !dirs.iter().any(|dir| Crew::is_taken_away(dir)) {
-                bail!("node {node} ended by itself:\n{}", self.output(node));
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until every running node knows every running node as live.
-    pub fn wait_until_all_live(&mut self) -> Result<()> {
-        let nodes = self.crew.running();
-        self.wait_for("all brokers to be live on all nodes", move |cluster| {
-            for node in &nodes {
-                let live = view::live_nodes(&cluster.client(*node)?.metadata()?);
-                if live != nodes {
-                    return Ok(Err(format!("node {node} sees {live:?}")));
-                }
-            }
-            Ok(Ok(()))
-        })
-    }
-
-    /// Creates a topic with one partition per list of replicas, the first of each preferred, and
-    /// waits until every running node knows its leaders, and they lead.
-    pub fn create_topic(
-        &mut self,
-        topic: &str,
-        partitions: &[&[NodeId]],
-        configs: &[(&str, &str)],
-    ) -> Result<()> {
-        let request = builder::create_topic_request(topic, partitions, configs);
-        self.wait_for("the topic to be created", |cluster| {
-            let node = *cluster.crew.running().first().context("no node runs")?;
-            let response = cluster.client(node)?.call(5, request.clone())?;
-            let result = response.topics.first().context("no topic in the answer")?;
-            match result.error_code {
-                // Created now, or by a try whose answer was lost.
-                0 | 36 => Ok(Ok(())),
-                code => Ok(Err(format!("error {code}: {:?}", result.error_message))),
-            }
-        })?;
-        let nodes = self.crew.running();
-        let wanted = partitions.len();
-        self.wait_for("the topic to be known everywhere", |cluster| {
-            for node in &nodes {
-                let mut client = cluster.client(*node)?;
-                let metadata = client.metadata()?;
-                let known = partitions_of(&metadata, topic);
-                if known.iter().filter(|partition| partition.leader_id >= 0).count() != wanted {
-                    return Ok(Err(format!("node {node} sees {known:?}")));
-                }
-                // A node tells of a topic while it still makes the logs; the roles follow in order.
-                if let Some(led) = known.iter().rfind(|partition| partition.leader_id == *node)
-                    && client.list_offset(topic, led.partition_index, -2)?.0
-                        == ErrorCode::NotLeaderOrFollower.code()
-                {
-                    return Ok(Err(format!("node {node} does not lead yet")));
-                }
-            }
-            Ok(Ok(()))
-        })
-    }
-
-    /// One partition as a responsive node sees it.
-    pub fn partition(&self, topic: &str, partition: i32) -> Result<MetadataResponsePartition> {
-        let metadata = self.metadata()?;
-        let found = partitions_of(&metadata, topic)
-            .into_iter()
-            .find(|candidate| candidate.partition_index == partition);
-        found.with_context(|| format!("no partition {topic}-{partition}"))
-    }
-
-    /// The leader of a partition; an error while it has none.
-    pub fn leader(&self, topic: &str, partition: i32) -> Result<NodeId> {
-        let leader = self.partition(topic, partition)?.leader_id;
-        ensure!(leader >= 0, "{topic}-{partition} has no leader");
-        Ok(leader)
-    }
-
-    /// Reads a replica's own log to its end, whoever leads: what a debugging replica may see.
-    pub fn read_replica(
-        &self,
-        node: NodeId,
-        topic: &str,
-        partition: i32,
-    ) -> Result<Vec<ReadRecord>> {
-        let dirs = self.crew.log_dirs(node)?;
-        let dir = &dirs[self.log_dir_of(node, topic, partition)?];
-        read_log_files(&Crew::files_of(dir).join(format!("{topic}-{partition}")))
-    }
-
-    /// The leader epochs in a replica's own log, oldest first, as its `leader-epoch-checkpoint` has them: what it
-    /// is truncated by. Empty before it was written to.
-    ///
-    /// # Errors
-    /// When the node has no such replica.
-    pub fn epochs(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<EpochStart>> {
-        let dirs = self.crew.log_dirs(node)?;
-        let dir = &dirs[self.log_dir_of(node, topic, partition)?];
-        let file = Crew::files_of(dir).join(format!("{topic}-{partition}")).join(EPOCHS);
-        let text = match fs::read_to_string(&file) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-            text => text.with_context(|| format!("cannot read {}", file.display()))?,
-        };
-        // A version and a count come first.
-        let lines = text.lines().skip(2);
-        let entry = |line: &str| {
-            let (epoch, start) = line.split_once(' ')?;
-            Some(EpochStart { epoch: epoch.parse().ok()?, start: start.trim().parse().ok()? })
-        };
-        let entries = lines.map(|line| entry(line).with_context(|| format!("no epoch: {line:?}")));
-        entries.collect()
-    }
-
-    /// The high watermark that a node gives with a fetch at `offset`.
-    pub fn high_watermark(
-        &self,
-        node: NodeId,
-        topic: &str,
-        partition: i32,
-        offset: i64,
-    ) -> Result<i64> {
-        let data =
-            self.client(node)?.fetch_with(12, fetch_request(topic, partition, offset), topic)?;
-        ensure!(data.error_code == 0, "fetch from node {node}: error {}", data.error_code);
-        Ok(data.high_watermark)
-    }
-
-    /// Every partition of every topic but internal ones, and every replica by its own word.
-    pub fn look(&self) -> ClusterView {
-        let nodes = self.crew.responsive().into_iter();
-        let addresses =
-            nodes.map(|node| (node, format!("{}:{}", self.host(node), self.port(node))));
-        view::look(&addresses.collect(), LOOK_TIMEOUT, &|topic| !topic.is_internal)
-    }
-
-    /// A replica by its own word.
-    ///
-    /// # Errors
-    /// When its node tells nothing of it.
-    pub fn replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<ReplicaView> {
-        let seen = self.look();
-        let partition = seen.partition(topic, partition);
-        let replica = partition.and_then(|partition| partition.replica(node)).cloned();
-        replica.with_context(|| format!("node {node} has no replica of {topic}"))
-    }
-}
-
-/// Reads the batches of all segments in a partition's folder, in offset order.
-pub(super) fn read_log_files(folder: &Path) -> Result<Vec<ReadRecord>> {
-    let mut segments: Vec<PathBuf> = fs::read_dir(folder)
-        .with_context(|| format!("cannot list {}", folder.display()))?
-        .filter_map(|entry| entry.ok().map(|entry| entry.path()))
-        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
-        .collect();
-    segments.sort();
-    let mut records = Vec::new();
-    for segment in segments {
-        let bytes = fs::read(&segment)?;
-        testkit_client::read_batches(bytes.into(), 0, &mut records)
-            .with_context(|| format!("in {}", segment.display()))?;
-    }
-    Ok(records)
-}
-
-/// The partitions of `topic` in a Metadata response.
-pub fn partitions_of(metadata: &MetadataResponse, topic: &str) -> Vec<MetadataResponsePartition> {
-    metadata
-        .topics
-        .iter()
-        .filter(|known| known.name.as_deref() == Some(topic))
-        .flat_map(|known| known.partitions.clone())
-        .collect()
 }

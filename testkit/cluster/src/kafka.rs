@@ -1,5 +1,4 @@
-//! A cluster of Apache Kafka itself, to compare with: started, killed, stopped, frozen and started again
-//! through the script `refkafka`, which lies beside this project and not in it.
+//! An Apache Kafka cluster for comparison, managed by `tools/reference-kafka/refkafka`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,58 +9,64 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponsePartition;
+use rustix::process::{Pid, test_kill_process};
 use tempfile::TempDir;
 
-use super::builder::create_topic_request;
-use super::cluster::{NodeId, partitions_of, read_log_files};
-use super::crew::NodeState;
-use super::on_sockets::OnSockets;
-use super::process::free_row;
+use super::ports::PortLease;
+use super::topics::{create_topic_request, partitions_of, read_log_files};
 use super::view::live_nodes;
+use super::{NodeId, NodeState, RealCluster};
 use testkit_client::{Client, ReadRecord};
 
-/// Names the script where it lies elsewhere.
+/// The environment variable that overrides the script's path.
 const SCRIPT: &str = "REFKAFKA";
-/// How often a start is tried: ports that were free may not be so seconds later.
+/// Startup is retried, because an unrelated process may take a port while the JVM starts.
 const ATTEMPTS: usize = 3;
-/// A Java process needs its time, on a busy machine more of it.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Pause between two looks at the cluster.
-const POLL: Duration = Duration::from_millis(10);
-/// Options of the virtual machine with which it starts soonest; the nodes share few cores.
+/// Generous, because JVMs start slowly on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// JVM options for fast startup on few cores.
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xshare:auto -Djava.awt.headless=true";
 const HEAP: &str = "256m";
 
-/// A running Kafka of some nodes, each broker and controller; dropping it ends it.
+/// A running Apache Kafka cluster of combined broker and controller nodes. Dropping it stops it.
 #[derive(Debug)]
 pub struct KafkaCluster {
     script: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
     ports: BTreeMap<NodeId, u16>,
     running: BTreeSet<NodeId>,
     frozen: BTreeSet<NodeId>,
+    _lease: PortLease,
 }
 
 impl KafkaCluster {
-    /// The script that starts one.
+    /// Locates `refkafka`: the `REFKAFKA` environment variable, or else the source checkout.
     ///
     /// # Errors
-    /// When it is not here, or Java is not; the error says what is missing.
+    /// The script or Java is missing.
     pub fn script() -> Result<PathBuf> {
-        let beside = "../../tools/reference-kafka/refkafka";
+        let relative = "../../tools/reference-kafka/refkafka";
         let script = std::env::var_os(SCRIPT)
-            .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join(beside), PathBuf::from);
-        ensure!(script.exists(), "no Kafka to compare with: {} is not there", script.display());
+            .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join(relative), PathBuf::from);
+        ensure!(
+            script.exists(),
+            "{} not found; set {SCRIPT} to the path of refkafka",
+            script.display()
+        );
         let java = Command::new("java").arg("-version").output();
-        ensure!(java.is_ok_and(|output| output.status.success()), "no Java to run Kafka with");
+        ensure!(
+            java.is_ok_and(|output| output.status.success()),
+            "Apache Kafka needs `java` on the PATH"
+        );
         Ok(script)
     }
 
-    /// Starts so many nodes with these settings, in racks r1, r2, ... if wanted, and waits until each knows all as
-    /// live.
+    /// Starts the nodes and waits until each sees all as live. With `racks`, they are in r1, r2,
+    /// ...
     ///
     /// # Errors
-    /// When they do not come to life.
+    /// The cluster does not start.
     pub fn start(
         script: &Path,
         nodes: NodeId,
@@ -78,13 +83,23 @@ impl KafkaCluster {
         racks: bool,
         settings: &[(&str, &str)],
     ) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("kafka-").tempdir()?;
-        let first = free_row(2 * u16::try_from(nodes)?)?;
-        // A node has two ports: clients come to the first, controllers to the second.
-        let ports: BTreeMap<NodeId, u16> = (1..=nodes).zip((first..).step_by(2)).collect();
-        let running = ports.keys().copied().collect();
-        let cluster =
-            Self { script: script.to_owned(), folder, ports, running, frozen: BTreeSet::new() };
+        let directory = tempfile::Builder::new().prefix("kafka-").tempdir()?;
+        let lease = PortLease::acquire(2 * usize::try_from(nodes)?)?;
+        let first = lease.first;
+        // Each node has a client port followed by a controller port.
+        let (mut ports, mut running) = (BTreeMap::new(), BTreeSet::new());
+        for (node, port) in (1..=nodes).zip((first..).step_by(2)) {
+            ports.insert(node, port);
+            running.insert(node);
+        }
+        let cluster = Self {
+            script: script.to_owned(),
+            directory,
+            ports,
+            running,
+            frozen: BTreeSet::new(),
+            _lease: lease,
+        };
         let (count, port) = (nodes.to_string(), first.to_string());
         let mut arguments = vec!["--brokers", &count, "--port", &port, "--heap", HEAP];
         let settings: Vec<String> =
@@ -99,24 +114,24 @@ impl KafkaCluster {
     /// Runs the script for this cluster.
     fn run(&self, command: &str, arguments: &[&str]) -> Result<()> {
         let mut line = Command::new(&self.script);
-        line.arg(command).arg("--dir").arg(self.folder.path()).args(arguments);
+        line.arg(command).arg("--dir").arg(self.directory.path()).args(arguments);
         let output = line.env("REFKAFKA_JVM", JVM).output()?;
         let problem = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(output.status.success(), "refkafka {command} {arguments:?}: {problem}");
         Ok(())
     }
 
-    fn order(&self, node: NodeId, order: &str) -> Result<()> {
-        self.run("node", &[&node.to_string(), order])
+    fn node_command(&self, node: NodeId, node_command: &str) -> Result<()> {
+        self.run("node", &[&node.to_string(), node_command])
     }
 
-    fn node_folder(&self, node: NodeId) -> PathBuf {
-        self.folder.path().join(format!("node{node}"))
+    fn node_dir(&self, node: NodeId) -> PathBuf {
+        self.directory.path().join(format!("node{node}"))
     }
 
-    /// What a node printed so far, over all its lives.
+    /// The node's output across all restarts.
     pub fn output(&self, node: NodeId) -> String {
-        fs::read_to_string(self.node_folder(node).join("log")).unwrap_or_default()
+        fs::read_to_string(self.node_dir(node).join("log")).unwrap_or_default()
     }
 
     /// The nodes that run and are not frozen.
@@ -124,10 +139,10 @@ impl KafkaCluster {
         self.running.difference(&self.frozen).copied().collect()
     }
 
-    /// The cluster as some responsive node sees it.
+    /// Fetches metadata from the first broker that responds.
     ///
     /// # Errors
-    /// When none answers.
+    /// No broker responds.
     pub fn metadata(&self) -> Result<MetadataResponse> {
         let mut last = None;
         for node in self.responsive() {
@@ -136,63 +151,71 @@ impl KafkaCluster {
                 Err(error) => last = Some(error),
             }
         }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no node runs")))
+        Err(last.unwrap_or_else(|| anyhow::anyhow!("no broker is running")))
     }
 
-    /// Waits until every running node's metadata is as wanted; `look` says what is not.
+    /// Waits until `condition` accepts the metadata of every responsive node.
     ///
     /// # Errors
-    /// When that does not come, or a node ends by itself.
+    /// A node exits or the wait times out.
     pub fn wait_for_all(
         &self,
         what: &str,
-        look: impl Fn(&MetadataResponse) -> std::result::Result<(), String>,
+        condition: impl Fn(&MetadataResponse) -> std::result::Result<(), String>,
     ) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for node in self.responsive() {
             loop {
                 let seen = self.client(node).and_then(|mut client| client.metadata());
-                let seen = match seen.map(|metadata| look(&metadata)) {
+                let seen = match seen.map(|metadata| condition(&metadata)) {
                     Ok(Ok(())) => break,
                     Ok(Err(seen)) => seen,
                     Err(error) => format!("{error:#}"),
                 };
-                ensure!(self.has_process(node), "node {node} ended:\n{}", self.output(node));
-                ensure!(Instant::now() < deadline, "{what} did not come, node {node}: {seen}");
-                std::thread::sleep(POLL);
+                ensure!(self.has_process(node), "node {node} exited:\n{}", self.output(node));
+                ensure!(
+                    Instant::now() < deadline,
+                    "timed out waiting for {what} on node {node}: {seen}"
+                );
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(())
     }
 
-    /// Waits until every running node knows every running node as live.
+    /// Waits until every responsive node reports exactly the responsive nodes as live.
     ///
     /// # Errors
-    /// When that does not come.
+    /// A node exits or the wait times out.
     pub fn wait_until_all_live(&self) -> Result<()> {
         let nodes = self.responsive();
         self.wait_for_all("all brokers to be live", |metadata| {
             let live = live_nodes(metadata);
-            if live == nodes { Ok(()) } else { Err(format!("it sees {live:?}")) }
+            if live == nodes { Ok(()) } else { Err(format!("live brokers: {live:?}")) }
         })
     }
 
     fn has_process(&self, node: NodeId) -> bool {
-        let Ok(pid) = fs::read_to_string(self.node_folder(node).join("pid")) else { return false };
+        let Ok(pid) = fs::read_to_string(self.node_dir(node).join("pid")) else { return false };
+        let parsed = pid.trim().parse().ok().and_then(Pid::from_raw);
+        if parsed.is_none_or(|pid| test_kill_process(pid).is_err()) {
+            return false;
+        }
         let status = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
-        // A zombie has ended.
-        status.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z'))
+        // Zombies accept signals, and linger in containers without an init. macOS has no /proc, but
+        // reaps orphans promptly.
+        status.rsplit_once(") ").is_none_or(|(_, state)| !state.starts_with('Z'))
     }
 }
 
 impl Drop for KafkaCluster {
     fn drop(&mut self) {
-        // Fails only when there is nothing to end.
+        // Fails only if nothing is running.
         let _ = self.run("down", &[]);
     }
 }
 
-impl OnSockets for KafkaCluster {
+impl RealCluster for KafkaCluster {
     fn kind(&self) -> &'static str {
         "kafka"
     }
@@ -210,8 +233,8 @@ impl OnSockets for KafkaCluster {
     }
 
     fn start(&mut self, node: NodeId) -> Result<()> {
-        ensure!(!self.running.contains(&node), "node {node} runs already");
-        self.order(node, "start")?;
+        ensure!(!self.running.contains(&node), "node {node} is already running");
+        self.node_command(node, "start")?;
         self.running.insert(node);
         Ok(())
     }
@@ -219,22 +242,22 @@ impl OnSockets for KafkaCluster {
     fn kill(&mut self, node: NodeId) -> Result<()> {
         self.frozen.remove(&node);
         self.running.remove(&node);
-        self.order(node, "kill")
+        self.node_command(node, "kill")
     }
 
     fn stop(&mut self, node: NodeId) -> Result<()> {
         self.running.remove(&node);
-        self.order(node, "stop")
+        self.node_command(node, "stop")
     }
 
     fn freeze(&mut self, node: NodeId) -> Result<()> {
         self.frozen.insert(node);
-        self.order(node, "pause")
+        self.node_command(node, "pause")
     }
 
     fn thaw(&mut self, node: NodeId) -> Result<()> {
         self.frozen.remove(&node);
-        self.order(node, "resume")
+        self.node_command(node, "resume")
     }
 
     fn address(&self, node: NodeId) -> String {
@@ -242,7 +265,7 @@ impl OnSockets for KafkaCluster {
     }
 
     fn client(&self, node: NodeId) -> Result<Client> {
-        Client::connect(&self.address(node), PATIENCE)
+        Client::connect(&self.address(node), TIMEOUT)
     }
 
     fn create_topic(
@@ -251,10 +274,10 @@ impl OnSockets for KafkaCluster {
         partitions: &[&[NodeId]],
         configs: &[(&str, &str)],
     ) -> Result<()> {
-        let node = *self.responsive().first().context("no node runs")?;
+        let node = *self.responsive().first().context("no broker is running")?;
         let request = create_topic_request(topic, partitions, configs);
         let response = self.client(node)?.call(5, request)?;
-        let result = response.topics.first().context("no topic in the answer")?;
+        let result = response.topics.first().context("CreateTopics response has no topic")?;
         let (code, message) = (result.error_code, &result.error_message);
         ensure!(code == 0, "topic {topic}: error {code}: {message:?}");
         self.wait_for_all("the topic", |metadata| {
@@ -271,7 +294,7 @@ impl OnSockets for KafkaCluster {
     }
 
     fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>> {
-        let folder = self.node_folder(node).join("data");
-        read_log_files(&folder.join(format!("{topic}-{partition}")))
+        let directory = self.node_dir(node).join("data");
+        read_log_files(&directory.join(format!("{topic}-{partition}")))
     }
 }

@@ -1,38 +1,64 @@
-//! Real clusters: nodes with real sockets, files and signals, as child processes or in this one, and a
-//! proxy between them that makes faults. Beside them Apache Kafka's, to compare with.
+//! Real Highwater clusters, with sockets, files and fault injection.
+//!
+//! Tests start with [`Cluster::builder`]. The parts underneath are shared with `highwater up`:
+//!
+//! - [`ClusterSpec`] describes a cluster and resolves to one [`NodeSpec`] per node.
+//! - [`Supervisor`] runs the nodes, in child processes or in this one, and injects node and disk
+//!   faults.
+//! - [`Proxy`] sits between the nodes and injects network faults. [`Mesh`] routes them through it.
+//! - [`snapshot`] and [`metrics`] observe a cluster from outside.
+//! - [`foreground`] runs a cluster until it is stopped, optionally with the HTTP API in [`control`].
+//!
+//! [`KafkaCluster`] runs Apache Kafka for comparison. Both clusters implement [`RealCluster`].
 
 mod builder;
 mod cluster;
-mod crew;
+mod compat;
+pub mod control;
 mod encryption;
+pub mod foreground;
+mod http;
 mod kafka;
-mod links;
 mod mesh;
 pub mod metrics;
-mod on_sockets;
+mod namespaces;
+mod plan;
+mod ports;
 mod process;
 mod proxy;
+mod real_cluster;
 mod recorded;
 mod sessions;
+mod spec;
+mod stored_topology;
+mod supervisor;
+mod task;
 mod thread;
+mod topics;
 mod view;
 mod waits;
 
 pub use builder::ClusterBuilder;
-#[doc(hidden)]
-pub use cluster::partitions_of;
 pub use cluster::{Cluster, NodeId};
-pub use crew::{Crew, Hosting, NodeSpec, NodeState};
+#[doc(hidden)]
+pub use compat::root::*;
 pub use encryption::Encryption;
 pub use kafka::KafkaCluster;
-pub use links::Links;
 pub use mesh::Mesh;
-pub use on_sockets::OnSockets;
-pub use process::{NodeProcess, find_binary, free_ports, free_row};
+pub use namespaces::NetworkNamespaces;
+pub use ports::{free_port_range, free_ports};
+pub use process::{NodeProcess, find_binary};
 pub use proxy::{
-    Fault, FaultId, Faults, Harm, LONGEST_LATENCY, LinkTls, Message, Plane, Proxy, Way,
+    Fault, FaultId, FaultKind, Faults, LinkFilter, LinkTls, MAX_LATENCY, Message, Plane, Proxy,
 };
+pub use real_cluster::RealCluster;
 pub use recorded::RecordedClient;
 pub use sessions::{FetchSessions, FollowerSession};
+pub use spec::{ClusterSpec, Quorum, RunMode};
+pub use supervisor::{Hosting, NodeSpec, NodeState, Supervisor};
 pub use thread::NodeThread;
-pub use view::{ClusterView, EpochStart, PartitionView, ReplicaView, look};
+pub use view::{ClusterView, EpochStart, PartitionView, ReplicaView, snapshot};
+
+// Shared with other crates of this workspace; not part of the API.
+#[doc(hidden)]
+pub use {task::error_chain, topics::partitions_of};

@@ -1,5 +1,5 @@
-//! How a cluster is laid over a fault proxy: where brokers listen for each other behind it, and the
-//! settings by which every node goes through it. Links that were under TLS stay so, on both sides of it.
+//! Rewrites node settings so that all traffic between nodes passes through the fault proxy. TLS
+//! links stay encrypted on both sides of it.
 
 use std::collections::BTreeMap;
 
@@ -10,64 +10,66 @@ use broker::tls::TlsSettings;
 use super::NodeId;
 use super::proxy::{Faults, LinkTls, Proxy};
 
-/// The listener by which brokers reach each other through the proxy.
+/// The name of the inter-broker listener behind the proxy.
 const LISTENER: &str = "REPLICATION";
 const VOTERS: &str = "controller.quorum.voters";
 const MAP: &str = "listener.security.protocol.map";
 
-/// A cluster's links.
+/// A fault proxy with listeners for every link of a cluster.
 #[derive(Debug)]
 pub struct Mesh {
     proxy: Proxy,
 }
 
-/// The TLS by which nodes reach each other, of those that have it.
+/// The TLS settings of the nodes whose links are encrypted.
 #[derive(Default)]
 struct Encrypted {
     between_brokers: BTreeMap<NodeId, TlsSettings>,
     to_controllers: BTreeMap<NodeId, TlsSettings>,
-    /// What the listener between brokers was called.
+    /// The name of each node's original inter-broker listener.
     names: BTreeMap<NodeId, String>,
 }
 
 impl Mesh {
-    /// Changes the settings of a cluster's nodes so that all links between them lead through a proxy.
-    /// `ports` are free ones of the loopback interface, one for each broker, where it listens for the
-    /// proxy. Nodes have to be told the same cluster id, since they name their voters differently.
+    /// Starts a proxy and rewrites the settings in `nodes` to use it.
+    ///
+    /// `ports` gives each broker a free loopback port on which to accept the proxy's connections.
+    /// The nodes need an explicit cluster id, because each ends up with different voter addresses.
     ///
     /// # Errors
-    /// Settings that no node takes, links that ask for passwords (SASL), or no free port.
-    pub fn lay(
+    /// The settings are invalid, a link uses SASL, or no port is available.
+    pub fn install(
         nodes: &mut BTreeMap<NodeId, BTreeMap<String, String>>,
         ports: &BTreeMap<NodeId, u16>,
     ) -> Result<Mesh> {
         let proxy = Proxy::start()?;
         let tls = Encrypted::of(nodes)?;
         for (node, settings) in nodes {
-            let voters = settings.get(VOTERS).context("a cluster has controllers")?;
+            let voters = settings.get(VOTERS).context("controller.quorum.voters is not set")?;
             let mut through = Vec::new();
             for voter in voters.split(',') {
-                let (id, address) = voter.split_once('@').context("a voter is id@host:port")?;
+                let (id, address) =
+                    voter.split_once('@').context("expected a voter as id@host:port")?;
                 let to = id.trim().parse()?;
                 let link = link(&tls.to_controllers, to, Some(*node))?;
-                let entrance = proxy.to_controller(*node, to, address, link)?;
-                through.push(format!("{id}@{entrance}"));
+                let proxy_address = proxy.to_controller(*node, to, address, link)?;
+                through.push(format!("{id}@{proxy_address}"));
             }
             settings.insert(VOTERS.into(), through.join(","));
             if let Some(port) = ports.get(node) {
                 let own = format!("127.0.0.1:{port}");
                 let link = link(&tls.between_brokers, *node, None)?;
                 let protocol = if link.is_some() { "SSL" } else { "PLAINTEXT" };
-                let entrance = proxy.to_broker(*node, &own, link)?;
+                let proxy_address = proxy.to_broker(*node, &own, link)?;
                 let mut add = |key: &str, value: String| {
                     let all = settings.entry(key.into()).or_default();
                     *all = if all.is_empty() { value } else { format!("{all},{value}") };
                 };
                 add("listeners", format!("{LISTENER}://{own}"));
-                add("advertised.listeners", format!("{LISTENER}://{entrance}"));
+                add("advertised.listeners", format!("{LISTENER}://{proxy_address}"));
                 add(MAP, format!("{LISTENER}:{protocol}"));
                 if let Some(name) = tls.names.get(node) {
-                    keep_own_keys(settings, name);
+                    copy_listener_settings(settings, name);
                 }
                 settings.insert("inter.broker.listener.name".into(), LISTENER.into());
             }
@@ -75,7 +77,7 @@ impl Mesh {
         Ok(Mesh { proxy })
     }
 
-    /// The faults of its links.
+    /// The handle for injecting network faults.
     pub fn faults(&self) -> &Faults {
         self.proxy.faults()
     }
@@ -95,7 +97,7 @@ impl Encrypted {
             for own in between {
                 if !matches!(own.protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
                     bail!(
-                        "node {node}: the fault proxy does not take part in SASL, which listener {} asks for",
+                        "node {node}: listener {} uses SASL, which the fault proxy does not support",
                         own.listener
                     );
                 }
@@ -113,7 +115,7 @@ impl Encrypted {
     }
 }
 
-/// The TLS of a link to a node, from one or from all.
+/// The TLS identities for links to a node, from one node or (with `None`) from all.
 fn link(
     nodes: &BTreeMap<NodeId, TlsSettings>,
     to: NodeId,
@@ -124,8 +126,8 @@ fn link(
     nodes.get(&to).map(|target| LinkTls::new(target, dialers)).transpose()
 }
 
-/// Has the listener behind the proxy keep the keys that the one it stands for has to itself.
-fn keep_own_keys(settings: &mut BTreeMap<String, String>, name: &str) {
+/// Copies the per-listener settings of `name` to the listener that replaces it.
+fn copy_listener_settings(settings: &mut BTreeMap<String, String>, name: &str) {
     let prefix = |name: &str| format!("listener.name.{}.", name.to_lowercase());
     let (from, to) = (prefix(name), prefix(LISTENER));
     let own = settings.iter().filter_map(|(key, value)| {

@@ -1,5 +1,4 @@
-//! Scrapes a node's metrics and reads them strictly: a page that is not exactly the text form of
-//! Prometheus (version 0.0.4) is an error that names its line.
+//! Scrapes a node's metrics and strictly parses the Prometheus text format (version 0.0.4).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -8,37 +7,42 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+#[doc(hidden)]
+pub use crate::compat::metrics::*;
+
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// An answer over HTTP.
+/// A response to [`http`].
 #[derive(Clone, Debug)]
-pub struct HttpAnswer {
-    /// As in 200.
+pub struct HttpResponse {
+    /// The status code.
     pub status: u16,
-    /// The lines before the body, names in small letters.
+    /// The headers, with lowercase names.
     pub headers: BTreeMap<String, String>,
-    /// What follows.
+    /// The body.
     pub body: String,
 }
 
-/// Sends `request` as it is and reads the answer up to the end of the connection.
+/// Sends `request` verbatim and reads until the connection closes. Use it for malformed requests
+/// that an HTTP library would not send.
 ///
 /// # Errors
-/// No connection, or an answer that is none.
-pub fn http(address: &str, request: &str) -> Result<HttpAnswer> {
-    let mut stream = TcpStream::connect(address).with_context(|| format!("no {address}"))?;
+/// The connection fails or the response is not HTTP.
+pub fn http(address: &str, request: &str) -> Result<HttpResponse> {
+    let mut stream =
+        TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
     stream.write_all(request.as_bytes())?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
-    let text = String::from_utf8(bytes).context("an answer that is no text")?;
-    let (head, body) = text.split_once("\r\n\r\n").context("an answer without a head")?;
+    let text = String::from_utf8(bytes).context("the response is not UTF-8")?;
+    let (head, body) = text.split_once("\r\n\r\n").context("incomplete response headers")?;
     let mut lines = head.split("\r\n");
     let status = lines.next().and_then(|line| line.split(' ').nth(1)).context("no status")?;
     let headers = lines.filter_map(|line| line.split_once(": "));
-    Ok(HttpAnswer {
+    Ok(HttpResponse {
         status: status.parse()?,
         headers: headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect(),
         body: body.to_owned(),
@@ -53,38 +57,43 @@ pub type Labels = BTreeMap<String, String>;
 pub struct Family {
     /// `counter` or `gauge`.
     pub kind: String,
-    /// In the page's order.
+    /// The samples, in exposition order.
     pub samples: Vec<(Labels, f64)>,
 }
 
-/// A page of metrics.
+/// The result of one scrape.
 #[derive(Clone, Debug)]
 pub struct MetricsPage {
-    /// By name.
+    /// The metric families, by name.
     pub families: BTreeMap<String, Family>,
 }
 
 impl MetricsPage {
-    /// Asks for the metrics at `address` (`host:port`).
+    /// Scrapes the endpoint at `address` (`host:port`).
     ///
     /// # Errors
-    /// No answer, another status than 200, or a page that is not well formed.
+    /// The request fails, the status is not 200, or the response is malformed.
     pub fn scrape(address: &str) -> Result<MetricsPage> {
-        let answer = http(address, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
-        ensure!(answer.status == 200, "status {}", answer.status);
-        let content_type = answer.headers.get("content-type").map(String::as_str);
-        ensure!(content_type == Some(CONTENT_TYPE), "content type {content_type:?}");
-        let length: usize = answer.headers.get("content-length").context("no length")?.parse()?;
-        ensure!(length == answer.body.len(), "{length} bytes promised, {} came", answer.body.len());
-        Self::parse(&answer.body)
+        let url = format!("http://{address}/metrics");
+        let request = crate::http::agent(TIMEOUT).get(&url);
+        let mut response = request.call().with_context(|| format!("cannot scrape {url}"))?;
+        ensure!(response.status() == 200, "{url} returned status {}", response.status());
+        let content_type = response.headers().get("content-type");
+        ensure!(
+            content_type.is_some_and(|value| value == CONTENT_TYPE),
+            "unexpected content type {content_type:?}"
+        );
+        // With this header, ureq fails on a truncated body.
+        ensure!(response.body().content_length().is_some(), "missing Content-Length header");
+        Self::parse(&String::from_utf8(response.body_mut().with_config().read_to_vec()?)?)
     }
 
-    /// Reads a page, every line of it.
+    /// Parses the text format.
     ///
     /// # Errors
-    /// The first line that is wrong, and why.
+    /// Reports the first malformed line.
     pub fn parse(text: &str) -> Result<MetricsPage> {
-        ensure!(text.ends_with('\n'), "the last line has no end");
+        ensure!(text.ends_with('\n'), "missing final newline");
         let mut reader = Reader { families: BTreeMap::new(), open: None, seen: BTreeSet::new() };
         for (number, line) in text.lines().enumerate() {
             reader.line(line).with_context(|| format!("line {}: {line}", number + 1))?;
@@ -95,10 +104,10 @@ impl MetricsPage {
         Ok(MetricsPage { families: reader.families })
     }
 
-    /// The value of the one sample whose labels include `labels`; of a metric without such a sample, none.
+    /// The value of the sample whose labels include `labels`, if there is one.
     ///
     /// # Panics
-    /// When several samples do.
+    /// More than one sample matches.
     pub fn get(&self, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
         let found: Vec<_> = self.matching(name, labels).collect();
         assert!(found.len() <= 1, "{name} {labels:?}: {found:?}");
@@ -134,7 +143,7 @@ impl MetricsPage {
 
 struct Reader {
     families: BTreeMap<String, Family>,
-    /// The metric whose samples come now, and whether its type was told.
+    /// The current metric family, and whether its TYPE line has been read.
     open: Option<(String, bool)>,
     seen: BTreeSet<(String, Labels)>,
 }
@@ -142,17 +151,17 @@ struct Reader {
 impl Reader {
     fn line(&mut self, line: &str) -> Result<()> {
         if let Some(rest) = line.strip_prefix("# HELP ") {
-            let (name, help) = rest.split_once(' ').context("no help")?;
+            let (name, help) = rest.split_once(' ').context("missing HELP text")?;
             check_name(name)?;
-            ensure!(!help.trim().is_empty(), "an empty help");
-            ensure!(!self.families.contains_key(name), "{name} comes twice");
+            ensure!(!help.trim().is_empty(), "empty HELP text");
+            ensure!(!self.families.contains_key(name), "duplicate metric {name}");
             self.open = Some((name.to_owned(), false));
             return Ok(());
         }
         if let Some(rest) = line.strip_prefix("# TYPE ") {
-            let (name, kind) = rest.split_once(' ').context("no type")?;
-            ensure!(self.open == Some((name.to_owned(), false)), "a type without its help");
-            ensure!(matches!(kind, "counter" | "gauge"), "type {kind}");
+            let (name, kind) = rest.split_once(' ').context("missing TYPE")?;
+            ensure!(self.open == Some((name.to_owned(), false)), "TYPE without HELP");
+            ensure!(matches!(kind, "counter" | "gauge"), "unsupported type {kind}");
             self.open = Some((name.to_owned(), true));
             let family = Family { kind: kind.to_owned(), samples: Vec::new() };
             self.families.insert(name.to_owned(), family);
@@ -165,7 +174,7 @@ impl Reader {
     fn sample(&mut self, line: &str) -> Result<()> {
         let end = line.find(['{', ' ']).context("no value")?;
         let (name, rest) = line.split_at(end);
-        ensure!(self.open == Some((name.to_owned(), true)), "a sample out of its place");
+        ensure!(self.open == Some((name.to_owned(), true)), "sample outside its family");
         let (labels, rest) = match rest.strip_prefix('{') {
             Some(rest) => read_labels(rest)?,
             None => (Labels::new(), rest),
@@ -177,52 +186,55 @@ impl Reader {
             "-Inf" => f64::NEG_INFINITY,
             number => {
                 ensure!(number.starts_with(|c: char| c.is_ascii_digit() || c == '-'), "{number}");
-                number.parse().with_context(|| format!("value {number}"))?
+                number.parse().with_context(|| format!("invalid value {number}"))?
             }
         };
-        let family = self.families.get_mut(name).context("no type")?;
+        let family = self.families.get_mut(name).context("missing TYPE")?;
         if family.kind == "counter" {
-            ensure!(value >= 0.0 && value.is_finite(), "a counter of {value}");
+            ensure!(value >= 0.0 && value.is_finite(), "invalid counter value {value}");
         }
-        ensure!(self.seen.insert((name.to_owned(), labels.clone())), "the sample comes twice");
+        ensure!(self.seen.insert((name.to_owned(), labels.clone())), "duplicate sample");
         family.samples.push((labels, value));
         Ok(())
     }
 }
 
 fn check_name(name: &str) -> Result<()> {
-    let mut letters = name.chars();
-    let first = letters.next().context("an empty name")?;
-    ensure!(first.is_ascii_alphabetic() || first == '_', "name {name}");
-    ensure!(letters.all(|letter| letter.is_ascii_alphanumeric() || letter == '_'), "name {name}");
+    let mut characters = name.chars();
+    let first = characters.next().context("an empty name")?;
+    ensure!(first.is_ascii_alphabetic() || first == '_', "invalid name {name}");
+    ensure!(
+        characters.all(|character| character.is_ascii_alphanumeric() || character == '_'),
+        "invalid name {name}"
+    );
     Ok(())
 }
 
-/// Reads labels up to the closing brace; gives what follows it.
+/// Parses labels up to the closing brace, and returns them with the remaining text.
 fn read_labels(mut rest: &str) -> Result<(Labels, &str)> {
     let mut labels = Labels::new();
     loop {
         let (name, value) = rest.split_once("=\"").context("a label without a value")?;
         check_name(name)?;
         let mut text = String::new();
-        let mut letters = value.char_indices();
+        let mut characters = value.char_indices();
         let end = loop {
-            match letters.next().context("a value without an end")? {
+            match characters.next().context("unterminated label value")? {
                 (at, '"') => break at,
-                (_, '\\') => match letters.next().context("a value without an end")?.1 {
+                (_, '\\') => match characters.next().context("unterminated label value")?.1 {
                     'n' => text.push('\n'),
-                    letter @ ('\\' | '"') => text.push(letter),
-                    letter => bail!("\\{letter} is no escape"),
+                    character @ ('\\' | '"') => text.push(character),
+                    character => bail!("invalid escape \\{character}"),
                 },
-                (_, letter) => text.push(letter),
+                (_, character) => text.push(character),
             }
         };
-        ensure!(labels.insert(name.to_owned(), text).is_none(), "label {name} comes twice");
+        ensure!(labels.insert(name.to_owned(), text).is_none(), "duplicate label {name}");
         rest = &value[end + 1..];
         if let Some(after) = rest.strip_prefix('}') {
             return Ok((labels, after));
         }
-        rest = rest.strip_prefix(',').context("neither comma nor brace after a label")?;
+        rest = rest.strip_prefix(',').context("expected a comma or closing brace after a label")?;
     }
 }
 
@@ -231,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_reads_with_its_labels_and_values() {
+    fn parses_labels_and_values() {
         let page = MetricsPage::parse(
             "# HELP a Some.\n# TYPE a gauge\na{x=\"1\\n\\\"\\\\\",y=\"\"} 2.5\na{x=\"2\"} NaN\n\
              # HELP b Some.\n# TYPE b counter\nb 7\n",
@@ -243,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_is_not_well_formed_is_refused() {
+    fn rejects_malformed_input() {
         for wrong in [
             "a 1\n",
             "# HELP a Some.\na 1\n",

@@ -1,4 +1,4 @@
-//! A client of a real cluster that writes down what it does, as a history ([`testkit_checker::history`]).
+//! A client for real clusters that records its operations as a [`testkit_checker::history`].
 
 use std::time::Duration;
 
@@ -11,8 +11,10 @@ use super::cluster::{Cluster, NodeId};
 use testkit_checker::history::{Act, Phase, Recorder, name_of, phase_of};
 use testkit_client::{Client, ReadRecord, batch_of, read_batches};
 
-/// One connection to one broker, under a name of its own in the history: one client does one thing at a time.
-/// Who loses its broker makes another of the same name.
+/// A broker connection that records its operations in a history.
+///
+/// Each client name has at most one operation in flight. To reconnect, create another client with
+/// the same name.
 #[derive(Debug)]
 pub struct RecordedClient {
     client: Client,
@@ -21,10 +23,10 @@ pub struct RecordedClient {
 }
 
 impl Cluster {
-    /// A connection to a node, for the client `name`, that writes down what is done with it.
+    /// Connects a client that records its operations under `name`.
     ///
     /// # Errors
-    /// When the node cannot be reached.
+    /// The node is unreachable.
     pub fn recorded_client(
         &self,
         node: NodeId,
@@ -37,11 +39,11 @@ impl Cluster {
 }
 
 impl RecordedClient {
-    /// Produces one batch and gives its answer, whatever it says. Values should tell records apart. With acks=0 no
-    /// broker answers, so that is refused.
+    /// Produces one batch and returns the response, including any error code. Values should be
+    /// unique.
     ///
     /// # Errors
-    /// When there is no answer; the history has an `info` then.
+    /// `acks` is 0, or no response arrives. The latter is recorded as `info`: an unknown outcome.
     pub fn produce(
         &mut self,
         topic: &str,
@@ -50,28 +52,28 @@ impl RecordedClient {
         values: &[&[u8]],
         timeout: Duration,
     ) -> Result<PartitionProduceResponse> {
-        ensure!(acks != 0, "nobody answers acks=0");
+        ensure!(acks != 0, "acks=0 cannot be recorded because it has no response");
         let (batch, act) = (batch_of(values)?, Act::send(acks, values));
         let (recorder, name) = (&self.recorder, &self.name);
         recorder.begin(recorder.elapsed(), name, &format!("{topic}-{partition}"), act.clone());
-        let answered = self.client.produce(topic, partition, acks, batch, timeout);
+        let result = self.client.produce(topic, partition, acks, batch, timeout);
         let at = recorder.elapsed();
-        match &answered {
-            Ok(answer) => match ErrorCode::from_code(answer.error_code) {
+        match &result {
+            Ok(response) => match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
-                    recorder.end(at, name, Phase::Ok, act.sent_at(answer.base_offset), None);
+                    recorder.end(at, name, Phase::Ok, act.sent_at(response.base_offset), None);
                 }
                 error => recorder.end_without(at, name, phase_of(error), format!("{error:?}")),
             },
             Err(error) => recorder.end_without(at, name, Phase::Info, error),
         }
-        answered
+        result
     }
 
-    /// Reads everything from `offset` to the high watermark.
+    /// Reads from `offset` to the high watermark.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// A fetch fails.
     pub fn read_all(
         &mut self,
         topic: &str,
@@ -81,11 +83,11 @@ impl RecordedClient {
         self.read(topic, partition, offset, false)
     }
 
-    /// The last reading, when everything is healed and nobody writes any more: what was acknowledged and is not in
-    /// it is lost.
+    /// Performs the final read, after all faults are healed and all writes have finished. The
+    /// checker reports acknowledged records that are missing from it as lost.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// A fetch fails.
     pub fn read_finally(
         &mut self,
         topic: &str,
@@ -125,12 +127,15 @@ impl RecordedClient {
             if after >= end {
                 return Ok(all);
             }
-            ensure!(after > next, "{partition} gives nothing at {next}, below {end}");
+            ensure!(
+                after > next,
+                "{partition} returned no data at {next}, below high watermark {end}"
+            );
             next = after;
         }
     }
 
-    /// Some records, the offset after them, and the high watermark.
+    /// Returns the fetched records, the next offset and the high watermark.
     fn fetch(&mut self, topic: &str, index: i32, from: i64) -> Result<(Vec<ReadRecord>, i64, i64)> {
         let data = self.client.fetch(topic, index, from)?;
         let error = ErrorCode::from_code(data.error_code);

@@ -1,5 +1,5 @@
-//! Fetch sessions (KIP-227) as they can be seen from outside: how many a node keeps by its metrics page, and
-//! with which one a follower asks by its requests, which the fault proxy reads on their way.
+//! Observes fetch sessions (KIP-227) through a broker's metrics and through the follower requests
+//! that pass the fault proxy.
 
 use anyhow::{Context, Result};
 
@@ -7,44 +7,44 @@ use super::NodeId;
 use super::cluster::Cluster;
 use crate::metrics::MetricsPage;
 
-/// The key of a node's configuration that says where its metrics are.
+/// The configuration key for a node's metrics address.
 pub(super) const METRICS_LISTENER: &str = "highwater.metrics.listener";
 
-/// The fetch sessions that a node keeps for those who fetch from it, followers and consumers.
+/// Statistics of a broker's fetch session cache, covering followers and consumers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchSessions {
-    /// How many there are.
+    /// Number of cached sessions.
     pub open: u64,
-    /// Partitions in all of them together.
+    /// Total number of partitions in those sessions.
     pub partitions: u64,
-    /// How many made way for others, in this life of the node.
+    /// Number of evictions since the broker started.
     pub evicted: u64,
 }
 
-/// What a follower's last fetch request named.
+/// The session fields of a follower's Fetch request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerSession {
-    /// 0 asks for a new session, or for none.
+    /// Session id, or 0 without a session.
     pub id: i32,
-    /// 0 begins a session, -1 ends it; each request of a session counts one further.
+    /// Session epoch: 0 opens a session, -1 closes it, and each request increments it.
     pub epoch: i32,
 }
 
 impl Cluster {
-    /// A node's metrics, as it serves them.
+    /// Scrapes a node's metrics.
     ///
     /// # Errors
-    /// In a cluster without [`super::ClusterBuilder::with_metrics`], or when the node does not answer.
+    /// The cluster was built without [`super::ClusterBuilder::with_metrics`], or the scrape fails.
     pub fn metrics(&self, node: NodeId) -> Result<MetricsPage> {
-        let settings = &self.crew.spec(node)?.settings;
+        let settings = &self.supervisor.spec(node)?.settings;
         let address = settings.get(METRICS_LISTENER);
         MetricsPage::scrape(address.context("this cluster was built without `with_metrics(true)`")?)
     }
 
-    /// The fetch sessions that a node keeps for others.
+    /// Reads a broker's fetch session statistics.
     ///
     /// # Errors
-    /// As [`Cluster::metrics`].
+    /// See [`Cluster::metrics`].
     pub fn fetch_sessions(&self, node: NodeId) -> Result<FetchSessions> {
         let page = self.metrics(node)?;
         let number = |name: &str| {
@@ -58,11 +58,11 @@ impl Cluster {
         })
     }
 
-    /// The session that a follower named when it last asked a leader; `None` before it has asked. With several
-    /// fetchers (`num.replica.fetchers`) it has several sessions: that of the last request is told.
+    /// The session in a follower's most recent Fetch to a leader, or `None` before the first. With
+    /// `num.replica.fetchers` above 1, it may belong to any of the fetchers.
     ///
     /// # Errors
-    /// As [`Cluster::faults`]: the fault proxy reads it.
+    /// The cluster has no fault proxy.
     pub fn follower_session(
         &self,
         follower: NodeId,

@@ -1,6 +1,8 @@
-//! A running cluster as its nodes show it to whoever asks: topics by the newest metadata, and every replica by
-//! its own word, whoever leads. A debugging reader (replica id -2) may ask any replica where its log ends;
-//! a fetch tells its high watermark.
+//! Takes a snapshot of a running cluster through the Kafka protocol.
+//!
+//! Leaders and ISRs come from the newest metadata. Each replica reports its own offsets:
+//! ListOffsets with the debugging replica id (-2) gives the log's bounds, and Fetch gives the high
+//! watermark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,68 +13,74 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataResponse};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::NodeId;
 use testkit_client::Client;
 
 const DEBUGGING_REPLICA: i32 = -2;
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST: i64 = -2;
 const LIST_OFFSETS_VERSION: i16 = 7;
 const FETCH_VERSION: i16 = 12;
 
-/// What was seen.
+/// A snapshot of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct ClusterView {
-    /// Nodes that were asked and gave no answer, and why.
+    /// The error for each broker that did not respond.
     pub silent: BTreeMap<NodeId, String>,
-    /// Live brokers, as each node that answered knows them.
+    /// The live brokers reported by each broker that responded.
     pub live: BTreeMap<NodeId, Vec<NodeId>>,
-    /// Every partition, by topic and number.
+    /// All partitions, sorted by topic and index.
     pub partitions: Vec<PartitionView>,
 }
 
-/// A partition by the newest metadata that was found.
+/// A partition according to the newest metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct PartitionView {
-    /// Its topic.
+    /// Topic name.
     pub topic: String,
-    /// Its number.
+    /// Partition index.
     pub partition: i32,
-    /// Who leads; -1 for nobody.
+    /// The leader's id, or -1 if there is none.
     pub leader: NodeId,
     /// The leader's epoch.
     pub leader_epoch: i32,
     /// The ISR, sorted.
     pub isr: Vec<NodeId>,
-    /// Its replicas, the preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<ReplicaView>,
 }
 
-/// A replica by its own word; `None` for what it does not tell.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+/// The offsets that a replica reports for itself. They have no value if it did not report them.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Replica)]
 pub struct ReplicaView {
-    /// Where it is.
+    /// The broker that hosts the replica.
+    #[schema(value_type = i32)]
     pub node: NodeId,
-    /// Its first offset.
+    /// Log start offset.
+    #[schema(required)]
     pub log_start: Option<i64>,
-    /// The offset after its last record.
+    /// Log end offset: the offset after the last record.
+    #[schema(required)]
     pub log_end: Option<i64>,
-    /// Its high watermark.
+    /// High watermark.
+    #[schema(required)]
     pub high_watermark: Option<i64>,
 }
 
-/// Where a leader epoch begins in a log.
+/// An entry of a leader epoch checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct EpochStart {
     /// The epoch.
     pub epoch: i32,
-    /// The first offset that its leader wrote.
+    /// The first offset of the epoch.
     pub start: i64,
 }
 
 impl ClusterView {
-    /// A partition, if it was seen.
+    /// Finds a partition.
     pub fn partition(&self, topic: &str, partition: i32) -> Option<&PartitionView> {
         self.partitions.iter().find(|seen| seen.topic == topic && seen.partition == partition)
     }
@@ -85,140 +93,157 @@ impl PartitionView {
     }
 }
 
-/// Asks all nodes at `addresses` (of those that can be expected to answer), each for at most `timeout` per
-/// question, about the topics that `wanted` takes.
-pub fn look(
+/// Queries the brokers at `addresses` about the topics that `include` accepts. `timeout` applies to
+/// each request, so leave out brokers that are known to be frozen.
+pub fn snapshot(
     addresses: &BTreeMap<NodeId, String>,
     timeout: Duration,
-    wanted: &(dyn Fn(&MetadataResponseTopic) -> bool + Sync),
+    include: &(dyn Fn(&MetadataResponseTopic) -> bool + Sync),
 ) -> ClusterView {
     let mut view = ClusterView::default();
-    let mut answering = Vec::new();
-    for (node, asked) in on_all(addresses, |address| first_question(address, timeout)) {
-        match asked {
+    let mut responsive = Vec::new();
+    for (node, result) in query_all(addresses, |address| fetch_metadata(address, timeout)) {
+        match result {
             Ok((client, metadata)) => {
                 view.live.insert(node, live_nodes(&metadata));
-                answering.push((node, client, metadata));
+                responsive.push((node, client, metadata));
             }
             Err(error) => {
                 view.silent.insert(node, format!("{error:#}"));
             }
         }
     }
-    for (node, _, metadata) in &answering {
-        for topic in metadata.topics.iter().filter(|topic| wanted(topic)) {
+    for (node, _, metadata) in &responsive {
+        for topic in metadata.topics.iter().filter(|topic| include(topic)) {
             for partition in &topic.partitions {
                 merge(&mut view, *node, topic.name.as_deref().unwrap_or_default(), partition);
             }
         }
     }
-    view.partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    for (node, client, _) in &mut answering {
-        // What cannot be asked for any more stays untold.
-        let _ = ask_replicas(*node, client, &mut view.partitions);
+    for (node, client, _) in &mut responsive {
+        // If the broker stops responding, its replicas' offsets stay unknown.
+        let _ = query_replicas(*node, client, &mut view.partitions);
     }
     view
 }
 
-/// The brokers that a node knows as live, sorted.
+/// The sorted ids of the live brokers in a Metadata response.
 pub(super) fn live_nodes(metadata: &MetadataResponse) -> Vec<NodeId> {
     let mut live: Vec<NodeId> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
     live.sort_unstable();
     live
 }
 
-/// Runs a question to each node on a thread of its own.
-fn on_all<T: Send>(
+/// Queries all nodes concurrently, with one thread each.
+fn query_all<T: Send>(
     addresses: &BTreeMap<NodeId, String>,
-    ask: impl Fn(&str) -> Result<T> + Sync,
+    query: impl Fn(&str) -> Result<T> + Sync,
 ) -> Vec<(NodeId, Result<T>)> {
     std::thread::scope(|scope| {
-        let asking: Vec<_> =
-            addresses.iter().map(|(node, address)| (*node, scope.spawn(|| ask(address)))).collect();
-        let answers = asking.into_iter().map(|(node, asked)| {
-            let answer =
-                asked.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the asker panicked")));
-            (node, answer)
+        let threads: Vec<_> = addresses
+            .iter()
+            .map(|(node, address)| (*node, scope.spawn(|| query(address))))
+            .collect();
+        let results = threads.into_iter().map(|(node, result)| {
+            let response =
+                result.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the query panicked")));
+            (node, response)
         });
-        answers.collect()
+        results.collect()
     })
 }
 
-fn first_question(address: &str, timeout: Duration) -> Result<(Client, MetadataResponse)> {
+fn fetch_metadata(address: &str, timeout: Duration) -> Result<(Client, MetadataResponse)> {
     let mut client = Client::connect(address, timeout)?;
     let metadata = client.metadata()?;
     Ok((client, metadata))
 }
 
-/// Takes what a node says of a partition if it is newer than what is known, or comes from the leader.
-fn merge(view: &mut ClusterView, by: NodeId, topic: &str, said: &MetadataResponsePartition) {
-    let mut isr = said.isr_nodes.clone();
+/// Merges one broker's metadata. The higher leader epoch wins, and on a tie the leader's version.
+fn merge(
+    view: &mut ClusterView,
+    source: NodeId,
+    topic: &str,
+    reported: &MetadataResponsePartition,
+) {
+    let mut isr = reported.isr_nodes.clone();
     isr.sort_unstable();
     let replicas =
-        said.replica_nodes.iter().map(|node| ReplicaView { node: *node, ..Default::default() });
+        reported.replica_nodes.iter().map(|node| ReplicaView { node: *node, ..Default::default() });
     let new = PartitionView {
         topic: topic.into(),
-        partition: said.partition_index,
-        leader: said.leader_id,
-        leader_epoch: said.leader_epoch,
+        partition: reported.partition_index,
+        leader: reported.leader_id,
+        leader_epoch: reported.leader_epoch,
         isr,
         replicas: replicas.collect(),
     };
-    let is_it =
-        |known: &&mut PartitionView| known.topic == new.topic && known.partition == new.partition;
-    match view.partitions.iter_mut().find(is_it) {
-        Some(known) => {
+    let key = (topic, new.partition);
+    match view.partitions.binary_search_by(|known| (&*known.topic, known.partition).cmp(&key)) {
+        Ok(index) => {
+            let known = &mut view.partitions[index];
             let is_newer = new.leader_epoch > known.leader_epoch;
-            if is_newer || new.leader_epoch == known.leader_epoch && new.leader == by {
+            if is_newer || new.leader_epoch == known.leader_epoch && new.leader == source {
                 *known = new;
             }
         }
-        None => view.partitions.push(new),
+        Err(index) => view.partitions.insert(index, new),
     }
 }
 
-type Place = (String, i32);
+type PartitionKey = (String, i32);
 
-/// Lets a node tell of its own replicas.
-fn ask_replicas(node: NodeId, client: &mut Client, partitions: &mut [PartitionView]) -> Result<()> {
-    let own = partitions.iter().filter(|partition| partition.replica(node).is_some());
-    let own: Vec<Place> =
-        own.map(|partition| (partition.topic.clone(), partition.partition)).collect();
-    if own.is_empty() {
+/// Fills in the offsets of the replicas on `node`.
+fn query_replicas(
+    node: NodeId,
+    client: &mut Client,
+    partitions: &mut [PartitionView],
+) -> Result<()> {
+    let hosted = partitions.iter().filter(|partition| partition.replica(node).is_some());
+    let hosted: Vec<PartitionKey> =
+        hosted.map(|partition| (partition.topic.clone(), partition.partition)).collect();
+    if hosted.is_empty() {
         return Ok(());
     }
-    let starts = offsets(client, &own, EARLIEST)?;
-    let ends = offsets(client, &own, LATEST)?;
-    // At its end a replica has nothing to send; one that was cut back since is asked at its start.
+    let starts = offsets(client, &hosted, EARLIEST)?;
+    let ends = offsets(client, &hosted, LATEST)?;
+    // A fetch at the log end returns no data. If the log was truncated meanwhile, retry at its
+    // start.
     let mut watermarks = high_watermarks(client, &ends)?;
-    let missed = starts.iter().filter(|(place, _)| !watermarks.contains_key(*place));
-    let missed: BTreeMap<Place, i64> = missed.map(|(place, at)| (place.clone(), *at)).collect();
+    let mut missed = starts.clone();
+    missed.retain(|key, _| !watermarks.contains_key(key));
     if !missed.is_empty() {
         watermarks.extend(high_watermarks(client, &missed)?);
     }
     for partition in partitions {
-        let place = (partition.topic.clone(), partition.partition);
+        let key = (partition.topic.clone(), partition.partition);
         let mut replicas = partition.replicas.iter_mut();
         if let Some(replica) = replicas.find(|replica| replica.node == node) {
-            replica.log_start = starts.get(&place).copied();
-            replica.log_end = ends.get(&place).copied();
-            replica.high_watermark = watermarks.get(&place).copied();
+            replica.log_start = starts.get(&key).copied();
+            replica.log_end = ends.get(&key).copied();
+            replica.high_watermark = watermarks.get(&key).copied();
         }
     }
     Ok(())
 }
 
-/// The places of one topic after the other.
-fn by_topic<T>(places: impl IntoIterator<Item = (Place, T)>) -> BTreeMap<String, Vec<(i32, T)>> {
+/// Groups per-partition values by topic.
+fn by_topic<T>(
+    keys: impl IntoIterator<Item = (PartitionKey, T)>,
+) -> BTreeMap<String, Vec<(i32, T)>> {
     let mut topics: BTreeMap<String, Vec<(i32, T)>> = BTreeMap::new();
-    for ((topic, partition), value) in places {
+    for ((topic, partition), value) in keys {
         topics.entry(topic).or_default().push((partition, value));
     }
     topics
 }
 
-fn offsets(client: &mut Client, places: &[Place], at: i64) -> Result<BTreeMap<Place, i64>> {
-    let topics = by_topic(places.iter().map(|place| (place.clone(), ())));
+fn offsets(
+    client: &mut Client,
+    keys: &[PartitionKey],
+    at: i64,
+) -> Result<BTreeMap<PartitionKey, i64>> {
+    let topics = by_topic(keys.iter().map(|key| (key.clone(), ())));
     let request = ListOffsetsRequest {
         replica_id: DEBUGGING_REPLICA,
         topics: topics
@@ -242,7 +267,7 @@ fn offsets(client: &mut Client, places: &[Place], at: i64) -> Result<BTreeMap<Pl
     let response = client.call(LIST_OFFSETS_VERSION, request).context("ListOffsets")?;
     let mut offsets = BTreeMap::new();
     for topic in response.topics {
-        for partition in topic.partitions.into_iter().filter(|answer| answer.error_code == 0) {
+        for partition in topic.partitions.into_iter().filter(|entry| entry.error_code == 0) {
             offsets.insert((topic.name.clone(), partition.partition_index), partition.offset);
         }
     }
@@ -251,9 +276,9 @@ fn offsets(client: &mut Client, places: &[Place], at: i64) -> Result<BTreeMap<Pl
 
 fn high_watermarks(
     client: &mut Client,
-    places: &BTreeMap<Place, i64>,
-) -> Result<BTreeMap<Place, i64>> {
-    let topics = by_topic(places.iter().map(|(place, offset)| (place.clone(), *offset)));
+    keys: &BTreeMap<PartitionKey, i64>,
+) -> Result<BTreeMap<PartitionKey, i64>> {
+    let topics = by_topic(keys.iter().map(|(key, offset)| (key.clone(), *offset)));
     let request = FetchRequest {
         max_wait_ms: 0,
         max_bytes: 1,
@@ -278,9 +303,9 @@ fn high_watermarks(
     let response = client.call(FETCH_VERSION, request).context("Fetch")?;
     let mut watermarks = BTreeMap::new();
     for topic in response.responses {
-        for partition in topic.partitions.into_iter().filter(|answer| answer.error_code == 0) {
-            let place = (topic.topic.clone(), partition.partition_index);
-            watermarks.insert(place, partition.high_watermark);
+        for partition in topic.partitions.into_iter().filter(|entry| entry.error_code == 0) {
+            let key = (topic.topic.clone(), partition.partition_index);
+            watermarks.insert(key, partition.high_watermark);
         }
     }
     Ok(watermarks)

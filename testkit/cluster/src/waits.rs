@@ -1,15 +1,75 @@
-//! What a cluster is waited on for: leaders, ISRs, epochs, offsets and fetch sessions. Every wait ends when it is
-//! so, and fails after the cluster's patience with what was seen last.
+//! Polls a [`Cluster`] until leaders, ISRs, epochs, offsets or fetch sessions reach a given state.
 
-use anyhow::{Context, Result};
+use std::time::{Duration, Instant};
 
-use super::NodeId;
+use anyhow::{Context, Result, bail};
+
 use super::cluster::Cluster;
 use super::sessions::{FetchSessions, FollowerSession};
-use super::view::{EpochStart, PartitionView};
+use super::view::{self, EpochStart, PartitionView};
+use super::{NodeId, Supervisor};
 use testkit_client::ReadRecord;
 
+/// Polling backs off between these, so that parallel tests do not starve each other.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 impl Cluster {
+    /// Polls `condition` until it returns `Ok(Ok(value))`. It returns `Ok(Err(state))` to describe
+    /// an unmet condition. Its errors are retried too.
+    ///
+    /// # Errors
+    /// A node exits unexpectedly, or the timeout expires. The message then includes the last state.
+    pub fn wait_for<T>(
+        &mut self,
+        what: &str,
+        mut condition: impl FnMut(&Cluster) -> Result<std::result::Result<T, String>>,
+    ) -> Result<T> {
+        let deadline = Instant::now() + self.plan.spec.timeout;
+        let mut interval = MIN_POLL_INTERVAL;
+        loop {
+            let seen = match condition(self) {
+                Ok(Ok(value)) => return Ok(value),
+                Ok(Err(seen)) => seen,
+                Err(error) => format!("{error:#}"),
+            };
+            self.check_alive()?;
+            if Instant::now() > deadline {
+                bail!(
+                    "timed out after {:?} waiting for {what}; last state: {seen}",
+                    self.plan.spec.timeout
+                );
+            }
+            std::thread::sleep(interval);
+            interval = (2 * interval).min(MAX_POLL_INTERVAL);
+        }
+    }
+
+    /// Fails if a node has exited, unless an injected disk failure explains it.
+    fn check_alive(&mut self) -> Result<()> {
+        for node in self.supervisor.reap_exited()? {
+            let dirs = self.supervisor.log_dirs(node)?;
+            if !dirs.iter().any(|dir| Supervisor::is_disk_failed(dir)) {
+                bail!("node {node} exited unexpectedly:\n{}", self.output(node));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until every running broker reports exactly the running brokers as live.
+    pub fn wait_until_all_live(&mut self) -> Result<()> {
+        let nodes = self.running_brokers();
+        self.wait_for("all brokers to be live on all nodes", move |cluster| {
+            for node in &nodes {
+                let live = view::live_nodes(&cluster.client(*node)?.metadata()?);
+                if live != nodes {
+                    return Ok(Err(format!("node {node} sees {live:?}")));
+                }
+            }
+            Ok(Ok(()))
+        })
+    }
+
     /// Waits until the partition is led by a node other than `old`; returns the new leader.
     pub fn wait_for_other_leader(
         &mut self,
@@ -34,14 +94,18 @@ impl Cluster {
             let seen = cluster.partition(topic, partition)?;
             let mut isr = seen.isr_nodes.clone();
             isr.sort_unstable();
-            if isr == wanted { Ok(Ok(())) } else { Ok(Err(format!("{seen:?}, wanted {wanted:?}"))) }
+            if isr == wanted {
+                Ok(Ok(()))
+            } else {
+                Ok(Err(format!("{seen:?}, expected {wanted:?}")))
+            }
         })
     }
 
-    /// Waits until a partition is led by this node; gives its epoch.
+    /// Waits until `leader` leads the partition, and returns the leader epoch.
     ///
     /// # Errors
-    /// As [`Cluster::wait_for_partition`].
+    /// See [`Cluster::wait_for`].
     pub fn wait_for_leader(&mut self, topic: &str, partition: i32, leader: NodeId) -> Result<i32> {
         let what = format!("node {leader} to lead");
         let seen =
@@ -49,29 +113,29 @@ impl Cluster {
         Ok(seen.leader_epoch)
     }
 
-    /// Waits until a partition is as `is_it` says; gives it as it is then.
+    /// Waits until a partition satisfies `predicate`, and returns its state.
     ///
     /// # Errors
-    /// After the cluster's patience, with what was seen last.
+    /// See [`Cluster::wait_for`].
     pub fn wait_for_partition(
         &mut self,
         what: &str,
         topic: &str,
         partition: i32,
-        is_it: impl Fn(&PartitionView) -> bool,
+        predicate: impl Fn(&PartitionView) -> bool,
     ) -> Result<PartitionView> {
         self.wait_for(what, |cluster| {
-            let seen = cluster.look();
+            let seen = cluster.snapshot();
             let found = seen.partition(topic, partition);
-            let found = found.with_context(|| format!("nobody knows {topic}-{partition}"))?;
-            Ok(if is_it(found) { Ok(found.clone()) } else { Err(format!("{found:?}")) })
+            let found = found.with_context(|| format!("unknown partition {topic}-{partition}"))?;
+            Ok(if predicate(found) { Ok(found.clone()) } else { Err(format!("{found:?}")) })
         })
     }
 
     /// Waits until a replica's high watermark is at `offset` or past it.
     ///
     /// # Errors
-    /// As [`Cluster::wait_for_partition`].
+    /// See [`Cluster::wait_for_partition`].
     pub fn wait_for_high_watermark(
         &mut self,
         node: NodeId,
@@ -89,7 +153,7 @@ impl Cluster {
     /// Waits until a replica's log ends exactly at `offset`.
     ///
     /// # Errors
-    /// As [`Cluster::wait_for_partition`].
+    /// See [`Cluster::wait_for_partition`].
     pub fn wait_for_log_end(
         &mut self,
         node: NodeId,
@@ -104,10 +168,10 @@ impl Cluster {
         .map(|_| ())
     }
 
-    /// Waits until a partition has a leader of at least this epoch; gives the leader.
+    /// Waits for a leader with at least this epoch, and returns its id.
     ///
     /// # Errors
-    /// As [`Cluster::wait_for_partition`].
+    /// See [`Cluster::wait_for`].
     pub fn wait_for_leader_epoch(
         &mut self,
         topic: &str,
@@ -127,7 +191,7 @@ impl Cluster {
         topic: &str,
         partition: i32,
     ) -> Result<Vec<ReadRecord>> {
-        let nodes = self.crew.running();
+        let nodes = self.running_brokers();
         self.wait_for("equal replicas", |cluster| {
             let logs: Vec<Vec<ReadRecord>> = nodes
                 .iter()
@@ -144,7 +208,7 @@ impl Cluster {
     /// Waits until a replica's log begins exactly at `offset`.
     ///
     /// # Errors
-    /// As [`Cluster::wait_for_partition`].
+    /// See [`Cluster::wait_for_partition`].
     pub fn wait_for_log_start(
         &mut self,
         node: NodeId,
@@ -159,10 +223,10 @@ impl Cluster {
         .map(|_| ())
     }
 
-    /// Waits until the leader epochs in a replica's own log are these, oldest first; see [`Cluster::epochs`].
+    /// Waits until a replica's [`Cluster::epochs`] equal `epochs`.
     ///
     /// # Errors
-    /// As [`Cluster::wait_for_partition`].
+    /// See [`Cluster::wait_for`].
     pub fn wait_for_epochs(
         &mut self,
         node: NodeId,
@@ -176,40 +240,40 @@ impl Cluster {
         })
     }
 
-    /// Waits until the fetch sessions that a node keeps for others are as `is_it` says; gives them.
+    /// Waits until a broker's fetch session statistics satisfy `predicate`, and returns them.
     ///
     /// # Errors
-    /// As [`Cluster::fetch_sessions`], and as [`Cluster::wait_for_partition`].
+    /// See [`Cluster::fetch_sessions`] and [`Cluster::wait_for`].
     pub fn wait_for_fetch_sessions(
         &mut self,
         node: NodeId,
         what: &str,
-        is_it: impl Fn(FetchSessions) -> bool,
+        predicate: impl Fn(FetchSessions) -> bool,
     ) -> Result<FetchSessions> {
         self.fetch_sessions(node)?;
         self.wait_for(&format!("the fetch sessions of node {node}: {what}"), |cluster| {
             let seen = cluster.fetch_sessions(node)?;
-            Ok(if is_it(seen) { Ok(seen) } else { Err(format!("{seen:?}")) })
+            Ok(if predicate(seen) { Ok(seen) } else { Err(format!("{seen:?}")) })
         })
     }
 
-    /// Waits until what a follower asks its leader with is as `is_it` says; gives it.
+    /// Waits until a follower's fetch session satisfies `predicate`, and returns it.
     ///
     /// # Errors
-    /// As [`Cluster::follower_session`], and as [`Cluster::wait_for_partition`].
+    /// See [`Cluster::follower_session`] and [`Cluster::wait_for`].
     pub fn wait_for_follower_session(
         &mut self,
         follower: NodeId,
         leader: NodeId,
         what: &str,
-        is_it: impl Fn(FollowerSession) -> bool,
+        predicate: impl Fn(FollowerSession) -> bool,
     ) -> Result<FollowerSession> {
         self.follower_session(follower, leader)?;
         let what = format!("the session of node {follower} at node {leader}: {what}");
         self.wait_for(&what, |cluster| {
             let seen = cluster.follower_session(follower, leader)?;
-            let seen = seen.context("it has asked nothing yet")?;
-            Ok(if is_it(seen) { Ok(seen) } else { Err(format!("{seen:?}")) })
+            let seen = seen.context("the follower has not fetched yet")?;
+            Ok(if predicate(seen) { Ok(seen) } else { Err(format!("{seen:?}")) })
         })
     }
 }

@@ -1,11 +1,13 @@
-//! One connection through the proxy: two lanes, a reader and a writer at each, and what faults do to them.
+//! Relays one connection through the proxy, with a reader, a queue and a writer per direction.
 //!
-//! A cut loses packets, so connections stay and nobody is told: nothing is written while the way is cut, a
-//! new connection is not made through, and what waited goes on when the cut ends, as TCP would repeat it.
-//! TCP loses nothing out of the middle, so a Kafka connection that loses a frame breaks at both ends. On
-//! an HTTP/2 connection a request that is lost is simply never answered; a stream that goes on (raft,
-//! committed metadata) and loses a part is reset at both ends. Bytes that do not arrive are given back
-//! to the sender's flow-control window, else it would close.
+//! A network partition models packet loss. Connections stay open, nothing is written, new
+//! connections do not reach the target, and queued data is delivered after healing, as TCP
+//! retransmission would do.
+//!
+//! TCP cannot lose data mid-stream, so dropping a Kafka frame closes the connection at both ends.
+//! On HTTP/2, a dropped request gets no response, and a long-lived stream (Raft or metadata) that
+//! loses a frame is reset at both ends. Dropped bytes are credited back to the sender's
+//! flow-control window, which would otherwise run out.
 
 use std::io;
 use std::sync::Arc;
@@ -17,20 +19,20 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::faults::{Fate, HeldFate};
+use super::faults::{HeldVerdict, Verdict};
 use super::http2::{self, Streams};
-use super::kafka::{self, Asked};
-use super::lane::{Item, Lane, Next};
+use super::kafka::{self, InFlight};
 use super::message::{Message, Plane};
-use super::secure::{LinkTls, Reads, Stream, Writes};
-use super::switchboard::Switchboard;
+use super::queue::{FrameQueue, Item, Next};
+use super::registry::FaultRegistry;
+use super::tls::{LinkTls, Reader, Stream, Writer};
 use crate::NodeId;
 use crate::sessions::FollowerSession;
 
-/// The most that is written at once on a way with a limited rate.
-const PIECE_BYTES: u64 = 16 << 10;
+/// Maximum size of one write on a bandwidth-limited link.
+const MAX_CHUNK_BYTES: u64 = 16 << 10;
 
-/// Which way bytes go.
+/// The direction of traffic on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Direction {
     /// From the dialer.
@@ -48,40 +50,40 @@ impl Direction {
     }
 }
 
-/// What a frame is for its connection.
+/// A frame's role on its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Part {
-    /// A whole message of Kafka.
+pub(super) enum FrameRole {
+    /// A complete Kafka message.
     Message,
     /// A part of an HTTP/2 message.
     Data,
-    /// The head or the end of an HTTP/2 message that cannot be held, for heads build on each other.
-    Head,
-    /// The end of an HTTP/2 stream before its time.
+    /// HTTP/2 headers or trailers that cannot be held, because HPACK state depends on their order.
+    Headers,
+    /// An HTTP/2 stream reset.
     Reset,
-    /// What belongs to the connection itself.
+    /// A connection-level frame.
     Other,
 }
 
-/// A frame as it was read.
+/// A received and classified frame.
 #[derive(Debug)]
 pub(super) struct Frame {
-    pub(super) part: Part,
+    pub(super) role: FrameRole,
     pub(super) stream: u32,
-    /// What it is called; `None` for what cannot be held or lost by name.
+    /// The message type, or `None` if hold and drop faults cannot match it.
     pub(super) name: Option<Message>,
-    /// Whether a message begins with it.
+    /// Whether this is the first frame of a message.
     pub(super) begins: bool,
-    /// What it takes of the sender's window.
+    /// Bytes charged to the sender's flow-control window.
     pub(super) window: u32,
     pub(super) bytes: Bytes,
 }
 
-/// Who is at the ends, and where to find the second.
+/// The two ends of a proxied connection, and the target's address.
 #[derive(Clone, Debug)]
-pub(super) struct Ends {
+pub(super) struct Endpoints {
     pub(super) plane: Plane,
-    /// Who dialed; `None` for somebody who is no node.
+    /// The node that connected, or `None` if the peer is not a node.
     pub(super) dialer: Option<NodeId>,
     pub(super) target: NodeId,
     pub(super) address: String,
@@ -89,73 +91,73 @@ pub(super) struct Ends {
     pub(super) tls: Option<LinkTls>,
 }
 
-/// See the head of this file.
+/// The state shared by a connection's readers and writers.
 pub(super) struct Connection {
-    board: Arc<Switchboard>,
-    ends: Ends,
-    up: Lane,
-    down: Lane,
-    pub(super) asked: parking_lot::Mutex<Asked>,
+    registry: Arc<FaultRegistry>,
+    endpoints: Endpoints,
+    up: FrameQueue,
+    down: FrameQueue,
+    pub(super) in_flight: parking_lot::Mutex<InFlight>,
     pub(super) streams: parking_lot::Mutex<Streams>,
     broken: Notify,
 }
 
-/// Carries one connection until both directions have ended.
-pub(super) async fn carry(
-    board: Arc<Switchboard>,
-    ends: Ends,
+/// Relays a connection until both directions have closed.
+pub(super) async fn relay(
+    registry: Arc<FaultRegistry>,
+    endpoints: Endpoints,
     first: Option<Bytes>,
-    client_reads: BufReader<Reads>,
-    client_writes: Writes,
+    client_reads: BufReader<Reader>,
+    client_writes: Writer,
 ) {
     let connection = Connection {
-        board,
-        ends,
-        up: Lane::default(),
-        down: Lane::default(),
-        asked: parking_lot::Mutex::default(),
+        registry,
+        endpoints,
+        up: FrameQueue::default(),
+        down: FrameQueue::default(),
+        in_flight: parking_lot::Mutex::default(),
         streams: parking_lot::Mutex::default(),
         broken: Notify::new(),
     };
-    let _counted = connection.board.count(&connection.ends);
-    let through = async {
+    let _counted = connection.registry.count(&connection.endpoints);
+    let forward = async {
         let server = match connection.dial().await {
             Ok(server) => server,
             Err(error) => {
-                let Ends { target, address, .. } = &connection.ends;
-                tracing::debug!(target, address, %error, "the proxy did not get through");
+                let Endpoints { target, address, .. } = &connection.endpoints;
+                tracing::debug!(target, address, %error, "proxy cannot connect to the target");
                 return connection.broken.notify_one();
             }
         };
         let (server_reads, server_writes) = tokio::io::split(server);
         tokio::join!(
-            connection.write_out(Direction::Up, server_writes),
-            connection.read_in(Direction::Down, None, BufReader::new(server_reads)),
-            connection.write_out(Direction::Down, client_writes),
+            connection.write_loop(Direction::Up, server_writes),
+            connection.read_loop(Direction::Down, None, BufReader::new(server_reads)),
+            connection.write_loop(Direction::Down, client_writes),
         );
     };
-    let whole =
-        async { tokio::join!(connection.read_in(Direction::Up, first, client_reads), through) };
+    let both_directions =
+        async { tokio::join!(connection.read_loop(Direction::Up, first, client_reads), forward) };
     tokio::select! {
-        _ = whole => {}
+        _ = both_directions => {}
         () = connection.broken.notified() => {}
     }
     for direction in [Direction::Up, Direction::Down] {
-        connection.forget(&connection.lane(direction).empty());
+        connection.uncount_held(&connection.queue(direction).empty());
     }
 }
 
 impl Connection {
-    fn lane(&self, direction: Direction) -> &Lane {
+    fn queue(&self, direction: Direction) -> &FrameQueue {
         match direction {
             Direction::Up => &self.up,
             Direction::Down => &self.down,
         }
     }
 
-    /// Sender and receiver.
-    fn way(&self, direction: Direction) -> (Option<NodeId>, Option<NodeId>, Plane) {
-        let Ends { plane, dialer, target, .. } = self.ends;
+    /// The sender, receiver and plane of one direction.
+    fn flow(&self, direction: Direction) -> (Option<NodeId>, Option<NodeId>, Plane) {
+        let Endpoints { plane, dialer, target, .. } = self.endpoints;
         match direction {
             Direction::Up => (dialer, Some(target), plane),
             Direction::Down => (Some(target), dialer, plane),
@@ -163,21 +165,21 @@ impl Connection {
     }
 
     fn is_cut(&self, direction: Direction) -> bool {
-        let (from, to, plane) = self.way(direction);
-        self.board.with(|table| table.is_cut(from, to, plane))
+        let (from, to, plane) = self.flow(direction);
+        self.registry.with(|table| table.is_cut(from, to, plane))
     }
 
-    fn fate_of_held(&self, id: super::faults::FaultId) -> HeldFate {
-        self.board.with(|table| table.fate_of_held(id))
+    fn held_verdict(&self, id: super::faults::FaultId) -> HeldVerdict {
+        self.registry.with(|table| table.held_verdict(id))
     }
 
-    /// Gets through to the target; while either way is cut, that takes until it is healed.
+    /// Connects to the target once neither direction is partitioned.
     async fn dial(&self) -> io::Result<Stream> {
-        let mut changes = self.board.changes();
+        let mut changes = self.registry.changes();
         loop {
             changes.borrow_and_update();
             if self.up.has_ended() {
-                return Err(io::Error::other("the dialer has gone"));
+                return Err(io::Error::other("the dialer disconnected"));
             }
             if !self.is_cut(Direction::Up) && !self.is_cut(Direction::Down) {
                 break;
@@ -187,63 +189,63 @@ impl Connection {
                 () = self.up.changed() => {}
             }
         }
-        if let Some(tls) = &self.ends.tls {
-            return tls.connect(self.ends.dialer, &self.ends.address).await;
+        if let Some(tls) = &self.endpoints.tls {
+            return tls.connect(self.endpoints.dialer, &self.endpoints.address).await;
         }
-        let stream = TcpStream::connect(&self.ends.address).await?;
+        let stream = TcpStream::connect(&self.endpoints.address).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
     }
 
-    async fn read_in(
+    async fn read_loop(
         &self,
         direction: Direction,
         first: Option<Bytes>,
-        mut source: BufReader<Reads>,
+        mut source: BufReader<Reader>,
     ) {
-        let read = match self.ends.plane {
+        let read = match self.endpoints.plane {
             Plane::Data => kafka::read(self, direction, first, &mut source).await,
             Plane::Control => http2::read(self, direction, &mut source).await,
         };
         if let Err(error) = read {
-            tracing::debug!(?direction, ends = ?self.ends, %error, "a reader of the proxy ended");
+            tracing::debug!(?direction, endpoints = ?self.endpoints, %error, "proxy read failed");
             if error.kind() == io::ErrorKind::InvalidData {
                 self.broken.notify_one();
             }
         }
-        self.lane(direction).end();
+        self.queue(direction).end();
     }
 
-    /// A follower asks.
-    pub(super) fn saw_session(&self, session: FollowerSession) {
-        self.board.saw_session(&self.ends, session);
+    /// Records the fetch session of a follower's request.
+    pub(super) fn record_session(&self, session: FollowerSession) {
+        self.registry.record_session(&self.endpoints, session);
     }
 
-    /// Takes a frame in; `false` when nobody writes any more.
+    /// Applies faults to a frame and queues it. Returns `false` if the writer has failed.
     pub(super) async fn offer(&self, direction: Direction, frame: Frame) -> bool {
-        let lane = self.lane(direction);
-        if !lane.wait_for_room().await {
+        let queue = self.queue(direction);
+        if !queue.wait_for_capacity().await {
             return false;
         }
-        match frame.part {
-            // Nobody waits for what this stream still holds.
-            Part::Reset => {
-                for way in [Direction::Up, Direction::Down] {
-                    self.give_up(way, &self.lane(way).purge(frame.stream, false));
+        match frame.role {
+            // The stream's held frames have no receiver any more.
+            FrameRole::Reset => {
+                for flow in [Direction::Up, Direction::Down] {
+                    self.abandon(flow, &self.queue(flow).purge(frame.stream, false));
                 }
             }
-            Part::Head => self.give_up(direction, &lane.purge(frame.stream, false)),
-            Part::Message | Part::Data | Part::Other => {}
+            FrameRole::Headers => self.abandon(direction, &queue.purge(frame.stream, false)),
+            FrameRole::Message | FrameRole::Data | FrameRole::Other => {}
         }
-        let (from, to, plane) = self.way(direction);
-        let fate = frame.name.map_or(Fate::Passes, |name| {
-            self.board.with(|table| table.on_message(from, to, plane, name, frame.begins))
+        let (from, to, plane) = self.flow(direction);
+        let verdict = frame.name.map_or(Verdict::Forward, |name| {
+            self.registry.with(|table| table.on_message(from, to, plane, name, frame.begins))
         });
-        let (latency, _) = self.board.with(|table| table.slowness(from, to, plane));
-        let (held, counts) = match fate {
-            Fate::IsHeld(id) => (Some(id), frame.begins),
-            _ if matches!(frame.part, Part::Message | Part::Data) => {
-                (lane.holds(frame.stream), false)
+        let (latency, _) = self.registry.with(|table| table.slowdown(from, to, plane));
+        let (held, counts) = match verdict {
+            Verdict::Hold(id) => (Some(id), frame.begins),
+            _ if matches!(frame.role, FrameRole::Message | FrameRole::Data) => {
+                (queue.holds(frame.stream), false)
             }
             _ => (None, false),
         };
@@ -253,88 +255,89 @@ impl Connection {
             due: Instant::now() + latency,
             held,
             counts,
-            is_endless: matches!(frame.name, Some(Message::Raft | Message::MetadataStream)),
+            is_streaming: matches!(frame.name, Some(Message::Raft | Message::MetadataStream)),
             window: frame.window,
         };
-        match fate {
-            Fate::IsLost => self.lose(direction, &item),
-            _ => lane.push(item),
+        match verdict {
+            Verdict::Discard => self.discard(direction, &item),
+            _ => queue.push(item),
         }
         true
     }
 
-    /// A frame does not arrive; see the head of this file.
-    fn lose(&self, direction: Direction, item: &Item) {
-        self.forget(std::slice::from_ref(item));
-        if self.ends.plane == Plane::Data {
+    /// Drops a frame, closing the connection or resetting the stream where the protocol requires
+    /// it.
+    fn discard(&self, direction: Direction, item: &Item) {
+        self.uncount_held(std::slice::from_ref(item));
+        if self.endpoints.plane == Plane::Data {
             return self.broken.notify_one();
         }
-        self.give_back(direction, item.window);
-        if item.is_endless {
-            for way in [Direction::Up, Direction::Down] {
-                self.give_up(way, &self.lane(way).purge(item.stream, true));
-                self.insert(way, http2::reset(item.stream));
+        self.refund_window(direction, item.window);
+        if item.is_streaming {
+            for flow in [Direction::Up, Direction::Down] {
+                self.abandon(flow, &self.queue(flow).purge(item.stream, true));
+                self.insert(flow, http2::reset(item.stream));
             }
         }
     }
 
-    /// Frames that nobody waits for any more.
-    fn give_up(&self, direction: Direction, items: &[Item]) {
-        self.forget(items);
-        self.give_back(direction, items.iter().map(|item| item.window).sum());
+    /// Accounts for frames that were purged from a queue.
+    fn abandon(&self, direction: Direction, items: &[Item]) {
+        self.uncount_held(items);
+        self.refund_window(direction, items.iter().map(|item| item.window).sum());
     }
 
-    fn forget(&self, items: &[Item]) {
+    fn uncount_held(&self, items: &[Item]) {
         for id in items.iter().filter(|item| item.counts).filter_map(|item| item.held) {
-            self.board.with(|table| table.on_gone(id));
+            self.registry.with(|table| table.on_held_removed(id));
         }
     }
 
-    fn give_back(&self, direction: Direction, window: u32) {
+    fn refund_window(&self, direction: Direction, window: u32) {
         if window > 0 {
             self.insert(direction.other(), http2::window_update(window));
         }
     }
 
     fn insert(&self, direction: Direction, bytes: Bytes) {
-        self.lane(direction).push(Item {
+        self.queue(direction).push(Item {
             stream: 0,
             bytes,
             due: Instant::now(),
             held: None,
             counts: false,
-            is_endless: false,
+            is_streaming: false,
             window: 0,
         });
     }
 
-    async fn write_out(&self, direction: Direction, mut sink: Writes) {
-        let lane = self.lane(direction);
-        let mut changes = self.board.changes();
+    async fn write_loop(&self, direction: Direction, mut sink: Writer) {
+        let queue = self.queue(direction);
+        let mut changes = self.registry.changes();
         loop {
             changes.borrow_and_update();
             let next = match self.is_cut(direction) {
                 true => Next::Wait,
-                false => lane.next(Instant::now(), |id| self.fate_of_held(id)),
+                false => queue.next(Instant::now(), |id| self.held_verdict(id)),
             };
             match next {
                 Next::Write(bytes) => {
                     if self.write(direction, &bytes, &mut sink).await.is_err() {
-                        return lane.break_off();
+                        return queue.close_writer();
                     }
                 }
-                Next::Lose(item) => self.lose(direction, &item),
+                Next::Discard(item) => self.discard(direction, &item),
                 Next::WaitUntil(due) => tokio::select! {
                     () = tokio::time::sleep_until(due) => {}
-                    () = lane.changed() => {}
+                    () = queue.changed() => {}
                     _ = changes.changed() => {}
                 },
                 Next::Wait => tokio::select! {
-                    () = lane.changed() => {}
+                    () = queue.changed() => {}
                     _ = changes.changed() => {}
                 },
                 Next::End => {
-                    // Fails only when the other end has gone already.
+                    // Fails only if the peer has already disconnected.
                     let _ = sink.shutdown().await;
                     return;
                 }
@@ -342,26 +345,26 @@ impl Connection {
         }
     }
 
-    /// Writes a frame, at the pace that the way allows.
+    /// Writes a frame within the link's bandwidth limit.
     async fn write(
         &self,
         direction: Direction,
         mut bytes: &[u8],
-        sink: &mut Writes,
+        sink: &mut Writer,
     ) -> io::Result<()> {
-        let (from, to, plane) = self.way(direction);
+        let (from, to, plane) = self.flow(direction);
         loop {
-            let (_, rate) = self.board.with(|table| table.slowness(from, to, plane));
+            let (_, rate) = self.registry.with(|table| table.slowdown(from, to, plane));
             let Some(rate) = rate.map(|rate| rate.max(1)) else {
                 sink.write_all(bytes).await?;
                 return sink.flush().await;
             };
-            // About ten pieces a second, so that the end of the fault is felt soon.
-            let most = (rate / 10).clamp(1, PIECE_BYTES).min(bytes.len() as u64) as usize;
-            let (piece, rest) = bytes.split_at(most);
-            sink.write_all(piece).await?;
+            // About ten chunks per second, so that removing the fault takes effect quickly.
+            let length = (rate / 10).clamp(1, MAX_CHUNK_BYTES).min(bytes.len() as u64) as usize;
+            let (chunk, rest) = bytes.split_at(length);
+            sink.write_all(chunk).await?;
             sink.flush().await?;
-            tokio::time::sleep(Duration::from_secs_f64(most as f64 / rate as f64)).await;
+            tokio::time::sleep(Duration::from_secs_f64(length as f64 / rate as f64)).await;
             if rest.is_empty() {
                 return Ok(());
             }

@@ -1,7 +1,4 @@
-//! The faults in force, and what they do to a message: plain values, no clock, no socket.
-//!
-//! A fault names a way: from a node (or anybody) to a node (or anybody), on one plane or both. The sender
-//! of a message is who sends its bytes: of a request the dialer, of an answer the node that was asked.
+//! The table of active network faults and their effect on a message. It has no clock or sockets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,41 +7,43 @@ use std::time::Duration;
 use super::message::{Message, Plane};
 use crate::NodeId;
 
-/// From where to where; what is `None` means all.
+/// Selects traffic by sender, receiver and plane. A field that is `None` matches everything.
+///
+/// The sender of a response is the node that handled the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Way {
-    /// Who sends.
+pub struct LinkFilter {
+    /// The sending node.
     pub from: Option<NodeId>,
-    /// Who receives.
+    /// The receiving node.
     pub to: Option<NodeId>,
-    /// On which plane.
+    /// The data or control plane.
     pub plane: Option<Plane>,
 }
 
-impl Way {
-    /// From one node to another, on both planes.
+impl LinkFilter {
+    /// Matches traffic from one node to another, on both planes.
     pub const fn between(from: NodeId, to: NodeId) -> Self {
         Self { from: Some(from), to: Some(to), plane: None }
     }
 
-    /// The same way on one plane only.
+    /// Restricts the filter to one plane.
     #[must_use]
     pub const fn on(self, plane: Plane) -> Self {
         Self { plane: Some(plane), ..self }
     }
 
-    /// Whether the way is taken by what cannot happen inside one node: a cut, or slowness.
-    fn takes_between(&self, from: Option<NodeId>, to: Option<NodeId>, plane: Plane) -> bool {
-        (from.is_none() || from != to) && self.takes(from, to, plane)
+    /// Like `matches`, but excludes traffic within a node, which cannot be partitioned or slowed.
+    fn matches_remote(&self, from: Option<NodeId>, to: Option<NodeId>, plane: Plane) -> bool {
+        (from.is_none() || from != to) && self.matches(from, to, plane)
     }
 
-    fn takes(&self, from: Option<NodeId>, to: Option<NodeId>, plane: Plane) -> bool {
+    fn matches(&self, from: Option<NodeId>, to: Option<NodeId>, plane: Plane) -> bool {
         let is = |wanted: Option<NodeId>, it: Option<NodeId>| wanted.is_none() || wanted == it;
         is(self.from, from) && is(self.to, to) && self.plane.is_none_or(|wanted| wanted == plane)
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for LinkFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = |id: Option<NodeId>| id.map_or("any".to_owned(), |id| id.to_string());
         write!(f, "{} to {}", node(self.from), node(self.to))?;
@@ -55,42 +54,42 @@ impl fmt::Display for Way {
     }
 }
 
-/// What a fault does.
+/// The effect of a network fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Harm {
-    /// Nothing passes, and nobody is told.
+pub enum FaultKind {
+    /// A network partition: traffic stops without an error at either end.
     Cut,
-    /// Bytes arrive late.
+    /// Delays traffic.
     Slow {
-        /// So much later than they were sent.
+        /// Added latency.
         latency: Duration,
-        /// And at most so many a second on each connection, if it is limited.
+        /// Optional bandwidth limit per connection.
         bytes_per_second: Option<u64>,
     },
-    /// Messages of a kind wait until they are let go.
+    /// Queues messages of one type until the fault is removed.
     Hold(Message),
-    /// Messages of a kind vanish.
+    /// Drops messages of one type.
     Drop(Message),
 }
 
-impl fmt::Display for Harm {
+impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Harm::Cut => f.write_str("cut"),
-            Harm::Slow { latency, bytes_per_second } => {
+            FaultKind::Cut => f.write_str("cut"),
+            FaultKind::Slow { latency, bytes_per_second } => {
                 write!(f, "slow by {latency:?}")?;
                 match bytes_per_second {
-                    Some(limit) => write!(f, ", {limit} bytes a second"),
+                    Some(limit) => write!(f, ", {limit} bytes/s"),
                     None => Ok(()),
                 }
             }
-            Harm::Hold(message) => write!(f, "hold {message}"),
-            Harm::Drop(message) => write!(f, "drop {message}"),
+            FaultKind::Hold(message) => write!(f, "hold {message}"),
+            FaultKind::Drop(message) => write!(f, "drop {message}"),
         }
     }
 }
 
-/// Names a fault; never used twice.
+/// Identifies a fault. A proxy never reuses an id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FaultId(pub u64);
 
@@ -100,59 +99,59 @@ impl fmt::Display for FaultId {
     }
 }
 
-/// A fault in force.
+/// An active network fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fault {
-    /// Its name.
+    /// The fault's id.
     pub id: FaultId,
-    /// Where.
-    pub way: Way,
-    /// What.
-    pub harm: Harm,
-    /// How many messages it holds now.
+    /// The affected links.
+    pub way: LinkFilter,
+    /// The fault's effect.
+    pub harm: FaultKind,
+    /// Number of messages currently held.
     pub held: u64,
-    /// How many messages it has held or lost since it began.
+    /// Total number of messages held or dropped.
     pub met: u64,
 }
 
-/// What happens to a message as it comes.
+/// The decision for a newly received message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
-    Passes,
-    IsHeld(FaultId),
-    IsLost,
+pub(super) enum Verdict {
+    Forward,
+    Hold(FaultId),
+    Discard,
 }
 
-/// What happens to a message that was held.
+/// The decision for a held message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum HeldFate {
-    Waits,
-    GoesOn,
-    IsLost,
+pub(super) enum HeldVerdict {
+    Wait,
+    Deliver,
+    Discard,
 }
 
-/// All faults.
+/// The active faults, in order of creation.
 #[derive(Debug, Default)]
 pub(super) struct FaultTable {
     faults: BTreeMap<FaultId, Fault>,
-    /// Holds that were ended with what they held.
-    lost: BTreeSet<FaultId>,
-    made: u64,
+    /// Removed holds whose messages must be discarded.
+    discarded: BTreeSet<FaultId>,
+    last_id: u64,
 }
 
 impl FaultTable {
-    pub(super) fn add(&mut self, way: Way, harm: Harm) -> FaultId {
-        self.made += 1;
-        let id = FaultId(self.made);
+    pub(super) fn add(&mut self, way: LinkFilter, harm: FaultKind) -> FaultId {
+        self.last_id += 1;
+        let id = FaultId(self.last_id);
         self.faults.insert(id, Fault { id, way, harm, held: 0, met: 0 });
         id
     }
 
-    /// Ends a fault; what it holds goes on or is lost. Gives what it was.
-    pub(super) fn end(&mut self, id: FaultId, held_is_lost: bool) -> Option<Fault> {
+    /// Removes and returns a fault.
+    pub(super) fn end(&mut self, id: FaultId, discard_held: bool) -> Option<Fault> {
         let fault = self.faults.remove(&id)?;
-        if held_is_lost {
-            self.lost.insert(id);
+        if discard_held {
+            self.discarded.insert(id);
         }
         Some(fault)
     }
@@ -165,7 +164,7 @@ impl FaultTable {
         self.faults.get(&id).copied()
     }
 
-    /// Decides over a message that comes; the oldest fault that takes it is the one.
+    /// Decides how to handle a message. The oldest matching fault applies.
     pub(super) fn on_message(
         &mut self,
         from: Option<NodeId>,
@@ -173,62 +172,63 @@ impl FaultTable {
         plane: Plane,
         message: Message,
         counts: bool,
-    ) -> Fate {
-        let takes = |fault: &&mut Fault| {
-            matches!(fault.harm, Harm::Hold(kind) | Harm::Drop(kind) if kind == message)
-                && fault.way.takes(from, to, plane)
+    ) -> Verdict {
+        let matches = |fault: &&mut Fault| {
+            matches!(fault.harm, FaultKind::Hold(kind) | FaultKind::Drop(kind) if kind == message)
+                && fault.way.matches(from, to, plane)
         };
-        let Some(fault) = self.faults.values_mut().find(takes) else {
-            return Fate::Passes;
+        let Some(fault) = self.faults.values_mut().find(matches) else {
+            return Verdict::Forward;
         };
         fault.met += u64::from(counts);
         match fault.harm {
-            Harm::Hold(_) => {
+            FaultKind::Hold(_) => {
                 fault.held += u64::from(counts);
-                Fate::IsHeld(fault.id)
+                Verdict::Hold(fault.id)
             }
-            _ => Fate::IsLost,
+            _ => Verdict::Discard,
         }
     }
 
-    /// A message that was held is gone: its sender gave up, or its connection ended.
-    pub(super) fn on_gone(&mut self, id: FaultId) {
+    /// Uncounts a held message whose stream was cancelled or whose connection closed.
+    pub(super) fn on_held_removed(&mut self, id: FaultId) {
         if let Some(fault) = self.faults.get_mut(&id) {
             fault.held = fault.held.saturating_sub(1);
         }
     }
 
-    pub(super) fn fate_of_held(&self, id: FaultId) -> HeldFate {
+    pub(super) fn held_verdict(&self, id: FaultId) -> HeldVerdict {
         if self.faults.contains_key(&id) {
-            HeldFate::Waits
-        } else if self.lost.contains(&id) {
-            HeldFate::IsLost
+            HeldVerdict::Wait
+        } else if self.discarded.contains(&id) {
+            HeldVerdict::Discard
         } else {
-            HeldFate::GoesOn
+            HeldVerdict::Deliver
         }
     }
 
     pub(super) fn is_cut(&self, from: Option<NodeId>, to: Option<NodeId>, plane: Plane) -> bool {
         let mut faults = self.faults.values();
-        faults.any(|fault| fault.harm == Harm::Cut && fault.way.takes_between(from, to, plane))
+        faults
+            .any(|fault| fault.harm == FaultKind::Cut && fault.way.matches_remote(from, to, plane))
     }
 
-    /// The longest latency and the smallest rate of all that slow this way.
-    pub(super) fn slowness(
+    /// The highest latency and lowest bandwidth limit among the matching faults.
+    pub(super) fn slowdown(
         &self,
         from: Option<NodeId>,
         to: Option<NodeId>,
         plane: Plane,
     ) -> (Duration, Option<u64>) {
-        let mut slowness = (Duration::ZERO, None::<u64>);
-        let takes = |fault: &&Fault| fault.way.takes_between(from, to, plane);
-        for fault in self.faults.values().filter(takes) {
-            if let Harm::Slow { latency, bytes_per_second } = fault.harm {
-                let rates = [slowness.1, bytes_per_second];
-                slowness = (slowness.0.max(latency), rates.into_iter().flatten().min());
+        let mut slowdown = (Duration::ZERO, None::<u64>);
+        let matches = |fault: &&Fault| fault.way.matches_remote(from, to, plane);
+        for fault in self.faults.values().filter(matches) {
+            if let FaultKind::Slow { latency, bytes_per_second } = fault.harm {
+                let rates = [slowdown.1, bytes_per_second];
+                slowdown = (slowdown.0.max(latency), rates.into_iter().flatten().min());
             }
         }
-        slowness
+        slowdown
     }
 }
 
@@ -241,44 +241,45 @@ mod tests {
     const FETCH: Message = Message::Request(ApiKey::Fetch);
 
     #[test]
-    fn a_fault_takes_what_goes_its_way_and_nothing_else() {
+    fn a_fault_matches_only_its_link_and_message_type() {
         let mut table = FaultTable::default();
-        let id = table.add(Way::between(2, 1).on(Plane::Data), Harm::Hold(FETCH));
-        let mut fate = |from, to, plane, message| table.on_message(from, to, plane, message, true);
-        assert_eq!(fate(Some(2), Some(1), Plane::Data, FETCH), Fate::IsHeld(id));
-        assert_eq!(fate(Some(1), Some(2), Plane::Data, FETCH), Fate::Passes);
-        assert_eq!(fate(None, Some(1), Plane::Data, FETCH), Fate::Passes);
-        assert_eq!(fate(Some(2), Some(1), Plane::Control, FETCH), Fate::Passes);
-        let answer = Message::Answer(ApiKey::Fetch);
-        assert_eq!(fate(Some(2), Some(1), Plane::Data, answer), Fate::Passes);
+        let id = table.add(LinkFilter::between(2, 1).on(Plane::Data), FaultKind::Hold(FETCH));
+        let mut verdict =
+            |from, to, plane, message| table.on_message(from, to, plane, message, true);
+        assert_eq!(verdict(Some(2), Some(1), Plane::Data, FETCH), Verdict::Hold(id));
+        assert_eq!(verdict(Some(1), Some(2), Plane::Data, FETCH), Verdict::Forward);
+        assert_eq!(verdict(None, Some(1), Plane::Data, FETCH), Verdict::Forward);
+        assert_eq!(verdict(Some(2), Some(1), Plane::Control, FETCH), Verdict::Forward);
+        let response = Message::Answer(ApiKey::Fetch);
+        assert_eq!(verdict(Some(2), Some(1), Plane::Data, response), Verdict::Forward);
         assert_eq!(table.get(id).map(|fault| (fault.held, fault.met)), Some((1, 1)));
-        assert_eq!(table.fate_of_held(id), HeldFate::Waits);
+        assert_eq!(table.held_verdict(id), HeldVerdict::Wait);
         table.end(id, false);
-        assert_eq!(table.fate_of_held(id), HeldFate::GoesOn);
-        let id = table.add(Way::default(), Harm::Hold(FETCH));
+        assert_eq!(table.held_verdict(id), HeldVerdict::Deliver);
+        let id = table.add(LinkFilter::default(), FaultKind::Hold(FETCH));
         table.end(id, true);
-        assert_eq!(table.fate_of_held(id), HeldFate::IsLost);
+        assert_eq!(table.held_verdict(id), HeldVerdict::Discard);
     }
 
     #[test]
-    fn a_cut_of_one_way_leaves_the_other_and_slowness_is_the_worst_of_all() {
+    fn partitions_are_directional_and_the_worst_slowdown_applies() {
         let mut table = FaultTable::default();
-        table.add(Way::between(1, 2), Harm::Cut);
+        table.add(LinkFilter::between(1, 2), FaultKind::Cut);
         assert!(table.is_cut(Some(1), Some(2), Plane::Control));
         assert!(!table.is_cut(Some(2), Some(1), Plane::Control));
-        table.add(Way { from: Some(4), ..Way::default() }, Harm::Cut);
+        table.add(LinkFilter { from: Some(4), ..LinkFilter::default() }, FaultKind::Cut);
         assert!(table.is_cut(Some(4), Some(1), Plane::Data));
         assert!(!table.is_cut(Some(4), Some(4), Plane::Control), "a node and its own controller");
-        let slow = |latency, bytes_per_second| Harm::Slow {
+        let slow = |latency, bytes_per_second| FaultKind::Slow {
             latency: Duration::from_millis(latency),
             bytes_per_second,
         };
-        table.add(Way { to: Some(3), ..Way::default() }, slow(5, Some(100)));
-        table.add(Way::between(1, 3), slow(20, Some(1000)));
+        table.add(LinkFilter { to: Some(3), ..LinkFilter::default() }, slow(5, Some(100)));
+        table.add(LinkFilter::between(1, 3), slow(20, Some(1000)));
         assert_eq!(
-            table.slowness(Some(1), Some(3), Plane::Data),
+            table.slowdown(Some(1), Some(3), Plane::Data),
             (Duration::from_millis(20), Some(100))
         );
-        assert_eq!(table.slowness(Some(1), Some(2), Plane::Data), (Duration::ZERO, None));
+        assert_eq!(table.slowdown(Some(1), Some(2), Plane::Data), (Duration::ZERO, None));
     }
 }

@@ -1,7 +1,6 @@
-//! Kafka's frames on a link between brokers: their sizes, their names, and who dialed.
+//! Parses Kafka frames between brokers to identify their API, sender and fetch session.
 //!
-//! A frame is copied as it is; of a request only the head is looked at (API, correlation id, client id), of
-//! an answer the correlation id.
+//! Frames are forwarded unchanged. Only headers are parsed, except for Fetch requests.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,22 +10,22 @@ use protocol::frame::{RequestStart, SIZE_PREFIX_BYTES, check_frame_size};
 use protocol::{ApiKey, RequestBody};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::connection::{Connection, Direction, Frame, Part};
+use super::connection::{Connection, Direction, Frame, FrameRole};
 use super::message::Message;
 use crate::NodeId;
 use crate::sessions::FollowerSession;
 
-/// The largest frame that is carried, in bytes, without its size.
-pub(super) const MOST_FRAME_BYTES: usize = 256 << 20;
-/// Requests whose answers can still be named; older ones are forgotten.
-const MOST_ASKED: usize = 1024;
-/// Room made before any byte has come.
-const FIRST_ROOM_BYTES: usize = 64 << 10;
+/// Maximum frame size, excluding the size prefix.
+pub(super) const MAX_FRAME_BYTES: usize = 256 << 20;
+/// Maximum number of tracked in-flight requests. The oldest is evicted first.
+const MAX_IN_FLIGHT: usize = 1024;
+/// Upper limit on the buffer allocated before a frame's payload arrives.
+const INITIAL_CAPACITY_BYTES: usize = 64 << 10;
 
-/// The requests of a connection that were not answered yet, by correlation id.
-pub(super) type Asked = VecDeque<(i32, ApiKey)>;
+/// The correlation id and API of each request that awaits a response.
+pub(super) type InFlight = VecDeque<(i32, ApiKey)>;
 
-/// Carries frames into the lane until the source ends.
+/// Reads, classifies and queues frames until end of file.
 pub(super) async fn read(
     connection: &Connection,
     direction: Direction,
@@ -43,35 +42,36 @@ pub(super) async fn read(
             },
         };
         let name = match direction {
-            Direction::Up => name_of_request(&bytes, &mut connection.asked.lock()),
-            Direction::Down => name_of_answer(&bytes, &mut connection.asked.lock()),
+            Direction::Up => classify_request(&bytes, &mut connection.in_flight.lock()),
+            Direction::Down => classify_response(&bytes, &mut connection.in_flight.lock()),
         };
         if direction == Direction::Up
             && let Some(session) = session_of(&bytes)
         {
-            connection.saw_session(session);
+            connection.record_session(session);
         }
-        let frame = Frame { part: Part::Message, stream: 0, name, begins: true, window: 0, bytes };
+        let frame =
+            Frame { role: FrameRole::Message, stream: 0, name, begins: true, window: 0, bytes };
         if !connection.offer(direction, frame).await {
             return Ok(());
         }
     }
 }
 
-/// One frame with its size before it; `None` at the end.
+/// Reads one frame including its size prefix, or returns `None` at end of file.
 ///
 /// # Errors
-/// Of kind `InvalidData` for what cannot be a frame of Kafka, as TLS cannot.
+/// `InvalidData` if the input is not a Kafka frame, for example a TLS handshake.
 pub(super) async fn read_frame(source: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Bytes>> {
     let mut prefix = [0; SIZE_PREFIX_BYTES];
     if source.read(&mut prefix[..1]).await? == 0 {
         return Ok(None);
     }
     source.read_exact(&mut prefix[1..]).await?;
-    let size = check_frame_size(prefix, MOST_FRAME_BYTES)
+    let size = check_frame_size(prefix, MAX_FRAME_BYTES)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-    // Grown as bytes arrive: a size that is not true costs no memory.
-    let mut frame = Vec::with_capacity(SIZE_PREFIX_BYTES + size.min(FIRST_ROOM_BYTES));
+    // The buffer grows as bytes arrive, so a bogus size cannot cause a large allocation.
+    let mut frame = Vec::with_capacity(SIZE_PREFIX_BYTES + size.min(INITIAL_CAPACITY_BYTES));
     frame.extend_from_slice(&prefix);
     let read = source.take(size as u64).read_to_end(&mut frame).await?;
     if read < size {
@@ -80,33 +80,33 @@ pub(super) async fn read_frame(source: &mut (impl AsyncRead + Unpin)) -> io::Res
     Ok(Some(frame.into()))
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<i32> {
+fn read_i32(bytes: &[u8], at: usize) -> Option<i32> {
     Some(i32::from_be_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }
 
-fn short(bytes: &[u8], at: usize) -> Option<i16> {
+fn read_i16(bytes: &[u8], at: usize) -> Option<i16> {
     Some(i16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 
-fn name_of_request(frame: &[u8], asked: &mut Asked) -> Option<Message> {
-    let key = ApiKey::from_i16(short(frame, SIZE_PREFIX_BYTES)?)?;
-    let correlation_id = number(frame, SIZE_PREFIX_BYTES + 4)?;
-    if asked.len() == MOST_ASKED {
-        asked.pop_front();
+fn classify_request(frame: &[u8], in_flight: &mut InFlight) -> Option<Message> {
+    let key = ApiKey::from_i16(read_i16(frame, SIZE_PREFIX_BYTES)?)?;
+    let correlation_id = read_i32(frame, SIZE_PREFIX_BYTES + 4)?;
+    if in_flight.len() == MAX_IN_FLIGHT {
+        in_flight.pop_front();
     }
-    asked.push_back((correlation_id, key));
+    in_flight.push_back((correlation_id, key));
     Some(Message::Request(key))
 }
 
-fn name_of_answer(frame: &[u8], asked: &mut Asked) -> Option<Message> {
-    let correlation_id = number(frame, SIZE_PREFIX_BYTES)?;
-    let at = asked.iter().position(|(id, _)| *id == correlation_id)?;
-    asked.remove(at).map(|(_, key)| Message::Answer(key))
+fn classify_response(frame: &[u8], in_flight: &mut InFlight) -> Option<Message> {
+    let correlation_id = read_i32(frame, SIZE_PREFIX_BYTES)?;
+    let at = in_flight.iter().position(|(id, _)| *id == correlation_id)?;
+    in_flight.remove(at).map(|(_, key)| Message::Answer(key))
 }
 
-/// The session that a fetch request names.
+/// The session id and epoch of a Fetch request.
 fn session_of(frame: &Bytes) -> Option<FollowerSession> {
-    if ApiKey::from_i16(short(frame, SIZE_PREFIX_BYTES)?)? != ApiKey::Fetch {
+    if ApiKey::from_i16(read_i16(frame, SIZE_PREFIX_BYTES)?)? != ApiKey::Fetch {
         return None;
     }
     let request = RequestStart::read(frame.slice(SIZE_PREFIX_BYTES..)).ok()?.read_body().ok()?;
@@ -114,11 +114,11 @@ fn session_of(frame: &Bytes) -> Option<FollowerSession> {
     Some(FollowerSession { id: fetch.session_id, epoch: fetch.session_epoch })
 }
 
-/// The node that sent this first request, by its client id: `broker-3-fetcher-0` and the like, as
-/// followers of Kafka and of Highwater call themselves. `None` for everybody else.
+/// Identifies the sending node by its client id. Kafka and Highwater followers both use the form
+/// `broker-3-fetcher-0`. Returns `None` for other clients.
 pub(super) fn dialer(frame: &[u8]) -> Option<NodeId> {
     let at = SIZE_PREFIX_BYTES + 8;
-    let length = usize::try_from(short(frame, at)?).ok()?;
+    let length = usize::try_from(read_i16(frame, at)?).ok()?;
     let client_id = std::str::from_utf8(frame.get(at + 2..at + 2 + length)?).ok()?;
     let (node, _) = client_id.strip_prefix("broker-")?.split_once('-')?;
     node.parse().ok()
@@ -138,25 +138,28 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_is_known_by_its_client_id_and_an_answer_by_its_question() {
+    fn identifies_followers_by_client_id_and_responses_by_correlation_id() {
         assert_eq!(dialer(&fetch(Some("broker-12-fetcher-0"))), Some(12));
         for other in [None, Some("broker-x-fetcher-0"), Some("broker-1"), Some("rdkafka")] {
             assert_eq!(dialer(&fetch(other)), None);
         }
-        let mut asked = Asked::new();
-        let message = name_of_request(&fetch(None), &mut asked);
+        let mut in_flight = InFlight::new();
+        let message = classify_request(&fetch(None), &mut in_flight);
         assert_eq!(message, Some(Message::Request(ApiKey::Fetch)));
-        let answer = [0, 0, 0, 4, 0, 0, 0, 7];
-        assert_eq!(name_of_answer(&answer, &mut asked), Some(Message::Answer(ApiKey::Fetch)));
-        assert_eq!(name_of_answer(&answer, &mut asked), None, "answered once");
+        let response = [0, 0, 0, 4, 0, 0, 0, 7];
+        assert_eq!(
+            classify_response(&response, &mut in_flight),
+            Some(Message::Answer(ApiKey::Fetch))
+        );
+        assert_eq!(classify_response(&response, &mut in_flight), None, "one response per request");
     }
 
     #[test]
-    fn a_head_that_ends_too_soon_names_nothing() {
+    fn truncated_headers_do_not_panic_or_identify_a_node() {
         let whole = fetch(Some("broker-1-fetcher-0"));
         for end in 0..whole.len().min(20) {
-            name_of_request(&whole[..end], &mut Asked::new());
-            name_of_answer(&whole[..end], &mut Asked::new());
+            classify_request(&whole[..end], &mut InFlight::new());
+            classify_response(&whole[..end], &mut InFlight::new());
             assert_eq!(dialer(&whole[..end]), None);
         }
     }

@@ -1,39 +1,44 @@
-//! What a message on a link is called, as far as holding and losing tell messages apart.
+//! The message types and planes that faults can match, and their textual names.
 
 use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Result, bail};
 use protocol::ApiKey;
+use serde::Serialize;
+use utoipa::ToSchema;
 
-/// Which of the two planes a link belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// The kind of traffic between nodes: `data` between brokers, `control` to and between controllers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
 pub enum Plane {
-    /// Between brokers: fetches of followers.
+    /// Between brokers, such as follower fetches.
     Data,
-    /// What goes to controllers, and between them.
+    /// To and between controllers.
     Control,
 }
 
-/// The kinds of messages that can be held back or lost by name.
+/// A type of message that can be held or dropped.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Message {
     /// A request of this API, to a broker or to a controller.
     Request(ApiKey),
-    /// The answer of a broker or a controller to a request of this API.
+    /// A broker's or controller's response for this API.
     Answer(ApiKey),
-    /// Committed metadata on its way from a controller to a node.
+    /// Committed metadata sent from a controller to a node.
     MetadataStream,
-    /// What one controller tells another.
+    /// Raft messages between controllers.
     Raft,
 }
 
 const METADATA_STREAM: &str = "metadata-stream";
 const RAFT: &str = "raft";
+const RESPONSE: &str = "response:";
+/// A synonym of [`RESPONSE`]. Output keeps it, because it is a released JSON value.
 const ANSWER: &str = "answer:";
 
 impl Message {
-    /// Where nodes send it to each other, if they ever do. What clients send passes no proxy.
+    /// The plane on which nodes exchange this message, or `None` if only clients use it.
     pub(super) fn plane(self) -> Option<Plane> {
         use ApiKey::*;
         match self {
@@ -63,7 +68,7 @@ impl FromStr for Plane {
         match text {
             "data" => Ok(Plane::Data),
             "control" => Ok(Plane::Control),
-            _ => bail!("no plane is called {text:?}; there are data and control"),
+            _ => bail!("unknown plane {text:?}; expected data or control"),
         }
     }
 }
@@ -82,14 +87,14 @@ impl fmt::Display for Message {
 impl FromStr for Message {
     type Err = anyhow::Error;
 
-    /// `Fetch`, `answer:Fetch`, `metadata-stream` or `raft`; APIs by Kafka's names, in any case, and
-    /// `heartbeat` for `BrokerHeartbeat` (members of groups send theirs on no link between nodes).
+    /// Parses a Kafka API name, `response:` and an API name, `metadata-stream` or `raft`, ignoring
+    /// case. `heartbeat` means `BrokerHeartbeat`, since group heartbeats never pass between nodes.
     fn from_str(text: &str) -> Result<Self> {
         match text.to_ascii_lowercase().as_str() {
             METADATA_STREAM => Ok(Message::MetadataStream),
             RAFT => Ok(Message::Raft),
             "heartbeat" => Ok(Message::Request(ApiKey::BrokerHeartbeat)),
-            lower => match lower.strip_prefix(ANSWER) {
+            lower => match lower.strip_prefix(RESPONSE).or(lower.strip_prefix(ANSWER)) {
                 Some(name) => Ok(Message::Answer(api(name)?)),
                 None => Ok(Message::Request(api(lower)?)),
             },
@@ -98,14 +103,14 @@ impl FromStr for Message {
 }
 
 fn api(name: &str) -> Result<ApiKey> {
-    let is_it = |key: &ApiKey| {
+    let predicate = |key: &ApiKey| {
         key.name().eq_ignore_ascii_case(name) || key.kafka_name().eq_ignore_ascii_case(name)
     };
-    match ApiKey::ALL.into_iter().find(is_it) {
+    match ApiKey::ALL.into_iter().find(predicate) {
         Some(key) => Ok(key),
         None => bail!(
-            "no message is called {name:?}; there are Kafka's APIs (Fetch, AlterPartition, \
-             BrokerHeartbeat, ...), {ANSWER}Fetch and the like, {METADATA_STREAM} and {RAFT}"
+            "unknown message type {name:?}; expected a Kafka API (Fetch, AlterPartition, \
+             BrokerHeartbeat, ...), {RESPONSE}<API>, {METADATA_STREAM} or {RAFT}"
         ),
     }
 }
@@ -115,14 +120,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_named_as_kafka_names_its_api_and_an_unknown_name_is_refused_with_the_known_ones()
-     {
+    fn names_round_trip_and_unknown_names_list_alternatives() {
         let read = |text: &str| text.parse::<Message>();
         assert_eq!(
             read("alter_partition").expect("known"),
             Message::Request(ApiKey::AlterPartition)
         );
         assert_eq!(read("HEARTBEAT").expect("known"), Message::Request(ApiKey::BrokerHeartbeat));
+        assert_eq!(read("response:Fetch").expect("known"), Message::Answer(ApiKey::Fetch));
         let others = ApiKey::ALL.into_iter().filter(|key| *key != ApiKey::Heartbeat);
         let all = others.flat_map(|key| [Message::Request(key), Message::Answer(key)]);
         for message in all.chain([Message::MetadataStream, Message::Raft]) {

@@ -1,29 +1,25 @@
-//! A fault proxy on the links between nodes: cuts and slows them, and holds back or loses messages by
-//! their names. Frames that no fault names are copied as they are.
+//! A proxy between nodes that partitions and slows links, and holds or drops messages by type.
 //!
-//! How it knows who is at the other end:
+//! It identifies the sender of a connection as follows:
 //!
-//! - **Control plane.** One entrance per ordered pair: every node is told addresses of its own for the
-//!   controllers (`controller.quorum.voters`), so the address that is dialed says who dials and for whom.
-//!   A node's way to the controller in its own process leads through the proxy too.
-//! - **Data plane.** Brokers learn each other's addresses from the metadata, which is the same for all: one
-//!   entrance per broker, which the broker advertises under the listener that brokers use. Who dials is
-//!   said by the client id of the first request (`broker-3-fetcher-0`), as followers of Highwater and of
-//!   Apache Kafka call themselves. The way on is dialed after that request.
+//! - **Control plane.** There is one listener per ordered pair of nodes, and each node gets its own
+//!   `controller.quorum.voters`. A broker reaches even its co-located controller this way.
+//! - **Data plane.** All brokers see the same metadata, so there is one listener per broker, which
+//!   it advertises as its inter-broker address. The client id of the first request
+//!   (`broker-3-fetcher-0`) identifies the sender, and only then is the target dialed.
 //!
-//! Clients do not come here: they know the brokers' own listeners. Links under TLS are decrypted in between
-//! (`secure.rs`). The proxy has a runtime of its own; when it is dropped all its connections end.
+//! Clients connect to brokers directly. TLS links are terminated and re-encrypted (`tls.rs`).
 
 mod connection;
 mod faults;
 mod http2;
 mod kafka;
-mod lane;
 mod message;
-mod secure;
-mod switchboard;
+mod queue;
+mod registry;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,24 +32,25 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
-use self::connection::{Ends, carry};
-use self::secure::Stream;
-use self::switchboard::Switchboard;
+use self::connection::{Endpoints, relay};
+use self::registry::FaultRegistry;
+use self::tls::Stream;
 use super::NodeId;
 use super::sessions::FollowerSession;
 
-pub use faults::{Fault, FaultId, Harm, Way};
+pub use faults::{Fault, FaultId, FaultKind, LinkFilter};
 pub use message::{Message, Plane};
-pub use secure::LinkTls;
+pub use tls::LinkTls;
 
-/// Connections through one entrance at a time; the next ones are closed at once.
-const MOST_CONNECTIONS: usize = 256;
-/// How long accepting rests when the system has no more descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The longest latency of a slow link.
-pub const LONGEST_LATENCY: Duration = Duration::from_secs(60);
+/// Limit per listener. Further connections are closed immediately.
+const MAX_CONNECTIONS: usize = 256;
+/// Backoff after a failed accept, usually caused by file descriptor exhaustion.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// The maximum latency of a `Slow` fault.
+pub const MAX_LATENCY: Duration = Duration::from_secs(60);
 
-/// See the head of this file.
+/// A fault-injecting proxy for traffic between nodes. It has its own runtime, and dropping it
+/// closes all its connections.
 #[derive(Debug)]
 pub struct Proxy {
     /// `None` once it is being dropped.
@@ -61,37 +58,36 @@ pub struct Proxy {
     faults: Faults,
 }
 
-/// Makes faults and ends them. Cheap to clone.
+/// A cheaply cloneable handle that injects and removes a proxy's faults.
 #[derive(Clone, Debug)]
 pub struct Faults {
-    board: Arc<Switchboard>,
+    registry: Arc<FaultRegistry>,
 }
 
 impl Proxy {
-    /// A proxy without entrances.
+    /// Starts a proxy with no listeners.
     ///
     /// # Errors
-    /// When the system gives no threads.
+    /// Its runtime cannot be created.
     pub fn start() -> Result<Proxy> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("fault-proxy")
             .enable_all()
             .build()?;
-        let board = Arc::new(Switchboard::new());
-        Ok(Proxy { runtime: Some(runtime), faults: Faults { board } })
+        let registry = Arc::new(FaultRegistry::new());
+        Ok(Proxy { runtime: Some(runtime), faults: Faults { registry } })
     }
 
-    /// The faults of its links.
+    /// The handle for injecting network faults.
     pub fn faults(&self) -> &Faults {
         &self.faults
     }
 
-    /// An entrance to a broker for all other brokers; `address` is where it listens for them, under TLS
-    /// where it is given.
+    /// Opens the listener through which all brokers reach broker `target` at `address`.
     ///
     /// # Errors
-    /// When there is no free port.
+    /// No port is available.
     pub fn to_broker(
         &self,
         target: NodeId,
@@ -99,13 +95,13 @@ impl Proxy {
         tls: Option<LinkTls>,
     ) -> Result<SocketAddr> {
         let address = address.to_owned();
-        self.open(Ends { plane: Plane::Data, dialer: None, target, address, tls })
+        self.open(Endpoints { plane: Plane::Data, dialer: None, target, address, tls })
     }
 
-    /// An entrance to a controller for one node, under TLS where it is given.
+    /// Opens the listener through which node `from` reaches controller `to` at `address`.
     ///
     /// # Errors
-    /// When there is no free port.
+    /// No port is available.
     pub fn to_controller(
         &self,
         from: NodeId,
@@ -114,14 +110,14 @@ impl Proxy {
         tls: Option<LinkTls>,
     ) -> Result<SocketAddr> {
         let address = address.to_owned();
-        self.open(Ends { plane: Plane::Control, dialer: Some(from), target: to, address, tls })
+        self.open(Endpoints { plane: Plane::Control, dialer: Some(from), target: to, address, tls })
     }
 
-    fn open(&self, ends: Ends) -> Result<SocketAddr> {
-        let runtime = self.runtime.as_ref().context("the proxy has ended")?;
+    fn open(&self, endpoints: Endpoints) -> Result<SocketAddr> {
+        let runtime = self.runtime.as_ref().context("the proxy has shut down")?;
         let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", 0)))?;
         let address = listener.local_addr()?;
-        runtime.spawn(accept(listener, self.faults.board.clone(), ends));
+        runtime.spawn(accept(listener, self.faults.registry.clone(), endpoints));
         Ok(address)
     }
 }
@@ -134,122 +130,131 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, board: Arc<Switchboard>, ends: Ends) {
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+async fn accept(listener: TcpListener, registry: Arc<FaultRegistry>, endpoints: Endpoints) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
-                let (board, ends) = (board.clone(), ends.clone());
+                let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
+                let (registry, endpoints) = (registry.clone(), endpoints.clone());
                 tokio::spawn(async move {
-                    let _place = place;
-                    enter(stream, board, ends).await;
+                    let _permit = permit;
+                    serve_connection(stream, registry, endpoints).await;
                 });
             }
             Err(error) => {
                 tracing::debug!(%error, "the proxy could not accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-/// Finds out who dials, and carries the connection.
-async fn enter(stream: TcpStream, board: Arc<Switchboard>, mut ends: Ends) {
-    // Fails only when the dialer has gone already.
+/// Identifies the dialer and relays the connection.
+async fn serve_connection(
+    stream: TcpStream,
+    registry: Arc<FaultRegistry>,
+    mut endpoints: Endpoints,
+) {
+    // Fails only if the dialer has already disconnected.
     let _ = stream.set_nodelay(true);
-    let stream: Stream = match &ends.tls {
+    let stream: Stream = match &endpoints.tls {
         None => Box::new(stream),
         Some(tls) => match tls.accept(stream).await {
             Ok(stream) => stream,
             Err(error) => {
-                let target = ends.target;
-                return tracing::debug!(target, %error, "the proxy agrees on no keys with a dialer");
+                let target = endpoints.target;
+                return tracing::debug!(target, %error, "proxy TLS handshake failed");
             }
         },
     };
     let (reads, writes) = tokio::io::split(stream);
     let mut reads = BufReader::new(reads);
     let mut first = None;
-    if ends.plane == Plane::Data {
+    if endpoints.plane == Plane::Data {
         match kafka::read_frame(&mut reads).await {
             Ok(Some(frame)) => {
-                ends.dialer = kafka::dialer(&frame);
+                endpoints.dialer = kafka::dialer(&frame);
                 first = Some(frame);
             }
             Ok(None) => return,
             Err(error) => {
-                let target = ends.target;
-                return tracing::debug!(target, %error, "the proxy does not understand a dialer");
+                let target = endpoints.target;
+                return tracing::debug!(target, %error, "proxy cannot read the first request");
             }
         }
     }
-    carry(board, ends, first, reads, writes).await;
+    relay(registry, endpoints, first, reads, writes).await;
 }
 
 impl Faults {
-    /// Puts a fault in force.
+    /// Injects a fault.
     ///
     /// # Errors
-    /// For what no proxy can do: lose parts of streams, be slower than [`LONGEST_LATENCY`]; and for what would
-    /// never meet a message.
-    pub fn add(&self, way: Way, harm: Harm) -> Result<FaultId> {
-        match harm {
-            Harm::Drop(message @ (Message::Raft | Message::MetadataStream)) => bail!(
-                "{message} goes on without end, so nothing can be missing in it: hold it, or cut the link"
-            ),
-            Harm::Cut | Harm::Slow { .. } if way.from.is_some() && way.from == way.to => {
-                bail!("{way} is no link: name two different nodes")
+    /// The fault drops part of a stream, exceeds [`MAX_LATENCY`], or can never match a message.
+    pub fn add(&self, filter: LinkFilter, kind: FaultKind) -> Result<FaultId> {
+        match kind {
+            FaultKind::Drop(message @ (Message::Raft | Message::MetadataStream)) => {
+                bail!("{message} is a stream and cannot be dropped; hold it or cut the link")
             }
-            Harm::Slow { latency, bytes_per_second } => {
-                ensure!(latency <= LONGEST_LATENCY, "a latency of at most {LONGEST_LATENCY:?}");
-                ensure!(bytes_per_second != Some(0), "0 bytes a second would be a cut");
+            FaultKind::Cut | FaultKind::Slow { .. }
+                if filter.from.is_some() && filter.from == filter.to =>
+            {
+                bail!("{filter} is not a link; specify two different nodes")
             }
-            Harm::Hold(message) | Harm::Drop(message) => {
-                let Some(own) = message.plane() else {
+            FaultKind::Slow { latency, bytes_per_second } => {
+                ensure!(latency <= MAX_LATENCY, "latency {latency:?} exceeds {MAX_LATENCY:?}");
+                ensure!(bytes_per_second != Some(0), "bandwidth cannot be 0; cut the link instead");
+            }
+            FaultKind::Hold(message) | FaultKind::Drop(message) => {
+                let Some(plane) = message.plane() else {
                     bail!(
-                        "no node sends {message} to another, and clients pass no proxy: \
-                         to keep a client waiting, freeze its broker or hold Fetch"
+                        "nodes never send {message} to each other, and clients bypass the proxy; \
+                         to delay a client, freeze its broker or hold Fetch"
                     );
                 };
                 ensure!(
-                    way.plane.is_none_or(|asked| asked == own),
-                    "{message} travels on the {own} plane only"
+                    filter.plane.is_none_or(|requested| requested == plane),
+                    "{message} is sent on the {plane} plane only"
                 );
             }
-            Harm::Cut => {}
+            FaultKind::Cut => {}
         }
-        Ok(self.board.change(|table| table.add(way, harm)))
+        Ok(self.registry.change(|table| table.add(filter, kind)))
     }
 
-    /// Cuts the link between two nodes, both ways.
+    /// Partitions two nodes from each other.
     ///
     /// # Errors
-    /// As [`Faults::add`].
+    /// See [`Faults::add`].
     pub fn cut_both_ways(
         &self,
         one: NodeId,
         other: NodeId,
         plane: Option<Plane>,
     ) -> Result<[FaultId; 2]> {
-        let way = |from, to| Way { from: Some(from), to: Some(to), plane };
-        Ok([self.add(way(one, other), Harm::Cut)?, self.add(way(other, one), Harm::Cut)?])
+        let filter = |from, to| LinkFilter { from: Some(from), to: Some(to), plane };
+        Ok([
+            self.add(filter(one, other), FaultKind::Cut)?,
+            self.add(filter(other, one), FaultKind::Cut)?,
+        ])
     }
 
-    /// Ends a fault. Messages that it held go on, in their order. Gives what it was.
+    /// Removes and returns a fault. Held messages are delivered in order.
     pub fn end(&self, id: FaultId) -> Option<Fault> {
-        self.board.change(|table| table.end(id, false))
+        self.registry.change(|table| table.end(id, false))
     }
 
-    /// Ends a fault. Messages that it held are lost. Gives what it was.
-    pub fn end_and_lose(&self, id: FaultId) -> Option<Fault> {
-        self.board.change(|table| table.end(id, true))
+    /// Removes and returns a fault. Held messages are discarded.
+    pub fn end_and_discard(&self, id: FaultId) -> Option<Fault> {
+        self.registry.change(|table| table.end(id, true))
     }
 
-    /// Ends all faults that `which` takes; messages that were held go on. Gives how many they were.
-    pub fn heal(&self, which: impl Fn(&Fault) -> bool) -> usize {
-        self.board.change(|table| {
-            let ended: Vec<Fault> = table.list().into_iter().filter(which).collect();
+    /// Removes the faults that match `predicate` and returns their number. Held messages are
+    /// delivered.
+    pub fn heal(&self, predicate: impl Fn(&Fault) -> bool) -> usize {
+        self.registry.change(|table| {
+            let ended: Vec<Fault> = table.list().into_iter().filter(predicate).collect();
             for fault in &ended {
                 table.end(fault.id, false);
             }
@@ -257,28 +262,28 @@ impl Faults {
         })
     }
 
-    /// The faults in force, oldest first.
+    /// The active faults, oldest first.
     pub fn list(&self) -> Vec<Fault> {
-        self.board.with(|table| table.list())
+        self.registry.with(|table| table.list())
     }
 
-    /// A fault that is in force.
+    /// The fault with this id, if it is active.
     pub fn get(&self, id: FaultId) -> Option<Fault> {
-        self.board.with(|table| table.get(id))
+        self.registry.with(|table| table.get(id))
     }
 
-    /// Whether bytes from one node to another do not arrive.
+    /// Whether a partition blocks traffic from one node to another.
     pub fn is_cut(&self, from: NodeId, to: NodeId, plane: Plane) -> bool {
-        self.board.with(|table| table.is_cut(Some(from), Some(to), plane))
+        self.registry.with(|table| table.is_cut(Some(from), Some(to), plane))
     }
 
-    /// The session that a follower named when it last asked a leader through the proxy.
+    /// The fetch session in a follower's most recent request to a leader.
     pub fn follower_session(&self, follower: NodeId, leader: NodeId) -> Option<FollowerSession> {
-        self.board.session(follower, leader)
+        self.registry.session(follower, leader)
     }
 
-    /// How many connections there are: by who dialed (`None`: no node), to whom, on which plane.
+    /// Open connection counts by dialer (`None` if not a node), target and plane.
     pub fn connections(&self) -> BTreeMap<(Option<NodeId>, NodeId, Plane), usize> {
-        self.board.connections()
+        self.registry.connections()
     }
 }

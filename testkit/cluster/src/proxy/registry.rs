@@ -1,11 +1,11 @@
-//! The faults in force as all connections see them, and who is connected.
+//! State shared by all proxied connections: faults, connection counts and fetch sessions.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::connection::Ends;
+use super::connection::Endpoints;
 use super::faults::FaultTable;
 use super::message::Plane;
 use crate::NodeId;
@@ -13,24 +13,23 @@ use crate::sessions::FollowerSession;
 
 type Link = (Option<NodeId>, NodeId, Plane);
 
-/// See the head of this file.
 #[derive(Debug)]
-pub(super) struct Switchboard {
+pub(super) struct FaultRegistry {
     table: Mutex<FaultTable>,
-    /// Grows with every change of the faults.
+    /// Incremented whenever the faults change.
     version: watch::Sender<u64>,
     connections: Mutex<BTreeMap<Link, usize>>,
-    /// What followers asked with last, by follower and leader.
+    /// The most recent fetch session, by follower and leader.
     sessions: Mutex<BTreeMap<(NodeId, NodeId), FollowerSession>>,
 }
 
-/// A connection that is counted for as long as this lives.
-pub(super) struct Counted<'a> {
-    board: &'a Switchboard,
+/// Keeps a connection counted until it is dropped.
+pub(super) struct ConnectionGuard<'a> {
+    registry: &'a FaultRegistry,
     link: Link,
 }
 
-impl Switchboard {
+impl FaultRegistry {
     pub(super) fn new() -> Self {
         Self {
             table: Mutex::default(),
@@ -40,12 +39,12 @@ impl Switchboard {
         }
     }
 
-    /// Looks at the faults.
-    pub(super) fn with<T>(&self, look: impl FnOnce(&mut FaultTable) -> T) -> T {
-        look(&mut self.table.lock())
+    /// Accesses the fault table without waking connections.
+    pub(super) fn with<T>(&self, access: impl FnOnce(&mut FaultTable) -> T) -> T {
+        access(&mut self.table.lock())
     }
 
-    /// Changes the faults, and has every connection look again.
+    /// Changes the fault table and wakes every connection.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut FaultTable) -> T) -> T {
         let result = self.with(change);
         self.version.send_modify(|version| *version += 1);
@@ -56,15 +55,15 @@ impl Switchboard {
         self.version.subscribe()
     }
 
-    pub(super) fn count(&self, ends: &Ends) -> Counted<'_> {
-        let link = (ends.dialer, ends.target, ends.plane);
+    pub(super) fn count(&self, endpoints: &Endpoints) -> ConnectionGuard<'_> {
+        let link = (endpoints.dialer, endpoints.target, endpoints.plane);
         *self.connections.lock().entry(link).or_default() += 1;
-        Counted { board: self, link }
+        ConnectionGuard { registry: self, link }
     }
 
-    pub(super) fn saw_session(&self, ends: &Ends, session: FollowerSession) {
-        if let Some(follower) = ends.dialer {
-            self.sessions.lock().insert((follower, ends.target), session);
+    pub(super) fn record_session(&self, endpoints: &Endpoints, session: FollowerSession) {
+        if let Some(follower) = endpoints.dialer {
+            self.sessions.lock().insert((follower, endpoints.target), session);
         }
     }
 
@@ -77,9 +76,9 @@ impl Switchboard {
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
-        let mut connections = self.board.connections.lock();
+        let mut connections = self.registry.connections.lock();
         if let Some(count) = connections.get_mut(&self.link) {
             *count -= 1;
             if *count == 0 {

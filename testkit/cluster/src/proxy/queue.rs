@@ -1,8 +1,8 @@
-//! One direction of one connection: the frames that were read and not yet written, in order.
+//! The frames that one direction of a connection has read but not yet written.
 //!
-//! Frames of one stream keep their order, and a frame that is held keeps back those of its stream that
-//! come after it. A Kafka connection is one stream; of an HTTP/2 connection each request is one, so the
-//! others go on. What a lane holds is bounded: past that its reader waits, as it does for a full socket.
+//! Frames of a stream stay in order, so a held frame blocks the rest of its stream. A Kafka
+//! connection is a single stream, while HTTP/2 has one per request. The queue is bounded, and
+//! applies backpressure like a full socket.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,34 +11,34 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::faults::{FaultId, HeldFate};
+use super::faults::{FaultId, HeldVerdict};
 
-/// Bytes in a lane past which nothing more is read into it.
-const FULL_BYTES: usize = 8 << 20;
+/// The reader pauses once this much is queued.
+const MAX_QUEUED_BYTES: usize = 8 << 20;
 
-/// A frame on its way.
+/// A queued frame.
 #[derive(Debug)]
 pub(super) struct Item {
-    /// What it belongs to; see the head of this file.
+    /// The HTTP/2 stream id, or 0 for Kafka and connection-level frames.
     pub(super) stream: u32,
     pub(super) bytes: Bytes,
-    /// Not to be written before.
+    /// The earliest time at which it may be written.
     pub(super) due: Instant,
     pub(super) held: Option<FaultId>,
-    /// Whether the hold counts it: the first frame of a message.
+    /// Whether it counts towards its fault's held messages. Only a message's first frame does.
     pub(super) counts: bool,
-    /// Whether it is a part of a stream that goes on: no part of it can be missed.
-    pub(super) is_endless: bool,
-    /// What it takes of the sender's flow-control window, in bytes.
+    /// Whether it belongs to a streaming RPC, which cannot tolerate a gap.
+    pub(super) is_streaming: bool,
+    /// Bytes charged to the sender's flow-control window.
     pub(super) window: u32,
 }
 
-/// What a lane's writer does next.
+/// The writer's next action.
 #[derive(Debug)]
 pub(super) enum Next {
     Write(Bytes),
-    /// It is lost: it was held, and its hold ended so.
-    Lose(Item),
+    /// Drop this frame, whose hold was removed with the discard option.
+    Discard(Item),
     WaitUntil(Instant),
     Wait,
     End,
@@ -48,43 +48,42 @@ pub(super) enum Next {
 struct State {
     items: VecDeque<Item>,
     bytes: usize,
-    /// Nothing more comes.
+    /// Marks the end of input.
     has_ended: bool,
-    /// Nothing more can be written.
+    /// Marks the writer as failed.
     is_broken: bool,
     last_due: Option<Instant>,
-    /// Streams that lost a part of themselves: nothing more of them is worth anything.
+    /// Streams that lost a frame. Their later frames are discarded.
     dead: BTreeSet<u32>,
 }
 
-/// See the head of this file.
 #[derive(Debug, Default)]
-pub(super) struct Lane {
+pub(super) struct FrameQueue {
     state: Mutex<State>,
-    /// For the one writer.
+    /// Wakes the single writer.
     changed: Notify,
-    /// For the one reader.
-    room: Notify,
+    /// Wakes the single reader.
+    capacity: Notify,
 }
 
-impl Lane {
-    /// Waits until there is room; `false` when nobody writes any more.
-    pub(super) async fn wait_for_room(&self) -> bool {
+impl FrameQueue {
+    /// Waits for free capacity. Returns `false` if the writer has failed.
+    pub(super) async fn wait_for_capacity(&self) -> bool {
         loop {
             {
                 let state = self.state.lock();
                 if state.is_broken {
                     return false;
                 }
-                if state.bytes < FULL_BYTES {
+                if state.bytes < MAX_QUEUED_BYTES {
                     return true;
                 }
             }
-            self.room.notified().await;
+            self.capacity.notified().await;
         }
     }
 
-    /// Adds a frame. It is due no earlier than those before it, and held with those of its stream.
+    /// Appends a frame, making it due no earlier than its predecessors.
     pub(super) fn push(&self, mut item: Item) {
         let mut state = self.state.lock();
         if state.dead.contains(&item.stream) {
@@ -98,36 +97,36 @@ impl Lane {
         self.changed.notify_one();
     }
 
-    /// Nothing more comes.
+    /// Marks the end of input.
     pub(super) fn end(&self) {
         self.state.lock().has_ended = true;
         self.changed.notify_one();
     }
 
-    /// Nothing more can be written.
-    pub(super) fn break_off(&self) {
+    /// Marks the writer as failed.
+    pub(super) fn close_writer(&self) {
         self.state.lock().is_broken = true;
-        self.room.notify_one();
+        self.capacity.notify_one();
     }
 
-    /// Whether its reader has come to the end.
+    /// Whether the reader has reached the end of input.
     pub(super) fn has_ended(&self) -> bool {
         self.state.lock().has_ended
     }
 
-    /// Waits until something was added or ended.
+    /// Waits until a frame is added or the input ends.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// The hold that keeps a stream back, if one does.
+    /// The fault that is holding a stream, if any.
     pub(super) fn holds(&self, stream: u32) -> Option<FaultId> {
         let state = self.state.lock();
         state.items.iter().filter(|item| item.stream == stream).find_map(|item| item.held)
     }
 
-    /// Takes out all frames of a stream from the first one that is held on; with `forever`, also
-    /// whatever is added of it later.
+    /// Removes a stream's frames, starting at the first held one. With `forever`, removes all its
+    /// current and future frames.
     pub(super) fn purge(&self, stream: u32, forever: bool) -> Vec<Item> {
         let mut state = self.state.lock();
         if forever {
@@ -146,11 +145,11 @@ impl Lane {
         state.items = kept;
         state.bytes -= purged.iter().map(|item| item.bytes.len()).sum::<usize>();
         drop(state);
-        self.room.notify_one();
+        self.capacity.notify_one();
         purged
     }
 
-    /// Everything that is still in it, when its connection ends.
+    /// Drains the queue when its connection closes.
     pub(super) fn empty(&self) -> Vec<Item> {
         let mut state = self.state.lock();
         state.is_broken = true;
@@ -158,28 +157,28 @@ impl Lane {
         std::mem::take(&mut state.items).into()
     }
 
-    /// What the writer does next, `now`, by the fates of what is held.
-    pub(super) fn next(&self, now: Instant, fate_of: impl Fn(FaultId) -> HeldFate) -> Next {
+    /// Chooses the writer's next action, skipping streams that are still held.
+    pub(super) fn next(&self, now: Instant, verdict_of: impl Fn(FaultId) -> HeldVerdict) -> Next {
         let mut state = self.state.lock();
         let mut blocked = BTreeSet::new();
         let mut found = None;
         for (at, item) in state.items.iter().enumerate() {
-            match item.held.map(&fate_of) {
+            match item.held.map(&verdict_of) {
                 _ if blocked.contains(&item.stream) => {}
-                Some(HeldFate::Waits) => {
+                Some(HeldVerdict::Wait) => {
                     blocked.insert(item.stream);
                 }
-                fate => {
-                    found = Some((at, item.due, fate == Some(HeldFate::IsLost)));
+                verdict => {
+                    found = Some((at, item.due, verdict == Some(HeldVerdict::Discard)));
                     break;
                 }
             }
         }
-        let Some((at, due, is_lost)) = found else {
+        let Some((at, due, is_discarded)) = found else {
             let is_over = state.has_ended && state.items.is_empty();
             return if is_over { Next::End } else { Next::Wait };
         };
-        if due > now && !is_lost {
+        if due > now && !is_discarded {
             return Next::WaitUntil(due);
         }
         let Some(item) = state.items.remove(at) else {
@@ -187,7 +186,7 @@ impl Lane {
         };
         state.bytes -= item.bytes.len();
         drop(state);
-        self.room.notify_one();
-        if is_lost { Next::Lose(item) } else { Next::Write(item.bytes) }
+        self.capacity.notify_one();
+        if is_discarded { Next::Discard(item) } else { Next::Write(item.bytes) }
     }
 }

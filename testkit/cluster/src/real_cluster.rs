@@ -1,6 +1,4 @@
-//! What a stage needs of a cluster that is reached over sockets, whoever made it: ours, or Apache Kafka.
-//!
-//! What only ours can do (cut a link, say) is asked of it by [`OnSockets::ours`].
+//! The operations that scenario backends need from both Highwater and Apache Kafka clusters.
 
 use std::fmt::Debug;
 
@@ -8,74 +6,74 @@ use anyhow::Result;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::cluster::{Cluster, NodeId};
-use super::crew::NodeState;
+use super::supervisor::NodeState;
 use testkit_client::{Client, ReadRecord};
 
-/// A cluster of processes with sockets and files.
-pub trait OnSockets: Debug {
-    /// What it is called where a story names its stage.
+/// A cluster with real sockets and files: Highwater or Apache Kafka.
+pub trait RealCluster: Debug {
+    /// The backend's name in scenario output.
     fn kind(&self) -> &'static str;
 
     /// The ids of all nodes, running or not.
     fn nodes(&self) -> Vec<NodeId>;
 
-    /// How a node is.
+    /// The node's lifecycle state.
     fn state(&self, node: NodeId) -> NodeState;
 
-    /// Starts a node that does not run; returns at once.
+    /// Starts a node without waiting for it to become ready.
     ///
     /// # Errors
-    /// When it runs, or cannot be started.
+    /// The node is already running or cannot be started.
     fn start(&mut self, node: NodeId) -> Result<()>;
 
-    /// Kills a node as a crash does.
+    /// Crashes a node.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The node is not running.
     fn kill(&mut self, node: NodeId) -> Result<()>;
 
-    /// Stops a node cleanly: its leaders move first.
+    /// Performs a controlled shutdown, which moves leadership off the node first.
     ///
     /// # Errors
-    /// When it does not run, or does not end well.
+    /// The node is not running or does not stop cleanly.
     fn stop(&mut self, node: NodeId) -> Result<()>;
 
-    /// Freezes a node: alive, and silent.
+    /// Suspends a node. Its sockets stay open but it does not respond.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The node is not running.
     fn freeze(&mut self, node: NodeId) -> Result<()>;
 
-    /// Ends a freeze.
+    /// Resumes a frozen node.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The node is not running.
     fn thaw(&mut self, node: NodeId) -> Result<()>;
 
-    /// Our own cluster, which alone has links to harm and log directories to take away.
+    /// Downcasts to a Highwater cluster, which also supports network and disk faults.
     fn ours(&self) -> Option<&Cluster> {
         None
     }
 
-    /// As [`OnSockets::ours`].
+    /// The mutable form of [`RealCluster::ours`].
     fn ours_mut(&mut self) -> Option<&mut Cluster> {
         None
     }
 
-    /// Where clients reach a node: `host:port`.
+    /// The node's client address, as `host:port`.
     fn address(&self, node: NodeId) -> String;
 
-    /// A connection to a node.
+    /// Connects a test client to a broker.
     ///
     /// # Errors
-    /// When it takes none.
+    /// The connection fails.
     fn client(&self, node: NodeId) -> Result<Client>;
 
-    /// Creates a topic with one partition per list of replicas, the first of each preferred, and
-    /// waits until every running node knows its leaders.
+    /// Creates a topic with one partition per replica list, whose first entry is the preferred
+    /// leader. Waits until all running brokers know the leaders.
     ///
     /// # Errors
-    /// When that does not come.
+    /// Creation fails or times out.
     fn create_topic(
         &mut self,
         topic: &str,
@@ -83,20 +81,20 @@ pub trait OnSockets: Debug {
         configs: &[(&str, &str)],
     ) -> Result<()>;
 
-    /// One partition as a responsive node sees it.
+    /// A partition's metadata, from the first broker that responds.
     ///
     /// # Errors
-    /// When none answers, or knows it.
+    /// No broker responds, or the partition is unknown.
     fn partition(&self, topic: &str, partition: i32) -> Result<MetadataResponsePartition>;
 
-    /// Reads a replica's own log to its end, whoever leads: what a debugging replica may see.
+    /// Reads all records from a replica's segment files, including uncommitted ones.
     ///
     /// # Errors
-    /// When there is none.
+    /// The node has no such replica.
     fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>>;
 }
 
-impl OnSockets for Cluster {
+impl RealCluster for Cluster {
     fn kind(&self) -> &'static str {
         "real"
     }

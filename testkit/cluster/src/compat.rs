@@ -1,0 +1,96 @@
+//! Hidden aliases that keep released names working.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::spec::Settings;
+use crate::{
+    Cluster, ClusterBuilder, ClusterView, Fault, FaultId, Faults, Mesh, NodeId, NodeState,
+    Supervisor,
+};
+
+pub(crate) mod root {
+    #[doc(hidden)]
+    pub use crate::{
+        FaultKind as Harm, LinkFilter as Way, MAX_LATENCY as LONGEST_LATENCY,
+        NetworkNamespaces as Links, RealCluster as OnSockets, Supervisor as Crew,
+        free_port_range as free_row, snapshot as look,
+    };
+}
+
+pub(crate) mod metrics {
+    #[doc(hidden)]
+    pub use crate::metrics::HttpResponse as HttpAnswer;
+}
+
+#[doc(hidden)]
+impl ClusterBuilder {
+    pub fn patience(self, timeout: Duration) -> Self {
+        self.timeout(timeout)
+    }
+
+    pub fn with_links(self, enabled: bool) -> Self {
+        self.with_network_namespaces(enabled)
+    }
+}
+
+#[doc(hidden)]
+impl Cluster {
+    pub fn data_folder(&self, node: NodeId) -> PathBuf {
+        self.data_dir(node)
+    }
+
+    pub fn look(&self) -> ClusterView {
+        self.snapshot()
+    }
+
+    pub fn lose(&self, fault: FaultId) -> Result<()> {
+        self.discard(fault)
+    }
+
+    pub fn mend_disk(&mut self, node: NodeId) -> Result<()> {
+        self.repair_disk(node)
+    }
+}
+
+#[doc(hidden)]
+impl Supervisor {
+    pub fn find_ended(&mut self) -> Result<Vec<NodeId>> {
+        self.reap_exited()
+    }
+
+    pub fn mend_disk(&mut self, node: NodeId) -> Result<usize> {
+        self.repair_disk(node)
+    }
+
+    pub fn is_taken_away(dir: &Path) -> bool {
+        Self::is_disk_failed(dir)
+    }
+}
+
+#[doc(hidden)]
+impl NodeState {
+    pub fn word(self) -> &'static str {
+        self.as_str()
+    }
+}
+
+#[doc(hidden)]
+impl Faults {
+    pub fn end_and_lose(&self, id: FaultId) -> Option<Fault> {
+        self.end_and_discard(id)
+    }
+}
+
+#[doc(hidden)]
+impl Mesh {
+    pub fn lay(
+        nodes: &mut BTreeMap<NodeId, Settings>,
+        ports: &BTreeMap<NodeId, u16>,
+    ) -> Result<Mesh> {
+        Self::install(nodes, ports)
+    }
+}

@@ -1,0 +1,27 @@
+//! The HTTP API for cluster inspection and fault injection (`highwater up --control`).
+//!
+//! The API is unauthenticated and can kill nodes, so it listens on loopback by default. To keep web
+//! pages from calling it, it rejects any request with an `Origin` header and any POST that is not
+//! `application/json`. `GET /openapi.json` describes the operations.
+
+mod client;
+mod error;
+mod openapi;
+mod operations;
+mod requests;
+mod responses;
+mod server;
+
+pub use client::ControlClient;
+pub(crate) use server::{ControlServer, bind};
+
+/// The default address of the control API.
+pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9080";
+
+/// Expands a bare port to a loopback address. `HOST:PORT` is returned unchanged.
+fn expand_address(text: &str) -> String {
+    match text.parse::<u16>() {
+        Ok(port) => format!("127.0.0.1:{port}"),
+        Err(_) => text.to_owned(),
+    }
+}

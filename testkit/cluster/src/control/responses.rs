@@ -1,0 +1,317 @@
+//! Response bodies of the control API.
+//!
+//! Doc comments and schema names appear in the OpenAPI document, and generated clients depend on
+//! the names.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::{
+    Cluster, Fault, FaultKind, Faults, Hosting, NodeState, PartitionView, Plane, ReplicaView,
+    Supervisor,
+};
+
+/// Time after which a broker is reported as unresponsive.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A node's state after an operation.
+#[derive(Serialize, ToSchema)]
+#[schema(as = NodeState)]
+pub(super) struct NodeResponse {
+    pub node: i32,
+    pub state: State,
+}
+
+/// A node is `down` if it was killed or stopped, and `failed` if it exited unexpectedly.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    Running,
+    Frozen,
+    Down,
+    Failed,
+}
+
+impl From<NodeState> for State {
+    fn from(state: NodeState) -> Self {
+        match state {
+            NodeState::Runs => State::Running,
+            NodeState::IsFrozen => State::Frozen,
+            NodeState::IsDown => State::Down,
+            NodeState::HasFailed => State::Failed,
+        }
+    }
+}
+
+/// The faults that were injected, one per direction.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Made)]
+pub(super) struct InjectResponse {
+    pub faults: FaultList,
+}
+
+/// The fault that was removed.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Ended)]
+pub(super) struct ReleaseResponse {
+    pub ended: FaultInfo,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = Healed)]
+pub(super) struct HealResponse {
+    /// Number of faults removed.
+    pub ended: usize,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = TakenAway)]
+pub(super) struct FailDiskResponse {
+    pub node: i32,
+    /// Path of the failed log directory.
+    #[serde(rename = "taken_away")]
+    pub failed: String,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = GivenBack)]
+pub(super) struct RepairDiskResponse {
+    pub node: i32,
+    /// Number of log directories repaired.
+    #[serde(rename = "given_back")]
+    pub repaired: usize,
+}
+
+/// Network faults, oldest first.
+#[derive(Serialize, ToSchema)]
+pub(super) struct FaultList(Vec<FaultInfo>);
+
+impl From<Vec<Fault>> for FaultList {
+    fn from(faults: Vec<Fault>) -> Self {
+        Self(faults.into_iter().map(FaultInfo::from).collect())
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Kind {
+    Cut,
+    Slow,
+    Hold,
+    Drop,
+}
+
+/// A network fault.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Fault)]
+pub(super) struct FaultInfo {
+    id: u64,
+    kind: Kind,
+    /// Id of the sending node, or null for any.
+    #[schema(required)]
+    from: Option<i32>,
+    /// Id of the receiving node, or null for any.
+    #[schema(required)]
+    to: Option<i32>,
+    /// Null for both planes.
+    #[schema(required)]
+    plane: Option<Plane>,
+    /// The message type of a `hold` or `drop` fault. Responses are reported as `answer:<API>`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    message: Option<String>,
+    /// Number of messages currently held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    held: Option<u64>,
+    /// Total number of messages held or dropped.
+    #[serde(rename = "met")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    matched: Option<u64>,
+    /// The added latency of a `slow` fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    latency_ms: Option<u64>,
+    /// The bandwidth limit of a `slow` fault, or null if unlimited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    bytes_per_second: Option<Option<u64>>,
+}
+
+impl From<Fault> for FaultInfo {
+    fn from(fault: Fault) -> Self {
+        let (kind, message, slow) = match fault.harm {
+            FaultKind::Cut => (Kind::Cut, None, None),
+            FaultKind::Slow { latency, bytes_per_second } => {
+                (Kind::Slow, None, Some((latency, bytes_per_second)))
+            }
+            FaultKind::Hold(message) => (Kind::Hold, Some(message), None),
+            FaultKind::Drop(message) => (Kind::Drop, Some(message), None),
+        };
+        Self {
+            id: fault.id.0,
+            from: fault.way.from,
+            to: fault.way.to,
+            plane: fault.way.plane,
+            message: message.map(|message| message.to_string()),
+            held: matches!(kind, Kind::Hold).then_some(fault.held),
+            matched: message.map(|_| fault.met),
+            latency_ms: slow.map(|(latency, _)| latency.as_millis() as u64),
+            bytes_per_second: slow.map(|(_, limit)| limit),
+            kind,
+        }
+    }
+}
+
+/// A snapshot of the cluster.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Cluster)]
+pub(super) struct ClusterResponse {
+    mode: Mode,
+    nodes: Vec<Node>,
+    /// Links that have open connections or are partitioned.
+    links: Vec<Link>,
+    faults: FaultList,
+    /// The error for each running broker that did not respond, by node id.
+    #[serde(rename = "silent")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    unresponsive: BTreeMap<i32, String>,
+    topics: Vec<Topic>,
+}
+
+#[derive(Serialize, ToSchema)]
+enum Mode {
+    #[serde(rename = "processes")]
+    Processes,
+    #[serde(rename = "one process")]
+    OneProcess,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Node {
+    id: i32,
+    state: State,
+    broker: bool,
+    controller: bool,
+    /// The client address, or null for a dedicated controller.
+    #[schema(required)]
+    address: Option<String>,
+    /// Null unless the node is running as a child process.
+    #[schema(required)]
+    pid: Option<u32>,
+    log_dirs: Vec<LogDir>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LogDir {
+    path: String,
+    /// Whether the directory has an injected failure.
+    #[serde(rename = "taken_away")]
+    failed: bool,
+}
+
+/// One direction between two nodes.
+#[derive(Serialize, ToSchema)]
+struct Link {
+    from: i32,
+    to: i32,
+    plane: Plane,
+    /// Number of open connections initiated by `from`.
+    connections: usize,
+    /// Whether a network partition blocks this direction.
+    cut: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Topic {
+    name: String,
+    partitions: Vec<Partition>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Partition {
+    partition: i32,
+    /// The leader's id, or -1 if there is none.
+    leader: i32,
+    leader_epoch: i32,
+    isr: Vec<i32>,
+    replicas: Vec<ReplicaView>,
+}
+
+impl ClusterResponse {
+    /// Queries the brokers with the lock released, so that a slow one does not block other requests.
+    pub fn collect(cluster: &Mutex<Cluster>, faults: &Faults, internal: bool) -> Self {
+        let cluster = cluster.lock();
+        let mode = match cluster.supervisor.hosting() {
+            Hosting::Processes(_) => Mode::Processes,
+            Hosting::OneProcess => Mode::OneProcess,
+        };
+        let (nodes, links) = (nodes(&cluster), links(&cluster, faults));
+        let brokers = cluster.responsive_brokers();
+        drop(cluster);
+        let view =
+            crate::snapshot(&brokers, SNAPSHOT_TIMEOUT, &|topic| internal || !topic.is_internal);
+        let (unresponsive, topics) = (view.silent, topics(view.partitions));
+        Self { mode, nodes, links, faults: faults.list().into(), unresponsive, topics }
+    }
+}
+
+fn nodes(cluster: &Cluster) -> Vec<Node> {
+    let nodes = cluster.plan.nodes.iter().map(|node| {
+        let dirs = cluster.supervisor.log_dirs(node.id).unwrap_or_default();
+        let dirs = dirs.iter().map(|dir| LogDir {
+            path: dir.display().to_string(),
+            failed: Supervisor::is_disk_failed(dir),
+        });
+        Node {
+            id: node.id,
+            state: cluster.state(node.id).into(),
+            broker: node.is_broker,
+            controller: node.is_controller,
+            address: node.is_broker.then(|| node.client_address()),
+            pid: cluster.pid(node.id),
+            log_dirs: dirs.collect(),
+        }
+    });
+    nodes.collect()
+}
+
+fn links(cluster: &Cluster, faults: &Faults) -> Vec<Link> {
+    let open = faults.connections();
+    let mut links = Vec::new();
+    for from in cluster.nodes() {
+        for target in &cluster.plan.nodes {
+            let to = target.id;
+            let planes = [
+                (Plane::Data, target.is_broker && from != to),
+                (Plane::Control, target.is_controller),
+            ];
+            for (plane, exists) in planes {
+                let connections = open.get(&(Some(from), to, plane)).copied().unwrap_or(0);
+                let cut = faults.is_cut(from, to, plane);
+                if exists && (connections > 0 || cut) {
+                    links.push(Link { from, to, plane, connections, cut });
+                }
+            }
+        }
+    }
+    links
+}
+
+/// Groups partitions, which are already sorted by topic.
+fn topics(partitions: Vec<PartitionView>) -> Vec<Topic> {
+    let mut topics: Vec<Topic> = Vec::new();
+    for PartitionView { topic, partition, leader, leader_epoch, isr, replicas } in partitions {
+        let partition = Partition { partition, leader, leader_epoch, isr, replicas };
+        match topics.last_mut() {
+            Some(last) if last.name == topic => last.partitions.push(partition),
+            _ => topics.push(Topic { name: topic, partitions: vec![partition] }),
+        }
+    }
+    topics
+}

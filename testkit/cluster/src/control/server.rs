@@ -1,0 +1,184 @@
+//! The control API's HTTP server: routing, resource limits and cross-site request protection.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::{ALLOW, CONTENT_TYPE, ORIGIN};
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use bytes::Bytes;
+use http_body_util::LengthLimitError;
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+
+use super::error::ApiError;
+use super::operations::{self, Api, ApiResult, Operation};
+use super::requests::{ApiRequest, fault_id, unknown_path};
+use super::{DEFAULT_ADDRESS, expand_address};
+use crate::Cluster;
+use crate::thread::single_worker_runtime;
+
+const MAX_CONNECTIONS: usize = 32;
+const MAX_BODY_BYTES: usize = 16 << 10;
+/// An oversized body is read this far, so that its sender gets a 413 instead of a connection reset.
+const MAX_DRAINED_BYTES: usize = 1 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Leaves time for a controlled shutdown, which may take 30 seconds.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(120);
+const JSON: &str = "application/json";
+
+/// Binds `HOST:PORT`, or a bare port on loopback.
+pub(crate) fn bind(text: &str) -> Result<std::net::TcpListener> {
+    let address = expand_address(text);
+    std::net::TcpListener::bind(address.as_str()).with_context(|| {
+        format!("--control {text}: cannot listen on {address} (use a free HOST:PORT, such as {DEFAULT_ADDRESS})")
+    })
+}
+
+/// Serves the control API until it is dropped.
+pub(crate) struct ControlServer {
+    _runtime: Runtime,
+}
+
+impl ControlServer {
+    pub(crate) fn start(
+        listener: std::net::TcpListener,
+        cluster: &Arc<Mutex<Cluster>>,
+    ) -> Result<Self> {
+        let faults = cluster.lock().faults()?.clone();
+        let router = router(&Arc::new(Api { cluster: cluster.clone(), faults }));
+        let runtime = single_worker_runtime("control-api")?;
+        listener.set_nonblocking(true)?;
+        let _context = runtime.enter();
+        let listener = TcpListener::from_std(listener)?;
+        runtime.spawn(broker::http_server::serve(
+            listener,
+            router,
+            MAX_CONNECTIONS,
+            CONNECTION_TIMEOUT,
+        ));
+        Ok(Self { _runtime: runtime })
+    }
+}
+
+fn router(api: &Arc<Api>) -> Router {
+    let mut router = Router::new().fallback(async |uri: Uri| unknown_path(&uri));
+    // Operations on the same path are adjacent in the table.
+    for operations in operations::all().chunk_by(|a, b| a.path == b.path) {
+        let path = &operations[0].path;
+        let (api, operations) = (api.clone(), operations.to_vec());
+        let route = any(move |request| dispatch(api, operations, request));
+        if path == "/faults/repair-disk" {
+            // The released spelling, served but not documented.
+            router = router.route("/faults/mend-disk", route.clone());
+        }
+        router = router.route(path, route);
+    }
+    router
+}
+
+/// Picks the operation for the request's method, among those of one path.
+async fn dispatch(
+    api: Arc<Api>,
+    operations: Vec<Operation>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    if operations[0].path.ends_with("{id}") {
+        fault_id(request.uri())?;
+    }
+    let method = request.method();
+    let Some(operation) = operations.iter().find(|operation| method == operation.method) else {
+        let allowed: Vec<&str> = operations.iter().map(|operation| operation.method).collect();
+        let allowed = allowed.join(", ");
+        let message = format!("{method} is not allowed on {}; use {allowed}", request.uri().path());
+        let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, message);
+        return Ok(([(ALLOW, allowed)], error).into_response());
+    };
+    reject_cross_site(&request)?;
+    let (head, body) = request.into_parts();
+    let request = ApiRequest { uri: head.uri, body: read_body(body).await? };
+    let handler = operation.handler;
+    let task = tokio::task::spawn_blocking(move || handler(&api, &request));
+    let result: ApiResult = task.await.map_err(ApiError::internal)?;
+    Ok(json_response(StatusCode::OK, result?))
+}
+
+fn reject_cross_site(request: &Request) -> Result<(), ApiError> {
+    // This server has no pages, so even an origin that matches the host is foreign (DNS rebinding).
+    if request.headers().contains_key(ORIGIN) {
+        let message = "requests from web pages are not allowed; omit the Origin header";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+    }
+    // Browsers do not send this content type to another site without a CORS preflight.
+    let content_type = request.headers().get(CONTENT_TYPE);
+    let media_type = content_type.and_then(|value| value.to_str().ok()?.split(';').next());
+    let is_json = media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case(JSON));
+    if request.method() == Method::POST && !is_json {
+        let message = "POST requires Content-Type: application/json";
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+    }
+    Ok(())
+}
+
+async fn read_body(body: Body) -> Result<Bytes, ApiError> {
+    let read = axum::body::to_bytes(body, MAX_DRAINED_BYTES);
+    let Ok(result) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
+        let message = format!("request body not received within {BODY_TIMEOUT:?}");
+        return Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, message));
+    };
+    match result.map_err(axum::Error::into_inner) {
+        Ok(body) if body.len() <= MAX_BODY_BYTES => Ok(body),
+        Err(error) if !error.is::<LengthLimitError>() => {
+            Err(ApiError::bad_request(format!("cannot read the request body: {error}")))
+        }
+        _ => {
+            let message = format!("request body exceeds {MAX_BODY_BYTES} bytes");
+            Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message))
+        }
+    }
+}
+
+fn json_response(status: StatusCode, body: String) -> Response {
+    (status, [(CONTENT_TYPE, JSON)], body).into_response()
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        json_response(self.status, operations::json(&self).unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::ControlClient;
+
+    #[test]
+    fn routes_by_path_and_method() -> Result<()> {
+        let cluster = Cluster::builder().brokers(1).in_one_process().with_faults(true).start()?;
+        let listener = bind("0")?;
+        let address = listener.local_addr()?.to_string();
+        let _server = ControlServer::start(listener, &Arc::new(Mutex::new(cluster)))?;
+        let put = |path: &str| {
+            crate::metrics::http(&address, &format!("PUT {path} HTTP/1.1\r\nHost: x\r\n\r\n"))
+        };
+        assert_eq!(put("/faults/7")?.headers["allow"], "GET, DELETE");
+        assert_eq!(put("/faults/kill")?.headers["allow"], "POST");
+        for unknown in ["/", "/faults/", "/faults/-1", "/faults/7/x", "/cluster/"] {
+            assert_eq!(put(unknown)?.status, 404, "{unknown}");
+        }
+        let (client, node) = (ControlClient::new(&address), serde_json::json!({ "node": 1 }));
+        client.post("/faults/kill", &node)?;
+        for repair in ["/faults/repair-disk", "/faults/mend-disk"] {
+            client.post("/faults/fail-disk", &node)?;
+            assert_eq!(client.post(repair, &node)?["given_back"], 1);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,232 @@
+//! Runs a cluster until it is told to stop. This is the implementation of `highwater up`.
+//!
+//! Nodes on a shared runtime cannot be restarted, so a fatal error there (a full disk, corrupt
+//! metadata) makes the run fail. The other nodes continue while a broker and a majority of the
+//! controllers remain. In the other modes an exit may be part of an experiment, and is only reported.
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use broker::config::{BrokerConfig, merge};
+use parking_lot::Mutex;
+use testkit_client::Client;
+
+use crate::control::ControlServer;
+use crate::plan::Plan;
+use crate::sessions::METRICS_LISTENER;
+use crate::supervisor::STOP_TIMEOUT;
+use crate::{Cluster, ClusterSpec, NodeId, RunMode};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_millis(2);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Receives the progress of [`run`].
+pub trait Observer {
+    /// Called once for each distinct configuration warning, before any node starts.
+    fn warning(&mut self, warning: &str);
+    /// A node was started as a child process. Dedicated controllers have no client port.
+    fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()>;
+    /// Every broker sees all brokers as live, so fully replicated topics can be created and written.
+    fn ready(&mut self, ready: &Ready<'_>) -> Result<()>;
+    /// A node exited without being told to. `error` is known only for in-process nodes.
+    fn exited(&mut self, node: NodeId, error: Option<&str>);
+}
+
+/// The endpoints of a cluster that has become ready.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Ready<'a> {
+    /// The `host:port` of every broker.
+    pub brokers: Vec<String>,
+    /// The metrics URL of every node, if metrics are enabled.
+    pub metrics_urls: Vec<String>,
+    /// The directory that contains all nodes' data.
+    pub data_dir: &'a Path,
+    /// The address of the control API, if it is enabled.
+    pub control: Option<SocketAddr>,
+}
+
+/// Starts a cluster, and shuts it down cleanly when `stop` receives a message or is disconnected.
+///
+/// `control` is the address for the [control API](crate::control), which needs the fault proxy.
+///
+/// # Errors
+/// The cluster does not start, a node on a shared runtime fails, or the shutdown fails.
+pub fn run(
+    spec: &ClusterSpec,
+    control: Option<&str>,
+    stop: &Receiver<()>,
+    observer: &mut dyn Observer,
+) -> Result<()> {
+    let plan = Plan::new(spec)?;
+    check_settings(&plan, observer)?;
+    check_ports(&plan)?;
+    let control = control.map(crate::control::bind).transpose()?;
+    let mut cluster = plan.launch()?;
+    for node in &cluster.plan.nodes {
+        if let Some(pid) = cluster.pid(node.id) {
+            observer.spawned(node.id, pid, node.is_broker.then_some(node.client_port))?;
+        }
+    }
+    if !wait_until_ready(&mut cluster, stop)? {
+        return shut_down(&mut cluster);
+    }
+    let control_address = control.as_ref().map(TcpListener::local_addr).transpose()?;
+    let cluster = Arc::new(Mutex::new(cluster));
+    let _server = control.map(|listener| ControlServer::start(listener, &cluster)).transpose()?;
+    observer.ready(&endpoints(&cluster.lock().plan, control_address))?;
+    let supervised = supervise(&cluster, stop, observer);
+    let stopped = shut_down(&mut cluster.lock());
+    supervised.and(stopped)
+}
+
+fn check_settings(plan: &Plan, observer: &mut dyn Observer) -> Result<()> {
+    let mut reported = Vec::new();
+    for node in &plan.nodes {
+        let (_, warnings) = BrokerConfig::from_settings(&merge([&plan.settings(node)]))?;
+        for warning in warnings.iter().map(ToString::to_string) {
+            if !reported.contains(&warning) {
+                observer.warning(&warning);
+                reported.push(warning);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reports port conflicts before any node starts. Other bind errors are left to the node.
+fn check_ports(plan: &Plan) -> Result<()> {
+    for node in &plan.nodes {
+        let settings = plan.settings(node);
+        let replication = node.address(node.replication_port);
+        let listeners = settings["listeners"].split(',').filter_map(|url| url.split("://").nth(1));
+        let mut addresses: Vec<&str> = listeners.collect();
+        addresses.extend(settings.get(METRICS_LISTENER).map(String::as_str));
+        if plan.spec.fault_proxy && node.is_broker {
+            addresses.push(&replication);
+        }
+        for address in addresses {
+            ensure!(
+                !TcpListener::bind(address)
+                    .is_err_and(|error| error.kind() == ErrorKind::AddrInUse),
+                "{address} is already in use; stop the other process, or choose other ports with \
+                 --port (two per node, and a third per broker with --control) or --metrics-port \
+                 (one per node)"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Waits up to `interval` for a request to stop.
+fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
+    stop.recv_timeout(interval) != Err(RecvTimeoutError::Timeout)
+}
+
+/// Returns `false` if told to stop before the cluster is ready.
+fn wait_until_ready(cluster: &mut Cluster, stop: &Receiver<()>) -> Result<bool> {
+    // Log recovery on a shared runtime does not count towards the timeout.
+    while cluster.supervisor.is_starting() {
+        check_started(cluster)?;
+        std::thread::sleep(PROBE_INTERVAL);
+    }
+    let brokers = endpoints(&cluster.plan, None).brokers;
+    let (started, timeout) = (Instant::now(), cluster.plan.spec.timeout);
+    for address in &brokers {
+        let mut connection = None;
+        loop {
+            // If one of our nodes has exited, another cluster may be responding on its port.
+            check_started(cluster)?;
+            let Err(error) = probe(&mut connection, address, brokers.len()) else { break };
+            if started.elapsed() > timeout {
+                return Err(error).context(format!("{address} is not ready after {timeout:?}"));
+            }
+            if should_stop(stop, PROBE_INTERVAL) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+fn check_started(cluster: &mut Cluster) -> Result<()> {
+    match cluster.supervisor.reap_exited()?.first() {
+        Some(node) => bail!("node {node} did not start:\n{}", cluster.output(*node).trim_end()),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a broker sees `expected` live brokers, keeping the connection for the next attempt.
+fn probe(connection: &mut Option<Client>, address: &str, expected: usize) -> Result<()> {
+    let mut client =
+        connection.take().map_or_else(|| Client::connect(address, PROBE_TIMEOUT), Ok)?;
+    let live = client.metadata()?.brokers.len();
+    *connection = Some(client);
+    ensure!(live >= expected, "{live} of {expected} brokers are live");
+    Ok(())
+}
+
+fn endpoints(plan: &Plan, control: Option<SocketAddr>) -> Ready<'_> {
+    let with_metrics = plan.nodes.iter().filter(|_| plan.spec.metrics);
+    let urls =
+        with_metrics.map(|node| format!("http://{}/metrics", node.address(node.metrics_port)));
+    Ready {
+        brokers: plan.brokers().map(|node| node.client_address()).collect(),
+        metrics_urls: urls.collect(),
+        data_dir: &plan.directory,
+        control,
+    }
+}
+
+/// Reports nodes that exit, until told to stop or until the cluster cannot recover.
+fn supervise(
+    cluster: &Mutex<Cluster>,
+    stop: &Receiver<()>,
+    observer: &mut dyn Observer,
+) -> Result<()> {
+    let exits_are_failures = cluster.lock().plan.spec.mode == RunMode::SharedRuntime;
+    let mut failed = Vec::new();
+    let mut is_stopping = false;
+    while !is_stopping {
+        is_stopping = should_stop(stop, EXIT_POLL_INTERVAL);
+        // Ctrl-C also reaches child processes, so their exits are expected from here on.
+        if is_stopping && !exits_are_failures {
+            break;
+        }
+        let mut cluster = cluster.lock();
+        for node in cluster.supervisor.reap_exited()? {
+            observer.exited(node, cluster.supervisor.failure(node));
+            failed.extend(exits_are_failures.then_some(node));
+        }
+        ensure!(is_viable(&cluster.plan, &failed), "too many nodes failed: {failed:?}");
+    }
+    ensure!(failed.is_empty(), "nodes failed while the cluster was running: {failed:?}");
+    Ok(())
+}
+
+/// Whether a broker and a majority of the controllers remain.
+fn is_viable(plan: &Plan, failed: &[NodeId]) -> bool {
+    let controllers = plan.nodes.iter().filter(|node| node.is_controller);
+    let remaining = controllers.clone().filter(|node| !failed.contains(&node.id)).count();
+    remaining > controllers.count() / 2 && plan.brokers().any(|node| !failed.contains(&node.id))
+}
+
+/// Stops all nodes and undoes injected faults, leaving the data directory ready for another run.
+fn shut_down(cluster: &mut Cluster) -> Result<()> {
+    cluster.heal()?;
+    // Nodes on a shared runtime cannot be killed, so they get as long as flushing their logs takes.
+    let is_shared = cluster.plan.spec.mode == RunMode::SharedRuntime;
+    let stopped = cluster.supervisor.stop_all(if is_shared { Duration::MAX } else { STOP_TIMEOUT });
+    if cluster.mesh.is_some() {
+        for node in cluster.nodes() {
+            cluster.repair_disk(node)?;
+        }
+    }
+    stopped
+}

@@ -1,0 +1,339 @@
+//! Resolves a [`ClusterSpec`] into ports, directories and per-node configuration, and launches it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use broker::config::{BrokerConfig, merge};
+use broker::host::cluster_id_of;
+use protocol::Uuid;
+use tempfile::TempDir;
+
+use crate::ports::PortLease;
+use crate::sessions::METRICS_LISTENER;
+use crate::spec::Settings;
+use crate::stored_topology::StoredTopology;
+use crate::{
+    Cluster, ClusterSpec, Hosting, Mesh, NetworkNamespaces, NodeId, NodeSpec, Quorum, RunMode,
+    Supervisor, find_binary,
+};
+
+/// Id of the first dedicated controller.
+pub(crate) const FIRST_CONTROLLER_ID: NodeId = 3000;
+/// Client, controller, replication, TLS and metrics.
+const PORTS_PER_NODE: usize = 5;
+
+/// A node's roles, host and ports. Ports of features that are off are assigned but never bound.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeLayout {
+    pub(crate) id: NodeId,
+    pub(crate) is_broker: bool,
+    pub(crate) is_controller: bool,
+    host: String,
+    pub(crate) client_port: u16,
+    pub(crate) controller_port: u16,
+    /// The broker's inter-broker listener behind the fault proxy.
+    pub(crate) replication_port: u16,
+    pub(crate) ssl_port: u16,
+    pub(crate) metrics_port: u16,
+}
+
+impl NodeLayout {
+    pub(crate) fn address(&self, port: u16) -> String {
+        format!("{}:{port}", self.host)
+    }
+
+    pub(crate) fn client_address(&self) -> String {
+        self.address(self.client_port)
+    }
+}
+
+/// A resolved spec. It owns the resources that must outlive the nodes.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) spec: ClusterSpec,
+    /// In id order, so brokers come first.
+    pub(crate) nodes: Vec<NodeLayout>,
+    pub(crate) directory: PathBuf,
+    pub(crate) namespaces: Option<NetworkNamespaces>,
+    _temporary: Option<TempDir>,
+    _ports: Option<PortLease>,
+}
+
+impl Plan {
+    pub(crate) fn new(spec: &ClusterSpec) -> Result<Plan> {
+        validate(spec)?;
+        let (directory, temporary) = match &spec.data_dir {
+            Some(directory) => (directory.clone(), None),
+            None => {
+                let temporary = tempfile::Builder::new().prefix("highwater-").tempdir()?;
+                (temporary.path().to_owned(), Some(temporary))
+            }
+        };
+        let stored = StoredTopology::read(&directory)?;
+        let mut ids: Vec<NodeId> = (1..=spec.brokers).collect();
+        let controllers = match spec.quorum {
+            Quorum::Combined { max_controllers } => {
+                1..=stored.combined().unwrap_or(max_controllers).min(spec.brokers)
+            }
+            Quorum::Dedicated { controllers } => {
+                FIRST_CONTROLLER_ID..=FIRST_CONTROLLER_ID + controllers - 1
+            }
+            Quorum::Dynamic { .. } => 1..=spec.brokers,
+        };
+        let controllers: Vec<NodeId> = controllers.collect();
+        stored.check(&directory, &ids, &controllers)?;
+        ids.extend(controllers.iter().filter(|id| **id > spec.brokers));
+
+        let (first_port, lease) = match spec.first_port {
+            Some(port) => (port, None),
+            None => {
+                let lease = PortLease::acquire(PORTS_PER_NODE * ids.len())?;
+                (lease.first, Some(lease))
+            }
+        };
+        let namespaces =
+            spec.network_namespaces.then(|| NetworkNamespaces::make(&ids)).transpose()?;
+        let nodes = lay_out(spec, &ids, &controllers, first_port, namespaces.as_ref())?;
+        std::fs::create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+        let spec = spec.clone();
+        Ok(Plan { spec, nodes, directory, namespaces, _temporary: temporary, _ports: lease })
+    }
+
+    pub(crate) fn node(&self, id: NodeId) -> Option<&NodeLayout> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = &NodeLayout> {
+        self.nodes.iter().filter(|node| node.is_broker)
+    }
+
+    pub(crate) fn node_dir(&self, id: NodeId) -> PathBuf {
+        self.directory.join(format!("node{id}"))
+    }
+
+    /// A node's complete configuration, before the fault proxy rewrites its addresses.
+    pub(crate) fn settings(&self, node: &NodeLayout) -> Settings {
+        let mut settings = Settings::new();
+        let set = &mut |key: &str, value: &str| {
+            settings.insert(key.to_owned(), value.to_owned());
+        };
+        set("node.id", &node.id.to_string());
+        self.listener_settings(node, set);
+        self.quorum_settings(node, set);
+        self.storage_settings(node, set);
+        let overrides = self.spec.node_settings.get(&node.id).into_iter().flatten();
+        for (key, value) in self.spec.settings.iter().chain(overrides) {
+            set(key, value);
+        }
+        settings
+    }
+
+    fn listener_settings(&self, node: &NodeLayout, set: &mut dyn FnMut(&str, &str)) {
+        let (mut roles, mut listeners, mut protocols) = (Vec::new(), Vec::new(), Vec::new());
+        if node.is_broker {
+            roles.push("broker");
+            listeners.push(format!("PLAINTEXT://{}", node.client_address()));
+            protocols.push("PLAINTEXT:PLAINTEXT");
+            if self.spec.encryption.is_some() {
+                listeners.push(format!("SSL://{}", node.address(node.ssl_port)));
+                protocols.push("SSL:SSL");
+                set("inter.broker.listener.name", "SSL");
+            }
+            set("advertised.listeners", &listeners.join(","));
+        }
+        if node.is_controller {
+            roles.push("controller");
+            listeners.push(format!("CONTROLLER://{}", node.address(node.controller_port)));
+        }
+        match &self.spec.encryption {
+            Some(encryption) => {
+                protocols.push("CONTROLLER:SSL");
+                encryption.settings(set);
+            }
+            None => protocols.push("CONTROLLER:PLAINTEXT"),
+        }
+        set("process.roles", &roles.join(","));
+        set("listeners", &listeners.join(","));
+        set("listener.security.protocol.map", &protocols.join(","));
+        set("controller.listener.names", "CONTROLLER");
+        if self.spec.metrics {
+            set(METRICS_LISTENER, &node.address(node.metrics_port));
+        }
+    }
+
+    /// Derived cluster ids are a hash of these values, so their formatting must not change.
+    fn quorum_settings(&self, node: &NodeLayout, set: &mut dyn FnMut(&str, &str)) {
+        let last_voter = match self.spec.quorum {
+            Quorum::Dynamic { initial_voters } => initial_voters,
+            _ => NodeId::MAX,
+        };
+        let (mut voters, mut addresses) = (Vec::new(), Vec::new());
+        for voter in self.nodes.iter().filter(|node| node.is_controller && node.id <= last_voter) {
+            let address = voter.address(voter.controller_port);
+            voters.push(format!("{}@{address}", voter.id));
+            addresses.push(address);
+        }
+        if matches!(self.spec.quorum, Quorum::Dynamic { .. }) {
+            set("controller.quorum.bootstrap.servers", &addresses.join(","));
+        }
+        if node.id <= last_voter {
+            set("controller.quorum.voters", &voters.join(","));
+        }
+    }
+
+    fn storage_settings(&self, node: &NodeLayout, set: &mut dyn FnMut(&str, &str)) {
+        let ClusterSpec { log_dirs, racks, replication_factor, .. } = &self.spec;
+        let path = |name: &str| self.node_dir(node.id).join(name).display().to_string();
+        let mut dirs = vec![path("data")];
+        dirs.extend((2..=*log_dirs).map(|number| path(&format!("data{number}"))));
+        set("log.dirs", &dirs.join(","));
+        if *log_dirs > 1 {
+            set("metadata.log.dir", &path("metadata"));
+        }
+        if !node.is_broker {
+            return;
+        }
+        if !racks.is_empty() {
+            set("broker.rack", &racks[(node.id - 1) as usize % racks.len()]);
+        }
+        if let Some(factor) = replication_factor {
+            set("default.replication.factor", &factor.to_string());
+            set("offsets.topic.replication.factor", &factor.to_string());
+            set("transaction.state.log.replication.factor", &factor.to_string());
+        }
+    }
+
+    /// The id to give every node, or `None` if each reads it from disk or derives it from the voters.
+    fn cluster_id(&self) -> Result<Option<String>> {
+        let spec = &self.spec;
+        if spec.first_port.is_none() && spec.data_dir.is_none() {
+            // Ports are reused, so a derived id would not tell two throwaway clusters apart.
+            return Ok(Some(Uuid(rand::random()).to_base64()));
+        }
+        if !spec.fault_proxy {
+            return Ok(None);
+        }
+        // Behind the proxy each node has different voter addresses and would derive a different id.
+        let settings = self.settings(self.nodes.first().context("the cluster has no nodes")?);
+        let (config, _) = BrokerConfig::from_settings(&merge([&settings]))?;
+        Ok(Some(cluster_id_of(&config)?))
+    }
+
+    /// Starts the fault proxy and every node, without waiting for them to become ready.
+    pub(crate) fn launch(self) -> Result<Cluster> {
+        let cluster_id = self.cluster_id()?;
+        let (mut settings, mut replication_ports) = (BTreeMap::new(), BTreeMap::new());
+        for node in &self.nodes {
+            settings.insert(node.id, self.settings(node));
+            if node.is_broker {
+                replication_ports.insert(node.id, node.replication_port);
+            }
+        }
+        let install = || Mesh::install(&mut settings, &replication_ports);
+        let mesh = self.spec.fault_proxy.then(install).transpose()?;
+        let mut specs = BTreeMap::new();
+        for (id, settings) in settings {
+            let mut command = self.namespaces.as_ref().map_or(Vec::new(), |net| net.command(id));
+            command.extend_from_slice(&self.spec.wrapper);
+            specs.insert(id, NodeSpec { settings, folder: self.node_dir(id), command });
+        }
+        let supervisor = match &self.spec.mode {
+            RunMode::Processes(binary) => {
+                let binary = binary.clone().map_or_else(find_binary, Ok)?;
+                Supervisor::new(Hosting::Processes(binary), cluster_id, specs)
+            }
+            RunMode::RuntimePerNode => Supervisor::new(Hosting::OneProcess, cluster_id, specs),
+            RunMode::SharedRuntime => Supervisor::on_shared_runtime(cluster_id, specs)?,
+        };
+        let mut cluster = Cluster { supervisor, mesh, plan: self };
+        for node in cluster.nodes() {
+            if cluster.mesh.is_some() {
+                // A fault injection run that was killed leaves its disk failures behind.
+                cluster.repair_disk(node)?;
+            }
+            cluster.start(node)?;
+        }
+        Ok(cluster)
+    }
+}
+
+fn validate(spec: &ClusterSpec) -> Result<()> {
+    ensure!(
+        !spec.network_namespaces || matches!(spec.mode, RunMode::Processes(_)) && !spec.fault_proxy,
+        "network namespaces require child processes and cannot be combined with the fault proxy"
+    );
+    ensure!(
+        !(spec.fault_proxy && matches!(spec.quorum, Quorum::Dynamic { .. })),
+        "a dynamic quorum cannot use the fault proxy: its voters advertise their own addresses"
+    );
+    Ok(())
+}
+
+fn lay_out(
+    spec: &ClusterSpec,
+    ids: &[NodeId],
+    controllers: &[NodeId],
+    first_port: u16,
+    namespaces: Option<&NetworkNamespaces>,
+) -> Result<Vec<NodeLayout>> {
+    let (first, count) = (usize::from(first_port), ids.len());
+    let first_metrics = spec.first_metrics_port.map_or(first + 4 * count, usize::from);
+    let port = |port: usize, is_used: bool| {
+        let fitted = u16::try_from(port).ok().or((!is_used).then_some(0));
+        fitted.with_context(|| format!("port {port} is above 65535; choose a lower first port"))
+    };
+    let mut nodes = Vec::new();
+    for (index, &id) in ids.iter().enumerate() {
+        let is_broker = id <= spec.brokers;
+        nodes.push(NodeLayout {
+            id,
+            is_broker,
+            is_controller: controllers.contains(&id),
+            host: namespaces.map_or("127.0.0.1".into(), |namespaces| namespaces.address(id)),
+            client_port: port(first + 2 * index, true)?,
+            controller_port: port(first + 2 * index + 1, true)?,
+            replication_port: port(first + 2 * count + index, is_broker && spec.fault_proxy)?,
+            ssl_port: port(first + 3 * count + index, is_broker && spec.encryption.is_some())?,
+            metrics_port: port(first_metrics + index, spec.metrics)?,
+        });
+    }
+    Ok(nodes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan(brokers: i32, quorum: Quorum) -> Plan {
+        let spec = ClusterSpec { brokers, quorum, first_port: Some(9092), ..Default::default() };
+        Plan::new(&spec).unwrap()
+    }
+
+    #[test]
+    fn brokers_beyond_the_limit_are_not_controllers() {
+        let plan = plan(3, Quorum::Combined { max_controllers: 2 });
+        let settings = plan.settings(&plan.nodes[2]);
+        assert_eq!(settings["controller.quorum.voters"], "1@127.0.0.1:9093,2@127.0.0.1:9095");
+        assert_eq!(settings["listeners"], "PLAINTEXT://127.0.0.1:9096");
+        assert!(settings["log.dirs"].ends_with("/node3/data"));
+        assert_eq!(plan.nodes[0].replication_port, 9098);
+    }
+
+    #[test]
+    fn dedicated_controllers_take_the_ports_after_the_brokers() {
+        let plan = plan(1, Quorum::Dedicated { controllers: 2 });
+        let settings = plan.settings(&plan.nodes[1]);
+        assert_eq!(settings["controller.quorum.voters"], "3000@127.0.0.1:9095,3001@127.0.0.1:9097");
+        assert_eq!(settings["process.roles"], "controller");
+    }
+
+    #[test]
+    fn observers_of_a_dynamic_quorum_get_only_bootstrap_servers() {
+        let plan = plan(2, Quorum::Dynamic { initial_voters: 1 });
+        let settings = plan.settings(&plan.nodes[1]);
+        assert_eq!(settings["controller.quorum.bootstrap.servers"], "127.0.0.1:9093");
+        assert!(!settings.contains_key("controller.quorum.voters"));
+    }
+}

@@ -1,0 +1,141 @@
+//! The declarative description of a cluster, shared by `highwater up` and [`crate::ClusterBuilder`].
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::plan::Plan;
+use crate::{Cluster, Encryption, NodeId};
+
+/// Kafka configuration keys and their values.
+pub(crate) type Settings = BTreeMap<String, String>;
+
+/// The topology, ports, storage and configuration of a cluster.
+///
+/// The default suits tests: three combined broker and controller nodes with Kafka's default
+/// configuration, running as child processes on free ports in a temporary directory.
+///
+/// ```
+/// use testkit_cluster::{ClusterSpec, Quorum, RunMode};
+///
+/// let mut spec = ClusterSpec::default();
+/// spec.brokers = 1;
+/// spec.quorum = Quorum::Dedicated { controllers: 1 };
+/// spec.mode = RunMode::RuntimePerNode;
+/// let cluster = spec.start()?;
+/// assert_eq!(cluster.nodes(), [1, 3000]);
+/// # anyhow::Ok(())
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ClusterSpec {
+    /// Number of brokers. Their ids start at 1.
+    pub brokers: i32,
+    /// The nodes that form the metadata quorum.
+    pub quorum: Quorum,
+    /// The way nodes are run.
+    pub mode: RunMode,
+    /// The first broker's client port, or `None` to reserve free ports.
+    ///
+    /// Each node takes two consecutive ports, for its broker and its controller. With the fault
+    /// proxy, one replication port per broker follows those of the last node.
+    pub first_port: Option<u16>,
+    /// Whether every node serves Prometheus metrics.
+    pub metrics: bool,
+    /// The first node's metrics port. With `None`, metrics ports follow the cluster's other ports.
+    pub first_metrics_port: Option<u16>,
+    /// A persistent directory that gets a `node<id>` subdirectory per node. With `None`, a temporary
+    /// directory is created and removed with the cluster.
+    pub data_dir: Option<PathBuf>,
+    /// Log directories per node. With more than one, the metadata log gets its own directory.
+    pub log_dirs: usize,
+    /// Rack names, assigned to brokers round-robin.
+    pub racks: Vec<String>,
+    /// Default replication factor of user and internal topics. `None` keeps Kafka's defaults.
+    pub replication_factor: Option<i32>,
+    /// Configuration for every node. Overrides the generated configuration.
+    pub settings: BTreeMap<String, String>,
+    /// Configuration for individual nodes. Overrides `settings`.
+    pub node_settings: BTreeMap<NodeId, BTreeMap<String, String>>,
+    /// Whether traffic between nodes passes through the fault [`crate::Proxy`].
+    pub fault_proxy: bool,
+    /// Whether each node gets a network namespace; see [`crate::NetworkNamespaces`].
+    pub network_namespaces: bool,
+    /// Certificates for TLS between nodes and on an additional client listener.
+    pub encryption: Option<Encryption>,
+    /// A command that wraps each child process. The binary and its arguments are appended.
+    pub wrapper: Vec<String>,
+    /// Timeout for startup and for the cluster's `wait_for_*` methods.
+    pub timeout: Duration,
+}
+
+/// Membership of the metadata quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Quorum {
+    /// The first brokers are also controllers. An existing data directory keeps its voters.
+    Combined {
+        /// Upper limit on the number of controllers.
+        max_controllers: i32,
+    },
+    /// Controllers are separate nodes with ids from 3000.
+    Dedicated {
+        /// Number of controllers.
+        controllers: i32,
+    },
+    /// Every broker is also a controller, and voters can be added and removed (KIP-853).
+    Dynamic {
+        /// Number of nodes, counted from the first, that start as voters.
+        initial_voters: i32,
+    },
+}
+
+/// The way a cluster's nodes are run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum RunMode {
+    /// One child process per node, using this `highwater` binary or else [`crate::find_binary`].
+    Processes(Option<PathBuf>),
+    /// In this process, with one single-worker runtime per node; see [`crate::NodeThread`].
+    RuntimePerNode,
+    /// In this process, on one runtime that uses every core. Nodes cannot be killed or frozen.
+    SharedRuntime,
+}
+
+impl Default for ClusterSpec {
+    fn default() -> Self {
+        Self {
+            brokers: 3,
+            quorum: Quorum::Combined { max_controllers: i32::MAX },
+            mode: RunMode::Processes(None),
+            first_port: None,
+            metrics: false,
+            first_metrics_port: None,
+            data_dir: None,
+            log_dirs: 1,
+            racks: Vec::new(),
+            replication_factor: None,
+            settings: Settings::new(),
+            node_settings: BTreeMap::new(),
+            fault_proxy: false,
+            network_namespaces: false,
+            encryption: None,
+            wrapper: Vec::new(),
+            timeout: Duration::from_secs(60),
+        }
+    }
+}
+
+impl ClusterSpec {
+    /// Starts the cluster and waits until every broker sees all brokers as live.
+    ///
+    /// # Errors
+    /// The options conflict, the data directory has another topology, or a node fails to start.
+    pub fn start(&self) -> Result<Cluster> {
+        let mut cluster = Plan::new(self)?.launch()?;
+        cluster.wait_until_all_live()?;
+        Ok(cluster)
+    }
+}

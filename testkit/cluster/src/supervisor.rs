@@ -1,0 +1,439 @@
+//! Node lifecycle and disk faults for real clusters, whether in child processes or in this one.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use broker::config::{BrokerConfig, merge};
+use broker::host::cluster_id_of;
+use tokio::runtime::Runtime;
+
+use crate::task::{NodeTask, Phase};
+use crate::{NodeId, NodeProcess, NodeThread};
+
+/// Time allowed for a clean shutdown requested by `highwater up` or the control API.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Extension of a log directory during an injected failure. It persists in data directories.
+const FAILED_DIR_EXTENSION: &str = "taken-away";
+/// The file that collects a child process's standard output and standard error.
+const OUTPUT_FILE: &str = "output";
+
+/// The location of a supervisor's nodes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Hosting {
+    /// Each node is a child process running this `highwater` binary.
+    Processes(PathBuf),
+    /// All nodes run in this process.
+    OneProcess,
+}
+
+/// Everything needed to start one node.
+#[derive(Clone, Debug, Default)]
+pub struct NodeSpec {
+    /// The node's complete configuration.
+    pub settings: BTreeMap<String, String>,
+    /// The directory for a child process's `server.properties` and `output` files.
+    pub folder: PathBuf,
+    /// A wrapper command for a child process, such as `ip netns exec NAME`. Usually empty.
+    pub command: Vec<String>,
+}
+
+/// The lifecycle state of a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NodeState {
+    /// Running.
+    Runs,
+    /// Alive but suspended.
+    IsFrozen,
+    /// Killed, stopped or never started.
+    IsDown,
+    /// Exited without being told to.
+    HasFailed,
+}
+
+impl NodeState {
+    /// The state's name in the control API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            NodeState::Runs => "running",
+            NodeState::IsFrozen => "frozen",
+            NodeState::IsDown => "down",
+            NodeState::HasFailed => "failed",
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Running {
+    Process(NodeProcess),
+    Thread(NodeThread),
+    /// A task on the shared runtime.
+    Task(NodeTask),
+}
+
+impl Running {
+    /// Stops the node unless it has already exited, thawing it first.
+    fn stop(self, timeout: Duration) -> Result<()> {
+        match self {
+            Running::Process(mut process) => {
+                if process.is_running()? {
+                    process.thaw()?;
+                    process.stop(timeout)?;
+                }
+                Ok(())
+            }
+            Running::Thread(thread) => thread.stop(timeout),
+            Running::Task(task) => task.stop(timeout),
+        }
+    }
+
+    fn is_frozen(&self) -> bool {
+        match self {
+            Running::Process(process) => process.is_frozen(),
+            Running::Thread(thread) => thread.is_frozen(),
+            Running::Task(_) => false,
+        }
+    }
+}
+
+/// Starts, stops, kills and freezes a set of nodes. Dropping it kills them all.
+#[derive(Debug)]
+pub struct Supervisor {
+    hosting: Hosting,
+    cluster_id: Option<String>,
+    specs: BTreeMap<NodeId, NodeSpec>,
+    running: BTreeMap<NodeId, Running>,
+    /// Nodes that exited without being told to, with the error if they ran in this process.
+    failed: BTreeMap<NodeId, Option<String>>,
+    /// Failed nodes on the shared runtime that may still be closing their logs.
+    draining: Vec<NodeTask>,
+    shared_runtime: Option<Runtime>,
+}
+
+impl Supervisor {
+    /// Creates a supervisor without starting any node.
+    ///
+    /// Without a `cluster_id`, each node reads the id from its log directory or derives it from its
+    /// configured voters, which must then be identical on all nodes.
+    pub fn new(
+        hosting: Hosting,
+        cluster_id: Option<String>,
+        specs: BTreeMap<NodeId, NodeSpec>,
+    ) -> Self {
+        let (running, failed, draining) = Default::default();
+        Self { hosting, cluster_id, specs, running, failed, draining, shared_runtime: None }
+    }
+
+    pub(crate) fn on_shared_runtime(
+        cluster_id: Option<String>,
+        specs: BTreeMap<NodeId, NodeSpec>,
+    ) -> Result<Self> {
+        let shared_runtime = Some(Runtime::new()?);
+        Ok(Self { shared_runtime, ..Self::new(Hosting::OneProcess, cluster_id, specs) })
+    }
+
+    /// The ids of all nodes, running or not.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.specs.keys().copied().collect()
+    }
+
+    /// The location of the nodes.
+    pub fn hosting(&self) -> &Hosting {
+        &self.hosting
+    }
+
+    /// A node's specification.
+    ///
+    /// # Errors
+    /// The node does not exist.
+    pub fn spec(&self, node: NodeId) -> Result<&NodeSpec> {
+        let unknown =
+            || format!("no node {node} in this cluster; its nodes are {:?}", self.nodes());
+        self.specs.get(&node).with_context(unknown)
+    }
+
+    /// The running nodes, including frozen ones.
+    pub fn running(&self) -> Vec<NodeId> {
+        self.running.keys().copied().collect()
+    }
+
+    /// The running nodes that are not frozen.
+    pub fn responsive(&self) -> Vec<NodeId> {
+        let nodes = self.running.iter().filter(|(_, running)| !running.is_frozen());
+        nodes.map(|(node, _)| *node).collect()
+    }
+
+    /// A node's state. Unexpected exits show after the next [`Supervisor::reap_exited`].
+    pub fn state(&self, node: NodeId) -> NodeState {
+        match self.running.get(&node) {
+            Some(running) if running.is_frozen() => NodeState::IsFrozen,
+            Some(_) => NodeState::Runs,
+            None if self.failed.contains_key(&node) => NodeState::HasFailed,
+            None => NodeState::IsDown,
+        }
+    }
+
+    /// Whether a node on the shared runtime is still starting.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.tasks().any(|task| !task.has_reached(Phase::Running))
+    }
+
+    /// The process id of a node that is running as a child process.
+    pub fn pid(&self, node: NodeId) -> Option<u32> {
+        match self.running.get(&node)? {
+            Running::Process(process) => Some(process.id()),
+            Running::Thread(_) | Running::Task(_) => None,
+        }
+    }
+
+    /// The fatal error of an in-process node.
+    pub(crate) fn failure(&self, node: NodeId) -> Option<&str> {
+        self.failed.get(&node)?.as_deref()
+    }
+
+    /// A child process's output across all restarts, or an in-process node's fatal error.
+    pub fn output(&self, node: NodeId) -> String {
+        if let Some(error) = self.failure(node) {
+            return format!("{error}\n");
+        }
+        let file = self.specs.get(&node).map(|spec| spec.folder.join(OUTPUT_FILE));
+        file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default()
+    }
+
+    /// Starts a node without waiting for it to become ready.
+    ///
+    /// # Errors
+    /// The node is already running or cannot be started.
+    pub fn start(&mut self, node: NodeId) -> Result<()> {
+        let spec = self.spec(node)?;
+        ensure!(!self.running.contains_key(&node), "node {node} is already running");
+        let running = match &self.hosting {
+            Hosting::Processes(binary) => Running::Process(NodeProcess::start_under(
+                &spec.command,
+                binary,
+                &write_properties(spec)?,
+                &spec.folder.join(OUTPUT_FILE),
+                self.specs.len(),
+                self.cluster_id.as_deref(),
+            )?),
+            Hosting::OneProcess => {
+                let (config, _) = BrokerConfig::from_settings(&merge([&spec.settings]))?;
+                let cluster_id =
+                    self.cluster_id.clone().map_or_else(|| cluster_id_of(&config), Ok)?;
+                match &self.shared_runtime {
+                    Some(runtime) => Running::Task(NodeTask::spawn(runtime, config, &cluster_id)),
+                    None => Running::Thread(NodeThread::spawn(config, &cluster_id)?),
+                }
+            }
+        };
+        self.failed.remove(&node);
+        self.running.insert(node, running);
+        Ok(())
+    }
+
+    /// Crashes a node.
+    ///
+    /// # Errors
+    /// The node is not running, or shares its runtime.
+    pub fn kill(&mut self, node: NodeId) -> Result<()> {
+        match self.take(node)? {
+            Running::Process(process) => process.kill(),
+            Running::Thread(thread) => thread.kill(),
+            task @ Running::Task(_) => {
+                self.running.insert(node, task);
+                bail!("node {node} shares its runtime and cannot be killed; use another RunMode")
+            }
+        }
+    }
+
+    /// Performs a controlled shutdown, which moves leadership off the node first.
+    ///
+    /// # Errors
+    /// The node is not running, fails, or does not stop within `timeout`.
+    pub fn stop(&mut self, node: NodeId, timeout: Duration) -> Result<()> {
+        match self.take(node)? {
+            Running::Process(process) => {
+                let status = process.stop(timeout)?;
+                ensure!(
+                    status.success(),
+                    "node {node} exited with {status}:\n{}",
+                    self.output(node)
+                );
+                Ok(())
+            }
+            in_process => in_process.stop(timeout),
+        }
+    }
+
+    /// Stops all running nodes concurrently.
+    ///
+    /// # Errors
+    /// The error of the first node that did not stop cleanly.
+    pub fn stop_all(&mut self, timeout: Duration) -> Result<()> {
+        for task in self.draining.drain(..) {
+            task.wait_for(Phase::Stopped, timeout)?;
+        }
+        // Brokers go first where that is possible, because controlled shutdown needs a controller.
+        self.tasks().for_each(|task| task.request(Phase::BrokerStopped));
+        self.tasks().try_for_each(|task| task.wait_for(Phase::BrokerStopped, timeout))?;
+        let mut threads = Vec::new();
+        while let Some((node, running)) = self.running.pop_first() {
+            threads.push((node, std::thread::spawn(move || running.stop(timeout))));
+        }
+        let mut result = Ok(());
+        for (node, thread) in threads {
+            let stopped = thread.join().unwrap_or_else(|_| Err(anyhow!("shutdown panicked")));
+            result = result.and(stopped.with_context(|| format!("node {node}")));
+        }
+        result
+    }
+
+    /// Suspends a node. Its sockets stay open but it does not respond.
+    ///
+    /// # Errors
+    /// The node is not running, is already frozen, or shares its runtime.
+    pub fn freeze(&mut self, node: NodeId) -> Result<()> {
+        match self.find(node)? {
+            running if running.is_frozen() => bail!("node {node} is already frozen"),
+            Running::Process(process) => process.freeze(),
+            Running::Thread(thread) => thread.freeze(),
+            Running::Task(_) => {
+                bail!("node {node} shares its runtime and cannot be frozen; use another RunMode")
+            }
+        }
+    }
+
+    /// Resumes a frozen node.
+    ///
+    /// # Errors
+    /// The node is not frozen.
+    pub fn thaw(&mut self, node: NodeId) -> Result<()> {
+        match self.find(node)? {
+            Running::Process(process) if process.is_frozen() => process.thaw()?,
+            Running::Thread(thread) if thread.is_frozen() => thread.thaw(),
+            _ => bail!("node {node} is not frozen"),
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes that exited unexpectedly since the last call, and marks them as failed.
+    ///
+    /// # Errors
+    /// A process's status cannot be read, or an in-process node cannot be freed.
+    pub fn reap_exited(&mut self) -> Result<Vec<NodeId>> {
+        let mut exited = Vec::new();
+        for (node, running) in &mut self.running {
+            let is_running = match running {
+                Running::Process(process) => Ok(process.is_running()?),
+                Running::Thread(thread) => thread.is_running(),
+                Running::Task(task) => task.check().map(|()| true),
+            };
+            if !matches!(is_running, Ok(true)) {
+                self.failed.insert(*node, is_running.err().map(|error| format!("{error:#}")));
+                exited.push(*node);
+            }
+        }
+        for node in &exited {
+            match self.take(*node)? {
+                Running::Process(_) => {}
+                Running::Thread(thread) => thread.kill()?,
+                Running::Task(task) => self.draining.push(task),
+            }
+        }
+        Ok(exited)
+    }
+
+    fn tasks(&self) -> impl Iterator<Item = &NodeTask> {
+        self.running.values().filter_map(|running| match running {
+            Running::Task(task) => Some(task),
+            _ => None,
+        })
+    }
+
+    fn find(&mut self, node: NodeId) -> Result<&mut Running> {
+        self.spec(node)?;
+        self.running.get_mut(&node).with_context(|| format!("node {node} is not running"))
+    }
+
+    fn take(&mut self, node: NodeId) -> Result<Running> {
+        self.spec(node)?;
+        self.running.remove(&node).with_context(|| format!("node {node} is not running"))
+    }
+
+    /// A node's log directories.
+    ///
+    /// # Errors
+    /// The node does not exist.
+    pub fn log_dirs(&self, node: NodeId) -> Result<Vec<PathBuf>> {
+        let settings = &self.spec(node)?.settings;
+        let dirs = settings.get("log.dirs").or(settings.get("log.dir")).map_or("", String::as_str);
+        Ok(dirs.split(',').map(|dir| PathBuf::from(dir.trim())).collect())
+    }
+
+    /// Fails a log directory by renaming it and putting a regular file at its path.
+    ///
+    /// As with an unmounted volume, open files keep working but nothing can be opened, created or
+    /// renamed. A running node notices at its next checkpoint or segment roll.
+    ///
+    /// # Errors
+    /// The directory does not belong to the node or has already failed.
+    pub fn fail_disk(&mut self, node: NodeId, dir: &Path) -> Result<()> {
+        let dirs = self.log_dirs(node)?;
+        ensure!(
+            dirs.iter().any(|candidate| candidate == dir),
+            "{} is not a log directory of node {node}; expected one of {dirs:?}",
+            dir.display()
+        );
+        ensure!(dir.is_dir(), "{} has already failed", dir.display());
+        std::fs::rename(dir, failed_path(dir))?;
+        std::fs::write(dir, "placeholder for a log directory with an injected failure\n")?;
+        Ok(())
+    }
+
+    /// Restores a node's failed log directories and returns their number. The node uses them again
+    /// after its next start.
+    ///
+    /// # Errors
+    /// A directory cannot be moved back.
+    pub fn repair_disk(&mut self, node: NodeId) -> Result<usize> {
+        let mut repaired = 0;
+        for dir in self.log_dirs(node)? {
+            if Self::is_disk_failed(&dir) {
+                if dir.is_file() {
+                    std::fs::remove_file(&dir)?;
+                }
+                std::fs::rename(failed_path(&dir), &dir)?;
+                repaired += 1;
+            }
+        }
+        Ok(repaired)
+    }
+
+    /// Whether a log directory has a failure injected by [`Supervisor::fail_disk`].
+    pub fn is_disk_failed(dir: &Path) -> bool {
+        failed_path(dir).is_dir()
+    }
+
+    /// The current location of a log directory's files, which differs during an injected failure.
+    pub fn files_of(dir: &Path) -> PathBuf {
+        if Self::is_disk_failed(dir) { failed_path(dir) } else { dir.to_path_buf() }
+    }
+}
+
+fn failed_path(dir: &Path) -> PathBuf {
+    dir.with_extension(FAILED_DIR_EXTENSION)
+}
+
+fn write_properties(spec: &NodeSpec) -> Result<PathBuf> {
+    std::fs::create_dir_all(&spec.folder)
+        .with_context(|| format!("cannot create {}", spec.folder.display()))?;
+    let mut text = String::new();
+    for (key, value) in &spec.settings {
+        writeln!(text, "{key}={}", value.replace('\\', "\\\\"))?;
+    }
+    let properties = spec.folder.join("server.properties");
+    std::fs::write(&properties, text)?;
+    Ok(properties)
+}
