@@ -38,11 +38,9 @@ impl<D: Disk> Log<D> {
     /// Brings the producers' state to the log end after a truncation or at a start.
     pub(super) fn reload_producers(&mut self, now: Now) -> Result<()> {
         let end = self.log_end_offset();
-        if self.producers.map_end_offset() == end {
-            self.producers.on_log_start(self.log_start_offset);
-            return Ok(());
+        if !self.producers.retain_if_current(self.log_start_offset, end) {
+            self.producers = self.producers_at(end, now)?;
         }
-        self.producers = self.producers_at(end, now)?;
         Ok(())
     }
 
@@ -50,17 +48,14 @@ impl<D: Disk> Log<D> {
     pub(super) fn producers_at(&mut self, end: Offset, now: Now) -> Result<ProducerStateManager> {
         let mut producers = ProducerStateManager::new(self.config.producer_id_expiration);
         // Batches below the log start still tell what their producers did.
-        producers.clear(self.segments[0].base_offset().min(end));
+        let start = self.segments[0].base_offset().min(end);
         let mut found = self.newest_snapshot(end)?;
         if let Some((offset, _)) = &found
             && self.has_marker(self.high_watermark, *offset)?
         {
             found = self.newest_snapshot(self.high_watermark.min(end))?;
         }
-        if let Some((offset, entries)) = found {
-            producers.load(offset, entries, now.wall_clock_ms);
-        }
-        let from = producers.map_end_offset();
+        let from = producers.reload(start, found, now.wall_clock_ms);
         self.for_each_batch(from, end, |segment, position, header| {
             if header.has_producer_id() {
                 learn(segment, position, header, &mut producers)?;
