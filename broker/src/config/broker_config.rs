@@ -17,8 +17,8 @@ use super::network::{self, ListenerAddress, NetworkSettings, buffer_bytes};
 use super::observability::{self, ObservabilityConfig};
 use super::reader::Reader;
 use super::report::{ConfigErrors, ConfigWarning};
-use crate::core::groups::GroupConfig;
-use crate::core::transactions::TransactionSettings;
+use crate::core::coordinators::groups::GroupConfig;
+use crate::core::coordinators::transactions::TransactionSettings;
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use coordinator::{MigrationPolicy, ShardConfig};
 use protocol::records::{Codec, Compression};
 
 use super::reader::Reader;
-use crate::core::groups::GroupConfig;
+use crate::core::coordinators::groups::GroupConfig;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> GroupConfig {
     GroupConfig {

@@ -87,7 +87,7 @@ fn invalid_tls_settings_prevent_startup_and_name_the_remedy() {
         (&[pem, key], &["ssl.keystore.certificate.chain", "together"]),
         (
             &[pem, ("ssl.keystore.key", other.as_str()), chain],
-            &["does not belong to the first certificate"],
+            &["does not match the first certificate"],
         ),
         (
             &[pem, ("ssl.keystore.key", certificate.as_str()), chain],

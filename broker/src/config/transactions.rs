@@ -5,7 +5,7 @@ use std::time::Duration;
 use coordinator::transactions::TransactionConfig;
 
 use super::reader::Reader;
-use crate::core::transactions::TransactionSettings;
+use crate::core::coordinators::transactions::TransactionSettings;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> TransactionSettings {
     let least = Duration::from_millis(1);

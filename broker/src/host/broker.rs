@@ -11,7 +11,7 @@ use fetcher::FetcherConfig;
 use fetcher::host::ConnectionConfig;
 use protocol::Offset;
 use rand::RngCore;
-use storage::RealDisk;
+use storage::{DynDisk, RealDisk};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -29,10 +29,9 @@ use super::service::CoreService;
 use crate::config::BrokerConfig;
 use crate::core::host::Host;
 use crate::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
-use crate::core::replicas::{
-    DirToLoad, OpenReplicas, ReplicaManager, ReplicaManagerConfig, previous_broker_epoch,
-};
-use crate::core::{BrokerCore, HandlerConfig};
+use crate::core::log_manager::{DirToLoad, OpenReplicas, previous_broker_epoch};
+use crate::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
+use crate::core::{Broker, BrokerCore, HandlerConfig};
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, NetworkServer};
 use crate::open_files;
@@ -53,7 +52,9 @@ pub(super) struct NodeServices<'a> {
 }
 
 pub(super) struct RunningBroker {
-    pub(super) core: Arc<BrokerCore<RealDisk>>,
+    pub(super) core: Arc<Broker>,
+    /// The same broker, as the type that `Node::core` and `metrics::Sources` expose.
+    pub(super) handle: Arc<BrokerCore<RealDisk>>,
     pub(super) addresses: BTreeMap<String, SocketAddr>,
     server: JoinHandle<NetworkServer>,
     pub(super) applied: watch::Receiver<Offset>,
@@ -69,7 +70,7 @@ impl RunningBroker {
         options: &NodeOptions,
         services: NodeServices<'_>,
         clock: MonotonicClock,
-        dirs: Vec<DirToLoad<RealDisk>>,
+        dirs: Vec<DirToLoad>,
     ) -> Result<Self, StartError> {
         let NodeServices { security, observability } = services;
         let mut listeners =
@@ -95,7 +96,7 @@ impl RunningBroker {
         let core = open_core(config, &options.cluster_id, host, advertised, dirs)?;
         let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
         peers.set_endpoints(Box::new(move |node| {
-            let (host, port) = weak.upgrade()?.directory().endpoint(node, &listener)?;
+            let (host, port) = weak.upgrade()?.metadata().endpoint(node, &listener)?;
             Some((host.to_string(), port))
         }));
         let mut addresses = BTreeMap::new();
@@ -103,19 +104,20 @@ impl RunningBroker {
             addresses.extend(listeners.address(&listener.name).map(|bound| (listener.name, bound)));
         }
         let registry = Arc::new(FetcherRegistry::default());
-        observability.register_broker(&core, &registry);
+        let handle = BrokerCore::wrap(core.clone());
+        observability.register_broker(&handle, &registry);
         let observer = observability.observer();
-        let server = tokio::spawn(serve_once_caught_up(core.clone(), listeners, observer));
+        let server = tokio::spawn(serve_once_caught_up(handle.clone(), listeners, observer));
         let (applied_sender, applied) = watch::channel(Offset::NONE);
         let (stop_ticks, ticks_stopped) = watch::channel(false);
         let (dirs_sender, dirs_failed) = watch::channel(None);
         let metadata_dir = config.roles.controller.then(|| config.log.metadata_dir.clone());
         let dirs = drive::LogDirMonitor { metadata_dir, failed: dirs_sender };
         let cleaning = drive::clean(core.clone(), ticks_stopped.clone());
-        let beating = drive::beat(core.clone(), ticks_stopped.clone());
+        let heartbeats = drive::send_heartbeats(core.clone(), ticks_stopped.clone());
         let ticking = drive::tick(core.clone(), wake_up, ticks_stopped, dirs);
         let ticks = tokio::spawn(async move {
-            let others = [tokio::spawn(cleaning), tokio::spawn(beating)];
+            let others = [tokio::spawn(cleaning), tokio::spawn(heartbeats)];
             ticking.await;
             for other in others {
                 let _ = other.await;
@@ -138,7 +140,7 @@ impl RunningBroker {
                 },
             )),
         ];
-        Ok(Self { core, addresses, server, applied, dirs_failed, stop_ticks, ticks, tasks })
+        Ok(Self { core, handle, addresses, server, applied, dirs_failed, stop_ticks, ticks, tasks })
     }
 
     pub(super) async fn stop(self) {
@@ -201,20 +203,20 @@ fn open_core(
     cluster_id: &str,
     host: Host,
     listeners: Vec<AdvertisedListener>,
-    dirs: Vec<DirToLoad<RealDisk>>,
-) -> Result<Arc<BrokerCore<RealDisk>>, StartError> {
+    dirs: Vec<DirToLoad>,
+) -> Result<Arc<Broker>, StartError> {
     let incarnation = new_uuid();
     let previous_broker_epoch = previous_broker_epoch(&dirs);
     let replicas = ReplicaManager::open(
         OpenReplicas {
-            disk: &RealDisk,
+            disk: &DynDisk::new(RealDisk),
             dirs,
             recovery_threads: config.log.recovery_threads_per_dir,
         },
         replica_manager_config(config),
         host.clone(),
     )?;
-    open_files::log_limit(replicas.open_log_files());
+    open_files::log_limit(replicas.logs().open_log_files());
     let lifecycle = BrokerLifecycle::new(
         LifecycleConfig {
             node: config.node_id,
@@ -222,7 +224,7 @@ fn open_core(
             incarnation,
             listeners,
             rack: config.rack.clone(),
-            log_dirs: replicas.online_dirs(),
+            log_dirs: replicas.logs().online_dirs(),
             dir_failure_timeout: config.log.dir_failure_timeout,
             heartbeat_interval: config.liveness.heartbeat_interval,
             session_timeout: config.liveness.session_timeout,
@@ -231,7 +233,7 @@ fn open_core(
         host.clone(),
     );
     let handlers = handler_config(config);
-    Ok(BrokerCore::new(cluster_id.to_owned(), handlers, host, replicas, lifecycle))
+    Ok(Broker::new(cluster_id.to_owned(), handlers, host, replicas, lifecycle))
 }
 
 fn replica_manager_config(config: &BrokerConfig) -> ReplicaManagerConfig {

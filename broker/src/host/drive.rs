@@ -8,14 +8,13 @@ use std::time::Duration;
 use controller::client::{ControllerClient, MetadataUpdate};
 use controller::{ClusterImage, ImageDelta};
 use protocol::Offset;
-use storage::Disk;
 use tokio::sync::watch;
 
 use super::errors::DirsFailure;
 use super::links::WakeUp;
 use super::observability::Observability;
 use super::security::NodeSecurity;
-use crate::core::BrokerCore;
+use crate::core::Broker;
 
 /// Minimum interval between lifecycle polls, used while a controller response is outstanding.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,14 +28,14 @@ pub(super) struct LogDirMonitor {
 }
 
 impl LogDirMonitor {
-    fn check<D: Disk>(&self, core: &BrokerCore<D>) {
+    fn check(&self, core: &Broker) {
         let replicas = &core.replicas;
-        let failed = self.metadata_dir.as_ref().filter(|dir| replicas.has_dir_failed(dir));
-        let failure = if replicas.have_all_dirs_failed() {
+        let failed = self.metadata_dir.as_ref().filter(|dir| replicas.logs().has_dir_failed(dir));
+        let failure = if replicas.logs().have_all_dirs_failed() {
             DirsFailure::All
         } else if let Some(dir) = failed {
             DirsFailure::Metadata(dir.clone())
-        } else if core.lifecycle.is_dir_failure_untold(core.host.clock.now().monotonic) {
+        } else if core.lifecycle.is_dir_failure_unreported(core.host.clock.now().monotonic) {
             DirsFailure::Untold
         } else {
             return;
@@ -48,8 +47,8 @@ impl LogDirMonitor {
 }
 
 /// Ticks the core at each deadline it requests, until `stopped` is set.
-pub(super) async fn tick<D: Disk>(
-    core: Arc<BrokerCore<D>>,
+pub(super) async fn tick(
+    core: Arc<Broker>,
     wake_up: Arc<WakeUp>,
     mut stopped: watch::Receiver<bool>,
     dirs: LogDirMonitor,
@@ -75,7 +74,7 @@ pub(super) async fn tick<D: Disk>(
 
 /// Sends heartbeats until `stopped` is set. This is a separate task so that a long tick, caused by
 /// a huge group or a slow disk, does not get the broker fenced.
-pub(crate) async fn beat<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch::Receiver<bool>) {
+pub(super) async fn send_heartbeats(core: Arc<Broker>, mut stopped: watch::Receiver<bool>) {
     while !*stopped.borrow() {
         let now = core.host.clock.now();
         let next = core.lifecycle.on_tick(now).unwrap_or(now.monotonic);
@@ -87,7 +86,7 @@ pub(crate) async fn beat<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch::
 }
 
 /// Runs the log cleaner on blocking threads until `stopped` is set.
-pub(super) async fn clean<D: Disk>(core: Arc<BrokerCore<D>>, mut stopped: watch::Receiver<bool>) {
+pub(super) async fn clean(core: Arc<Broker>, mut stopped: watch::Receiver<bool>) {
     while !*stopped.borrow() {
         let cleaning = core.clone();
         let ticked = tokio::task::spawn_blocking(move || cleaning.replicas.on_cleaner_tick()).await;
@@ -119,8 +118,8 @@ pub(super) struct Observers {
 
 /// Applies committed metadata in order. All available batches are merged into one delta, so that a
 /// broker that is catching up changes each replica's role only once.
-pub(super) async fn apply_metadata<D: Disk>(
-    core: Arc<BrokerCore<D>>,
+pub(super) async fn apply_metadata(
+    core: Arc<Broker>,
     client: ControllerClient,
     applied: watch::Sender<Offset>,
     observers: Observers,
@@ -157,5 +156,24 @@ pub(super) async fn apply_metadata<D: Disk>(
         core.on_metadata(image.clone(), &delta, caught_up);
         observers.observability.on_metadata(&image, core.replicas.static_configs());
         let _ = applied.send(image.offset());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::handlers::testing::TestBroker;
+
+    #[tokio::test]
+    async fn heartbeats_do_not_wait_for_a_long_tick() {
+        let broker = TestBroker::new();
+        let (stop, stopped) = watch::channel(false);
+        let heartbeats = tokio::spawn(send_heartbeats(broker.core.clone(), stopped));
+        // The broker is never ticked, as if a tick were stuck.
+        while broker.calls().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        stop.send(true).unwrap();
+        heartbeats.await.unwrap();
     }
 }

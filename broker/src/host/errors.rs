@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use controller::rpc::HostError;
 
-use crate::core::replicas::StartupError;
+use crate::core::log_manager::StartupError;
 use crate::network::ListenError;
 use crate::tls::TlsError;
 

@@ -13,13 +13,12 @@ use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow};
 use parking_lot::Mutex;
 use protocol::{BrokerEpoch, NodeId, TopicIdPartition};
 use replication::time::Instant;
-use storage::Disk;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::core::BrokerCore;
+use crate::core::Broker;
 use crate::core::host::{FetcherLink, FollowedPartition};
-use crate::core::replicas::ReplicaManager;
+use crate::core::replica_manager::ReplicaManager;
 use crate::metrics::FetcherReport;
 
 /// Partitions to stop and start fetching.
@@ -39,14 +38,14 @@ impl FetcherLink for RealFetcherLink {
 }
 
 /// Supplies fetchers with leader addresses, the broker epoch and the time.
-pub(super) struct Environment<D: Disk> {
-    core: Arc<BrokerCore<D>>,
+pub(super) struct Environment {
+    core: Arc<Broker>,
     listener: String,
 }
 
-impl<D: Disk> FetcherEnvironment for Environment<D> {
+impl FetcherEnvironment for Environment {
     fn endpoint(&self, node: NodeId) -> Option<(String, u16)> {
-        let (host, port) = self.core.directory().endpoint(node, &self.listener)?;
+        let (host, port) = self.core.metadata().endpoint(node, &self.listener)?;
         Some((host.to_string(), port))
     }
 
@@ -68,25 +67,20 @@ pub(super) struct FetcherSettings {
     pub(super) inter_broker_listener: String,
 }
 
-type RealFetcher<D> = Fetcher<ReplicaManager<D>, Environment<D>>;
+type RealFetcher = Fetcher<ReplicaManager, Environment>;
 
-struct Running<D: Disk> {
-    fetcher: Arc<RealFetcher<D>>,
-    environment: Arc<Environment<D>>,
+struct Running {
+    fetcher: Arc<RealFetcher>,
+    environment: Arc<Environment>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
 /// The running fetchers.
-pub(super) struct FetcherRegistry<D: Disk>(Mutex<BTreeMap<FetcherKey, Running<D>>>);
+#[derive(Default)]
+pub(super) struct FetcherRegistry(Mutex<BTreeMap<FetcherKey, Running>>);
 
-impl<D: Disk> Default for FetcherRegistry<D> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
-}
-
-impl<D: Disk> FetcherRegistry<D> {
+impl FetcherRegistry {
     /// Takes a snapshot of each fetcher for metrics.
     pub(super) fn reports(&self) -> Vec<FetcherReport> {
         let running = self.0.lock();
@@ -94,7 +88,7 @@ impl<D: Disk> FetcherRegistry<D> {
     }
 }
 
-fn report<D: Disk>(key: FetcherKey, running: &Running<D>) -> FetcherReport {
+fn report(key: FetcherKey, running: &Running) -> FetcherReport {
     let counts = running.fetcher.counts();
     let (failed_partitions, lags) = running.fetcher.inspect(|core| {
         let lags = core.partitions();
@@ -114,11 +108,11 @@ fn report<D: Disk>(key: FetcherKey, running: &Running<D>) -> FetcherReport {
 }
 
 /// Applies assignment changes until the channel closes.
-pub(super) async fn run<D: Disk>(
-    core: Arc<BrokerCore<D>>,
+pub(super) async fn run(
+    core: Arc<Broker>,
     settings: FetcherSettings,
     mut changes: mpsc::UnboundedReceiver<Change>,
-    registry: Arc<FetcherRegistry<D>>,
+    registry: Arc<FetcherRegistry>,
 ) {
     let environment = Arc::new(Environment {
         core: core.clone(),
@@ -141,11 +135,11 @@ pub(super) async fn run<D: Disk>(
     }
 }
 
-fn apply_plan<D: Disk>(
-    core: &Arc<BrokerCore<D>>,
-    environment: &Arc<Environment<D>>,
+fn apply_plan(
+    core: &Arc<Broker>,
+    environment: &Arc<Environment>,
     settings: &FetcherSettings,
-    running: &mut BTreeMap<FetcherKey, Running<D>>,
+    running: &mut BTreeMap<FetcherKey, Running>,
     plan: fetcher::Plan,
 ) {
     for (key, partitions) in &plan.removals {

@@ -9,7 +9,7 @@ use protocol::RequestBody;
 use replication::time::{Instant, Now};
 use tokio::sync::Notify;
 
-use crate::core::host::{AskingClient, CallError, Clock, ControllerLink, ControllerReply};
+use crate::core::host::{CallError, ClientIdentity, Clock, ControllerLink, ControllerReply};
 
 /// The system clock.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ impl RealControllerLink {
 impl ControllerLink for RealControllerLink {
     fn call(
         &self,
-        client: Option<AskingClient>,
+        client: Option<ClientIdentity>,
         version: i16,
         request: RequestBody,
         timeout: Duration,
@@ -45,7 +45,7 @@ impl ControllerLink for RealControllerLink {
         let controller = self.client.clone();
         self.runtime.spawn(async move {
             let mut context = controller.own_context();
-            if let Some(AskingClient { user, client_id }) = client {
+            if let Some(ClientIdentity { user, client_id }) = client {
                 context = CallContext { principal: format!("User:{user}"), client_id, ..context };
             }
             let response = controller.call_as(&context, version, &request, timeout).await;

@@ -5,11 +5,11 @@ use std::hash::{Hash, Hasher};
 
 use protocol::Uuid;
 use rand::RngCore;
-use storage::{Identity, LogDir, RealDisk, checkpoint};
+use storage::{DynDisk, Identity, LogDir, RealDisk, checkpoint};
 
 use super::errors::StartError;
 use crate::config::BrokerConfig;
-use crate::core::replicas::{DirToLoad, StartupError, open_dirs};
+use crate::core::log_manager::{DirToLoad, StartupError, open_dirs};
 
 /// Determines the cluster ID when none is configured. It is read from a formatted log directory if
 /// there is one. Otherwise it is derived from the initial quorum, so that all nodes agree on it
@@ -43,9 +43,9 @@ pub fn cluster_id_of(config: &BrokerConfig) -> Result<String, storage::LogError>
 /// A node's directories, locked from before the first write until the node stops.
 pub(super) struct LockedDirs {
     /// `log.dirs`, in order. Empty on a controller-only node.
-    pub(super) logs: Vec<DirToLoad<RealDisk>>,
+    pub(super) logs: Vec<DirToLoad>,
     /// Directories kept only for their locks.
-    pub(super) locked: Vec<LogDir<RealDisk>>,
+    pub(super) locked: Vec<LogDir>,
 }
 
 impl LockedDirs {
@@ -62,28 +62,29 @@ impl LockedDirs {
 pub(super) fn lock_dirs(config: &BrokerConfig, cluster_id: &str) -> Result<LockedDirs, StartError> {
     let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     let metadata = &config.log.metadata_dir;
-    let logs = open_dirs(&RealDisk, &config.log.dirs, &identity, new_uuid);
+    let disk = DynDisk::new(RealDisk);
+    let logs = open_dirs(&disk, &config.log.dirs, &identity, new_uuid);
     let logs = logs.map_err(StartupError::from)?;
-    let mut held = LockedDirs { logs, locked: Vec::new() };
+    let mut dirs = LockedDirs { logs, locked: Vec::new() };
     if config.roles.controller {
-        match held.logs.iter().position(|dir| dir.path == *metadata) {
-            Some(at) if held.logs[at].opened.is_ok() => {}
+        match dirs.logs.iter().position(|dir| dir.path == *metadata) {
+            Some(at) if dirs.logs[at].opened.is_ok() => {}
             Some(at) => {
-                let failed = held.logs.swap_remove(at);
+                let failed = dirs.logs.swap_remove(at);
                 if let Err(error) = failed.opened {
                     return Err(StartupError::Dir(error.into()).into());
                 }
             }
             None => {
-                let dir = LogDir::open(&RealDisk, metadata, &identity, new_uuid());
-                held.locked.push(dir.map_err(StartupError::from)?);
+                let dir = LogDir::open(&disk, metadata, &identity, new_uuid());
+                dirs.locked.push(dir.map_err(StartupError::from)?);
             }
         }
     }
     if !config.roles.broker {
-        held.locked.extend(held.logs.drain(..).filter_map(|dir| dir.opened.ok()));
+        dirs.locked.extend(dirs.logs.drain(..).filter_map(|dir| dir.opened.ok()));
     }
-    Ok(held)
+    Ok(dirs)
 }
 
 pub(super) fn new_uuid() -> Uuid {

@@ -12,7 +12,7 @@
 //! | `observability.rs` | metrics, the request log and the trace file |
 
 mod broker;
-pub(crate) mod drive;
+mod drive;
 mod errors;
 mod fetchers;
 mod links;

@@ -20,7 +20,7 @@ use super::options::NodeOptions;
 use super::quorum::ControllerStart;
 use super::security::NodeSecurity;
 use crate::config::BrokerConfig;
-use crate::core::BrokerCore;
+use crate::core::{Broker, BrokerCore};
 use crate::metrics::TraceRole;
 use crate::open_files;
 
@@ -33,7 +33,7 @@ pub struct Node {
     observability: Arc<Observability>,
     metrics: Option<Endpoint>,
     /// Held for their locks.
-    _locked: Vec<LogDir<RealDisk>>,
+    _locked: Vec<LogDir>,
 }
 
 impl Node {
@@ -47,8 +47,14 @@ impl Node {
     }
 
     /// The broker's core, if the node is a broker.
-    pub fn core(&self) -> Option<&Arc<BrokerCore<RealDisk>>> {
+    pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.broker.as_ref().map(|broker| &broker.core)
+    }
+
+    /// The released form of [`Node::broker`].
+    #[doc(hidden)]
+    pub fn core(&self) -> Option<&Arc<BrokerCore<RealDisk>>> {
+        self.broker.as_ref().map(|broker| &broker.handle)
     }
 
     /// The bound address of a broker listener.
@@ -104,16 +110,16 @@ impl Node {
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
             let security = Arc::new(NodeSecurity::of(&config)?);
             let listener = observability.bind(&config).await?;
-            let held = lock_dirs(&config, &options.cluster_id)?;
+            let dirs = lock_dirs(&config, &options.cluster_id)?;
             let controller = if config.roles.controller {
                 let options = observability.with_trace_sinks(TraceRole::Controller, &options);
-                let directory_id = held.metadata_directory_id(&config);
+                let directory_id = dirs.metadata_directory_id(&config);
                 let start = ControllerStart { config: &config, directory_id, clock };
                 Some(start.controller(&options, &security).await?)
             } else {
                 None
             };
-            let LockedDirs { logs, locked } = held;
+            let LockedDirs { logs, locked } = dirs;
             let broker = if config.roles.broker {
                 let options = observability.with_trace_sinks(TraceRole::Broker, &options);
                 let services = NodeServices { security: &security, observability: &observability };

@@ -107,7 +107,7 @@ impl Observability {
     pub(super) fn register_broker(
         &self,
         core: &Arc<BrokerCore<RealDisk>>,
-        registry: &Arc<FetcherRegistry<RealDisk>>,
+        registry: &Arc<FetcherRegistry>,
     ) {
         let registry = Arc::downgrade(registry);
         let fetchers = Arc::new(move || registry.upgrade().map_or(Vec::new(), |all| all.reports()));

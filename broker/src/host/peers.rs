@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use fetcher::{Caller, Dial, RoundTripError, Wire, ask, connect};
+use fetcher::{Caller, Dial, RoundTripError, Wire, connect, send_request};
 use parking_lot::Mutex;
 use protocol::{NodeId, RequestBody, ResponseBody};
 
@@ -55,17 +55,17 @@ impl RealPeers {
     ) -> Result<ResponseBody, RoundTripError> {
         let pooled = self.idle.lock().get_mut(&peer).and_then(Vec::pop);
         if let Some(stream) = pooled
-            && let Ok(response) = self.ask(peer, stream, version, request).await
+            && let Ok(response) = self.send(peer, stream, version, request).await
         {
             return Ok(response);
         }
         let endpoint = self.endpoints.get().and_then(|find| find(peer));
         let (host, port) = endpoint.ok_or(RoundTripError::NoEndpoint)?;
         let stream = connect(&host, port, self.tls.as_deref()).await?;
-        self.ask(peer, stream, version, request).await
+        self.send(peer, stream, version, request).await
     }
 
-    async fn ask(
+    async fn send(
         &self,
         peer: NodeId,
         mut stream: Box<dyn Wire>,
@@ -77,7 +77,7 @@ impl RealPeers {
             correlation_id: 1,
             max_frame_bytes: MAX_FRAME_BYTES,
         };
-        let response = ask(&mut *stream, version, request, caller).await?;
+        let response = send_request(&mut *stream, version, request, caller).await?;
         let mut idle = self.idle.lock();
         let pooled = idle.entry(peer).or_default();
         if pooled.len() < MAX_IDLE_CONNECTIONS {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use controller::client::ControllerClientConfig;
 use controller::node::{ControllerEndpoint, NodeConfig};
 use controller::quorum::QuorumConfig;
-use controller::rpc::{ControllerHost, HANDOVER_PATIENCE, HostConfig, MonotonicClock};
+use controller::rpc::{ControllerHost, HANDOVER_TIMEOUT, HostConfig, MonotonicClock};
 use controller::state::ControllerConfig;
 use controller::voters::VoterEndpoint;
 use protocol::{NodeId, Uuid};
@@ -55,7 +55,7 @@ impl ControllerStart<'_> {
             address: if is_dynamic(config) { own_address(config) } else { String::new() },
             clock: self.clock,
             security: security.control.clone(),
-            handover_patience: HANDOVER_PATIENCE,
+            handover_patience: HANDOVER_TIMEOUT,
         };
         Ok(ControllerHost::start_traced(host, listener, options.trace.clone()).await?)
     }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{ApiKey, FileRegion, RequestBody};
-use storage::{Disk, RealDisk};
+use storage::RealDisk;
 
 use crate::core::{BrokerCore, CallContext, ClientGone, Outcome};
 use crate::handlers;
 use crate::network::{Cancellation, Reply, RequestContext, RequestService};
 
 /// Exposes the broker as a [`RequestService`].
-pub(super) struct CoreService<D: Disk = RealDisk>(pub(super) Arc<BrokerCore<D>>);
+pub(super) struct CoreService(pub(super) Arc<BrokerCore<RealDisk>>);
 
 struct ConnectionGone(Cancellation);
 
@@ -23,7 +23,7 @@ impl ClientGone for ConnectionGone {
     }
 }
 
-impl<D: Disk> RequestService for CoreService<D> {
+impl RequestService for CoreService {
     fn serves(&self, _listener: &str, api_key: ApiKey, api_version: i16) -> bool {
         handlers::serves(api_key, api_version)
     }
@@ -38,13 +38,19 @@ impl<D: Disk> RequestService for CoreService<D> {
             meter: None,
             gone: Box::new(ConnectionGone(context.cancellation)),
         };
-        let responder = Box::new(move |outcome| match outcome {
-            Outcome::Answer(response) => reply.send(response),
-            Outcome::HeldBack(response, hold) => reply.send_and_mute(response, hold),
-            Outcome::NoResponse => reply.no_response(),
-            Outcome::Close => reply.close(),
+        // A delayed request keeps the handle alive, so that a `Weak` taken from `Node::core` can
+        // still reach the broker and drop its pending requests after the node is killed.
+        let handle = Arc::clone(&self.0);
+        let responder = Box::new(move |outcome| {
+            match outcome {
+                Outcome::Answer(response) => reply.send(response),
+                Outcome::HeldBack(response, hold) => reply.send_and_mute(response, hold),
+                Outcome::NoResponse => reply.no_response(),
+                Outcome::Close => reply.close(),
+            }
+            drop(handle);
         });
-        self.0.handle(context, body, responder);
+        handlers::handle(self.0.broker(), context, body, responder);
     }
 
     fn hold_connection(&self, address: IpAddr) -> Duration {
@@ -55,10 +61,10 @@ impl<D: Disk> RequestService for CoreService<D> {
     /// If that fails too, the disk is at fault and its log directory goes offline (F08).
     fn on_disk_error(&self, region: &Arc<dyn FileRegion>, error: &io::Error) {
         tracing::error!(%error, "cannot read a log segment while sending a fetch response");
-        let (core, region) = (Arc::clone(&self.0), Arc::clone(region));
+        let (core, region) = (Arc::clone(self.0.broker()), Arc::clone(region));
         tokio::task::spawn_blocking(move || {
-            if let (Err(error), Some(folder)) = (region.read(), region.folder()) {
-                core.replicas.on_unreadable_folder(folder, &error);
+            if let (Err(error), Some(dir)) = (region.read(), region.folder()) {
+                core.replicas.on_read_error(dir, &error);
             }
         });
     }

@@ -20,7 +20,7 @@ use super::recent::RecentQuantiles;
 use super::text::Page;
 use super::trace_counts::TraceCounters;
 use super::{families, process};
-use crate::core::BrokerCore;
+use crate::core::{Broker, BrokerCore};
 
 /// How long a scrape waits for the controller's metadata image.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -106,13 +106,13 @@ impl<D: Disk> Exporter<D> {
                     &mut page,
                     &sources,
                     broker,
-                    &core,
+                    core.broker(),
                     &mut state,
                     ScrapeTime { now, started },
                 );
             }
-            if let Some(facts) = &controller {
-                families::controller::add(&mut page, facts, &sources.trace);
+            if let Some(snapshot) = &controller {
+                families::controller::add(&mut page, snapshot, &sources.trace);
             }
             families::node::add_idle(&mut page, &runtime, &mut state.busy, now);
             process::add(&mut page);
@@ -142,7 +142,7 @@ fn add_broker<D: Disk>(
     page: &mut Page,
     sources: &Sources<D>,
     broker: &BrokerSource<D>,
-    core: &BrokerCore<D>,
+    core: &Broker,
     state: &mut ScrapeState,
     time: ScrapeTime,
 ) {
@@ -157,6 +157,6 @@ fn add_broker<D: Disk>(
     families::replicas::add_syncs(page, &mut state.syncs, now);
     families::partitions::add(page, &partitions);
     families::fetchers::add(page, &(broker.fetchers)(), &mut state.fetches, now, started);
-    families::groups::add(page, &core.groups.census(), observer.offsets_committed.get());
+    families::groups::add(page, &core.groups.stats(), observer.offsets_committed.get());
     families::node::add_request_log(page, &observer.log);
 }

@@ -360,7 +360,7 @@ impl Connection {
         };
         let (response, muted_until) = match &outcome {
             Outcome::Response(body) => (Some(body), None),
-            Outcome::Throttled(held) => (held.0.as_ref(), Some(held.1)),
+            Outcome::Throttled(throttled) => (throttled.0.as_ref(), Some(throttled.1)),
             Outcome::NoResponse => (None, None),
             Outcome::Close => {
                 let api_key = call.pending.api_key;

@@ -87,19 +87,19 @@ impl Inbound {
 
     /// Reserves space for the rest of the current frame, bounded by the amount already received.
     fn make_room(&mut self) {
-        let held = self.buffer.len();
+        let buffered = self.buffer.len();
         // Reserve nothing for an invalid size; `take_frame` reports the error.
         let whole = self.frame_size().ok().flatten().map_or(0, |size| SIZE_PREFIX_BYTES + size);
-        let missing = whole.saturating_sub(held);
+        let missing = whole.saturating_sub(buffered);
         let step = if missing > CHUNK_BYTES {
-            missing.min(held.clamp(CHUNK_BYTES, LARGEST_STEP_BYTES))
+            missing.min(buffered.clamp(CHUNK_BYTES, LARGEST_STEP_BYTES))
         } else {
             // Small frames share a buffer, which is used up before another is allocated.
             missing.max(CHUNK_BYTES / 8)
         };
         // Grow only when nearly full, so that capacity tracks the bytes actually received.
-        if self.buffer.capacity() - held < step.min(CHUNK_BYTES) {
-            self.buffer.reserve(step.max(CHUNK_BYTES.saturating_sub(held)));
+        if self.buffer.capacity() - buffered < step.min(CHUNK_BYTES) {
+            self.buffer.reserve(step.max(CHUNK_BYTES.saturating_sub(buffered)));
         }
     }
 }
@@ -168,10 +168,10 @@ mod tests {
         let mut arrived = SIZE_PREFIX_BYTES;
         while arrived < 20 * 1024 * 1024 {
             inbound.make_room();
-            let held = inbound.buffer.capacity();
+            let buffered = inbound.buffer.capacity();
             assert!(
-                held <= 3 * arrived.max(CHUNK_BYTES),
-                "{held} bytes held for {arrived} that arrived"
+                buffered <= 3 * arrived.max(CHUNK_BYTES),
+                "{buffered} bytes buffered for {arrived} that arrived"
             );
             let next = (inbound.buffer.capacity() - inbound.buffer.len()).min(1_000_000);
             feed(&mut inbound, &vec![7; next]).await;

@@ -1,6 +1,6 @@
 //! Errors from loading keys and certificates.
 
-use controller::handshake::explained;
+use controller::handshake::explain_error;
 
 /// An error in the TLS settings.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +29,7 @@ pub enum TlsError {
     #[error("{0}")]
     Names(String),
     /// rustls rejected the combination of key, certificates and options.
-    #[error("{}", explained(.0))]
+    #[error("{}", explain_error(.0))]
     Rustls(#[from] rustls::Error),
 }
 

@@ -134,7 +134,7 @@ async fn p05_pipelined_responses_keep_their_order_when_one_is_delayed() {
                 "no later request has started"
             );
             let response = echo(&body);
-            std::thread::spawn(move || reply.send(response)).join().expect("answered");
+            std::thread::spawn(move || reply.send(response)).join().expect("sent");
         }
         assert_eq!(client.receive_id().await, number);
     }

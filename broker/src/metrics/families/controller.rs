@@ -16,14 +16,18 @@ pub(in crate::metrics) struct ControllerSnapshot {
     pub(in crate::metrics) image: Option<ClusterImage>,
 }
 
-pub(in crate::metrics) fn add(page: &mut Page, facts: &ControllerSnapshot, trace: &TraceCounters) {
+pub(in crate::metrics) fn add(
+    page: &mut Page,
+    snapshot: &ControllerSnapshot,
+    trace: &TraceCounters,
+) {
     let controller = |name: &str| format!("kafka_controller_kafkacontroller_{name}");
     page.gauge(
         &controller("activecontrollercount"),
         "1 if this is the active controller.",
-        facts.status.is_active,
+        snapshot.status.is_active,
     );
-    let committed = facts.status.high_watermark.get();
+    let committed = snapshot.status.high_watermark.get();
     page.gauge(
         &controller("lastappliedrecordoffset"),
         "Offset of the last metadata record applied by this controller.",
@@ -54,10 +58,10 @@ pub(in crate::metrics) fn add(page: &mut Page, facts: &ControllerSnapshot, trace
         "Leaders elected from the eligible leader replicas by this controller.",
         trace.eligible_elections.get(),
     );
-    if let Some(image) = &facts.image {
+    if let Some(image) = &snapshot.image {
         add_cluster(page, image);
     }
-    add_quorum(page, &facts.status);
+    add_quorum(page, &snapshot.status);
 }
 
 fn add_cluster(page: &mut Page, image: &ClusterImage) {

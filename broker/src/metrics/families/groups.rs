@@ -1,6 +1,6 @@
 //! Group coordinator metrics, under both the old and the new Kafka names.
 
-use crate::core::groups::GroupCensus;
+use crate::core::coordinators::groups::GroupStats;
 use crate::metrics::text::{Labels, Page};
 
 /// Classic group states and their metric name suffixes.
@@ -13,14 +13,14 @@ const CLASSIC_STATES: [(&str, &str); 5] = [
 ];
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 
-pub(in crate::metrics) fn add(page: &mut Page, census: &GroupCensus, offsets_committed: u64) {
+pub(in crate::metrics) fn add(page: &mut Page, stats: &GroupStats, offsets_committed: u64) {
     let of = |kind: &str, state: &str| {
-        let groups = census.groups.iter();
+        let groups = stats.groups.iter();
         let found = groups.filter(|((known, named), _)| *known == kind && *named == state);
         found.map(|(_, count)| *count).sum::<u64>()
     };
     let all_of = |kind: &str| {
-        let groups = census.groups.iter().filter(|((known, _), _)| *known == kind);
+        let groups = stats.groups.iter().filter(|((known, _), _)| *known == kind);
         groups.map(|(_, count)| *count).sum::<u64>()
     };
     let manager = "kafka_coordinator_group_groupmetadatamanager_numgroups";
@@ -47,7 +47,7 @@ pub(in crate::metrics) fn add(page: &mut Page, census: &GroupCensus, offsets_com
     page.gauges(
         &format!("{metrics}_num_partitions"),
         "Partitions of __consumer_offsets led by this broker, by state.",
-        [("active", census.active), ("loading", census.loading)]
+        [("active", stats.active), ("loading", stats.loading)]
             .map(|(state, count)| (Labels::of(&[("state", state)]), count)),
     );
     page.counter(

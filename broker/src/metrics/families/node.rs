@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use replication::time::Instant;
-use storage::Disk;
 use tokio::runtime::RuntimeMetrics;
 
-use crate::core::BrokerCore;
+use crate::core::Broker;
 use crate::core::lifecycle::LifecycleState;
 use crate::metrics::line_log::LineLog;
 use crate::metrics::text::{Labels, Page};
@@ -32,7 +31,7 @@ pub(in crate::metrics) fn add_info(page: &mut Page, node: &str, cluster_id: &str
     );
 }
 
-pub(in crate::metrics) fn add_broker<D: Disk>(page: &mut Page, core: &BrokerCore<D>) {
+pub(in crate::metrics) fn add_broker(page: &mut Page, core: &Broker) {
     page.gauge(
         "kafka_server_kafkaserver_brokerstate",
         "Broker state: 1 starting, 2 fenced, 3 running, 6 and 7 shutting down.",
@@ -41,7 +40,7 @@ pub(in crate::metrics) fn add_broker<D: Disk>(page: &mut Page, core: &BrokerCore
     page.gauge(
         "kafka_server_broker_metadata_metrics_last_applied_record_offset",
         "Offset of the last metadata record applied by this broker.",
-        core.directory().offset().get(),
+        core.metadata().offset().get(),
     );
 }
 

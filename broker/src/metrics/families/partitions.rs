@@ -7,10 +7,9 @@ use std::time::Duration;
 use protocol::NodeId;
 use replication::producer_state::ProducerStateManager;
 use replication::time::Instant;
-use storage::Disk;
 
-use crate::core::BrokerCore;
-use crate::core::replicas::Partition;
+use crate::core::Broker;
+use crate::core::partition::Partition;
 use crate::metrics::text::{Labels, Page, Value};
 
 /// The leader's view of a follower.
@@ -47,21 +46,18 @@ pub(in crate::metrics) struct PartitionSnapshot {
 const LATE: Duration = Duration::from_secs(5 * 60);
 
 /// Takes a snapshot of every online partition.
-pub(in crate::metrics) fn snapshot_all<D: Disk>(
-    core: &BrokerCore<D>,
-    now: Instant,
-) -> Vec<PartitionSnapshot> {
+pub(in crate::metrics) fn snapshot_all(core: &Broker, now: Instant) -> Vec<PartitionSnapshot> {
     let longest_ms = core.transactions.settings().shard.max_timeout_ms;
     let late = LATE + Duration::from_millis(u64::try_from(longest_ms).unwrap_or(0));
     let wall_clock_ms = core.host.clock.now().wall_clock_ms;
     let has_late =
         |producers: &ProducerStateManager| producers.has_late_transaction(late, wall_clock_ms);
-    let partitions = core.replicas.online_partitions();
+    let partitions = core.replicas.logs().online_partitions();
     partitions.iter().map(|partition| snapshot(partition, now, has_late)).collect()
 }
 
-fn snapshot<D: Disk>(
-    partition: &Partition<D>,
+fn snapshot(
+    partition: &Partition,
     now: Instant,
     has_late: impl Fn(&ProducerStateManager) -> bool,
 ) -> PartitionSnapshot {
@@ -107,62 +103,70 @@ const GAUGES: [(&str, &str, Number); 16] = [
     (
         "kafka_cluster_partition_underreplicated",
         "Whether the ISR is smaller than the replica set.",
-        |facts| facts.is_under_replicated.into(),
+        |snapshot| snapshot.is_under_replicated.into(),
     ),
     (
         "kafka_cluster_partition_underminisr",
         "Whether the ISR is smaller than min.insync.replicas.",
-        |facts| facts.is_under_min_isr.into(),
+        |snapshot| snapshot.is_under_min_isr.into(),
     ),
     (
         "kafka_cluster_partition_atminisr",
         "Whether the ISR is exactly min.insync.replicas.",
-        |facts| facts.is_at_min_isr.into(),
+        |snapshot| snapshot.is_at_min_isr.into(),
     ),
-    ("kafka_cluster_partition_insyncreplicascount", "Size of the ISR.", |facts| facts.isr.into()),
-    ("kafka_cluster_partition_replicascount", "Number of assigned replicas.", |facts| {
-        facts.replicas.into()
+    ("kafka_cluster_partition_insyncreplicascount", "Size of the ISR.", |snapshot| {
+        snapshot.isr.into()
+    }),
+    ("kafka_cluster_partition_replicascount", "Number of assigned replicas.", |snapshot| {
+        snapshot.replicas.into()
     }),
     (
         "kafka_cluster_partition_laststableoffsetlag",
         "How far the last stable offset is behind the high watermark.",
-        |facts| (facts.high_watermark - facts.last_stable_offset).into(),
+        |snapshot| (snapshot.high_watermark - snapshot.last_stable_offset).into(),
     ),
-    ("kafka_log_log_logstartoffset", "Log start offset.", |facts| facts.log_start.into()),
-    ("kafka_log_log_logendoffset", "Log end offset.", |facts| facts.log_end.into()),
-    ("kafka_log_log_numlogsegments", "Number of log segments.", |facts| facts.segments.into()),
-    ("kafka_log_log_size", "Size of the log, in bytes.", |facts| facts.size_bytes.into()),
-    ("highwater_replica_high_watermark", "High watermark of this replica.", |facts| {
-        facts.high_watermark.into()
+    ("kafka_log_log_logstartoffset", "Log start offset.", |snapshot| snapshot.log_start.into()),
+    ("kafka_log_log_logendoffset", "Log end offset.", |snapshot| snapshot.log_end.into()),
+    ("kafka_log_log_numlogsegments", "Number of log segments.", |snapshot| {
+        snapshot.segments.into()
     }),
-    ("highwater_replica_last_stable_offset", "Last stable offset of this replica.", |facts| {
-        facts.last_stable_offset.into()
+    ("kafka_log_log_size", "Size of the log, in bytes.", |snapshot| snapshot.size_bytes.into()),
+    ("highwater_replica_high_watermark", "High watermark of this replica.", |snapshot| {
+        snapshot.high_watermark.into()
     }),
-    ("highwater_replica_leader_epoch", "Leader epoch known to this replica.", |facts| {
-        facts.leader_epoch.into()
+    ("highwater_replica_last_stable_offset", "Last stable offset of this replica.", |snapshot| {
+        snapshot.last_stable_offset.into()
     }),
-    ("highwater_partition_epoch", "Partition epoch known to this replica.", |facts| {
-        facts.partition_epoch.into()
+    ("highwater_replica_leader_epoch", "Leader epoch known to this replica.", |snapshot| {
+        snapshot.leader_epoch.into()
     }),
-    ("highwater_partition_is_leader", "Whether this broker is the leader.", |facts| {
-        facts.is_leader.into()
+    ("highwater_partition_epoch", "Partition epoch known to this replica.", |snapshot| {
+        snapshot.partition_epoch.into()
+    }),
+    ("highwater_partition_is_leader", "Whether this broker is the leader.", |snapshot| {
+        snapshot.is_leader.into()
     }),
     (
         "highwater_partition_isr_pending",
         "Whether an AlterPartition request is in flight.",
-        |facts| facts.isr_is_pending.into(),
+        |snapshot| snapshot.isr_is_pending.into(),
     ),
 ];
 
 pub(in crate::metrics) fn add(page: &mut Page, all: &[PartitionSnapshot]) {
     for (name, help, number) in GAUGES {
-        page.gauges(name, help, all.iter().map(|facts| (facts.labels.clone(), number(facts))));
+        page.gauges(
+            name,
+            help,
+            all.iter().map(|snapshot| (snapshot.labels.clone(), number(snapshot))),
+        );
     }
     let followers = || {
-        all.iter().flat_map(|facts| {
+        all.iter().flat_map(|snapshot| {
             let labels =
-                |follower: &Follower| facts.labels.and("replica", &follower.id.to_string());
-            facts.followers.iter().map(move |follower| (labels(follower), follower))
+                |follower: &Follower| snapshot.labels.and("replica", &follower.id.to_string());
+            snapshot.followers.iter().map(move |follower| (labels(follower), follower))
         })
     };
     page.gauges(

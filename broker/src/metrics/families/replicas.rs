@@ -4,20 +4,19 @@
 use std::time::Duration;
 
 use replication::time::Instant;
-use storage::Disk;
 
 use super::partitions::PartitionSnapshot;
 use super::{HistogramSeries, add_histograms};
-use crate::core::BrokerCore;
-use crate::core::replicas::ReplicaManager;
+use crate::core::Broker;
+use crate::core::replica_manager::ReplicaManager;
 use crate::metrics::recent::RecentQuantiles;
 use crate::metrics::syncs;
 use crate::metrics::text::{Labels, Page};
 use crate::metrics::trace_counts::TraceCounters;
 
-pub(in crate::metrics) fn add<D: Disk>(
+pub(in crate::metrics) fn add(
     page: &mut Page,
-    core: &BrokerCore<D>,
+    core: &Broker,
     partitions: &[PartitionSnapshot],
     trace: &TraceCounters,
     now: Instant,
@@ -31,18 +30,18 @@ pub(in crate::metrics) fn add<D: Disk>(
     add_cleaner(page, replicas, now);
 }
 
-fn add_partition_counts<D: Disk>(
+fn add_partition_counts(
     page: &mut Page,
-    replicas: &ReplicaManager<D>,
+    replicas: &ReplicaManager,
     partitions: &[PartitionSnapshot],
 ) {
     let manager = |name: &str| format!("kafka_server_replicamanager_{name}");
     let count =
         |is: fn(&PartitionSnapshot) -> bool| partitions.iter().filter(|one| is(one)).count();
-    let offline = replicas.offline_count();
+    let offline = replicas.logs().offline_count();
     let node = replicas.node();
-    let directory = replicas.directory();
-    let reassigning = directory.image.partitions().filter(|(_, _, image)| {
+    let metadata = replicas.metadata();
+    let reassigning = metadata.image.partitions().filter(|(_, _, image)| {
         let moves = !image.adding_replicas.is_empty() || !image.removing_replicas.is_empty();
         image.leader == node && moves
     });
@@ -108,7 +107,7 @@ fn add_isr_changes(page: &mut Page, trace: &TraceCounters) {
     );
 }
 
-fn add_purgatories<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
+fn add_purgatories(page: &mut Page, replicas: &ReplicaManager) {
     let purgatories = replicas.purgatories();
     let of = |name: &str| Labels::of(&[("delayedOperation", name)]);
     page.gauges(
@@ -136,7 +135,7 @@ fn add_purgatories<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
     );
 }
 
-fn add_sessions<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
+fn add_sessions(page: &mut Page, replicas: &ReplicaManager) {
     let cache = |name: &str| format!("kafka_server_fetchsessioncache_{name}");
     let sessions = replicas.sessions();
     page.gauge(
@@ -156,8 +155,8 @@ fn add_sessions<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
     );
 }
 
-fn add_dirs<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>) {
-    let dirs = replicas.describe_dirs();
+fn add_dirs(page: &mut Page, replicas: &ReplicaManager) {
+    let dirs = replicas.logs().describe_dirs();
     let offline = dirs.iter().filter(|dir| dir.is_offline).count();
     page.gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",
@@ -194,11 +193,11 @@ pub(in crate::metrics) fn add_syncs(
     );
 }
 
-fn add_cleaner<D: Disk>(page: &mut Page, replicas: &ReplicaManager<D>, now: Instant) {
+fn add_cleaner(page: &mut Page, replicas: &ReplicaManager, now: Instant) {
     let counts = &replicas.counts().cleaner;
     let manager = |name: &str| format!("kafka_log_logcleanermanager_{name}");
-    let uncleanable = replicas.uncleanable();
-    let dirs = replicas.describe_dirs();
+    let uncleanable = replicas.logs().uncleanable();
+    let dirs = replicas.logs().describe_dirs();
     let of_dir = dirs.iter().enumerate().map(|(at, dir)| {
         let here = uncleanable.iter().filter(|(in_dir, _)| *in_dir == at).count();
         (Labels::of(&[("logDirectory", &dir.path)]), here)

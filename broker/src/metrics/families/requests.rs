@@ -56,7 +56,7 @@ pub(in crate::metrics) fn add(
 }
 
 /// The metric name, help text and unit divisor of a measure.
-fn facts(measure: Measure) -> (&'static str, &'static str, f64) {
+fn describe(measure: Measure) -> (&'static str, &'static str, f64) {
     let prefix = |name| (name, 1000.0);
     let (name, divisor) = match measure {
         Measure::Total => prefix("kafka_network_requestmetrics_totaltimems"),
@@ -94,7 +94,7 @@ fn add_measure(
     recent: &mut RecentRequests,
     now: Instant,
 ) {
-    let (name, help, divisor) = facts(measure);
+    let (name, help, divisor) = describe(measure);
     let histograms = series.iter().map(|series| {
         let all = series.measures[measure as usize].clone();
         let recent = recent.recent((series.name, measure), &all, now);

@@ -208,9 +208,9 @@ fn invalid_settings_return_specific_errors() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let node = ours.node("localhost");
     assert!(matches!(server_config(&ours.client()), Err(TlsError::NoKey)));
-    let nobody = TlsSettings { trusted: None, ..node.clone() };
-    assert!(matches!(client_config(&nobody), Err(TlsError::NothingTrusted)));
-    let strict = TlsSettings { client_auth: ClientAuth::Required, ..nobody };
+    let no_trust = TlsSettings { trusted: None, ..node.clone() };
+    assert!(matches!(client_config(&no_trust), Err(TlsError::NothingTrusted)));
+    let strict = TlsSettings { client_auth: ClientAuth::Required, ..no_trust };
     assert!(matches!(server_config(&strict), Err(TlsError::NothingTrusted)));
     let text = TlsSettings { trusted: Some("no PEM".into()), ..node.clone() };
     assert!(matches!(client_config(&text), Err(TlsError::Pem(_))));
@@ -218,7 +218,7 @@ fn invalid_settings_return_specific_errors() {
     let mixed = Some(KeyStore { key, chain, password: None });
     let mixed = TlsSettings { key_store: mixed, ..node };
     let error = server_config(&mixed).expect_err("not the certificate's key");
-    assert!(error.to_string().contains("does not belong to the first certificate"), "{error}");
+    assert!(error.to_string().contains("does not match the first certificate"), "{error}");
 }
 
 #[tokio::test]
