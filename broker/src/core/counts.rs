@@ -12,7 +12,7 @@ use protocol::ErrorCode;
 use crate::counting::Counter;
 
 #[doc(hidden)]
-pub use crate::core::compat::count_names::*;
+pub use crate::compat::core::count_names::*;
 
 macro_rules! topic_counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {

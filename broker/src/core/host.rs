@@ -10,7 +10,7 @@ use replication::time::{Instant, Now};
 use replication::trace::TraceSink;
 
 #[doc(hidden)]
-pub use crate::core::compat::host_names::*;
+pub use crate::compat::core::host_names::*;
 
 /// The host's clocks.
 pub trait Clock: Send + Sync {

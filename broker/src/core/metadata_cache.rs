@@ -5,7 +5,7 @@ use std::sync::Arc;
 use controller::{BrokerImage, ClusterImage, PartitionImage};
 use protocol::{BrokerEpoch, NodeId, Offset, TopicId};
 use replication::isr::LeaderRecoveryState;
-use replication::partition::{BrokerDirectory, BrokerStatus, PartitionRegistration};
+use replication::partition::{BrokerMetadata, BrokerStatus, PartitionRegistration};
 
 /// The metadata image and this broker's epoch in it.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl MetadataCache {
     }
 }
 
-impl BrokerDirectory for MetadataCache {
+impl BrokerMetadata for MetadataCache {
     fn broker(&self, id: NodeId) -> Option<BrokerStatus> {
         self.image.broker(id).map(|broker| BrokerStatus {
             epoch: broker.epoch,

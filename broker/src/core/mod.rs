@@ -16,8 +16,6 @@
 //!
 //! Files are accessed through [`storage::DynDisk`], so all hosts share one compiled copy.
 
-#[path = "../compat/core/mod.rs"]
-mod compat;
 pub mod coordinators;
 pub mod counts;
 pub mod host;
@@ -52,7 +50,7 @@ use quotas::{Meter, QuotaManager};
 use replica_manager::{DelayedRequest, ReplicaManager};
 
 #[doc(hidden)]
-pub use crate::core::compat::root_names::*;
+pub use crate::compat::core::root_names::*;
 
 /// Broker settings used in request handling.
 #[derive(Clone, Debug)]

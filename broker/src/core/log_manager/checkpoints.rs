@@ -116,7 +116,10 @@ impl LogManager {
             let here: Vec<&Arc<Partition>> =
                 partitions.iter().filter(|partition| partition.dir() == at).collect();
             if let Err(error) = shut_down_dir(dir, &here, epoch) {
-                tracing::error!(dir = %dir.path().display(), %error, "failed to shut down log directory cleanly");
+                tracing::error!(
+                    dir = %dir.path().display(), %error,
+                    "failed to shut down log directory cleanly"
+                );
             }
         }
     }

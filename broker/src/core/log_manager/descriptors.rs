@@ -41,7 +41,11 @@ impl LogManager {
         let mut logged_at = self.exhaustion_logged_at.lock();
         if logged_at.is_none_or(|logged_at| now >= logged_at + LOG_INTERVAL) {
             *logged_at = Some(now);
-            tracing::error!(%error, "out of file descriptors; requests will fail until the limit of open files (ulimit -n) is raised or files are closed");
+            tracing::error!(
+                %error,
+                "out of file descriptors; requests will fail until the limit of open files \
+                 (ulimit -n) is raised or files are closed"
+            );
         }
     }
 }

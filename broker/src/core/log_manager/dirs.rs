@@ -103,7 +103,10 @@ impl LogManager {
     ) {
         let name = &partition.id().topic_partition;
         if partition.is_removed() {
-            tracing::debug!(partition = %name, %error, "ignoring an I/O error on a removed partition");
+            tracing::debug!(
+                partition = %name, %error,
+                "ignoring an I/O error on a removed partition"
+            );
             return;
         }
         self.on_dir_error(partition.dir(), error, name, events);
@@ -145,7 +148,10 @@ impl LogManager {
             };
             state.offline = true;
             let path = state.path.display();
-            tracing::error!(dir = %path, "log directory failed; taking its replicas offline: {what}");
+            tracing::error!(
+                dir = %path,
+                "log directory failed; taking its replicas offline: {what}"
+            );
         }
         let mut lost: Vec<Arc<Partition>> = Vec::new();
         {

@@ -206,7 +206,10 @@ impl LogManager {
             match deleted {
                 Ok(0) => {}
                 Ok(count) => {
-                    tracing::info!(partition = %partition.id().topic_partition, count, %start, "old segments deleted");
+                    tracing::info!(
+                        partition = %partition.id().topic_partition, count, %start,
+                        "old segments deleted"
+                    );
                 }
                 Err(error) => self.on_storage_failure(&partition, &error, events),
             }

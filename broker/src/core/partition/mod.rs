@@ -142,7 +142,7 @@ impl<D: Disk> Replica<D> {
         let high_watermark = self.state.high_watermark();
         if high_watermark.is_message_only() {
             let position = self.with_position(high_watermark)?;
-            self.state.place_high_watermark(position);
+            self.state.set_high_watermark_position(position);
         }
         let end = self.state.last_fetchable_offset(isolation, &self.facts());
         self.with_position(end)

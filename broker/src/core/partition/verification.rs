@@ -202,7 +202,7 @@ impl Replica {
     pub(crate) fn begin_marker(&mut self, ending: TransactionEnd) -> Result<(), ErrorCode> {
         let (id, epoch) = ending.producer;
         if ending.raises_epoch {
-            let checked = self.log.producers().check_raised_marker(id, epoch);
+            let checked = self.log.producers().check_epoch_bump_marker(id, epoch);
             checked.map_err(|error| ErrorCode::from_code(error.code()))?;
         }
         self.guards.end(ending);

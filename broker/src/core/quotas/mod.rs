@@ -39,7 +39,7 @@ use super::{CallContext, Outcome};
 use sensors::Sensors;
 
 #[doc(hidden)]
-pub use crate::core::compat::quota_names::*;
+pub use crate::compat::core::quota_names::*;
 
 /// The principal of unauthenticated clients.
 const ANONYMOUS: &str = "ANONYMOUS";
@@ -209,7 +209,7 @@ impl QuotaManager {
     pub fn max_fetch_bytes(&self, meter: &Meter) -> i32 {
         let limits = Arc::clone(&self.of(Kind::Fetched).limits.read());
         let limit = limits.find(&meter.user, &meter.client_id);
-        limit.map_or(i32::MAX, |(quota, _)| self.window.most_at_once(quota) as i32)
+        limit.map_or(i32::MAX, |(quota, _)| self.window.max_burst(quota) as i32)
     }
 }
 

@@ -60,9 +60,9 @@ impl Sensors {
         while self.by_use.len() > 1
             && let Some((used, client)) = self.by_use.first_key_value()
         {
-            let is_over =
-                self.by_client.get(client).is_none_or(|sensor| sensor.rate.is_over(window, now));
-            if !is_over && self.cost <= MAX_TOTAL_BYTES {
+            let is_expired =
+                self.by_client.get(client).is_none_or(|sensor| sensor.rate.is_expired(window, now));
+            if !is_expired && self.cost <= MAX_TOTAL_BYTES {
                 return;
             }
             let used = *used;

@@ -169,7 +169,10 @@ impl ReplicaManager {
     /// lost.
     pub(super) fn mark_lost(&self, id: &TopicIdPartition, image: &PartitionImage, now: Now) {
         let name = id.topic_partition.clone();
-        tracing::warn!(partition = %name, "replica is offline because its log directory is offline");
+        tracing::warn!(
+            partition = %name,
+            "replica is offline because its log directory is offline"
+        );
         let event = Event::ReplicaOffline {
             partition: name.clone(),
             leader_epoch: image.leader_epoch,
@@ -190,7 +193,10 @@ impl ReplicaManager {
         for second in self.logs.take_duplicates() {
             let name = second.id().topic_partition.clone();
             let is_current = metadata.image.topic_id(&name.topic) == Some(second.id().topic_id);
-            tracing::info!(partition = %name, second = is_current, "found two logs with the same name; discarding the one with the stale topic id");
+            tracing::info!(
+                partition = %name, second = is_current,
+                "found two logs with the same name; discarding the one with the stale topic id"
+            );
             if !is_current {
                 self.discard(&second, now);
                 continue;

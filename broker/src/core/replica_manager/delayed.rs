@@ -10,8 +10,8 @@ use replication::PartitionError;
 use replication::delayed_fetch::{
     FetchPartitionFault, FetchPartitionNow, ParkedPartition, ReadableEnd, wake_reason,
 };
+use replication::delayed_produce::{Settlement, settle_delete_records};
 use replication::fetch_session::{FetchContext, PartitionSlot};
-use replication::partition::AckStatus;
 use replication::purgatory::{DelayedOperation, Trigger};
 
 use super::append::{ProduceOutcome, ProduceReply, ack_status};
@@ -49,7 +49,7 @@ pub(super) struct WaitingProduce {
     epoch: LeaderEpoch,
     required: Offset,
     /// Final once set: losing leadership later does not revoke an acknowledgement.
-    settled: Mutex<Option<ErrorCode>>,
+    settled: Mutex<Settlement>,
 }
 
 impl WaitingProduce {
@@ -59,19 +59,12 @@ impl WaitingProduce {
         epoch: LeaderEpoch,
         required: Offset,
     ) -> Self {
-        Self { at, partition, epoch, required, settled: Mutex::new(None) }
+        Self { at, partition, epoch, required, settled: Mutex::new(Settlement::Pending) }
     }
 
     fn is_complete(&self) -> bool {
-        let mut settled = self.settled.lock();
-        if settled.is_none() {
-            *settled = match ack_status(&self.partition, self.epoch, self.required) {
-                AckStatus::Waiting => None,
-                AckStatus::Acknowledged => Some(ErrorCode::None),
-                AckStatus::Failed(error) => Some(error.code()),
-            };
-        }
-        settled.is_some()
+        let status = || ack_status(&self.partition, self.epoch, self.required).into();
+        self.settled.lock().advance(status)
     }
 }
 
@@ -109,7 +102,7 @@ impl DelayedProduce {
         let mut outcomes = self.outcomes;
         for waiting in self.waiting {
             waiting.is_complete();
-            let error = waiting.settled.lock().unwrap_or(ErrorCode::RequestTimedOut);
+            let error = waiting.settled.lock().error();
             if error != ErrorCode::None {
                 let refused = ProduceOutcome::refused(error, None);
                 outcomes[waiting.at] = ProduceOutcome {
@@ -261,10 +254,13 @@ impl fmt::Debug for DelayedDeleteRecords {
 
 impl DelayedDeleteRecords {
     pub(super) fn is_complete(&self) -> bool {
-        self.waiting.iter().all(|waiting| match (self.low_watermark)(&waiting.partition) {
-            Ok(low_watermark) => low_watermark >= waiting.required,
-            Err(_) => true,
-        })
+        self.waiting.iter().all(|waiting| self.check(waiting).0.is_settled())
+    }
+
+    /// The partition's completion state and its low watermark, which is -1 on error.
+    fn check(&self, waiting: &WaitingDeletion) -> (Settlement, Offset) {
+        let low = (self.low_watermark)(&waiting.partition).map_err(|error| error.code().code());
+        (settle_delete_records(waiting.required, low), low.unwrap_or(Offset::NONE))
     }
 
     pub(super) fn keys(&self) -> Vec<TopicPartition> {
@@ -273,20 +269,13 @@ impl DelayedDeleteRecords {
     }
 
     /// Builds the results. A partition that timed out still reports its current low watermark.
-    pub(super) fn finish(self) -> (Vec<DeleteRecordsOutcome>, DeleteRecordsReply) {
-        let mut outcomes = self.outcomes;
+    pub(super) fn finish(mut self) -> (Vec<DeleteRecordsOutcome>, DeleteRecordsReply) {
         for waiting in &self.waiting {
-            outcomes[waiting.at] = match (self.low_watermark)(&waiting.partition) {
-                Ok(low) if low >= waiting.required => {
-                    DeleteRecordsOutcome { error: ErrorCode::None, low_watermark: low }
-                }
-                Ok(low) => {
-                    DeleteRecordsOutcome { error: ErrorCode::RequestTimedOut, low_watermark: low }
-                }
-                Err(error) => DeleteRecordsOutcome::refused(error.code()),
-            };
+            let (settlement, low_watermark) = self.check(waiting);
+            self.outcomes[waiting.at] =
+                DeleteRecordsOutcome { error: settlement.error(), low_watermark };
         }
-        (outcomes, self.reply)
+        (self.outcomes, self.reply)
     }
 }
 

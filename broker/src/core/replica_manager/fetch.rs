@@ -178,7 +178,7 @@ impl ReplicaManager {
         }
         let deadline = now.monotonic + params.max_wait;
         let is_idle =
-            pass.is_idle && self.may_be_idle(&params, &context) && !context.would_tell(&results);
+            pass.is_idle && self.may_be_idle(&params, &context) && !context.includes_any(&results);
         let fetch = DelayedFetch { params, partitions: Arc::new(parked), is_idle, context, reply };
         let keys = fetch.keys();
         let watched = if is_idle {

@@ -37,7 +37,7 @@ struct IdleFetch {
 }
 
 impl IdleFetch {
-    fn fits(&self, params: &FetchParams) -> bool {
+    fn matches(&self, params: &FetchParams) -> bool {
         self.reader == params.reader
             && self.isolation == params.isolation
             && self.client_rack == params.client_rack
@@ -70,11 +70,12 @@ impl ReplicaManager {
         now: Now,
     ) -> Result<Option<DelayedRequest>, (FetchContext, FetchReply)> {
         let waits = params.min_bytes > 0 && !params.max_wait.is_zero();
-        let watch = context.take_keepsake().and_then(|watch| watch.downcast::<SessionWatch>().ok());
-        let kept = watch.as_ref().and_then(|watch| watch.take_kept());
-        let idle = kept
-            .and_then(|kept| kept.downcast::<IdleFetch>().ok())
-            .filter(|idle| waits && idle.fits(params) && all_unchanged(&idle.partitions));
+        let watch =
+            context.take_cached_state().and_then(|watch| watch.downcast::<SessionWatch>().ok());
+        let cached = watch.as_ref().and_then(|watch| watch.take_cached_state());
+        let idle = cached
+            .and_then(|cached| cached.downcast::<IdleFetch>().ok())
+            .filter(|idle| waits && idle.matches(params) && all_unchanged(&idle.partitions));
         let (Some(watch), Some(idle)) = (watch, idle) else { return Err((context, reply)) };
         let partitions = idle.partitions;
         for parked in partitions.iter() {
@@ -104,14 +105,14 @@ impl ReplicaManager {
         }
         let DelayedFetch { params, partitions, context, reply, .. } = fetch;
         let FetchParams { reader, isolation, client_rack, .. } = params;
-        let kept = IdleFetch { reader, isolation, client_rack, partitions: partitions.clone() };
-        watch.keep(Box::new(kept));
+        let cached = IdleFetch { reader, isolation, client_rack, partitions: partitions.clone() };
+        watch.cache_state(Box::new(cached));
         // A change just before the state was cached would not have invalidated it.
         if !all_unchanged(&partitions) {
-            drop(watch.take_kept());
+            drop(watch.take_cached_state());
         }
         drop(partitions);
-        context.keep(Box::new(watch));
+        context.cache_state(Box::new(watch));
         reply(context, Vec::new(), &|| {});
     }
 
@@ -125,7 +126,7 @@ impl ReplicaManager {
             return;
         }
         assert!(
-            !fetch.context.would_tell(&results) || !all_unchanged(&fetch.partitions),
+            !fetch.context.includes_any(&results) || !all_unchanged(&fetch.partitions),
             "a partition changed without incrementing its change counter: {results:?}"
         );
     }

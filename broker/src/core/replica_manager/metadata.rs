@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use controller::{ClusterImage, ConfigResourceType, ImageDelta};
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, TopicId, TopicIdPartition, TopicPartition};
-use replication::partition::{BrokerDirectory, PartitionRegistration, RoleChange};
+use replication::partition::{BrokerMetadata, PartitionRegistration, RoleChange};
 use replication::time::Now;
 use replication::trace::Why;
 
@@ -241,7 +241,7 @@ impl ReplicaManager {
         }
     }
 
-    /// A broker that was fenced or came back changes who is waited for, and which replicas are live.
+    /// Fencing or unfencing a broker can move both the high and the low watermark.
     fn on_brokers_changed(&self, metadata: &Arc<MetadataCache>, now: Now) {
         for partition in self.online_partitions() {
             self.reconsider_high_watermark(metadata, &partition, now);
@@ -261,7 +261,7 @@ impl ReplicaManager {
         let facts = replica.facts();
         let effects = replica.state.maybe_increment_high_watermark(
             &facts,
-            metadata.as_ref() as &dyn BrokerDirectory,
+            metadata.as_ref() as &dyn BrokerMetadata,
             now.monotonic,
             Why::MaximalIsrHasIt,
         );

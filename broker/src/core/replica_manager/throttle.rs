@@ -48,7 +48,7 @@ impl Throttle {
 
     /// The time until the rate is back within the limit.
     fn excess(&self, window: &QuotaWindow, now: Instant) -> Duration {
-        let measured: Measured = self.rate.lock().measure_begun(window, now);
+        let measured: Measured = self.rate.lock().measure_since_start(window, now);
         measured.excess((self.limit.load(Ordering::Relaxed) as f64).max(1.0))
     }
 }

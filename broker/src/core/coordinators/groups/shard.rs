@@ -1,7 +1,7 @@
 //! Adapts the group state machine to the coordinator runtime.
 //!
 //! Records take effect when they are appended. A response that depends on uncommitted records is
-//! delayed until the high watermark passes them, so no client sees state that a failover could undo.
+//! delayed until the high watermark passes them, so no client sees state a failover could undo.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -68,7 +68,7 @@ impl GroupShard {
             }
             return;
         }
-        // Markers are written under the same lock, so none can land between this check and the write.
+        // Markers are written under the same lock, so none lands between this check and the write.
         if let Some(Verified { producer, guard }) = verified
             && let Err(error) = context.partition.check_verified(producer, guard)
         {
