@@ -6,7 +6,7 @@ pub enum ConfigError {
     /// A value that does not parse or is out of its range.
     #[error("Invalid value {value} for configuration {key}: {reason}")]
     Invalid {
-        /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
+        /// The config key.
         key: String,
         /// The value as given.
         value: String,
@@ -25,7 +25,7 @@ pub enum ConfigError {
     /// A number outside fixed bounds or those set by broker configs.
     #[error("{key} must be in the range {min} to {max} inclusive.")]
     OutOfRange {
-        /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
+        /// The config key.
         key: String,
         /// The inclusive minimum.
         min: i64,

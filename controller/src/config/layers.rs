@@ -22,7 +22,7 @@ pub struct ConfigSynonym {
 /// A key's effective value and its synonyms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectiveConfig {
-    /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
+    /// The config key.
     pub name: &'static str,
     /// The value in the key's own unit; `None` when the key has no value.
     pub value: Option<String>,
