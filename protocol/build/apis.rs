@@ -1,11 +1,11 @@
-//! Writes the API keys with their facts, the enums over all requests and responses, and the error codes.
+//! Generates the API keys, the request and response enums, and the error codes.
 
 use super::model::{Message, variant_name};
 use super::names::snake_case;
 use super::schema::{ApiFile, ErrorsFile, Versions};
 use super::writer::Writer;
 
-/// Checks what ties an API's facts together; a file that fails is refused.
+/// Checks that an API's versions and header versions are consistent.
 pub fn check_api(
     api: &ApiFile,
     request_headers: Versions,
@@ -149,7 +149,7 @@ pub fn write_body_enum(writer: &mut Writer, apis: &[ApiFile], kind: &str) {
     writer.line("})");
     writer.line("}");
     writer.line("");
-    writer.doc("Writes the body, or measures it, as its encoder is made to.");
+    writer.doc("Encodes or measures the body, depending on the encoder.");
     writer.line(
         "pub fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {",
     );
@@ -229,7 +229,7 @@ pub fn write_error_codes(writer: &mut Writer, file: &ErrorsFile) {
     writer.line("}");
     writer.line("}");
     writer.line("");
-    writer.doc("Whether a client may try the same again and hope for success.");
+    writer.doc("Whether the error is retriable.");
     writer.line("pub fn is_retriable(self) -> bool {");
     writer.line("matches!(");
     writer.line("self,");

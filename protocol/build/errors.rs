@@ -1,6 +1,5 @@
-//! Writes what metrics and the request log ask of any response: all its error codes, its own and those of
-//! its parts in the order of the fields, and its throttle time. Which fields these are is told by their
-//! names alone.
+//! Generates accessors for the error codes and throttle time of any response, for metrics and the
+//! request log. The fields are identified by name.
 
 use super::model::{Field, FieldType, Message, Struct};
 use super::names::identifier;
@@ -14,7 +13,7 @@ pub fn write_message(writer: &mut Writer, message: &Message) {
             continue;
         }
         writer.line(format!("impl {} {{", current.name));
-        writer.doc("Gives every error code in here, 0 for success among them.");
+        writer.doc("Visits every error code, including 0 for success.");
         writer.line("pub fn visit_errors(&self, visit: &mut dyn FnMut(i16)) {");
         for field in &current.fields {
             write_field(writer, message, field);
@@ -75,7 +74,7 @@ fn write_field(writer: &mut Writer, message: &Message, field: &Field) {
 /// Writes the walk over a response of any API.
 pub fn write_body(writer: &mut Writer, apis: &[ApiFile], messages: &[Message]) {
     writer.line("impl ResponseBody {");
-    writer.doc("Gives every error code of the response and its parts, 0 for success among them.");
+    writer.doc("Visits every top-level and nested error code, including 0 for success.");
     writer.line("pub fn visit_errors(&self, visit: &mut dyn FnMut(i16)) {");
     writer.line("match self {");
     for api in apis {
@@ -91,9 +90,7 @@ pub fn write_body(writer: &mut Writer, apis: &[ApiFile], messages: &[Message]) {
     writer.line("}");
     writer.line("}");
     writer.line("");
-    writer.doc(
-        "How long the client was or is to be held back; 0 where the response has no such field.",
-    );
+    writer.doc("The throttle time, or 0 if the response has no such field.");
     writer.line("pub fn throttle_time_ms(&self) -> i32 {");
     writer.line("match self {");
     for api in apis {
@@ -108,9 +105,7 @@ pub fn write_body(writer: &mut Writer, apis: &[ApiFile], messages: &[Message]) {
     writer.line("}");
     writer.line("}");
     writer.line("");
-    writer.doc(
-        "Says how long the client is held back; nothing where the response has no such field.",
-    );
+    writer.doc("Sets the throttle time if the response has such a field.");
     writer.line("pub fn set_throttle_time_ms(&mut self, time_ms: i32) {");
     writer.line("match self {");
     for api in apis {

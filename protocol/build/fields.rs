@@ -1,4 +1,4 @@
-//! The Rust of a single field: its type, its default, and the expressions that read and write it.
+//! Generates a field's type, default value, and encoding and decoding expressions.
 
 use super::model::{DefaultValue, Field, FieldType, fixed_size};
 use super::names::identifier;
@@ -213,7 +213,7 @@ pub fn encode_value(field: &Field) -> String {
     }
 }
 
-/// The byte that tells a null struct exists only in the versions that allow null.
+/// The presence byte exists only in versions in which the struct is nullable.
 fn encode_nullable_struct(field: &Field, value: &str) -> String {
     let tagged = if field.tag.is_some() { "tagged_" } else { "" };
     let nullable = format!("encoder.put_nullable_{tagged}struct({value}.as_ref(), version)?");

@@ -37,7 +37,7 @@ pub struct Schemas {
     pub errors: Option<ErrorsFile>,
 }
 
-/// Reads the schemas in one folder and writes the Rust into another.
+/// Reads the schemas in `schemas` and writes Rust code to `out`.
 pub fn generate(schemas: &Path, out: &Path, options: Options) -> Result<(), String> {
     let schemas = read_schemas(schemas)?;
     fs::create_dir_all(out.join("messages")).map_err(|error| error.to_string())?;
@@ -55,8 +55,9 @@ fn write_if_changed(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn read_schemas(folder: &Path) -> Result<Schemas, String> {
-    let entries = fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+fn read_schemas(directory: &Path) -> Result<Schemas, String> {
+    let entries =
+        fs::read_dir(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
     paths.sort();

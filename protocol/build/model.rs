@@ -1,5 +1,5 @@
-//! The messages with everything resolved: structs in one list, types known, every range of versions cut
-//! to the versions in which its struct can occur. What contradicts itself is refused here.
+//! The resolved and validated message model. Each version range is restricted to the versions in
+//! which its struct occurs.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ pub struct Message {
     pub name: String,
     /// The module that holds its structs.
     pub module: String,
-    /// What it is for.
+    /// The description.
     pub about: String,
     /// The int16 before the key, for the coordinators' records.
     pub record_key: Option<i16>,
@@ -45,17 +45,17 @@ pub struct Field {
     pub name: String,
     /// The name in Rust.
     pub rust_name: String,
-    /// What it holds, or empty.
+    /// The description, possibly empty.
     pub about: String,
     /// The type.
     pub field_type: FieldType,
-    /// The versions that carry it, as the schema says.
+    /// The versions declared in the schema.
     pub stated_versions: Versions,
-    /// The versions that carry it, cut to those of its struct.
+    /// The declared versions, restricted to those of the struct.
     pub versions: Versions,
-    /// The versions in which it may be null, cut likewise.
+    /// The subset of `versions` in which the field is nullable.
     pub nullable: Versions,
-    /// The versions in which it has compact lengths, cut likewise.
+    /// The subset of `versions` that uses compact lengths.
     pub flexible: Versions,
     /// The tag, for a tagged field.
     pub tag: Option<u32>,
@@ -80,7 +80,7 @@ pub enum DefaultValue {
     True,
 }
 
-/// The type of a field, not saying whether it may be null.
+/// The type of a field, regardless of nullability.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FieldType {
     /// `bool`

@@ -35,7 +35,7 @@ pub fn camel_case(upper: &str) -> String {
     upper.split('_').map(|word| word[..1].to_owned() + &word[1..].to_ascii_lowercase()).collect()
 }
 
-/// The name in Kafka's JSON: the first letter small.
+/// The name in Kafka's JSON, with a lowercase first letter.
 pub fn json_name(name: &str) -> String {
     let mut letters = name.chars();
     match letters.next() {

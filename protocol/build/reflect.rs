@@ -26,8 +26,8 @@ pub fn write_message(writer: &mut Writer, message: &Message) {
     }
 }
 
-/// What the JSON leaves out is the default, what the version lacks is passed over; a name that no
-/// version knows is an error.
+/// Missing fields get their default, fields of other versions are ignored, and unknown names are
+/// errors.
 fn write_from_json(writer: &mut Writer, current: &Struct) {
     writer.line("#[allow(unused_variables)]");
     writer.line(format!("impl FromJson for {} {{", current.name));

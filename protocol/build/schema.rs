@@ -1,5 +1,5 @@
-//! The schema files as they are written: one file per API, and files of messages that belong to no
-//! API. Unknown words in a file are errors, so a misspelt fact cannot pass for an absent one.
+//! The schema file format. Unknown keys are errors, so that a typo is not mistaken for an omitted
+//! value.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiFile {
-    /// What the API is for.
+    /// The description.
     pub about: String,
     /// The name that the messages' names start with, as in `Fetch`.
     pub name: String,
@@ -27,9 +27,9 @@ pub struct ApiFile {
     pub versions: Versions,
     /// The last version that is served; later ones are unstable.
     pub latest_stable: i16,
-    /// The first version told to clients, where that differs from the first one served.
+    /// The first advertised version, if it differs from the first supported one.
     pub advertised_from: Option<i16>,
-    /// Whether clients are told of the API at all.
+    /// Whether ApiVersions lists the API.
     #[serde(default = "yes")]
     pub advertised: bool,
     /// The versions with compact encodings and tagged fields.
@@ -70,7 +70,7 @@ pub struct Body {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MessagesFile {
-    /// What they have in common.
+    /// The description.
     #[allow(dead_code)]
     pub about: String,
     /// The messages.
@@ -83,7 +83,7 @@ pub struct MessagesFile {
 pub struct MessageSchema {
     /// Kafka's name.
     pub name: String,
-    /// What it is for.
+    /// The description.
     pub about: String,
     /// For the coordinators' records: the int16 that precedes the key.
     pub record_key: Option<i16>,
@@ -125,7 +125,7 @@ pub struct FieldSchema {
     /// Whether the field identifies its struct in an array.
     #[serde(default)]
     pub key: bool,
-    /// What it holds.
+    /// The description.
     #[serde(default)]
     pub about: String,
     /// The fields of the struct, at its first use in the message.
@@ -142,7 +142,7 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ErrorsFile {
-    /// What the file holds.
+    /// The description.
     #[allow(dead_code)]
     pub about: String,
     /// The codes, ascending.

@@ -113,7 +113,7 @@ fn write_default(writer: &mut Writer, current: &Struct) {
     writer.line("");
 }
 
-/// Binds `flexible` where the answer depends on the version and something asks.
+/// Binds `flexible` if it depends on the version.
 fn write_flexible(writer: &mut Writer, current: &Struct) {
     let test = condition(current.flexible, current.versions);
     if let Some(test) = test.filter(|test| test != "false") {
@@ -259,13 +259,13 @@ fn write_encode(writer: &mut Writer, current: &Struct, main: bool) {
 
 fn write_encode_field(writer: &mut Writer, field: &Field, current: &Struct) {
     let test = condition(field.versions, current.versions);
-    let refuse =
+    let reject =
         format!("return Err(unsupported_field(Self::NAME, \"{}\", version));", field.rust_name);
     let set = is_set(field);
     if field.tag.is_some() {
         if let Some(test) = test.filter(|_| !field.ignorable) {
             writer.line(format!("if {} && {set} {{", negated(&test)));
-            writer.line(refuse);
+            writer.line(reject);
             writer.line("}");
         }
         return;
@@ -278,13 +278,13 @@ fn write_encode_field(writer: &mut Writer, field: &Field, current: &Struct) {
     if test.is_some() {
         if !field.ignorable {
             writer.line(format!("}} else if {set} {{"));
-            writer.line(refuse);
+            writer.line(reject);
         }
         writer.line("}");
     }
 }
 
-/// Refuses null in those versions of the field that allow none.
+/// Rejects null in those versions of the field that allow none.
 fn write_null_check(writer: &mut Writer, field: &Field) {
     if field.nullable.is_empty() {
         return;

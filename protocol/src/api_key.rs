@@ -1,5 +1,4 @@
-//! The APIs and what is known of each: versions, headers, listeners, and what clients are told.
-//! The enum and the table are generated from the schemas.
+//! API keys with their versions, header versions and listeners, generated from the schemas.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -31,7 +30,7 @@ struct ApiFacts {
     headers: &'static [HeaderRow],
 }
 
-/// From this version of an API on, these versions of the headers.
+/// The header versions that apply from one API version onward.
 #[derive(Debug)]
 struct HeaderRow {
     from: i16,
@@ -66,8 +65,8 @@ impl ApiKey {
         self.facts().versions.0..=self.facts().latest_stable
     }
 
-    /// The versions that ApiVersions tells clients of, or `None` for an API it does not mention.
-    /// Produce reaches down to 0 here, although versions 0 to 2 are refused (rule P04, KAFKA-18659).
+    /// The versions advertised by ApiVersions, or `None` if the API is not listed. Produce is
+    /// advertised from version 0 although versions 0 to 2 are rejected (P04, KAFKA-18659).
     pub fn advertised_versions(self) -> Option<RangeInclusive<i16>> {
         let facts = self.facts();
         facts.advertised.then_some(facts.advertised_from..=facts.latest_stable)
@@ -91,8 +90,8 @@ impl ApiKey {
         self.facts().cluster_action
     }
 
-    /// The version of the header before a request. Versions that do not exist get the nearest row, which is
-    /// how the header of a too new ApiVersions request can be read (rule P01).
+    /// The request header version. Unknown API versions use the nearest known one, so that the
+    /// header of a newer ApiVersions request can still be read (P01).
     pub fn request_header_version(self, version: i16) -> i16 {
         self.header_row(version).request
     }

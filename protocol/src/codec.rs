@@ -1,11 +1,11 @@
-//! The primitive types of the wire, read from a frame and written into a buffer.
+//! The [`Message`] trait and the wire format's primitive types.
 //!
-//! Invariants kept here, for every generated message: a length is checked against what is left before
-//! anything is allocated for it; nothing panics, whatever the bytes; a message is measured by the
-//! same code that writes it, so size and content cannot disagree; `records` are never copied.
+//! For every generated message: lengths are checked against the remaining input before allocating;
+//! no input causes a panic; the same code computes the size and writes the bytes; and `records`
+//! fields are never copied.
 //!
-//! "Compact" is the encoding of flexible versions (KIP-482): lengths are unsigned varints of length
-//! plus one, and 0 means null.
+//! Flexible versions (KIP-482) use the compact encoding: a length is an unsigned varint of the
+//! length plus one, and 0 means null.
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ pub trait Message: Sized {
     const NAME: &'static str;
     /// The versions of the message that the struct belongs to.
     const VERSIONS: std::ops::RangeInclusive<i16>;
-    /// No version of the struct takes fewer bytes; bounds what an array can hold.
+    /// Minimum encoded size over all versions. Bounds the element count of an array.
     const MIN_SIZE: usize;
 
     /// Reads the struct; unknown tagged fields are kept.
@@ -39,12 +39,12 @@ pub trait Message: Sized {
         Ok(encoder.size())
     }
 
-    /// The encoded struct as parts: one buffer around its records.
+    /// Encodes the struct into parts, without copying records.
     fn to_parts(&self, version: i16) -> Result<Vec<Part>, EncodeError> {
         encode_parts(&|encoder| self.encode(encoder, version))
     }
 
-    /// The encoded struct in one piece; records are copied, so this is not for fetch answers.
+    /// Encodes the struct into one buffer. This copies records, so avoid it for Fetch responses.
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let parts = self.to_parts(version)?;
         join_parts(parts).map_err(|error| EncodeError::ReadRecords(error.kind()))

@@ -1,4 +1,4 @@
-//! Reading: a [`Decoder`] walks over one frame and trusts nothing in it (see [`crate::codec`]).
+//! Decodes primitive types from an untrusted frame (see [`crate::codec`]).
 
 use bytes::Bytes;
 
@@ -41,7 +41,7 @@ impl Decoder {
         }
     }
 
-    /// Whatever is left, without copying it; the decoder is then at its end.
+    /// Consumes and returns the remaining bytes without copying them.
     pub fn take_rest(&mut self) -> Bytes {
         let rest = self.frame.slice(self.at..self.end);
         self.at = self.end;
@@ -65,7 +65,7 @@ impl Decoder {
         Ok(bytes)
     }
 
-    /// A byte that is not 0 for true.
+    /// Reads one byte; any nonzero value is true.
     #[inline(never)]
     pub fn get_bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.get_i8()? != 0)
@@ -146,7 +146,7 @@ impl Decoder {
         Ok(usize::try_from(length).ok())
     }
 
-    /// A value that may be null when `nullable` says so.
+    /// Rejects a null value.
     fn required<T>(&self, value: Option<T>) -> Result<T, DecodeError> {
         value.ok_or(DecodeError::UnexpectedNull { at: self.at })
     }
@@ -163,8 +163,8 @@ impl Decoder {
         Ok(value)
     }
 
-    /// A string that may be null. As in Kafka, bytes that are not UTF-8 are replaced by U+FFFD: some clients have
-    /// an id in another encoding, and work.
+    /// A nullable string. As in Kafka, invalid UTF-8 is replaced by U+FFFD, because some clients
+    /// send their id in another encoding.
     pub fn get_nullable_string(&mut self, flexible: bool) -> Result<Option<String>, DecodeError> {
         let at = self.at;
         let Some(length) = self.get_length(flexible, |d| d.get_i16().map(i32::from))? else {
@@ -291,7 +291,7 @@ impl Decoder {
         self.required(value)
     }
 
-    /// A struct behind a byte that says whether it is there.
+    /// A nullable struct, preceded by a presence byte.
     pub fn get_nullable_struct<T: Message>(
         &mut self,
         version: i16,
@@ -302,8 +302,8 @@ impl Decoder {
         }
     }
 
-    /// A struct in a tagged field, behind a number that says whether it is there: zero for null there,
-    /// where an ordinary field has -1.
+    /// A nullable struct in a tagged field. Its presence byte is 0 for null, where an untagged
+    /// field uses -1.
     pub fn get_nullable_tagged_struct<T: Message>(
         &mut self,
         version: i16,
@@ -321,14 +321,13 @@ impl Decoder {
         self.get_tagged_fields(&mut |_, _| Ok(false))
     }
 
-    /// The tagged fields at the end of a flexible struct. `read` takes those it knows and returns false
-    /// for the others, which are returned in the order of their tags. Of a tag that is
-    /// there twice the later one counts, as in Kafka.
+    /// Reads the tagged fields of a flexible struct. `read` decodes known tags and returns false
+    /// for the others, which are returned sorted by tag. As in Kafka, the last duplicate wins.
     pub fn get_tagged_fields(
         &mut self,
         read: &mut dyn FnMut(&mut Decoder, u32) -> Result<bool, DecodeError>,
     ) -> Result<Vec<UnknownTaggedField>, DecodeError> {
-        // Nothing is reserved for `count`: a false one runs into the end of the frame.
+        // `count` is untrusted, so nothing is preallocated for it.
         let count = self.get_unsigned_varint()?;
         let mut unknown: Vec<UnknownTaggedField> = Vec::new();
         for _ in 0..count {

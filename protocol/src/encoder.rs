@@ -1,5 +1,4 @@
-//! Writing: an [`Encoder`] either measures a message or writes it into one buffer, records apart
-//! (see [`crate::codec`]).
+//! Encodes primitive types, or computes their size (see [`crate::codec`]).
 
 use bytes::{Bytes, BytesMut};
 
@@ -265,8 +264,8 @@ impl Encoder {
         self.put_nullable_structs(Some(value), flexible, version)
     }
 
-    /// A struct in a tagged field, behind a number that says whether it is there: zero for null there,
-    /// where an ordinary field has -1.
+    /// A nullable struct in a tagged field. Its presence byte is 0 for null, where an untagged
+    /// field uses -1.
     pub fn put_nullable_tagged_struct<T: Message>(
         &mut self,
         value: Option<&T>,
@@ -276,7 +275,7 @@ impl Encoder {
         value.map_or(Ok(()), |value| value.encode(self, version))
     }
 
-    /// A struct behind a byte that says whether it is there.
+    /// A nullable struct, preceded by a presence byte.
     pub fn put_nullable_struct<T: Message>(
         &mut self,
         value: Option<&T>,

@@ -1,21 +1,21 @@
-//! What can go wrong between bytes and messages. A decoding error is the peer's (or the disk's)
-//! fault and closes the connection (rule P02); an encoding error is ours.
+//! Encoding and decoding errors. A decoding error means bad input and closes the connection (P02);
+//! an encoding error is a local bug.
 
-/// Why bytes are not the message they were said to be. Never a panic, whatever the bytes.
+/// An error from decoding a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end before the value does.
-    #[error("{wanted} more bytes wanted at byte {at}, {left} left")]
+    #[error("truncated message: {wanted} bytes needed at byte {at}, {left} left")]
     Truncated {
         /// Position in the frame, in bytes.
         at: usize,
         /// How many bytes the value takes.
         wanted: usize,
-        /// How many bytes are there.
+        /// Bytes remaining.
         left: usize,
     },
-    /// A length that cannot be true: negative, over a limit, or more than what is left can hold.
-    #[error("impossible length {length} at byte {at}, {left} bytes left")]
+    /// A length is negative, over a limit, or larger than the remaining input.
+    #[error("invalid length {length} at byte {at}, {left} bytes left")]
     InvalidLength {
         /// Position in the frame, in bytes.
         at: usize,
@@ -30,19 +30,19 @@ pub enum DecodeError {
         /// Position in the frame, in bytes.
         at: usize,
     },
-    /// A string that is not UTF-8, and is too long once what is wrong in it is replaced.
+    /// A string exceeds the length limit after its invalid UTF-8 is replaced.
     #[error("long string at byte {at} is not UTF-8")]
     InvalidUtf8 {
         /// Position in the frame, in bytes.
         at: usize,
     },
     /// Null where this version of the message allows none.
-    #[error("null before byte {at}, where the version allows none")]
+    #[error("null in a non-nullable field before byte {at}")]
     UnexpectedNull {
         /// Position after the null, in bytes.
         at: usize,
     },
-    /// A tagged field whose content is not as long as its size says.
+    /// A tagged field's content is shorter than its declared size.
     #[error("tagged field {tag} has {left} bytes more than its content")]
     TaggedFieldSize {
         /// The tag.
@@ -53,7 +53,7 @@ pub enum DecodeError {
     /// Bytes after the end of the message.
     #[error("{left} bytes after the end of the message")]
     TrailingBytes {
-        /// How many.
+        /// Number of trailing bytes.
         left: usize,
     },
     /// The message has no such version.
@@ -61,12 +61,12 @@ pub enum DecodeError {
     UnsupportedVersion {
         /// The message.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
 }
 
-/// Why a message cannot be written in a version.
+/// An error from encoding a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// The message has no such version.
@@ -74,30 +74,30 @@ pub enum EncodeError {
     UnsupportedVersion {
         /// The message.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// The field holds a value that matters, and this version cannot carry it.
+    /// A non-ignorable field is set, but this version does not have it.
     #[error("{structure}.{field} is set, but version {version} cannot carry it")]
     UnsupportedField {
         /// The struct.
         structure: &'static str,
         /// The field.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// The field is null, and this version allows no null.
-    #[error("{structure}.{field} is null, but version {version} allows none")]
+    #[error("{structure}.{field} is not nullable in version {version}")]
     UnexpectedNull {
         /// The struct.
         structure: &'static str,
         /// The field.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A string, array or message longer than its length field can say.
+    /// A string, array or message is too long for its length field.
     #[error("{length} bytes or elements are too many for the length field")]
     TooLong {
         /// The length.

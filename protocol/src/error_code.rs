@@ -10,7 +10,7 @@ impl ErrorCode {
         self as i16
     }
 
-    /// The error with this code; a code nobody knows reads as [`ErrorCode::UnknownServerError`].
+    /// Looks up a code. Unknown codes map to [`ErrorCode::UnknownServerError`].
     pub fn from_code(code: i16) -> ErrorCode {
         ErrorCode::known(code).unwrap_or(ErrorCode::UnknownServerError)
     }

@@ -1,10 +1,9 @@
-//! Frames: what stands around a message on a connection. A frame is four bytes of size, a header,
-//! a body. Which header version goes with which body is the API's own table; the request header is
-//! peeked at first, because its first two fields decide how the rest of it reads.
+//! Request and response framing: a four-byte size, a header and a body. The API key and version at
+//! the start of a request determine its header version.
 //!
-//! Rules: P01 (ApiVersions: response header always v0, a version we do not know answered in v0 with error 35),
-//! P02 (other unknown keys and versions, and truncated bodies close the connection),
-//! P03 (sizes are checked before anything is allocated).
+//! ApiVersions responses always use header version 0, and an unknown ApiVersions version gets a
+//! version 0 response with `UNSUPPORTED_VERSION` (P01). Other unknown keys or versions, and
+//! truncated bodies, close the connection (P02). Sizes are checked before allocating (P03).
 
 use bytes::Bytes;
 
@@ -15,14 +14,14 @@ use crate::error_code::ErrorCode;
 use crate::messages::{RequestBody, RequestHeader, ResponseBody, ResponseHeader};
 use crate::parts::Part;
 
-/// The bytes of the size before every frame.
+/// Length of the size prefix of a frame.
 pub const SIZE_PREFIX_BYTES: usize = 4;
 
-/// Why a frame is refused. All of these close the connection without an answer (rules P02, P03).
+/// An invalid frame. The connection is closed without a response (P02, P03).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The size is negative.
-    #[error("frame of {size} bytes")]
+    #[error("negative frame size {size}")]
     NegativeSize {
         /// The size read.
         size: i32,
@@ -41,7 +40,7 @@ pub enum FrameError {
         /// The key read.
         api_key: i16,
     },
-    /// The API has no such version that is served.
+    /// The version is not supported.
     #[error("version {version} of {api_key} is not served")]
     UnsupportedVersion {
         /// The API.
@@ -49,21 +48,21 @@ pub enum FrameError {
         /// The version read.
         version: i16,
     },
-    /// The answer is for another request.
-    #[error("answer carries correlation id {found}, {expected} was expected")]
+    /// The response belongs to another request.
+    #[error("response has correlation id {found}, expected {expected}")]
     CorrelationMismatch {
         /// The id of the request.
         expected: i32,
-        /// The id in the answer.
+        /// The id in the response.
         found: i32,
     },
-    /// The bytes are not what they should be.
+    /// The header or body is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
 }
 
-/// Checks the size before a frame, so that nothing is allocated for a size that cannot be true
-/// (rule P03). Returns how many bytes to read; 0 is for the caller to ignore.
+/// Validates a size prefix before anything is allocated (P03) and returns the number of bytes to
+/// read. The caller ignores empty frames.
 pub fn check_frame_size(prefix: [u8; SIZE_PREFIX_BYTES], max: usize) -> Result<usize, FrameError> {
     let size = i32::from_be_bytes(prefix);
     let size = usize::try_from(size).map_err(|_| FrameError::NegativeSize { size })?;
@@ -78,7 +77,7 @@ pub fn check_frame_size(prefix: [u8; SIZE_PREFIX_BYTES], max: usize) -> Result<u
 pub struct RequestStart {
     /// The API.
     pub api_key: ApiKey,
-    /// The version of the body, as the client asked for it.
+    /// The requested API version.
     pub api_version: i16,
     /// The header.
     pub header: RequestHeader,
@@ -87,8 +86,8 @@ pub struct RequestStart {
 }
 
 impl RequestStart {
-    /// Reads the header of a request. Key and version are peeked at first and must be served
-    /// (rule P02); only ApiVersions may ask for a version that does not exist (rule P01).
+    /// Decodes a request header. The key and version must be supported (P02), except that
+    /// ApiVersions may use any version (P01).
     pub fn read(frame: Bytes) -> Result<RequestStart, FrameError> {
         let mut decoder = Decoder::new(frame);
         let mut peek = decoder.clone();
@@ -102,19 +101,19 @@ impl RequestStart {
         Ok(RequestStart { api_key, api_version, header, body: decoder })
     }
 
-    /// Whether this is an ApiVersions request of a version we do not know: its body must not be read, and
-    /// the answer is version 0 with [`ErrorCode::UnsupportedVersion`] (rule P01).
+    /// Whether this is an ApiVersions request of an unknown version. Its body must not be decoded,
+    /// and the response is version 0 with [`ErrorCode::UnsupportedVersion`] (P01).
     pub fn is_unknown_api_versions(&self) -> bool {
         !self.api_key.served_versions().contains(&self.api_version)
     }
 
-    /// The version to answer in.
+    /// The version of the response.
     pub fn response_version(&self) -> i16 {
         if self.is_unknown_api_versions() { 0 } else { self.api_version }
     }
 
-    /// Reads the body. Bytes behind it are ignored, as Kafka 4.4.0 ignores them: librdkafka 2.16 sends
-    /// three behind some Metadata v13 requests, and closing on them would fail its first request.
+    /// Decodes the body. Trailing bytes are ignored as in Kafka 4.4.0, because librdkafka 2.16
+    /// appends three to some Metadata v13 requests.
     pub fn read_body(mut self) -> Result<RequestBody, FrameError> {
         if self.is_unknown_api_versions() {
             let (api_key, version) = (self.api_key, self.api_version);
@@ -125,7 +124,7 @@ impl RequestStart {
     }
 }
 
-/// A response as it goes out: size, header, body; records are parts of their own.
+/// Encodes a response frame. Records become separate parts.
 pub fn encode_response(
     correlation_id: i32,
     api_key: ApiKey,
@@ -156,8 +155,7 @@ pub fn request_header(
     }
 }
 
-/// A request as our own clients send it: size, header, body. The body is written in the version
-/// that the header names; the key on the wire is the body's, whatever the header holds.
+/// Encodes a request frame. The version comes from the header and the API key from the body.
 pub fn encode_request(header: RequestHeader, body: &RequestBody) -> Result<Vec<Part>, EncodeError> {
     let api_key = body.api_key();
     let version = header.request_api_version;
@@ -169,7 +167,7 @@ pub fn encode_request(header: RequestHeader, body: &RequestBody) -> Result<Vec<P
     })
 }
 
-/// Measures, checks that the size can be said in four bytes, and writes size and content into one buffer.
+/// Writes the size prefix and the content into one buffer, checking that the size fits.
 fn encode_frame(
     write: &dyn Fn(&mut Encoder) -> Result<(), EncodeError>,
 ) -> Result<Vec<Part>, EncodeError> {
@@ -183,8 +181,8 @@ fn encode_frame(
     Ok(encoder.into_parts())
 }
 
-/// Reads the answer to a request, without its size. `version` is the one the request was sent
-/// in; an ApiVersions answer with error 35 is in version 0 whatever was asked for (rule P01).
+/// Decodes a response frame without its size prefix. `version` is the request's; an ApiVersions
+/// response with `UNSUPPORTED_VERSION` is always version 0 (P01).
 pub fn decode_response(
     frame: Bytes,
     correlation_id: i32,
@@ -200,9 +198,9 @@ pub fn decode_response(
             found: header.correlation_id,
         });
     }
-    let refused = api_key == ApiKey::ApiVersions
+    let rejected = api_key == ApiKey::ApiVersions
         && decoder.clone().get_i16()? == ErrorCode::UnsupportedVersion.code();
-    let version = if refused { 0 } else { version };
+    let version = if rejected { 0 } else { version };
     let body = ResponseBody::decode(api_key, version, &mut decoder)?;
     decoder.finish()?;
     Ok(body)

@@ -1,5 +1,9 @@
-//! Kafka's bytes: messages generated from our schema files, frames and headers, record batches,
-//! error codes and the id newtypes. No async, no sockets, no files.
+//! The Kafka wire protocol, without sockets or async code.
+//!
+//! - [`messages`]: requests and responses, generated from `schemas/`.
+//! - [`frame`]: size prefixes and headers.
+//! - [`records`]: record batches, their validation and compression.
+//! - [`types`]: newtypes for offsets, epochs and ids.
 
 pub mod api_key;
 pub mod codec;

@@ -1,16 +1,15 @@
-//! Every message of the protocol, generated from `schemas/*.json` by the crate's build script: one module
-//! per message, its main struct re-exported here. The text of the generated code is in the
-//! build's output folder under `messages/`.
+//! All protocol messages, generated from `schemas/*.json` into `$OUT_DIR/messages/`. Each message
+//! has a module, and its main struct is re-exported here.
 //!
-//! Fields hold plain values as they are on the wire. `Default` gives the schema's defaults, so code
-//! writes the fields it means and `..Default::default()`.
+//! Fields hold plain wire values. `Default` returns the schema's defaults, so set the fields you
+//! need and finish with `..Default::default()`.
 
 use crate::api_key::ApiKey;
 use crate::codec::{Decoder, Encoder, Message};
 use crate::error::{DecodeError, EncodeError};
 use crate::parts::{Part, join_parts};
 
-/// What the generated modules use.
+/// Imports for the generated modules.
 #[allow(unused_imports)]
 mod prelude {
     pub(super) use std::ops::RangeInclusive;
@@ -31,9 +30,9 @@ mod prelude {
     pub(super) use crate::types::Uuid;
 }
 
-/// A request, with the response that answers it.
+/// A request message and its response type.
 pub trait Request: Message + Into<RequestBody> + TryFrom<RequestBody, Error = WrongApi> {
-    /// What answers it.
+    /// The response type.
     type Response: Message + Into<ResponseBody> + TryFrom<ResponseBody, Error = WrongApi>;
     /// The API of both.
     const KEY: ApiKey;
@@ -41,11 +40,11 @@ pub trait Request: Message + Into<RequestBody> + TryFrom<RequestBody, Error = Wr
 
 /// A body of one API where another was expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a body of {found} where one of {expected} was expected")]
+#[error("expected a {expected} body, found {found}")]
 pub struct WrongApi {
     /// The API whose body was expected.
     pub expected: ApiKey,
-    /// The API whose body was there.
+    /// The API of the actual body.
     pub found: ApiKey,
 }
 

@@ -1,6 +1,5 @@
-//! What a message becomes on its way out: a list of parts, each either bytes in memory or a region of a
-//! file. Records are never copied into the buffer of the fields around them, so a fetch
-//! answer can hand its file regions to `sendfile`.
+//! An encoded message is a list of parts, each a buffer or a file region. Records stay separate
+//! from the surrounding fields, so a Fetch response can pass them to `sendfile`.
 
 use std::fmt::Debug;
 use std::fs::File;
@@ -27,8 +26,8 @@ pub trait FileRegion: Debug + Send + Sync {
     /// file, as in the simulator: then use [`FileRegion::read`].
     fn file(&self) -> Option<(&File, u64)>;
 
-    /// The folder in which the file lay when the region was made, for who is to blame when it cannot be
-    /// read; `None` where nobody is.
+    /// The directory that held the file when the region was created, if any. Used to attribute a
+    /// read error to a log directory.
     fn folder(&self) -> Option<&Path> {
         None
     }
@@ -44,7 +43,7 @@ pub enum Records {
 }
 
 impl Records {
-    /// No batches at all; unlike null, which some clients refuse.
+    /// Empty records. Prefer this to null, which some clients reject.
     pub const fn empty() -> Records {
         Records::Bytes(Bytes::new())
     }
@@ -62,7 +61,7 @@ impl Records {
         self.len() == 0
     }
 
-    /// The bytes, read from the file if they are there.
+    /// Returns the bytes, reading them from the file if necessary.
     pub fn read(&self) -> io::Result<Bytes> {
         match self {
             Records::Bytes(bytes) => Ok(bytes.clone()),

@@ -1,5 +1,5 @@
-//! For tests and tools (feature `json`): messages as JSON in the form that Kafka's own converters give
-//! them, made from such JSON, and filled at random. Nothing of a running node uses this.
+//! Converts messages to and from Kafka's JSON form, and generates random messages. Only tests and
+//! tools use this (feature `json`).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,7 +17,7 @@ pub type JsonObject = serde_json::Map<String, JsonValue>;
 /// Where random messages get their bits from.
 pub type Source<'a> = dyn FnMut() -> u64 + 'a;
 
-/// A generated struct that can be looked into.
+/// A generated struct that supports JSON conversion and random generation.
 pub trait Reflect: Message + FromJson {
     /// The fields that `version` carries. Tagged fields that hold their default are left out; bytes and
     /// records are base64, uuids Kafka's own base64.
@@ -84,20 +84,20 @@ impl<T: ToJson> ToJson for Option<T> {
 
 /// A value made from JSON, as [`ToJson`] writes it.
 pub trait FromJson: Sized {
-    /// The value. Fields of a struct that the JSON does not name hold their default, and those that
-    /// `version` lacks are passed over, so that one text serves many versions.
+    /// Converts `value`. Missing fields get their default, and fields that `version` lacks are
+    /// ignored, so one document can serve several versions.
     fn from_json(value: &Value, version: i16) -> Result<Self, JsonError>;
 }
 
-/// Why JSON is no such message.
+/// An error from converting JSON to a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
     /// A value of another kind than the field's.
     #[error("{value} where {wanted} was expected")]
     Kind {
-        /// What the field holds.
+        /// The expected type.
         wanted: &'static str,
-        /// What was there.
+        /// The actual value.
         value: String,
     },
     /// A name that no version of the struct has.
@@ -113,7 +113,7 @@ pub enum JsonError {
     Inside {
         /// The field.
         name: &'static str,
-        /// What is wrong there.
+        /// The nested error.
         error: Box<JsonError>,
     },
 }
@@ -184,7 +184,7 @@ impl FromJson for f64 {
 
 impl FromJson for String {
     fn from_json(value: &Value, _version: i16) -> Result<Self, JsonError> {
-        value.as_str().map(str::to_owned).ok_or_else(|| JsonError::kind("a text", value))
+        value.as_str().map(str::to_owned).ok_or_else(|| JsonError::kind("a string", value))
     }
 }
 
@@ -221,7 +221,7 @@ impl<T: FromJson> FromJson for Option<T> {
     }
 }
 
-/// The bytes behind standard base64 with padding.
+/// Decodes standard base64 with padding.
 pub fn unbase64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
@@ -236,7 +236,7 @@ pub mod arbitrary {
     use super::{Bytes, Source, Uuid};
     use crate::codec::UnknownTaggedField;
 
-    /// Up to 8 letters, not all of one byte.
+    /// Up to 8 characters, including multi-byte ones.
     pub fn string(source: &mut Source<'_>) -> String {
         const LETTERS: [char; 8] = ['a', 'b', 'Z', '-', '.', '\u{e9}', '\u{4e16}', '\u{1f980}'];
         let length = source() % 9;
@@ -293,7 +293,7 @@ mod tests {
     use super::{base64, unbase64};
 
     #[test]
-    fn base64_comes_back_as_the_same_bytes_whatever_their_number() {
+    fn base64_round_trips_at_every_length() {
         for length in 0..10u8 {
             let bytes: Vec<u8> = (0..length).map(|byte| byte.wrapping_mul(77)).collect();
             assert_eq!(unbase64(&base64(&bytes)), Some(bytes));

@@ -1,5 +1,4 @@
-//! The nouns of replication as types of their own, so that two epochs, or an offset and an id,
-//! cannot be swapped. Every newtype is a thin wrapper over the integer that Kafka puts on the wire.
+//! Newtypes over Kafka's wire integers, so that offsets, ids and epochs cannot be confused.
 
 use std::fmt;
 use std::sync::Arc;
@@ -64,7 +63,7 @@ wire_newtype! {
     Offset(i64)
 }
 wire_newtype! {
-    /// The term of a partition's leader. Grows by one with every election; -1 means "not known".
+    /// A partition's leader epoch. It increases with every election; -1 means unknown.
     LeaderEpoch(i32)
 }
 wire_newtype! {
@@ -100,7 +99,7 @@ impl NodeId {
 impl Offset {
     /// The first offset of every log.
     pub const ZERO: Offset = Offset(0);
-    /// "No offset", as error answers carry it.
+    /// The offset in error responses.
     pub const NONE: Offset = Offset(-1);
 
     /// How many records lie between `earlier` and here; negative when `earlier` is later.
@@ -133,7 +132,7 @@ impl std::ops::Sub<i64> for Offset {
 }
 
 impl LeaderEpoch {
-    /// "No epoch": the request does not ask for the check, or nothing was ever fetched.
+    /// No epoch: the request skips epoch validation, or nothing has been fetched yet.
     pub const NONE: LeaderEpoch = LeaderEpoch(-1);
 }
 
@@ -160,7 +159,7 @@ impl SessionId {
 impl SessionEpoch {
     /// Opens a new session.
     pub const INITIAL: SessionEpoch = SessionEpoch(0);
-    /// Closes the session, or asks for none.
+    /// Closes the session, or requests a sessionless fetch.
     pub const FINAL: SessionEpoch = SessionEpoch(-1);
 
     /// The epoch that must follow: 1 after `i32::MAX` (never 0), -1 after a negative one (rule S01).
@@ -241,7 +240,7 @@ impl fmt::Debug for TopicPartition {
 }
 
 impl fmt::Display for TopicPartition {
-    /// `topic-partition`, the name of the partition's folder as well.
+    /// Formats as `topic-partition`, which is also the partition's directory name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }

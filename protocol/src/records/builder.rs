@@ -1,8 +1,7 @@
-//! Builds one record batch. Uncompressed batches equal Kafka's byte for byte.
+//! Builds record batches. Uncompressed batches are byte-identical to Kafka's.
 //!
-//! The base timestamp is that of the first record, deltas count from there; the base offset is that
-//! of the first record unless given. Lengths that would leave 32 bits are refused before anything is
-//! written.
+//! The base timestamp is that of the first record. Lengths that overflow 32 bits are rejected
+//! before anything is written.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -22,7 +21,7 @@ use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BuildError {
-    /// A key, value, header or the whole batch leaves the 32-bit lengths of the format.
+    /// A key, value, header or the batch overflows its 32-bit length field.
     #[error("the batch would be larger than {} bytes", i32::MAX)]
     TooLarge,
     /// Offsets must grow, by less than 2^31 within a batch.
@@ -40,7 +39,7 @@ pub enum BuildError {
     Compression(#[from] BatchError),
 }
 
-/// What an idempotent or transactional producer stamps on its batches.
+/// The producer fields of an idempotent or transactional batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerStamp {
     /// The producer's id.
@@ -85,7 +84,7 @@ impl BatchBuilder {
         Self::with_capacity(base_offset, 0)
     }
 
-    /// The same with room for `records_bytes` of uncompressed records.
+    /// Like [`BatchBuilder::new`], with capacity for `records_bytes` of uncompressed records.
     pub fn with_capacity(base_offset: Offset, records_bytes: usize) -> Self {
         let mut bytes = Vec::with_capacity(BATCH_HEADER_BYTES + records_bytes);
         bytes.resize(BATCH_HEADER_BYTES, 0);
@@ -105,7 +104,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Sets the term of the appending leader.
+    /// Sets the partition leader epoch.
     #[must_use]
     pub fn leader_epoch(mut self, epoch: LeaderEpoch) -> Self {
         self.leader_epoch = epoch;
@@ -224,7 +223,7 @@ impl BatchBuilder {
         self.last_offset = self.last_offset.max(last_offset.0);
     }
 
-    /// Writes the batch. An empty batch is possible: compaction leaves such (count 0).
+    /// Encodes the batch. It may be empty, as batches can be after compaction.
     pub fn build(mut self) -> Result<Bytes, BuildError> {
         if self.codec.compression != super::Compression::None {
             let mut compressed = vec![0; BATCH_HEADER_BYTES];
@@ -237,7 +236,8 @@ impl BatchBuilder {
             Some(_) => TimestampType::LogAppendTime,
             None => TimestampType::CreateTime,
         };
-        // Kafka's empty batches carry -1 in the base timestamp, and last offset delta -1 cannot be.
+        // Kafka's empty batches have base timestamp -1, and the last offset delta cannot be
+        // negative.
         let header = BatchHeader {
             base_offset: self.base_offset,
             length,
@@ -275,7 +275,7 @@ impl<'a, 'h, H> NewRecord<'a, H>
 where
     H: Iterator<Item = (&'h [u8], Option<&'h [u8]>)> + Clone,
 {
-    /// The header count and the size of everything behind the length field.
+    /// Returns the header count and the record's size after its length field.
     fn measure(&self) -> (usize, usize) {
         let mut count = 0;
         let mut size = 1

@@ -1,9 +1,8 @@
-//! Reading and writing the four codecs, with growth bound by what really comes out.
+//! Compression codecs. Allocation follows the actual output, never a declared size.
 //!
-//! Snappy comes in two framings: snappy-java's stream (a 16-byte header, then blocks with a 4-byte
-//! length each), which Kafka's own clients write, and one raw block. LZ4 frames must have
-//! independent blocks, as Kafka's reader knows no others. Zstandard windows are limited to 2^27
-//! bytes, the library's own default and Kafka's.
+//! Snappy has two framings: one raw block, or the snappy-java stream that Kafka's clients write (a
+//! 16-byte header, then blocks with a 4-byte length). LZ4 frames must have independent blocks, as
+//! in Kafka.
 
 use std::io::{self, Read, Write};
 
@@ -46,13 +45,13 @@ impl ReadBuffer {
         &mut self.zstd
     }
 
-    /// Bytes kept for decompressed records; a Zstandard context comes on top.
+    /// Capacity of the output buffer, excluding the Zstandard context.
     pub fn retained_bytes(&self) -> usize {
         self.output.capacity()
     }
 
-    /// Gives memory back beyond `bytes`, after an unusually large batch. The Zstandard context goes
-    /// too: it keeps the largest window it saw, up to 128 MiB.
+    /// Shrinks the buffer to `bytes` and drops the Zstandard context, which retains its largest
+    /// window (up to 128 MiB).
     pub fn shrink_to(&mut self, bytes: usize) {
         self.zstd = None;
         self.output.clear();
@@ -68,12 +67,12 @@ impl std::fmt::Debug for ReadBuffer {
     }
 }
 
-/// A codec's reader over compressed bytes. To be read until it first gives nothing: what follows a
-/// frame is no part of the records, except further gzip members and Zstandard frames, as in Kafka.
+/// A decompressing reader. Stop at its first empty read: as in Kafka, data after a frame is
+/// ignored, except for further gzip members and Zstandard frames.
 pub(super) enum Decoder<'a> {
     Gzip(Box<GzDecoder<&'a [u8]>>),
     Snappy(SnappyReader<'a>),
-    Lz4(Box<lz4_flex::frame::FrameDecoder<EndNoting<'a>>>),
+    Lz4(Box<lz4_flex::frame::FrameDecoder<EofDetector<'a>>>),
     Zstd(Box<dyn Read + Send + Sync + 'a>),
 }
 
@@ -92,7 +91,7 @@ impl<'a> Decoder<'a> {
             Compression::Snappy => Decoder::Snappy(SnappyReader::new(input, limit_bytes)),
             Compression::Lz4 => {
                 check_lz4_descriptor(input)?;
-                let input = EndNoting { rest: input, read_beyond: false };
+                let input = EofDetector { rest: input, read_beyond: false };
                 Decoder::Lz4(Box::new(lz4_flex::frame::FrameDecoder::new(input)))
             }
             Compression::Zstd => Decoder::Zstd(zstandard::decoder(input, zstd_context)?),
@@ -114,7 +113,7 @@ impl Read for Decoder<'_> {
     }
 }
 
-/// Goes on with a further member when one follows; other bytes behind a member are passed over.
+/// Reads concatenated gzip members and ignores other trailing bytes.
 fn read_gzip(decoder: &mut GzDecoder<&[u8]>, out: &mut [u8]) -> io::Result<usize> {
     loop {
         match decoder.read(out)? {
@@ -126,14 +125,14 @@ fn read_gzip(decoder: &mut GzDecoder<&[u8]>, out: &mut [u8]) -> io::Result<usize
     }
 }
 
-/// Notes whether more was asked for than was there: the LZ4 library takes the end of its input for
-/// the end of the frame.
-pub(super) struct EndNoting<'a> {
+/// Detects a read past the end of the input, which the LZ4 library would treat as the end of the
+/// frame.
+pub(super) struct EofDetector<'a> {
     rest: &'a [u8],
     read_beyond: bool,
 }
 
-impl Read for EndNoting<'_> {
+impl Read for EofDetector<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.read_beyond |= self.rest.is_empty() && !out.is_empty();
         self.rest.read(out)
@@ -181,7 +180,7 @@ impl<'a> SnappyReader<'a> {
             return Ok(&[]);
         }
         let Some((length, rest)) = self.input.split_first_chunk::<4>() else {
-            // Less than a length is passed over, as snappy-java does.
+            // An incomplete length field is ignored, as in snappy-java.
             self.input = &[];
             return Ok(&[]);
         };
@@ -201,9 +200,9 @@ impl<'a> SnappyReader<'a> {
             return Ok(());
         }
         let length = snap::raw::decompress_len(compressed)?;
-        // The length is a claim; only what the block could really hold is allocated.
+        // The declared length is untrusted, so check it before allocating.
         if length > compressed.len().saturating_mul(SNAPPY_MAX_EXPANSION) {
-            return Err(invalid_data("a Snappy block claims more than it can hold"));
+            return Err(invalid_data("a Snappy block declares an impossible length"));
         }
         if length > self.limit_bytes {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "Snappy block"));
@@ -229,7 +228,7 @@ impl Read for SnappyReader<'_> {
     }
 }
 
-/// The error for what a decoder reported.
+/// Converts a codec's I/O error.
 pub(super) fn decoding_error(
     codec: Compression,
     limit_bytes: usize,
@@ -259,7 +258,7 @@ pub(super) fn decompress<'b>(
     }
 }
 
-/// A codec with its level, as `compression.type` and `compression.<codec>.level` give it.
+/// A codec and its level: `compression.type` and `compression.<codec>.level`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Codec {
     /// Which codec.

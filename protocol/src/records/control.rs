@@ -1,5 +1,5 @@
-//! Control records: the markers that end a transaction (KIP-98) and those of Kafka's own quorum
-//! logs. The key says which kind it is; the value of each kind is a small message of its own.
+//! Control records: transaction markers (KIP-98) and KRaft log records. The key holds the type, and
+//! the value is a type-specific message.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use super::header::NO_SEQUENCE;
 use super::record::Record;
 use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum ControlType {
     /// The producer's transaction is aborted.
@@ -26,7 +26,7 @@ pub enum ControlType {
     KRaftVersion,
     /// The voters of the quorum.
     KRaftVoters,
-    /// A kind that this version does not know; readers pass over it.
+    /// An unknown type, which readers skip.
     Unknown(i16),
 }
 
@@ -82,7 +82,7 @@ impl ControlType {
 pub struct EndTransactionMarker {
     /// Whether the transaction is committed or aborted.
     pub commit: bool,
-    /// The term of the transaction coordinator that decided; an older one is fenced.
+    /// The transaction coordinator's epoch. Markers from an older epoch are fenced.
     pub coordinator_epoch: i32,
 }
 

@@ -1,20 +1,19 @@
-//! What can be wrong with the bytes of a record batch, with the values that were found, and the
-//! Kafka error code that a produce answer carries for it (rule P04).
+//! Record batch errors and their error codes in a Produce response (P04).
 
 use thiserror::Error;
 
 use crate::ErrorCode;
 
-/// Why bytes are not an acceptable record batch.
+/// An invalid record batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BatchError {
-    /// Fewer bytes than the batch claims, or than a header needs.
-    #[error("record batch needs {needed} bytes, {available} are there")]
+    /// The input is shorter than the header or the declared batch length.
+    #[error("record batch needs {needed} bytes, but only {available} are available")]
     Incomplete {
         /// Bytes that the batch or its header takes in all.
         needed: u64,
-        /// Bytes that are there.
+        /// Bytes available.
         available: u64,
     },
     /// The length field is negative or smaller than the fixed part of a batch.
@@ -22,7 +21,7 @@ pub enum BatchError {
     LengthTooSmall {
         /// The length field: bytes after it.
         length: i32,
-        /// The smallest length that would do.
+        /// The minimum valid length.
         minimum: i32,
     },
     /// Message format 0 or 1, used before Kafka 0.11 and no longer supported.
@@ -32,13 +31,15 @@ pub enum BatchError {
         magic: i8,
     },
     /// A magic byte that no version of Kafka ever wrote.
-    #[error("record batch magic is {magic}, which is no known format")]
+    #[error("unknown record batch magic {magic}")]
     UnknownMagic {
         /// The byte found.
         magic: i8,
     },
-    /// The stored CRC32C is not that of the bytes.
-    #[error("record batch checksum is {stored:#010x}, its bytes give {computed:#010x}")]
+    /// The stored CRC32C does not match the contents.
+    #[error(
+        "record batch checksum is {stored:#010x}, but the computed checksum is {computed:#010x}"
+    )]
     Checksum {
         /// The header's value.
         stored: u32,
@@ -51,15 +52,15 @@ pub enum BatchError {
         /// The lowest three bits of the attributes.
         id: u8,
     },
-    /// The header's count of records cannot be.
-    #[error("record count {count} does not go with last offset delta {last_offset_delta}")]
+    /// The record count is invalid.
+    #[error("record count {count} is inconsistent with last offset delta {last_offset_delta}")]
     Count {
         /// The header's count.
         count: i32,
         /// The header's last offset delta.
         last_offset_delta: i32,
     },
-    /// The header's offsets leave the range of 64 bits or are negative.
+    /// The offsets are negative or overflow 64 bits.
     #[error("base offset {base_offset} with last offset delta {last_offset_delta} is out of range")]
     Offsets {
         /// The header's base offset.
@@ -72,11 +73,11 @@ pub enum BatchError {
     Record {
         /// The record's index in its batch, from 0.
         index: i32,
-        /// What is wrong.
+        /// The cause.
         problem: RecordProblem,
     },
     /// Bytes are left after the last counted record.
-    #[error("bytes are left after the {count} records that the batch counts")]
+    #[error("trailing bytes after the batch's {count} records")]
     TrailingBytes {
         /// The header's count.
         count: i32,
@@ -86,10 +87,10 @@ pub enum BatchError {
     Decompression {
         /// The codec's name.
         codec: &'static str,
-        /// What the codec said.
+        /// The codec's error message.
         reason: String,
     },
-    /// Decompressing would give more than allowed.
+    /// The decompressed size exceeds the limit.
     #[error("decompressed records exceed the limit of {limit_bytes} bytes")]
     DecompressedTooLarge {
         /// The limit given by the caller.
@@ -98,15 +99,15 @@ pub enum BatchError {
     /// A control batch whose key or value is not of a known layout.
     #[error("control record is malformed: {reason}")]
     ControlRecord {
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
     },
 }
 
 impl BatchError {
-    /// The Kafka error code for a produce answer: 2 CORRUPT_MESSAGE for bytes that do not hold
-    /// together, 87 INVALID_RECORD for whole batches with wrong contents, -1 UNKNOWN_SERVER_ERROR, as
-    /// Kafka says, for a codec that does not exist and for what its codec cannot read.
+    /// The error code of a Produce response, as in Kafka: `CORRUPT_MESSAGE` for structural damage,
+    /// `INVALID_RECORD` for invalid contents, and `UNKNOWN_SERVER_ERROR` for an unknown codec or a
+    /// decompression failure.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             BatchError::LengthTooSmall { .. }
@@ -127,14 +128,14 @@ impl BatchError {
     }
 }
 
-/// What is wrong inside one record.
+/// A defect in one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RecordProblem {
     /// The records end before the count is reached.
-    #[error("the records end here")]
+    #[error("unexpected end of the records")]
     Missing,
-    /// A variable-length integer goes on beyond its type.
+    /// A varint is too long for its type.
     #[error("a varint is too long")]
     Varint,
     /// The record's own length is negative or goes beyond the records.
@@ -142,7 +143,7 @@ pub enum RecordProblem {
     Length {
         /// The record's length field.
         length: i32,
-        /// What is left in the batch (what was seen of it, when it is compressed).
+        /// Bytes remaining in the batch, as far as known if it is compressed.
         available: u64,
     },
     /// A field inside the record goes beyond the record's length.
@@ -155,7 +156,7 @@ pub enum RecordProblem {
         left: u64,
     },
     /// The number of headers is negative or larger than the record.
-    #[error("it counts {count} headers")]
+    #[error("invalid header count {count}")]
     HeaderCount {
         /// The count found.
         count: i32,

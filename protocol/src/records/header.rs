@@ -23,7 +23,7 @@ pub const NO_TIMESTAMP: i64 = -1;
 /// "No sequence".
 pub const NO_SEQUENCE: i32 = -1;
 
-/// Where the fields lie, in bytes from the batch's start.
+/// Field positions, in bytes from the start of the batch.
 pub(super) mod at {
     pub const BASE_OFFSET: usize = 0;
     pub const LENGTH: usize = 8;
@@ -44,7 +44,7 @@ pub(super) mod at {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 #[repr(u8)]
 pub enum Compression {
-    /// Not at all.
+    /// Uncompressed.
     #[default]
     None = 0,
     /// RFC 1952.
@@ -87,13 +87,13 @@ impl Compression {
     }
 }
 
-/// Who set the timestamps of a batch (KIP-32).
+/// The source of a batch's timestamps (KIP-32).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum TimestampType {
     /// The producer.
     #[default]
     CreateTime,
-    /// The leader at the append; the batch's max timestamp holds for all of its records.
+    /// The leader's append time. The batch's max timestamp applies to all its records.
     LogAppendTime,
 }
 
@@ -127,41 +127,41 @@ impl Attributes {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Bit 5: records for the machinery, never shown to applications.
+    /// Bit 5: a control batch, hidden from applications.
     pub const fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Bit 6: the base timestamp is the time from which tombstones may go (KIP-534).
+    /// Bit 6: the base timestamp is the delete horizon for tombstones (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// The same with another codec.
+    /// Returns a copy with the codec replaced.
     #[must_use]
     pub const fn with_compression(self, compression: Compression) -> Self {
         Attributes(self.0 & !Self::COMPRESSION | compression.id() as i16)
     }
 
-    /// The same with another timestamp type.
+    /// Returns a copy with the timestamp type replaced.
     #[must_use]
     pub const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         self.with(Self::LOG_APPEND_TIME, matches!(timestamp_type, TimestampType::LogAppendTime))
     }
 
-    /// The same with bit 4 set or cleared.
+    /// Returns a copy with the transactional bit set or cleared.
     #[must_use]
     pub const fn with_transactional(self, on: bool) -> Self {
         self.with(Self::TRANSACTIONAL, on)
     }
 
-    /// The same with bit 5 set or cleared.
+    /// Returns a copy with the control bit set or cleared.
     #[must_use]
     pub const fn with_control(self, on: bool) -> Self {
         self.with(Self::CONTROL, on)
     }
 
-    /// The same with bit 6 set or cleared.
+    /// Returns a copy with the delete horizon bit set or cleared.
     #[must_use]
     pub const fn with_delete_horizon(self, on: bool) -> Self {
         self.with(Self::DELETE_HORIZON, on)
@@ -172,9 +172,8 @@ impl Attributes {
     }
 }
 
-/// The decoded header of a batch. Getting one says only that length and magic are possible: offsets
-/// and counts are as found until [`BatchHeader::check_counts`] says otherwise, and the CRC is checked
-/// by [`super::BatchView::check_crc`] alone.
+/// A decoded batch header. Parsing validates only the length and magic; see
+/// [`BatchHeader::check_counts`] and [`super::BatchView::check_crc`] for the other checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchHeader {
     pub(super) base_offset: i64,
@@ -218,9 +217,9 @@ pub(super) fn peek_size(bytes: &[u8]) -> Result<Option<(usize, i8)>, BatchError>
 }
 
 impl BatchHeader {
-    /// Decodes the first [`BATCH_HEADER_BYTES`] bytes of `bytes`; the records need not be there.
+    /// Decodes the first [`BATCH_HEADER_BYTES`] bytes; the records need not be present.
     ///
-    /// Refuses old formats by name ([`BatchError::OldMagic`]), unknown ones, and lengths below
+    /// Rejects old formats ([`BatchError::OldMagic`]), unknown formats and lengths below
     /// [`MIN_BATCH_LENGTH`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let incomplete = |needed: usize| BatchError::Incomplete {
@@ -311,12 +310,12 @@ impl BatchHeader {
         Offset(self.last_offset().0.wrapping_add(1))
     }
 
-    /// Last offset less base offset.
+    /// The last offset minus the base offset.
     pub fn last_offset_delta(&self) -> i32 {
         self.last_offset_delta
     }
 
-    /// The term of the leader that appended the batch; not covered by the CRC.
+    /// The epoch of the leader that appended the batch. Not covered by the CRC.
     pub fn partition_leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.partition_leader_epoch)
     }
@@ -341,7 +340,7 @@ impl BatchHeader {
         self.attributes.compression()
     }
 
-    /// Who set the timestamps.
+    /// The timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         self.attributes.timestamp_type()
     }
@@ -401,13 +400,13 @@ impl BatchHeader {
         }
     }
 
-    /// How many records the batch counts.
+    /// The record count.
     pub fn count(&self) -> i32 {
         self.count
     }
 }
 
-/// `sequence` moved on by `by` records; 0 follows `i32::MAX` (rule X01).
+/// Adds `by` to `sequence`, wrapping from `i32::MAX` to 0 (X01).
 pub fn increment_sequence(sequence: i32, by: i32) -> i32 {
     let sum = i64::from(sequence) + i64::from(by);
     if sum > i64::from(i32::MAX) { (sum - i64::from(i32::MAX) - 1) as i32 } else { sum as i32 }

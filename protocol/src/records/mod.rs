@@ -1,17 +1,16 @@
-//! Record batches of format 2 (KIP-98): parsing, checking, reading, changing in place and building.
+//! Record batches of format 2 (KIP-98): a 61-byte [`BatchHeader`] and optionally compressed
+//! records.
 //!
-//! A batch is 61 bytes of header ([`BatchHeader`]) and its records, which may be compressed as one.
-//! - [`BatchView`] and [`Batch`] check structure (length, magic) when made; the CRC only on
-//!   [`BatchView::check_crc`], so that recovery, produce and fetch each decide what they pay for.
-//! - [`BatchViews`] and [`Batches`] walk a buffer and stop quietly at a torn tail.
-//! - [`BatchView::records`] iterates records as slices; decompression is bounded by a limit.
-//! - [`BatchView::walk`] looks at all records in one pass and keeps nothing; [`validate_client_batch`]
-//!   is the leader's check of what clients produce (rule P04).
-//! - [`BatchBuilder`] writes batches.
-//! - [`patch`] changes a batch in place, and knows what the CRC covers.
+//! - [`BatchView`] and [`Batch`] validate the length and magic. The CRC is checked only by
+//!   [`BatchView::check_crc`], so each caller decides whether to pay for it.
+//! - [`BatchViews`] and [`Batches`] iterate over a buffer and stop at a partial batch.
+//! - [`BatchView::records`] iterates over records, with bounded decompression.
+//! - [`BatchView::walk`] visits all records in constant memory.
+//! - [`validate_client_batch`] is the leader's validation of produced batches (P04).
+//! - [`BatchBuilder`] builds batches, and [`patch`] modifies them in place.
 //!
-//! Nothing here trusts a length before comparing it with the bytes that are there, and no input
-//! panics. Formats 0 and 1 are recognised and refused by name.
+//! Every length is checked against the input, and no input causes a panic. Formats 0 and 1 are
+//! rejected.
 
 mod builder;
 mod compression;

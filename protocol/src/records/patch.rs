@@ -1,8 +1,8 @@
-//! Changing a batch where it lies. Base offset and partition leader epoch are outside the CRC and
-//! cost a few bytes; timestamps are inside it, so the CRC is computed again.
+//! Modifies a batch in place. The CRC does not cover the base offset or partition leader epoch;
+//! changing timestamps recomputes it.
 //!
-//! All functions expect a slice that starts with a batch that was parsed before, and panic on
-//! anything shorter than a header: that would be a mistake of ours, not of a peer.
+//! Every function expects a slice that starts with a parsed batch, and panics if it is shorter than
+//! a header.
 
 use super::error::BatchError;
 use super::header::{Attributes, TimestampType, at};
@@ -18,9 +18,8 @@ pub fn set_partition_leader_epoch(batch: &mut [u8], epoch: crate::LeaderEpoch) {
     put(batch, at::LEADER_EPOCH, &epoch.0.to_be_bytes());
 }
 
-/// Sets max timestamp and timestamp type, and the CRC when either differs from what was there.
-/// Returns whether anything changed. `batch` starts with one whole batch; bytes behind it are
-/// neither read nor changed.
+/// Sets the max timestamp and timestamp type of the first batch in `batch`, updating the CRC if
+/// needed. Returns whether anything changed.
 pub fn set_max_timestamp(
     batch: &mut [u8],
     timestamp_type: TimestampType,

@@ -12,9 +12,9 @@ use crate::Offset;
 pub struct Record<'a> {
     /// The record's index among those in the batch, from 0.
     pub index: i32,
-    /// Where it lies in the log.
+    /// The record's offset in the log.
     pub offset: Offset,
-    /// Offset less the batch's base offset.
+    /// The offset relative to the batch's base offset.
     pub offset_delta: i32,
     /// Milliseconds since 1970; the append time in a batch of that type. -1 for none.
     pub timestamp: i64,
@@ -147,8 +147,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Iterates the records of one batch in their order. It yields exactly as many as the header counts
-/// or ends with an error: a malformed record, too few, or bytes behind the last one.
+/// Iterates over the records of a batch. Yields exactly the declared count, or ends with an error
+/// for a malformed record, a missing record or trailing bytes.
 #[derive(Clone, Debug)]
 pub struct RecordIter<'a> {
     bytes: &'a [u8],

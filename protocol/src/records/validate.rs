@@ -1,14 +1,15 @@
-//! What a leader demands of a batch that a client produced (rules P04 and X01), and what it changes
-//! in it before the append.
+//! Validates a produced batch and prepares it for the append (P04, X01).
 //!
-//! Order of the checks, as Kafka's: exactly one whole batch of format 2 (a torn tail is cut off),
-//! zstd only from Produce v7, base offset 0, size, checksum, counts, no control batch, a sequence when
-//! there is a producer id, then every record. Differences from Kafka 4.4.0, on purpose: offset deltas
-//! that do not count up from 0 are refused with 87 whether compressed or not (Kafka appends them
-//! uncompressed, and answers -1 otherwise).
+//! The checks run in Kafka's order: exactly one complete format 2 batch (a partial trailing batch
+//! is dropped), zstd only from Produce v7, base offset 0, size, checksum, counts, no control batch,
+//! a sequence if there is a producer id, then each record.
 //!
-//! Keys, values and headers are passed over in one walk. Everything that may change lies in the
-//! header, so the records are never copied unless `compression.type` asks for another codec.
+//! Deliberate difference from Kafka 4.4.0: offset deltas that are not consecutive from 0 are always
+//! rejected with `INVALID_RECORD`. Kafka appends such a batch if it is uncompressed and returns
+//! `UNKNOWN_SERVER_ERROR` otherwise.
+//!
+//! Only the header is modified, so records are copied only if `compression.type` requires another
+//! codec.
 
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
@@ -25,10 +26,10 @@ use crate::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 /// Produce requests below this version may not carry zstd (KIP-110).
 const FIRST_ZSTD_PRODUCE_VERSION: i16 = 7;
-/// More refused records than this are counted, not listed: a batch may hold millions.
+/// Limit on the listed record errors, since a batch may hold millions of records.
 const MAX_LISTED_RECORD_ERRORS: usize = 1000;
 
-/// The settings of topic and request that decide about a batch. The defaults are Kafka's.
+/// The topic and request settings used for validation. The defaults are Kafka's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProduceRules {
     /// The version of the produce request.
@@ -67,34 +68,32 @@ impl Default for ProduceRules {
     }
 }
 
-/// Why a client's batch is refused.
+/// The reason a produced batch is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ClientBatchError {
-    /// The bytes are not a sound batch.
+    /// The batch is malformed.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// No whole batch is there.
+    /// The request has no complete batch.
     #[error("the request holds no whole record batch for the partition")]
     NoBatch,
-    /// More than one batch is there.
+    /// The request has more than one batch.
     #[error("the request holds more than one record batch for the partition")]
     SeveralBatches,
     /// Zstandard in a request of a version that does not know it.
-    #[error(
-        "Produce version {version} cannot carry zstd, {FIRST_ZSTD_PRODUCE_VERSION} is the first"
-    )]
+    #[error("zstd requires Produce version {FIRST_ZSTD_PRODUCE_VERSION} or later, not {version}")]
     ZstdTooOld {
         /// The request's version.
         version: i16,
     },
-    /// The client numbered its offsets.
+    /// The base offset is not 0.
     #[error("base offset is {found}, clients must send 0")]
     BaseOffset {
         /// The header's base offset.
         found: i64,
     },
-    /// The batch as sent, or after compressing it anew, is beyond `max.message.bytes`.
+    /// The batch exceeds `max.message.bytes`, before or after recompression.
     #[error("record batch of {size_bytes} bytes is larger than the allowed {max_bytes}")]
     TooLarge {
         /// The whole batch.
@@ -123,27 +122,27 @@ pub enum ClientBatchError {
         /// The header's producer id.
         producer_id: i64,
     },
-    /// Some records are refused, and with them the batch.
-    #[error("{count} records of the batch are refused, the first for this: {}", first_message(.errors))]
+    /// Invalid records, which fail the whole batch.
+    #[error("{count} records of the batch are invalid; the first error is: {}", first_message(.errors))]
     Records {
-        /// 32 INVALID_TIMESTAMP when any of them is for its timestamp, else 87 INVALID_RECORD.
+        /// `INVALID_TIMESTAMP` if any record has a bad timestamp, otherwise `INVALID_RECORD`.
         code: ErrorCode,
         /// The first of them, by index.
         errors: Vec<RecordError>,
-        /// How many there are.
+        /// The total number of invalid records.
         count: u64,
     },
-    /// Compressing the batch anew failed.
-    #[error("cannot compress the batch anew: {0}")]
+    /// Recompression failed.
+    #[error("cannot recompress the batch: {0}")]
     Recompress(BuildError),
 }
 
-/// A refused record, for the answer's list of record errors (Produce v8, KIP-467).
+/// An entry in the record errors of a Produce response (KIP-467).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordError {
     /// The record's index in its batch.
     pub batch_index: i32,
-    /// Why it is refused.
+    /// The reason for the rejection.
     pub message: String,
 }
 
@@ -152,7 +151,7 @@ fn first_message(errors: &[RecordError]) -> &str {
 }
 
 impl ClientBatchError {
-    /// The Kafka error code of the partition's answer.
+    /// The partition's error code in the response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             ClientBatchError::Batch(error) => error.error_code(),
@@ -169,7 +168,7 @@ impl ClientBatchError {
         }
     }
 
-    /// The refused records, when the refusal is about single ones.
+    /// The individual record errors, if any.
     pub fn record_errors(&self) -> &[RecordError] {
         match self {
             ClientBatchError::Records { errors, .. } => errors,
@@ -178,12 +177,11 @@ impl ClientBatchError {
     }
 }
 
-/// A batch that may be appended. The header is as it will be stored but for base offset and leader
-/// epoch, which the append gives it.
+/// A batch ready to append. The append assigns its base offset and leader epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ValidatedBatch {
     header: BatchHeader,
-    // The whole batch with its header as it came; `header` holds what changes.
+    // The batch with its original header; `header` holds the modified one.
     bytes: Bytes,
     changed: bool,
     offset_delta_of_max_timestamp: i32,
@@ -201,7 +199,7 @@ impl ValidatedBatch {
         self.offset_delta_of_max_timestamp
     }
 
-    /// The append time for the answer; `None` in a create-time topic.
+    /// The append time for the response, or `None` if the topic uses `CreateTime`.
     pub fn log_append_time(&self) -> Option<i64> {
         self.log_append_time
     }
@@ -211,7 +209,7 @@ impl ValidatedBatch {
         self.changed
     }
 
-    /// The whole batch, with its header as it came: for an append that patches the header itself.
+    /// The batch with its original header, for callers that patch the header themselves.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -246,7 +244,7 @@ impl ValidatedBatch {
     }
 }
 
-/// Checks what a client sent for one partition, and makes it ready for the append.
+/// Validates the records produced to one partition.
 pub fn validate_client_batch(
     bytes: &Bytes,
     rules: &ProduceRules,
@@ -270,7 +268,7 @@ pub fn validate_client_batch(
     Ok(validated)
 }
 
-/// The one batch that `bytes` may hold. Bytes behind it that are less than a batch are cut off.
+/// Extracts the only batch, dropping a partial batch after it.
 fn single_batch(bytes: &Bytes, rules: &ProduceRules) -> Result<Batch, ClientBatchError> {
     let mut batches = Batches::new(bytes.clone());
     let batch = batches.next().ok_or(ClientBatchError::NoBatch)??;
@@ -313,8 +311,7 @@ fn check_header(batch: &Batch, rules: &ProduceRules) -> Result<(), ClientBatchEr
     Ok(())
 }
 
-/// Walks the records once: they must be well formed and have consecutive offset deltas, and none may
-/// be refused for its key or timestamp.
+/// Checks each record's structure, offset delta, key and timestamp in one pass.
 fn check_records(
     batch: &BatchView<'_>,
     rules: &ProduceRules,
@@ -327,7 +324,7 @@ fn check_records(
             let (found, expected) = (record.offset_delta, record.index);
             return Err(RecordProblem::OffsetDelta { found, expected });
         }
-        if let Some((record_code, message)) = refuse(&record, batch_type, rules) {
+        if let Some((record_code, message)) = record_error(&record, batch_type, rules) {
             count += 1;
             if record_code == ErrorCode::InvalidTimestamp {
                 code = record_code;
@@ -341,15 +338,15 @@ fn check_records(
     if count == 0 { Ok(summary) } else { Err(ClientBatchError::Records { code, errors, count }) }
 }
 
-/// Why a single record is refused, with its code. A missing key counts before a wrong timestamp.
+/// Returns a record's error, if any. A missing key takes precedence over a bad timestamp.
 #[inline]
-fn refuse(
+fn record_error(
     record: &RecordFacts,
     batch_type: TimestampType,
     rules: &ProduceRules,
 ) -> Option<(ErrorCode, String)> {
     if rules.compacted && !record.has_key {
-        let message = "a compacted topic takes no records without a key".to_owned();
+        let message = "a compacted topic does not accept records without a key".to_owned();
         return Some((ErrorCode::InvalidRecord, message));
     }
     let timestamp = record.timestamp;
@@ -389,7 +386,7 @@ fn stamp(batch: Batch, rules: &ProduceRules, summary: &WalkSummary) -> Validated
     ValidatedBatch { header, bytes, changed, offset_delta_of_max_timestamp, log_append_time }
 }
 
-/// Writes the batch anew with the topic's codec.
+/// Recompresses the batch with the topic's codec.
 fn recompress(
     batch: &Batch,
     codec: Codec,

@@ -6,7 +6,7 @@
 pub(super) enum VarintError {
     /// The bytes ended.
     End,
-    /// The last byte that the type allows says that more follow.
+    /// The continuation bit is set in the last allowed byte.
     TooLong,
 }
 
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn varints_that_end_or_never_end_are_refused() {
+    fn varints_that_end_or_never_end_are_rejected() {
         assert_eq!(take_i32(&mut [0x80u8, 0x80].as_slice()), Err(VarintError::End));
         assert_eq!(take_i32(&mut [0x80u8; 6].as_slice()), Err(VarintError::TooLong));
         assert_eq!(take_i64(&mut [0xffu8; 11].as_slice()), Err(VarintError::TooLong));

@@ -1,9 +1,8 @@
-//! One batch in place: a checked view over borrowed bytes ([`BatchView`]) or shared ones
-//! ([`Batch`]), and walking a buffer of batches without copying.
+//! Zero-copy views of batches over borrowed ([`BatchView`]) or shared ([`Batch`]) bytes.
 //!
-//! A buffer may end in the middle of a batch: fetch answers and torn files do. The walk stops there
-//! without an error and says how many bytes were whole ([`Batches::valid_bytes`]); bytes that
-//! cannot start a batch are an error.
+//! Fetch responses and torn files may end with a partial batch. Iteration stops there without an
+//! error, and [`Batches::valid_bytes`] returns the size of the complete batches. Bytes that cannot
+//! start a batch are an error.
 
 use std::ops::Deref;
 
@@ -14,8 +13,7 @@ use super::error::BatchError;
 use super::header::{self, BATCH_HEADER_BYTES, BatchHeader, Compression, at};
 use super::record::RecordIter;
 
-/// A whole batch of format 2 over borrowed bytes: exactly the batch, nothing behind it. Derefs to
-/// its [`BatchHeader`].
+/// Exactly one format 2 batch over borrowed bytes. Dereferences to its [`BatchHeader`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -61,9 +59,8 @@ impl<'a> BatchView<'a> {
         if stored == computed { Ok(()) } else { Err(BatchError::Checksum { stored, computed }) }
     }
 
-    /// The records of an uncompressed batch, or of a compressed one after decompressing it into
-    /// `buffer`, which may be used again for the next batch. Fails when the records would take more
-    /// than `limit_bytes`; memory grows with what really comes out, not with what is claimed.
+    /// Iterates over the records, decompressing into the reusable `buffer` if necessary. Fails if
+    /// the output exceeds `limit_bytes`.
     pub fn records<'b>(
         &self,
         buffer: &'b mut ReadBuffer,
@@ -103,7 +100,7 @@ impl Batch {
         Ok(Self { header: view.header, bytes: bytes.slice(..size) })
     }
 
-    /// The same as a borrowed view.
+    /// Borrows the batch as a view.
     pub fn view(&self) -> BatchView<'_> {
         BatchView { header: self.header, bytes: &self.bytes }
     }

@@ -1,6 +1,5 @@
-//! One pass over the records of a batch that looks at everything and keeps nothing: what the produce
-//! path and offset lookups by timestamp need. Compressed records are decompressed through a small
-//! window, so memory does not grow with them.
+//! A streaming pass over a batch's records, for produce validation and timestamp lookups.
+//! Compressed records pass through a small window, so memory use is constant.
 
 use std::io::{self, BufRead, BufReader};
 
@@ -13,7 +12,7 @@ use super::view::BatchView;
 /// Bytes of decompressed records in memory at a time.
 const WINDOW_BYTES: usize = 16 * 1024;
 
-/// How much decompressing may give.
+/// Limits on decompressed size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadLimits {
     /// For all records of one batch together.
@@ -30,12 +29,12 @@ impl Default for ReadLimits {
     }
 }
 
-/// What the walk tells about each record.
+/// The metadata of one record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordFacts {
     /// The record's index in the batch, from 0.
     pub index: i32,
-    /// Offset less the batch's base offset.
+    /// The offset relative to the batch's base offset.
     pub offset_delta: i32,
     /// Milliseconds since 1970; the append time in a batch of that type. -1 for none.
     pub timestamp: i64,
@@ -45,7 +44,7 @@ pub struct RecordFacts {
     pub has_value: bool,
 }
 
-/// What the walk tells about the whole batch.
+/// Totals for the whole batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalkSummary {
     /// The largest timestamp, -1 when there is none.
@@ -80,7 +79,7 @@ impl BatchView<'_> {
                 let mut input =
                     StreamInput { reader, left: limits.batch_bytes as u64, failure: None };
                 let result = walk_input(&mut input, self, limits.record_bytes, &mut visit);
-                // A failing decoder shows as missing bytes; its own words say more.
+                // A codec failure appears as missing bytes, so prefer the codec's own error.
                 match input.failure {
                     Some(error) => Err(fail(&error)),
                     None => result,
@@ -95,7 +94,7 @@ trait Input {
     fn byte(&mut self) -> Option<u8>;
     fn skip(&mut self, count: usize) -> bool;
     /// No more bytes than this are left.
-    fn most_left(&self) -> u64;
+    fn max_remaining(&self) -> u64;
 }
 
 struct SliceInput<'a> {
@@ -121,7 +120,7 @@ impl Input for SliceInput<'_> {
         }
     }
 
-    fn most_left(&self) -> u64 {
+    fn max_remaining(&self) -> u64 {
         self.rest.len() as u64
     }
 }
@@ -134,7 +133,7 @@ struct StreamInput<'a> {
 }
 
 impl StreamInput<'_> {
-    /// What is in the window, filled again when it was used up; empty at the end, and after a failure.
+    /// Returns the window, refilling it if needed. Empty at the end of input or after a failure.
     #[inline]
     fn window(&mut self) -> &[u8] {
         if self.reader.buffer().is_empty() {
@@ -184,12 +183,12 @@ impl Input for &mut StreamInput<'_> {
         true
     }
 
-    fn most_left(&self) -> u64 {
+    fn max_remaining(&self) -> u64 {
         self.left
     }
 }
 
-/// One record's bytes: an input that ends where the record's length says.
+/// An input limited to one record's declared length.
 struct Body<'a, I> {
     input: &'a mut I,
     left: usize,
@@ -222,7 +221,7 @@ impl<I: Input> Body<'_, I> {
         self.unsigned(5).map(|raw| unzigzag_i32(raw as u32))
     }
 
-    /// Skips bytes with their length in front; says whether they are there (not null).
+    /// Skips a length-prefixed field and returns whether it is non-null.
     fn skip_nullable(&mut self) -> Result<bool, RecordProblem> {
         let length = self.varint_i32()?;
         if length < 0 {
@@ -250,7 +249,7 @@ impl<I: Input> Body<'_, I> {
     }
 }
 
-/// What timestamps of records come from.
+/// The source of record timestamps.
 #[derive(Clone, Copy)]
 enum Clock {
     /// Deltas from this base timestamp.
@@ -290,14 +289,14 @@ fn walk_input<I: Input>(
     Ok(summary)
 }
 
-/// Walks one record; also gives its size, the length field included.
+/// Reads one record's metadata and its size, including the length field.
 fn walk_record<I: Input>(
     input: &mut I,
     index: i32,
     max_bytes: usize,
     clock: Clock,
 ) -> Result<(RecordFacts, u64), RecordProblem> {
-    let available = input.most_left();
+    let available = input.max_remaining();
     let mut prefix = Body { input, left: 5 };
     let length = prefix.varint_i32()?;
     let prefix_bytes = 5 - prefix.left;
@@ -312,7 +311,7 @@ fn walk_record<I: Input>(
     body.byte()?;
     let delta = body.unsigned(10).map(unzigzag_i64)?;
     let timestamp = match clock {
-        // Kafka adds without looking; what comes out is judged by the timestamp rules.
+        // Kafka does not check for overflow here; timestamp validation sees the wrapped value.
         Clock::Deltas(base) => base.wrapping_add(delta),
         Clock::Append(time) => time,
     };

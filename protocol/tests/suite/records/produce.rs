@@ -1,5 +1,5 @@
-//! Rule P04, and the line of X01 on producer ids without a sequence, as measured against Apache
-//! Kafka 4.4.0. Where we differ on purpose is said at the head of the validator.
+//! Produce validation (P04) and producer ids without a sequence (X01), as observed on Apache Kafka
+//! 4.4.0. `validate.rs` documents the deliberate difference.
 
 use bytes::Bytes;
 use protocol::records::{
@@ -8,7 +8,7 @@ use protocol::records::{
 };
 use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-use crate::support::{ALL_CODECS, NOW, at, holding, plain_record, read_all, shared, simple, with};
+use super::support::{ALL_CODECS, NOW, at, holding, plain_record, read_all, shared, simple, with};
 
 fn rules() -> ProduceRules {
     ProduceRules { now: NOW, ..ProduceRules::default() }
@@ -44,7 +44,7 @@ fn p04_a_sound_batch_of_any_codec_passes_unchanged() {
     for codec in ALL_CODECS {
         let bytes = shared(simple(5, codec));
         let mut buffer = ReadBuffer::new();
-        let batch = validate_client_batch(&bytes, &rules(), &mut buffer).expect("a sound batch");
+        let batch = validate_client_batch(&bytes, &rules(), &mut buffer).expect("a valid batch");
         assert!(!batch.is_changed(), "{}", codec.name());
         assert_eq!(batch.header().count(), 5);
         assert_eq!(batch.header().max_timestamp(), NOW);
@@ -60,7 +60,7 @@ fn p04_a_sound_batch_of_any_codec_passes_unchanged() {
 }
 
 #[test]
-fn p04_there_must_be_exactly_one_whole_batch_and_a_torn_tail_is_cut_off() {
+fn p04_exactly_one_complete_batch_is_required() {
     let batch = simple(1, Compression::None);
     assert_eq!(code(Vec::new()), ErrorCode::InvalidRecord);
     assert_eq!(code(batch[..batch.len() - 1].to_vec()), ErrorCode::InvalidRecord);
@@ -73,7 +73,7 @@ fn p04_there_must_be_exactly_one_whole_batch_and_a_torn_tail_is_cut_off() {
 }
 
 #[test]
-fn p04_other_formats_are_refused() {
+fn p04_other_formats_are_rejected() {
     for (magic, expected) in [
         (0, ErrorCode::InvalidRecord),
         (1, ErrorCode::InvalidRecord),
@@ -171,7 +171,7 @@ fn p04_codecs_must_exist_and_zstd_needs_produce_version_7() {
 }
 
 #[test]
-fn p04_records_out_of_time_are_named_and_refuse_the_batch() {
+fn p04_out_of_range_timestamps_are_listed_and_fail_the_batch() {
     const HOUR: i64 = 3_600_000;
     for codec in ALL_CODECS {
         let batch = at_times(&[NOW, NOW + HOUR, NOW + HOUR + 1, NOW + 9 * HOUR], codec);
@@ -225,7 +225,7 @@ fn p04_a_wrong_max_timestamp_is_corrected_from_the_records() {
     for codec in ALL_CODECS {
         let times = [NOW - 7, NOW - 3, NOW - 3, NOW - 5];
         let wrong = with(at_times(&times, codec), at::MAX_TIMESTAMP, &(NOW + 99).to_be_bytes());
-        let batch = validate(wrong, &rules()).expect("a sound batch");
+        let batch = validate(wrong, &rules()).expect("a valid batch");
         assert!(batch.is_changed());
         assert_eq!(batch.header().max_timestamp(), NOW - 3);
         assert_eq!(batch.offset_delta_of_max_timestamp(), 1);
@@ -240,7 +240,7 @@ fn p04_a_wrong_max_timestamp_is_corrected_from_the_records() {
 fn p04_append_time_topics_stamp_the_batch() {
     let append_time = ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
     for codec in ALL_CODECS {
-        let batch = validate(at_times(&[5, 9], codec), &append_time).expect("a sound batch");
+        let batch = validate(at_times(&[5, 9], codec), &append_time).expect("a valid batch");
         assert_eq!((batch.log_append_time(), batch.is_changed()), (Some(NOW), true));
         assert_eq!(batch.offset_delta_of_max_timestamp(), 0);
         let stored = batch.into_bytes(Offset(7), LeaderEpoch(1));
@@ -253,7 +253,7 @@ fn p04_append_time_topics_stamp_the_batch() {
 }
 
 #[test]
-fn p04_producers_may_not_claim_append_time() {
+fn p04_producers_may_not_set_log_append_time() {
     let claim = Attributes::default().with_timestamp_type(TimestampType::LogAppendTime).0;
     let batch =
         |time| with(at_times(&[time], Compression::None), at::ATTRIBUTES, &claim.to_be_bytes());
@@ -277,7 +277,7 @@ fn the_topics_codec_replaces_the_producers() {
         let sent = builder.build().expect("fits");
         for target in ALL_CODECS {
             let rules = ProduceRules { compression: Some(Codec::from(target)), ..rules() };
-            let batch = validate(sent.to_vec(), &rules).expect("a sound batch");
+            let batch = validate(sent.to_vec(), &rules).expect("a valid batch");
             assert_eq!(batch.is_changed(), source != target);
             assert_eq!(batch.offset_delta_of_max_timestamp(), 1);
             let stored = batch.into_bytes(Offset(0), LeaderEpoch(-1));
@@ -302,7 +302,7 @@ fn a_batch_may_not_grow_beyond_the_limit_by_changing_codec() {
 }
 
 #[test]
-fn compressed_records_beyond_the_limit_for_one_record_are_refused() {
+fn compressed_records_beyond_the_limit_for_one_record_are_rejected() {
     for codec in ALL_CODECS {
         let mut builder = BatchBuilder::new(Offset::ZERO).compression(codec);
         builder.append(NOW, None, Some(&[7; 600]), []).expect("fits");
@@ -315,7 +315,7 @@ fn compressed_records_beyond_the_limit_for_one_record_are_refused() {
 }
 
 #[test]
-fn millions_of_refused_records_are_counted_and_not_listed() {
+fn millions_of_rejected_records_are_counted_and_not_listed() {
     let times = vec![NOW + 9_000_000; 5000];
     let error = validate(at_times(&times, Compression::Zstd), &rules()).expect_err("too late");
     assert!(matches!(error, ClientBatchError::Records { count: 5000, .. }));

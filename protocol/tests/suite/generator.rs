@@ -1,10 +1,10 @@
-//! The generator itself: what it can express that no schema uses yet, and what it refuses.
+//! The generator itself: what it can express that no schema uses yet, and what it rejects.
 
 #[allow(dead_code)]
-#[path = "../build/mod.rs"]
-mod generator;
+#[path = "../../build/mod.rs"]
+mod codegen;
 
-use generator::{Options, Schemas, add_file, render};
+use codegen::{Options, Schemas, add_file, render};
 
 const ERRORS: &str = r#"{ "about": "", "errors": [ { "code": 0, "name": "NONE" } ] }"#;
 const HEADERS: &str = r#"{ "about": "", "messages": [
@@ -25,7 +25,7 @@ fn api(headers: &str, fields: &str) -> String {
 const V3_ROWS: &str = r#"{ "versions": "0", "request": 2, "response": 1 },
                          { "versions": "1", "request": 3, "response": 1 }"#;
 
-/// The generated files in one text, or what the generator says against them.
+/// Returns the concatenated generated files, or the generator's error.
 fn generate(api: &str) -> Result<String, String> {
     let mut schemas = Schemas::default();
     add_file(&mut schemas, "errors.json", ERRORS)?;
@@ -48,43 +48,45 @@ fn a_third_request_header_with_a_tagged_id_can_be_expressed() {
 }
 
 #[track_caller]
-fn refused(api: &str, because: &str) {
+fn rejected(api: &str, because: &str) {
     match generate(api) {
         Ok(_) => panic!("accepted, although {because}"),
-        Err(problem) => assert!(problem.contains(because), "{problem:?} does not say {because:?}"),
+        Err(problem) => {
+            assert!(problem.contains(because), "{problem:?} does not contain {because:?}")
+        }
     }
 }
 
 #[test]
 fn header_rows_must_cover_every_version_and_name_headers_that_exist() {
-    refused(
+    rejected(
         &api(r#"{ "versions": "0", "request": 2, "response": 1 }"#, ""),
         "end before version 1",
     );
-    refused(&api(r#"{ "versions": "1", "request": 2, "response": 1 }"#, ""), "skip version 0");
+    rejected(&api(r#"{ "versions": "1", "request": 2, "response": 1 }"#, ""), "skip version 0");
     let missing = r#"{ "versions": "0-1", "request": 4, "response": 1 }"#;
-    refused(&api(missing, ""), "a header that does not exist");
+    rejected(&api(missing, ""), "a header that does not exist");
 }
 
 #[test]
 fn a_struct_cannot_contain_itself_so_decoding_cannot_recurse_without_bound() {
     let fields = r#"{ "name": "Nodes", "type": "[]Node", "versions": "0+", "fields": [
         { "name": "Children", "type": "[]Node", "versions": "0+" } ] }"#;
-    refused(&api(V3_ROWS, fields), "not defined before it");
+    rejected(&api(V3_ROWS, fields), "not defined before it");
 }
 
 #[test]
-fn contradicting_facts_are_refused() {
+fn contradicting_facts_are_rejected() {
     let field =
         |facts: &str| api(V3_ROWS, &format!(r#"{{ "name": "Field", "versions": "0+", {facts} }}"#));
-    refused(&field(r#""type": "int8", "default": 128"#), "no default for int8");
-    refused(&field(r#""type": "int32", "default": "x""#), "no default for int32");
-    refused(&field(r#""type": "int32", "tag": 0"#), "needs tagged versions");
-    refused(&field(r#""type": "int32", "nullible": "0+""#), "unknown field `nullible`");
-    refused(&field(r#""type": "Unknown""#), "not defined before it");
+    rejected(&field(r#""type": "int8", "default": 128"#), "no default for int8");
+    rejected(&field(r#""type": "int32", "default": "x""#), "no default for int32");
+    rejected(&field(r#""type": "int32", "tag": 0"#), "needs tagged versions");
+    rejected(&field(r#""type": "int32", "nullible": "0+""#), "unknown field `nullible`");
+    rejected(&field(r#""type": "Unknown""#), "not defined before it");
     let twice = r#"{ "name": "A", "type": "int8", "versions": "0+", "tagged": "0+", "tag": 4 },
                    { "name": "B", "type": "int8", "versions": "0+", "tagged": "0+", "tag": 4 }"#;
-    refused(&api(V3_ROWS, twice), "a tag is used twice");
+    rejected(&api(V3_ROWS, twice), "a tag is used twice");
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Every line of `golden/batches.jsonl`: batches that Apache Kafka 4.4.0 wrote.
 
-use std::path::Path;
-
 use bytes::Bytes;
 use protocol::records::{
     BatchBuilder, BatchView, BatchViews, Batches, Compression, ControlType, EndTransactionMarker,
@@ -9,30 +7,22 @@ use protocol::records::{
 };
 use serde_json::Value;
 
-use crate::support::read_all;
+use super::support::read_all;
 
-/// Name, bytes and described batches of each line; `None`, with a printed word, without the folder.
-fn golden_lines() -> Option<Vec<(String, Bytes, Vec<Value>)>> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden/batches.jsonl");
-    let Ok(text) = std::fs::read_to_string(&path) else {
-        println!("SKIPPED: golden batches are not at {}", path.display());
-        return None;
-    };
+/// The name, bytes and expected batches of each line.
+fn golden_lines() -> Vec<(String, Bytes, Vec<Value>)> {
+    let text = crate::common::read_testdata("golden/batches.jsonl");
     let lines = text.lines().map(|line| {
         let line: Value = serde_json::from_str(line).expect("golden lines are JSON");
         let name = line["name"].as_str().expect("a name").to_owned();
         let batches = line["batches"].as_array().expect("batches").clone();
         (name, Bytes::from(unhex(&line["hex"])), batches)
     });
-    Some(lines.collect())
+    lines.collect()
 }
 
 fn unhex(value: &Value) -> Vec<u8> {
-    let text = value.as_str().expect("hex digits");
-    (0..text.len())
-        .step_by(2)
-        .map(|i| u8::from_str_radix(&text[i..i + 2], 16).expect("hex digits"))
-        .collect()
+    hex::decode(value.as_str().expect("a string")).expect("hex digits")
 }
 
 fn unhex_nullable(value: &Value) -> Option<Vec<u8>> {
@@ -45,7 +35,7 @@ fn int(value: &Value) -> i64 {
 
 #[test]
 fn every_golden_batch_reads_as_kafka_describes_it() {
-    let Some(lines) = golden_lines() else { return };
+    let lines = golden_lines();
     for (name, bytes, described) in lines {
         assert_eq!(valid_bytes(&bytes), bytes.len(), "{name}");
         let batches: Vec<_> =
@@ -131,7 +121,7 @@ fn assert_records(name: &str, batch: &BatchView<'_>, expected: &Value) {
 
 #[test]
 fn uncompressed_golden_batches_are_rebuilt_byte_for_byte() {
-    let Some(lines) = golden_lines() else { return };
+    let lines = golden_lines();
     let mut rebuilt = 0;
     for (name, bytes, _) in lines {
         for batch in BatchViews::new(&bytes) {
@@ -146,8 +136,8 @@ fn uncompressed_golden_batches_are_rebuilt_byte_for_byte() {
 }
 
 #[test]
-fn compressed_golden_batches_survive_compressing_anew() {
-    let Some(lines) = golden_lines() else { return };
+fn compressed_golden_batches_survive_recompression() {
+    let lines = golden_lines();
     for (name, bytes, _) in lines {
         for batch in BatchViews::new(&bytes) {
             let batch = batch.expect("a golden batch");
@@ -182,14 +172,14 @@ fn rebuild(batch: &BatchView<'_>) -> Bytes {
     let create_time = BatchView::parse(&create_time).expect("a whole batch");
     let mut buffer = ReadBuffer::new();
     for record in create_time.records(&mut buffer, 1 << 20).expect("golden records decompress") {
-        builder.append_record(&record.expect("a sound record")).expect("a record that fits");
+        builder.append_record(&record.expect("a valid record")).expect("a record that fits");
     }
     builder.build().expect("a batch that fits")
 }
 
 #[test]
 fn transaction_markers_equal_kafkas() {
-    let Some(lines) = golden_lines() else { return };
+    let lines = golden_lines();
     let markers = lines.iter().filter(|(name, ..)| name.starts_with("marker"));
     let mut seen = Vec::new();
     for (name, bytes, _) in markers {
@@ -200,7 +190,7 @@ fn transaction_markers_equal_kafkas() {
             .expect("not compressed")
             .next()
             .expect("one record")
-            .expect("a sound record");
+            .expect("a valid record");
         let marker = EndTransactionMarker::parse(&record).expect("sound").expect("an end marker");
         let kind = if marker.commit { ControlType::Commit } else { ControlType::Abort };
         assert_eq!(ControlType::parse(&record), Ok(kind), "{name}");

@@ -14,7 +14,7 @@ fn errors(response: impl Into<ResponseBody>) -> Vec<i16> {
 }
 
 #[test]
-fn a_response_gives_its_own_error_and_those_of_all_its_parts() {
+fn visits_top_level_and_nested_error_codes() {
     let partition = |error_code| PartitionData { error_code, ..PartitionData::default() };
     let topic = |errors: &[i16]| FetchableTopicResponse {
         partitions: errors.iter().copied().map(partition).collect(),
@@ -36,7 +36,7 @@ fn a_response_gives_its_own_error_and_those_of_all_its_parts() {
 }
 
 #[test]
-fn a_response_without_a_throttle_time_holds_nobody_back() {
+fn throttle_time_is_zero_without_the_field() {
     let mut response = ResponseBody::from(SaslHandshakeResponse::default());
     response.set_throttle_time_ms(5);
     assert_eq!(response.throttle_time_ms(), 0);

@@ -9,7 +9,7 @@ use protocol::records::{
 };
 use protocol::{LeaderEpoch, Offset};
 
-use crate::support::{ALL_CODECS, OwnedRecord, read_all, sealed};
+use super::support::{ALL_CODECS, OwnedRecord, read_all, sealed};
 
 const LIMIT: usize = 1 << 20;
 
@@ -100,7 +100,7 @@ proptest! {
         let latest = records.iter().map(|record| record.timestamp).max().unwrap_or(-1);
         prop_assert_eq!(view.max_timestamp(), latest);
         let walked = view.walk(&mut ReadBuffer::new(), ReadLimits::default(), |_| Ok(()))
-            .expect("a sound batch");
+            .expect("a valid batch");
         prop_assert_eq!(walked.max_timestamp, latest);
         let first = records.iter().position(|record| record.timestamp == latest);
         prop_assert_eq!(walked.offset_delta_of_max_timestamp, first.map_or(-1, |i| i as i32));
@@ -138,11 +138,11 @@ proptest! {
         count in prop_oneof![0..5i32, Just(i32::MAX)],
         codec in codec(),
     ) {
-        exercise(&Bytes::from(crate::support::holding(count, codec, &payload)));
+        exercise(&Bytes::from(super::support::holding(count, codec, &payload)));
     }
 
     #[test]
-    fn random_bytes_are_never_more_than_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         exercise(&Bytes::from(bytes));
     }
 }

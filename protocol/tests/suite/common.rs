@@ -1,41 +1,34 @@
-//! What the protocol's tests share: the golden lines, a source of random bits, and any
-//! message behind one interface.
-#![allow(dead_code)]
+//! Shared fixtures: golden data, a seeded RNG and a type-erased interface to every message.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use protocol::messages::visit_messages;
 use protocol::reflect::{Reflect, Value, Visitor};
 use protocol::{DecodeError, Decoder, EncodeError};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
 /// One line of a golden file.
 pub struct Golden {
-    /// Where it stands, for messages of failing tests.
-    pub place: String,
+    /// File and line, for failure messages.
+    pub location: String,
     pub message: String,
     pub version: i16,
     pub bytes: Bytes,
     pub fields: Value,
 }
 
-/// The folder with bytes that Apache Kafka wrote, or `None`, said aloud, when it is not here.
-pub fn golden_folder() -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/golden");
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    println!("SKIPPED: no golden bytes at {}", folder.display());
-    None
+/// Reads a file below `testdata/`.
+pub fn read_testdata(name: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata").join(name);
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("testdata/{name}: {error}"))
 }
 
 /// All lines of the golden message and coordinator record files.
 pub fn golden_lines() -> Vec<Golden> {
-    let Some(folder) = golden_folder() else {
-        return Vec::new();
-    };
     let files = [
         "messages.jsonl",
         "group-coordinator-records.jsonl",
@@ -43,15 +36,15 @@ pub fn golden_lines() -> Vec<Golden> {
     ];
     let mut lines = Vec::new();
     for file in files {
-        let text = fs::read_to_string(folder.join(file)).expect("golden file");
+        let text = read_testdata(&format!("golden/{file}"));
         for (number, line) in text.lines().enumerate() {
             let value: Value = serde_json::from_str(line).expect("golden line");
             let text = |key: &str| value[key].as_str().expect("a string").to_owned();
             lines.push(Golden {
-                place: format!("{file}:{} {} {}", number + 1, text("message"), text("case")),
+                location: format!("{file}:{} {} {}", number + 1, text("message"), text("case")),
                 message: text("message"),
                 version: value["version"].as_i64().expect("a version") as i16,
-                bytes: Bytes::from(unhex(&text("hex"))),
+                bytes: Bytes::from(hex::decode(text("hex")).expect("hex")),
                 fields: value["fields"].clone(),
             });
         }
@@ -59,28 +52,16 @@ pub fn golden_lines() -> Vec<Golden> {
     lines
 }
 
-pub fn unhex(text: &str) -> Vec<u8> {
-    assert!(text.len().is_multiple_of(2), "odd hex");
-    (0..text.len())
-        .step_by(2)
-        .map(|i| u8::from_str_radix(&text[i..i + 2], 16).expect("hex"))
-        .collect()
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// splitmix64: repeatable bits from a seed.
-pub struct Random(pub u64);
+/// A seeded RNG.
+pub struct Random(SplitMix64);
 
 impl Random {
+    pub fn new(seed: u64) -> Self {
+        Self(SplitMix64::seed_from_u64(seed))
+    }
+
     pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     pub fn below(&mut self, limit: usize) -> usize {
@@ -88,7 +69,7 @@ impl Random {
     }
 }
 
-/// What decoding a message and encoding it again gave.
+/// The result of decoding and re-encoding a message.
 pub struct RoundTrip {
     pub fields: Value,
     pub encoded: Result<Bytes, EncodeError>,
@@ -107,7 +88,7 @@ pub struct AnyMessage {
     pub round_trip: RoundTripFn,
     /// Only decodes; true when the bytes were a message.
     pub decode: fn(Bytes, i16) -> bool,
-    /// Fills a message at random, writes and reads it; a text says what went wrong.
+    /// Round-trips a random message.
     pub check_random: fn(&mut Random, i16) -> Result<(), String>,
 }
 

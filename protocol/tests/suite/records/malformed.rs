@@ -1,4 +1,4 @@
-//! Batches and records with one thing wrong, each refused for that thing.
+//! Batches and records with one thing wrong, each rejected for that thing.
 
 use protocol::records::{
     BatchBuilder, BatchError, BatchHeader, BatchView, BatchViews, Batches, BuildError, Compression,
@@ -6,7 +6,7 @@ use protocol::records::{
 };
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 
-use crate::support::{at, holding, plain_record, record, shared, simple, varint, with};
+use super::support::{at, holding, plain_record, record, shared, simple, varint, with};
 
 fn parse_error(bytes: &[u8]) -> BatchError {
     BatchView::parse(bytes).expect_err("a malformed batch")
@@ -30,7 +30,7 @@ fn problem(payload: &[u8]) -> RecordProblem {
 }
 
 #[test]
-fn old_formats_are_refused_by_name() {
+fn old_formats_are_rejected_by_name() {
     for magic in [0i8, 1] {
         let batch = with(simple(1, Compression::None), at::MAGIC, &magic.to_be_bytes());
         assert_eq!(parse_error(&batch), BatchError::OldMagic { magic });
@@ -52,7 +52,7 @@ fn unknown_formats_are_corruption() {
 }
 
 #[test]
-fn length_fields_that_cannot_be_are_corruption() {
+fn invalid_length_fields_are_corruption() {
     for length in [i32::MIN, -1, 0, 13, 48] {
         let mut batch = simple(1, Compression::None);
         batch[at::LENGTH..at::LENGTH + 4].copy_from_slice(&length.to_be_bytes());
@@ -62,7 +62,7 @@ fn length_fields_that_cannot_be_are_corruption() {
 }
 
 #[test]
-fn a_length_beyond_the_buffer_says_what_is_missing() {
+fn incomplete_batch_reports_the_missing_size() {
     let batch = simple(1, Compression::None);
     let (needed, available) = (batch.len() as u64, batch.len() as u64 - 1);
     let torn = &batch[..batch.len() - 1];
@@ -155,7 +155,7 @@ fn records_must_fill_their_length_exactly() {
 }
 
 #[test]
-fn varints_that_go_on_are_refused() {
+fn varints_that_go_on_are_rejected() {
     assert_eq!(problem(&[0x80; 16]), RecordProblem::Varint);
     let too_long = [0x80, 0x80, 0x80, 0x80, 0x80, 0];
     assert_eq!(problem(&record(&[&[0, 0], &too_long, &[1, 1, 0]])), RecordProblem::Varint);
@@ -195,13 +195,13 @@ fn a_batch_must_hold_what_it_counts_and_no_more() {
 }
 
 #[test]
-fn null_and_empty_are_told_apart() {
+fn null_and_empty_are_distinct() {
     let mut builder = BatchBuilder::new(Offset::ZERO);
     let headers: [(&[u8], Option<&[u8]>); 2] = [(b"", None), (b"", Some(b""))];
     builder.append(0, None, Some(b""), headers).expect("fits");
     builder.append(0, Some(b""), None, []).expect("fits");
     let batch = builder.build().expect("fits");
-    let records = crate::support::read_all(&batch);
+    let records = super::support::read_all(&batch);
     assert_eq!((&records[0].key, &records[0].value), (&None, &Some(Vec::new())));
     assert_eq!((&records[1].key, &records[1].value), (&Some(Vec::new()), &None));
     assert_eq!(records[0].headers, [(Vec::new(), None), (Vec::new(), Some(Vec::new()))]);
@@ -227,7 +227,7 @@ fn offset_and_epoch_patches_leave_the_checksum_alone_and_timestamps_renew_it() {
 }
 
 #[test]
-fn builders_refuse_offsets_that_do_not_grow_or_leave_32_bits() {
+fn builders_reject_offsets_that_do_not_grow_or_leave_32_bits() {
     let mut builder = BatchBuilder::new(Offset(10));
     builder.append_at(Offset(12), 0, None, None, []).expect("a gap is fine");
     for offset in [Offset(12), Offset(9), Offset(i64::MIN), Offset(11 + (1 << 31))] {

@@ -1,18 +1,16 @@
-//! Decoders trust nothing: random bytes and damaged messages, through every decoder and every version,
-//! neither panic nor make anything allocate much more than they are long themselves.
-
-mod common;
+//! Random and corrupted input must not make any decoder panic or allocate much more than the
+//! input's size.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
+use crate::common::{AnyMessage, Random, all_messages, golden_lines};
 use bytes::Bytes;
-use common::{AnyMessage, Random, all_messages, golden_lines};
 use protocol::frame::{RequestStart, decode_response};
 use protocol::messages::{DescribeClientQuotasRequest, ListGroupsResponse, OffsetDeleteRequest};
 use protocol::{ApiKey, DecodeError, Message};
 
-/// Counts per thread what is asked of the system's allocator.
+/// Tracks allocations per thread.
 struct Counting;
 
 thread_local! {
@@ -21,9 +19,9 @@ thread_local! {
     static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
-fn count(asked: usize, change: isize) {
+fn count(requested: usize, change: isize) {
     // A thread that is ending has no counters any more.
-    let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(asked)));
+    let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(requested)));
     let _ = LIVE.try_with(|live| {
         live.set(live.get() + change);
         let _ = PEAK.try_with(|peak| peak.set(peak.get().max(live.get())));
@@ -59,10 +57,10 @@ fn allocations(run: impl FnOnce()) -> (usize, usize) {
     (LARGEST.get(), (PEAK.get() - before) as usize)
 }
 
-/// What damaged and random bytes may cost. A struct in memory is larger than its fewest bytes on the wire
-/// (an empty string is one byte there and 24 here); the worst seen is 14 bytes for one.
+/// Allocation budget per input byte. Structs are larger in memory than on the wire (an empty string
+/// is 24 bytes against one); the worst observed ratio is 14.
 const MEMORY_PER_BYTE: usize = 24;
-/// What small inputs may cost whatever they hold.
+/// Fixed allocation budget for small inputs.
 const MEMORY_FLOOR: usize = 1024;
 
 fn check(name: &str, message: &AnyMessage, version: i16, input: Vec<u8>) -> bool {
@@ -99,7 +97,7 @@ fn damage(random: &mut Random, bytes: &[u8]) -> Vec<u8> {
 
 #[test]
 fn damaged_golden_messages_neither_panic_nor_allocate_much() {
-    let mut random = Random(0x0da3_a6ed);
+    let mut random = Random::new(0x0da3_a6ed);
     let messages = all_messages();
     let (mut cases, mut accepted) = (0u64, 0u64);
     for line in golden_lines() {
@@ -121,7 +119,7 @@ fn damaged_golden_messages_neither_panic_nor_allocate_much() {
 
 #[test]
 fn random_bytes_neither_panic_nor_allocate_much() {
-    let mut random = Random(0xbad_b17e5);
+    let mut random = Random::new(0xbad_b17e5);
     for (name, message) in all_messages() {
         for version in message.first_version..=message.last_version {
             for round in 0..150 {
@@ -152,7 +150,7 @@ fn runs_of_one_byte_neither_panic_nor_allocate_much() {
 
 #[test]
 fn whatever_decodes_encodes_and_decodes_to_the_same() {
-    let mut random = Random(0x5a3e);
+    let mut random = Random::new(0x5a3e);
     let messages = all_messages();
     for line in golden_lines() {
         let message = &messages[line.message.as_str()];
@@ -164,15 +162,15 @@ fn whatever_decodes_encodes_and_decodes_to_the_same() {
             let encoded = first.encoded.expect("what was read can be written");
             let second = (message.round_trip)(encoded.clone(), line.version);
             let second = second.expect("what was written can be read");
-            assert_eq!(second.fields, first.fields, "{}", line.place);
-            assert_eq!(second.encoded, Ok(encoded), "{}", line.place);
+            assert_eq!(second.fields, first.fields, "{}", line.location);
+            assert_eq!(second.encoded, Ok(encoded), "{}", line.location);
         }
     }
 }
 
 #[test]
 fn headers_and_frames_of_random_bytes_neither_panic_nor_allocate_much() {
-    let mut random = Random(0xf4a3e);
+    let mut random = Random::new(0xf4a3e);
     for _ in 0..100_000 {
         let mut input: Vec<u8> =
             (0..random.below(60)).map(|_| random.next() as u8 & 0x4f).collect();
@@ -241,7 +239,7 @@ fn many_real_elements_of_the_smallest_size_cost_a_bounded_multiple() {
 }
 
 #[test]
-fn lengths_that_cannot_be_true_are_refused() {
+fn invalid_lengths_are_rejected() {
     // The largest varint that fits 32 bits as the length of an array.
     let large = Bytes::from_static(b"\xff\xff\xff\xff\x0f\0");
     assert!(matches!(
@@ -261,9 +259,9 @@ fn lengths_that_cannot_be_true_are_refused() {
         DescribeClientQuotasRequest::from_bytes(endless, 1),
         Err(DecodeError::InvalidVarint { at: 0 })
     );
-    // What is not UTF-8 is replaced, as in Kafka, but for what could not be sent back.
+    // Invalid UTF-8 is replaced as in Kafka, unless the result is too long to encode.
     let not_utf8 = Bytes::from_static(b"\0\x03a\xff\xfe\0\0\0\0");
-    let read = OffsetDeleteRequest::from_bytes(not_utf8, 0).expect("a string all the same");
+    let read = OffsetDeleteRequest::from_bytes(not_utf8, 0).expect("invalid UTF-8 is replaced");
     assert_eq!(read.group_id, "a\u{fffd}\u{fffd}");
     let mut long = i16::MAX.to_be_bytes().to_vec();
     long.resize(2 + i16::MAX as usize, 0xff);

@@ -1,14 +1,11 @@
-//! What is written is what is read: every message and version filled at random, and the rules of writing
-//! that random values cannot show (unknown tags, values that a version cannot carry, nulls).
-
-mod common;
+//! Round trips of every message and version, plus unknown tags, unsupported fields and nulls.
 
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
+use crate::common::{Random, all_messages};
 use bytes::Bytes;
-use common::{Random, all_messages, hex};
 use protocol::messages::{
     ApiVersionsResponse, CreateTopicsRequest, FetchRequest, FetchResponse, MetadataRequest,
     ProduceRequest, fetch_response, metadata_request, produce_request,
@@ -20,7 +17,7 @@ use protocol::{
 
 #[test]
 fn every_message_in_every_version_reads_back_as_it_was_written() {
-    let mut random = Random(0x4877);
+    let mut random = Random::new(0x4877);
     for message in all_messages().values() {
         for version in message.first_version..=message.last_version {
             for _ in 0..60 {
@@ -46,7 +43,10 @@ fn unknown_tags_are_kept_and_written_back_between_the_known_ones_in_tag_order() 
         ..Default::default()
     };
     let bytes = message.to_bytes(3).expect("encodes");
-    assert_eq!(hex(&bytes[7..]), "00000004010800000000000000070301010400c801056c61746572"[6..]);
+    assert_eq!(
+        hex::encode(&bytes[7..]),
+        "00000004010800000000000000070301010400c801056c61746572"[6..]
+    );
     let again = ApiVersionsResponse::from_bytes(bytes, 3).expect("decodes");
     assert_eq!(again.unknown_tagged_fields, [unknown(4, b""), unknown(200, b"later")]);
     assert_eq!(again.finalized_features_epoch, 7);
@@ -87,8 +87,8 @@ fn of_a_tag_that_comes_twice_the_later_one_counts() {
 }
 
 #[test]
-fn a_tagged_field_longer_than_its_content_is_refused() {
-    // Tag 1 is an int64, said to be nine bytes long.
+fn a_tagged_field_longer_than_its_content_is_rejected() {
+    // Tag 1 is an int64 with a declared size of nine bytes.
     let bytes = Bytes::from_static(b"\0\0\x01\0\0\0\0\x01\x01\x09\0\0\0\0\0\0\0\0\0");
     assert_eq!(
         ApiVersionsResponse::from_bytes(bytes, 3),
@@ -165,7 +165,7 @@ fn a_version_that_does_not_exist_is_an_error_both_ways() {
 }
 
 #[test]
-fn strings_longer_than_kafka_reads_are_refused_both_ways() {
+fn strings_longer_than_kafka_reads_are_rejected_both_ways() {
     let rack = |length| FetchRequest { rack_id: "r".repeat(length), ..Default::default() };
     assert!(rack(32767).to_bytes(18).is_ok());
     assert_eq!(rack(32768).to_bytes(18), Err(EncodeError::TooLong { length: 32768 }));
@@ -241,7 +241,7 @@ fn the_buffer_of_a_message_is_allocated_once_and_full() {
 }
 
 #[test]
-fn default_records_of_a_fetch_answer_are_empty_and_not_null() {
+fn fetch_response_records_default_to_empty() {
     // librdkafka fails on null records (KAFKA-18646).
     let partition = fetch_response::PartitionData::default();
     assert_eq!(partition.records, Some(Records::empty()));

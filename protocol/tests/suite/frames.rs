@@ -1,12 +1,7 @@
 //! Frames and headers (rules P01 to P03), and the table of APIs behind them.
 
-mod common;
-
-use std::fs;
-use std::path::Path;
-
+use crate::common::Random;
 use bytes::Bytes;
-use common::{Random, hex};
 use protocol::frame::{
     FrameError, RequestStart, check_frame_size, decode_response, encode_request, encode_response,
     request_header,
@@ -41,7 +36,7 @@ fn p03_sizes_are_checked_before_anything_is_allocated() {
 
 #[test]
 fn every_request_and_response_reads_back_from_its_frame_in_every_served_version() {
-    let mut random = Random(0x0f4a);
+    let mut random = Random::new(0x0f4a);
     for api_key in ApiKey::ALL {
         for version in api_key.served_versions() {
             let request = RequestBody::arbitrary(api_key, &mut || random.next(), version);
@@ -63,7 +58,7 @@ fn every_request_and_response_reads_back_from_its_frame_in_every_served_version(
 }
 
 #[test]
-fn p01_an_unknown_version_of_api_versions_is_answered_in_version_0_with_error_35() {
+fn p01_unknown_api_versions_version_gets_unsupported_version_in_v0() {
     for version in [6i16, 99, i16::MAX, -1] {
         // Key 18, the version, correlation id 5, no client id; then, where the header has tags,
         // none, and bytes that nobody may try to read.
@@ -73,8 +68,8 @@ fn p01_an_unknown_version_of_api_versions_is_answered_in_version_0_with_error_35
         let start = RequestStart::read(Bytes::from(frame)).expect("the header reads");
         assert!(start.is_unknown_api_versions());
         assert_eq!((start.response_version(), start.header.correlation_id), (0, 5));
-        let refused = FrameError::UnsupportedVersion { api_key: ApiKey::ApiVersions, version };
-        assert_eq!(start.read_body(), Err(refused));
+        let rejected = FrameError::UnsupportedVersion { api_key: ApiKey::ApiVersions, version };
+        assert_eq!(start.read_body(), Err(rejected));
     }
 
     let answer = ApiVersionsResponse {
@@ -83,14 +78,14 @@ fn p01_an_unknown_version_of_api_versions_is_answered_in_version_0_with_error_35
     };
     let parts = encode_response(5, ApiKey::ApiVersions, 0, &answer.clone().into());
     let frame = without_size(parts.expect("encodes"));
-    assert_eq!(hex(&frame), "00000005002300000000");
-    // Our own client asked for version 4 and still understands it.
+    assert_eq!(hex::encode(&frame), "00000005002300000000");
+    // A client that requested version 4 can still decode it.
     let read = decode_response(frame, 5, ApiKey::ApiVersions, 4);
     assert_eq!(read, Ok(ResponseBody::ApiVersions(answer)));
 }
 
 #[test]
-fn p01_the_header_of_an_api_versions_answer_has_no_tags_in_any_version() {
+fn p01_api_versions_response_header_never_has_tags() {
     for version in ApiKey::ApiVersions.valid_versions() {
         assert_eq!(ApiKey::ApiVersions.response_header_version(version), 0);
     }
@@ -98,11 +93,11 @@ fn p01_the_header_of_an_api_versions_answer_has_no_tags_in_any_version() {
     assert_eq!(ApiKey::ApiVersions.request_header_version(3), 2);
     let parts = encode_response(9, ApiKey::ApiVersions, 3, &ApiVersionsResponse::default().into());
     let frame = without_size(parts.expect("encodes"));
-    assert_eq!(hex(&frame), "00000009000001000000000000"[..24]);
+    assert_eq!(hex::encode(&frame), "00000009000001000000000000"[..24]);
 }
 
 #[test]
-fn p02_unknown_keys_and_versions_are_refused() {
+fn p02_unknown_keys_and_versions_are_rejected() {
     let read = |key: i16, version: i16| {
         let mut frame = key.to_be_bytes().to_vec();
         frame.extend(version.to_be_bytes());
@@ -112,18 +107,18 @@ fn p02_unknown_keys_and_versions_are_refused() {
     for key in [-1, 4, 5, 6, 7, 95, i16::MAX, i16::MIN] {
         assert_eq!(read(key, 0), Err(FrameError::UnknownApiKey { api_key: key }));
     }
-    let refused = |api_key, version| Err(FrameError::UnsupportedVersion { api_key, version });
-    assert_eq!(read(1, 3), refused(ApiKey::Fetch, 3));
+    let rejected = |api_key, version| Err(FrameError::UnsupportedVersion { api_key, version });
+    assert_eq!(read(1, 3), rejected(ApiKey::Fetch, 3));
     assert_eq!(read(1, 4), Ok(ApiKey::Fetch));
-    assert_eq!(read(1, 19), refused(ApiKey::Fetch, 19));
-    // Advertised from 0 for old clients, still refused (rule P04).
-    assert_eq!(read(0, 2), refused(ApiKey::Produce, 2));
+    assert_eq!(read(1, 19), rejected(ApiKey::Fetch, 19));
+    // Advertised from 0 for old clients, still rejected (rule P04).
+    assert_eq!(read(0, 2), rejected(ApiKey::Produce, 2));
     // Unstable: it can be read and written, and is not served.
-    assert_eq!(read(22, 6), refused(ApiKey::InitProducerId, 6));
+    assert_eq!(read(22, 6), rejected(ApiKey::InitProducerId, 6));
 }
 
 #[test]
-fn p02_truncated_bodies_are_refused_and_bytes_behind_a_body_ignored() {
+fn p02_truncated_bodies_are_rejected_and_trailing_bytes_ignored() {
     let body = RequestBody::Metadata(MetadataRequest::default());
     let header = request_header(ApiKey::Metadata, 12, 1, None);
     let frame = without_size(encode_request(header, &body).expect("encodes"));
@@ -180,7 +175,7 @@ fn bodies_convert_to_their_messages_and_to_no_other() {
 }
 
 #[test]
-fn p04_clients_are_told_of_produce_from_0_and_of_telemetry_not_at_all() {
+fn p04_produce_is_advertised_from_v0_and_telemetry_is_not_advertised() {
     assert_eq!(ApiKey::Produce.valid_versions(), 3..=13);
     assert_eq!(ApiKey::Produce.advertised_versions(), Some(0..=13));
     assert_eq!(ApiKey::GetTelemetrySubscriptions.advertised_versions(), None);
@@ -191,13 +186,9 @@ fn p04_clients_are_told_of_produce_from_0_and_of_telemetry_not_at_all() {
     assert_eq!(ApiKey::Fetch.advertised_versions(), Some(4..=18));
 }
 
-/// The lines of a table of the specification, without its head.
+/// The rows of a table in `testdata/tables`, without the header.
 fn spec_lines(name: &str) -> Vec<Vec<String>> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/spec").join(name);
-    let Ok(text) = fs::read_to_string(&path) else {
-        println!("SKIPPED: no {}", path.display());
-        return Vec::new();
-    };
+    let text = crate::common::read_testdata(&format!("tables/{name}"));
     let cells = |line: &str| line.split('\t').map(|cell| cell.trim().to_owned()).collect();
     text.lines().skip(1).filter(|line| !line.is_empty()).map(cells).collect()
 }
@@ -205,7 +196,7 @@ fn spec_lines(name: &str) -> Vec<Vec<String>> {
 #[test]
 fn the_table_of_apis_is_that_of_kafka() {
     let lines = spec_lines("apis.tsv");
-    assert!(lines.is_empty() || lines.len() == ApiKey::ALL.len());
+    assert!(lines.len() == ApiKey::ALL.len());
     for line in lines {
         let key = line[0].parse().ok().and_then(ApiKey::from_i16);
         let key = key.unwrap_or_else(|| panic!("no API {}", line[0]));
@@ -231,7 +222,7 @@ fn the_table_of_apis_is_that_of_kafka() {
 #[test]
 fn the_error_codes_are_those_of_kafka() {
     let lines = spec_lines("errors.tsv");
-    assert!(lines.is_empty() || lines.len() == ErrorCode::ALL.len());
+    assert!(lines.len() == ErrorCode::ALL.len());
     for line in lines {
         let code = line[0].parse().expect("a number");
         let error = ErrorCode::known(code).unwrap_or_else(|| panic!("no error {code}"));

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use protocol::records::{BatchError, BatchView, Compression, ReadBuffer, ReadLimits};
 
-use crate::support::{ALL_CODECS, holding, plain_record, read_all, simple};
+use super::support::{ALL_CODECS, holding, plain_record, read_all, simple};
 
 const XERIAL_HEADER: &[u8] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 
@@ -33,7 +33,7 @@ fn lz4(bytes: &[u8], mode: lz4_flex::frame::BlockMode) -> Vec<u8> {
     encoder.finish().expect("lz4 compresses anything")
 }
 
-/// What both ways of reading say about two records stored as `payload`; they must agree.
+/// Reads two records from `payload` by iteration and by walking, which must agree.
 fn outcome(codec: Compression, payload: &[u8]) -> Result<(), BatchError> {
     let batch = holding(2, codec, payload);
     let view = BatchView::parse(&batch).expect("a whole batch");
@@ -65,7 +65,7 @@ fn both_snappy_framings_are_read() {
 }
 
 #[test]
-fn torn_snappy_blocks_are_refused() {
+fn torn_snappy_blocks_are_rejected() {
     let framed = [XERIAL_HEADER, &xerial_block(&two_records())].concat();
     assert!(is_decompression_error(&outcome(Compression::Snappy, &framed[..framed.len() - 1])));
     let negative = [XERIAL_HEADER, &[0xff; 4], b"abc"].concat();
@@ -75,8 +75,8 @@ fn torn_snappy_blocks_are_refused() {
 }
 
 #[test]
-fn a_snappy_block_is_not_given_the_memory_it_claims() {
-    // The varint in front says 4 GiB - 1.
+fn snappy_declared_length_is_not_allocated() {
+    // The leading varint declares 4 GiB - 1.
     let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
     let batch = holding(2, Compression::Snappy, &claim);
     let view = BatchView::parse(&batch).expect("a whole batch");
@@ -86,7 +86,7 @@ fn a_snappy_block_is_not_given_the_memory_it_claims() {
 }
 
 #[test]
-fn gzip_members_follow_each_other_and_bytes_behind_them_are_passed_over() {
+fn gzip_members_are_concatenated_and_trailing_bytes_ignored() {
     let records = two_records();
     let (head, tail) = records.split_at(5);
     let whole = gzip(&records);
@@ -117,7 +117,7 @@ fn lz4_frames_must_end_and_have_independent_blocks() {
 }
 
 #[test]
-fn bytes_that_no_codec_wrote_are_refused() {
+fn bytes_that_no_codec_wrote_are_rejected() {
     for codec in ALL_CODECS.into_iter().filter(|codec| *codec != Compression::None) {
         for payload in [&b"not compressed at all"[..], &[0; 40], &[0xff; 40]] {
             assert!(outcome(codec, payload).is_err(), "{}", codec.name());
@@ -133,7 +133,7 @@ fn a_buffer_is_good_again_after_a_batch_that_failed() {
         let whole = simple(50, codec);
         let mut torn = whole.clone();
         torn.truncate(whole.len() - 6);
-        let torn = crate::support::sealed(torn);
+        let torn = super::support::sealed(torn);
         for _ in 0..2 {
             let view = BatchView::parse(&torn).expect("a whole batch");
             assert!(view.walk(&mut buffer, ReadLimits::default(), |_| Ok(())).is_err());
