@@ -146,7 +146,7 @@ mod tests {
         node.trust_source = "/trusted.pem".into();
         let reported = date_warnings(&node, SystemTime::UNIX_EPOCH);
         assert_eq!(
-            reported.iter().filter(|line| line.contains("Encodes the response frame.")).count(),
+            reported.iter().filter(|line| line.contains("trust store /trusted.pem")).count(),
             2
         );
         assert_eq!(reported.len(), 3);
