@@ -91,7 +91,7 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
 
 /// Checks the cluster on a background thread until the process exits, printing violations to
 /// standard error.
-pub fn watch_beside(bootstrap: String) {
+pub fn spawn_background(bootstrap: String) {
     std::thread::spawn(move || {
         let mut watcher = Watcher::new(&bootstrap, []);
         loop {

@@ -136,7 +136,7 @@ impl Observer for Console<'_> {
         let bootstrap = ready.brokers.join(",");
         let mut text = format!("ready bootstrap={bootstrap}\n");
         if self.0.check {
-            crate::check::watch_beside(bootstrap);
+            crate::check::spawn_background(bootstrap);
         }
         if !self.0.quiet {
             let first = &ready.brokers[0];

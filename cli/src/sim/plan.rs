@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use clap::builder::PossibleValuesParser;
-use testkit::sim::{Faults, RunPlan, Theme};
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, RunPlan};
 
 use crate::bugs::BugArgument;
 
@@ -22,10 +22,10 @@ pub struct PlanArguments {
     #[arg(long, alias = "patience", value_name = "SECONDS", default_value_t = 40, value_parser = clap::value_parser!(u64).range(..=DAY_SECONDS))]
     timeout: u64,
     /// Fault types to inject (default: all).
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = or_none(Faults::ALL.names()))]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name_parser(Faults::ALL.names()))]
     faults: Vec<String>,
     /// Multi-step fault patterns to inject (default: all).
-    #[arg(long, alias = "themes", value_name = "NAMES", value_delimiter = ',', value_parser = or_none(Theme::ALL.map(Theme::name)))]
+    #[arg(long, alias = "themes", value_name = "NAMES", value_delimiter = ',', value_parser = name_parser(FaultPattern::ALL.map(FaultPattern::name)))]
     patterns: Vec<String>,
     /// Mean time between faults, in simulated milliseconds.
     #[arg(long, value_name = "N", default_value_t = 400, value_parser = clap::value_parser!(u32).range(10..))]
@@ -66,22 +66,31 @@ pub struct PlanArguments {
     pub bug: BugArgument,
 }
 
-fn or_none(names: impl IntoIterator<Item = &'static str>) -> PossibleValuesParser {
-    PossibleValuesParser::new(names.into_iter().chain(["none"]))
+fn preferred_name(name: &str) -> &str {
+    NAME_ALIASES.iter().find(|(_, alias)| *alias == name).map_or(name, |(preferred, _)| preferred)
+}
+
+/// Accepts `none` and either spelling of each name. Help shows only the preferred one.
+fn name_parser(names: impl IntoIterator<Item = &'static str>) -> PossibleValuesParser {
+    let names = names.into_iter().chain(["none"]);
+    PossibleValuesParser::new(
+        names.map(|name| PossibleValue::new(preferred_name(name)).alias(name)),
+    )
 }
 
 impl PlanArguments {
     /// Builds the plan. Fails if a requested bug is unavailable.
     pub fn plan(&self) -> Result<RunPlan> {
-        let has =
-            |names: &[String], name: &str| names.is_empty() || names.iter().any(|it| it == name);
+        let has = |names: &[String], name: &str| {
+            names.is_empty() || names.iter().any(|it| preferred_name(it) == preferred_name(name))
+        };
         Ok(RunPlan {
             duration: Duration::from_secs(self.duration),
             patience: Duration::from_secs(self.timeout),
             faults: Faults::named(|name| has(&self.faults, name)),
-            themes: Theme::ALL
+            themes: FaultPattern::ALL
                 .into_iter()
-                .filter(|theme| has(&self.patterns, theme.name()))
+                .filter(|pattern| has(&self.patterns, pattern.name()))
                 .collect(),
             pause: Duration::from_millis(self.pause_ms.into()),
             interval: Duration::from_millis(self.interval_ms.into()),
@@ -118,10 +127,23 @@ mod tests {
     }
 
     #[test]
+    fn released_spellings_are_aliases() {
+        for (released, preferred) in [
+            ("--patience 4 --cleaning", "--timeout 4 --compaction"),
+            ("--members 1 --subscribers 2", "--classic-members 1 --consumer-members 2"),
+            ("--transactions 1 --late-ends", "--transactions 1 --late-end-txn"),
+            ("--themes lonely,moves", "--patterns isolated-leader,replica-moves"),
+            ("--faults cuts,single-calls", "--faults network-partitions,io-faults"),
+        ] {
+            assert_eq!(plan_of(released), plan_of(preferred));
+        }
+    }
+
+    #[test]
     fn reproduction_command_includes_every_non_default_option() {
         for options in [
-            "--duration 3 --timeout 4 --faults none --patterns lonely,moves --pause-ms 50 --interval-ms 6",
-            "--faults lossy-crashes,holds --patterns none --partitions 3 --min-isr 2 --classic-members 1 --unclean",
+            "--duration 3 --timeout 4 --faults none --patterns isolated-leader,replica-moves --pause-ms 50 --interval-ms 6",
+            "--faults power-loss,holds --patterns none --partitions 3 --min-isr 2 --classic-members 1 --unclean",
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");

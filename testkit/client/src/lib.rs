@@ -32,7 +32,7 @@ mod tls;
 pub use aborted::Aborted;
 #[cfg(feature = "host")]
 pub use connection::Client;
-pub use records::{ReadRecord, batch_of, read_batches, read_committed_batches, read_records};
+pub use records::{ReadRecord, batch_of, read_batches, read_records};
 pub use requests::*;
 pub use responses::{error_name, fetch_partition, produce_partition};
 #[cfg(feature = "host")]

@@ -40,8 +40,7 @@ pub fn read_batches(bytes: Bytes, from: i64, records: &mut Vec<ReadRecord>) -> R
 }
 
 /// Like [`read_batches`], but skips aborted transactions.
-#[doc(hidden)]
-pub fn read_committed_batches(
+fn read_committed_batches(
     bytes: Bytes,
     from: i64,
     aborted: &mut Aborted,

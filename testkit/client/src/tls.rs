@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use broker::tls::{KeyStore, TlsSettings, client_config};
-use controller::handshake::explained;
+use controller::handshake::explain_error;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -62,7 +62,7 @@ impl ClientTls {
 fn handshake_error(error: &io::Error) -> anyhow::Error {
     let tls_error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
     match tls_error {
-        Some(tls_error) => anyhow::anyhow!("TLS handshake failed: {}", explained(tls_error)),
+        Some(tls_error) => anyhow::anyhow!("TLS handshake failed: {}", explain_error(tls_error)),
         None => anyhow::anyhow!("TLS handshake failed: {error}"),
     }
 }

@@ -6,7 +6,7 @@ use protocol::messages::DeleteTopicsRequest;
 
 use super::{Backend, ClusterRequirements, Process, RealBackend, real};
 use crate::client::{delete_topics_request, error_name};
-use crate::real::{KafkaCluster, OnSockets};
+use crate::real::{KafkaCluster, RealCluster};
 
 /// A backend that runs Apache Kafka processes.
 pub type KafkaBackend = RealBackend<KafkaCluster>;

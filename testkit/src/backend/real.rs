@@ -24,7 +24,8 @@ use crate::history::Recorder;
 use crate::online::Watcher;
 use crate::real::Message as ProxyMessage;
 use crate::real::{
-    Cluster, ClusterBuilder, FaultId, Harm, NodeState, OnSockets, Plane, Way, partitions_of,
+    Cluster, ClusterBuilder, FaultId, FaultKind, LinkFilter, NodeState, Plane, RealCluster,
+    partitions_of,
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -91,7 +92,7 @@ impl RealBackend<Cluster> {
         let mut builder = builder
             .set("highwater.trace.file", trace.path().display())
             .brokers(needs.nodes)
-            .patience(WAIT_TIMEOUT)
+            .timeout(WAIT_TIMEOUT)
             .log_dirs(needs.log_dirs)
             .with_faults(true);
         let selector = if needs.racks { RACK_AWARE } else { &[] };
@@ -112,7 +113,7 @@ impl RealBackend<Cluster> {
     }
 }
 
-impl<C: OnSockets> RealBackend<C> {
+impl<C: RealCluster> RealBackend<C> {
     /// Wraps a running cluster.
     pub fn on(cluster: C) -> Self {
         Self {
@@ -181,7 +182,7 @@ impl<C: OnSockets> RealBackend<C> {
     }
 }
 
-impl<C: OnSockets> Backend for RealBackend<C> {
+impl<C: RealCluster> Backend for RealBackend<C> {
     fn name(&self) -> &'static str {
         self.cluster.kind()
     }
@@ -274,7 +275,7 @@ impl<C: OnSockets> Backend for RealBackend<C> {
 
     fn heal(&mut self) -> Result<()> {
         if let Some(ours) = self.cluster.ours_mut() {
-            ours.faults()?.heal(|fault| fault.harm == Harm::Cut);
+            ours.faults()?.heal(|fault| fault.harm == FaultKind::Cut);
         }
         Ok(())
     }
@@ -289,7 +290,7 @@ impl<C: OnSockets> Backend for RealBackend<C> {
             Message::Metadata => (ProxyMessage::MetadataStream, Plane::Control),
             Message::Vote => bail!("only the simulator can hold votes"),
         };
-        let held = self.ours()?.hold(message, Way { from, to, plane: Some(plane) })?;
+        let held = self.ours()?.hold(message, LinkFilter { from, to, plane: Some(plane) })?;
         self.holds.push(held);
         Ok(Hold(self.holds.len() - 1))
     }
@@ -303,7 +304,7 @@ impl<C: OnSockets> Backend for RealBackend<C> {
     fn release(&mut self, hold: Hold, lost: bool) -> Result<()> {
         let id = *self.holds.get(hold.0).context("unknown hold")?;
         let ours = self.ours()?;
-        if lost { ours.lose(id) } else { ours.release(id) }
+        if lost { ours.discard(id) } else { ours.release(id) }
     }
 
     fn fail_directory(&mut self, node: Node, topic: &str) -> Result<()> {
@@ -319,7 +320,7 @@ impl<C: OnSockets> Backend for RealBackend<C> {
     }
 
     fn mend_disk(&mut self, node: Node) -> Result<()> {
-        self.ours()?.mend_disk(node)
+        self.ours()?.repair_disk(node)
     }
 
     fn broker_epoch(&self, _node: Node) -> Option<i64> {

@@ -209,8 +209,8 @@ impl Backend for SimBackend {
             Between::Controllers => Plane::Control,
         };
         for other in others {
-            self.simulation.cut_one_way(NodeId(node), NodeId(*other), plane);
-            self.simulation.cut_one_way(NodeId(*other), NodeId(node), plane);
+            self.simulation.block_one_way(NodeId(node), NodeId(*other), plane);
+            self.simulation.block_one_way(NodeId(*other), NodeId(node), plane);
         }
         Ok(())
     }
@@ -250,7 +250,7 @@ impl Backend for SimBackend {
         let disk = &self.simulation.node(NodeId(node)).disk;
         for at in 0..self.simulation.settings().log_dirs {
             if disk.exists(&log_dir(at).join(format!("{topic}-0")))? {
-                disk.fail_folder(&log_dir(at));
+                disk.fail_dir(&log_dir(at));
                 return Ok(());
             }
         }
@@ -292,7 +292,7 @@ impl Backend for SimBackend {
     }
 
     fn answer(&mut self, sent: PendingRequest) -> Result<ResponseBody> {
-        let response = self.simulation.wait_for_answer(sent.0);
+        let response = self.simulation.wait_for_response(sent.0);
         self.history.end_request(self.simulation.now().0, sent.0, &response);
         response
     }
