@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use controller::ImageDelta;
 use controller::image::ClientQuotas;
-use controller::image::quota::{Counted, QuotaLimits};
+use controller::image::quota::{QuotaKey, QuotaLimits};
 use parking_lot::{Mutex, RwLock};
 use protocol::ResponseBody;
 use replication::quota::QuotaWindow;
@@ -158,10 +158,10 @@ impl QuotaManager {
     fn charge(&self, kind: Kind, meter: &Meter, amount: f64, now: Instant) -> Duration {
         let quotas = self.of(kind);
         let limits = Arc::clone(&quotas.limits.read());
-        let Some((quota, counted)) = limits.find(&meter.user, &meter.client_id) else {
+        let Some((quota, key)) = limits.find(&meter.user, &meter.client_id) else {
             return Duration::ZERO;
         };
-        quotas.sensors.lock().record(&self.window, counted, amount, now).excess(quota)
+        quotas.sensors.lock().record(&self.window, key, amount, now).excess(quota)
     }
 
     pub(crate) fn charge_handler(&self, meter: &Meter, now: Instant) -> Duration {
@@ -194,13 +194,13 @@ impl QuotaManager {
         let Some(quota) = quotas.limits.read().find_address(address) else {
             return Duration::ZERO;
         };
-        let (now, counted) =
-            (now(), Counted { user: None, client_id: Some(address.to_string().into()) });
+        let (now, key) =
+            (now(), QuotaKey { user: None, client_id: Some(address.to_string().into()) });
         let mut sensors = quotas.sensors.lock();
-        let measured = sensors.record(&self.window, counted.clone(), 1.0, now);
+        let measured = sensors.record(&self.window, key.clone(), 1.0, now);
         let throttle = measured.excess(quota).min(self.window.length);
         if !throttle.is_zero() {
-            sensors.record(&self.window, counted, -1.0, now);
+            sensors.record(&self.window, key, -1.0, now);
         }
         throttle
     }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::image::quota::Counted;
+use controller::image::quota::QuotaKey;
 use replication::quota::{Measured, QuotaWindow, Rate};
 use replication::time::Instant;
 
@@ -22,9 +22,9 @@ struct Sensor {
 /// The rates by client.
 #[derive(Debug, Default)]
 pub(super) struct Sensors {
-    by_client: BTreeMap<Counted, Sensor>,
+    by_client: BTreeMap<QuotaKey, Sensor>,
     /// Clients from least to most recently used.
-    by_use: BTreeMap<u64, Counted>,
+    by_use: BTreeMap<u64, QuotaKey>,
     uses: u64,
     cost: usize,
 }
@@ -34,7 +34,7 @@ impl Sensors {
     pub(super) fn record(
         &mut self,
         window: &QuotaWindow,
-        client: Counted,
+        client: QuotaKey,
         amount: f64,
         now: Instant,
     ) -> Measured {
@@ -74,7 +74,7 @@ impl Sensors {
     }
 }
 
-fn cost(client: &Counted) -> usize {
+fn cost(client: &QuotaKey) -> usize {
     let length = |name: &Option<std::sync::Arc<str>>| name.as_ref().map_or(0, |name| name.len());
     SENSOR_OVERHEAD_BYTES + length(&client.user) + length(&client.client_id)
 }
@@ -85,8 +85,8 @@ mod tests {
 
     use super::*;
 
-    fn client(id: &str) -> Counted {
-        Counted { user: None, client_id: Some(id.into()) }
+    fn client(id: &str) -> QuotaKey {
+        QuotaKey { user: None, client_id: Some(id.into()) }
     }
 
     fn at(ms: u64) -> Instant {
