@@ -12,7 +12,7 @@ COPY . .
 RUN docker/prebuild /out
 
 FROM scratch AS prebuilt
-# The folder need not exist when the binary is built above: builders that run every stage would
+# The directory need not exist when the binary is built above: builders that run every stage would
 # fail on a plain name, but not on a pattern beside a file that is always there.
 COPY LICENSE target/docker* /out/
 
@@ -20,7 +20,7 @@ FROM ${BINARY} AS binary
 
 FROM scratch
 COPY --from=binary /out/highwater /highwater
-# An empty folder that the user below owns, so that a new volume mounted on it is writable.
+# An empty directory that the user below owns, so that a new volume mounted on it is writable.
 COPY --from=binary --chown=65532:65532 /out/data /var/lib/highwater
 COPY LICENSE /LICENSE
 USER 65532:65532

@@ -28,7 +28,7 @@ x-environment: &environment
 services:
   highwater-1:
     <<: *node
-    # Only this machine may connect: the listeners neither encrypt nor ask who is there.
+    # Only this machine may connect: the listeners have no encryption or authentication.
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9404:9404"]
     volumes: ["highwater-1:/var/lib/highwater"]
     environment:

@@ -26,7 +26,18 @@ STD = {"std", "core", "alloc"}
 PRELUDE = {"Option", "Vec", "String", "Box", "Clone", "Copy", "Default", "Send", "Sync", "Sized"}
 # Dependencies whose types are spelled out. Types of other dependencies are left to inference.
 NAMED_DEPENDENCIES = {"bytes", "anyhow"}
-PINNED_TRAITS = {"Clone", "Copy", "Debug", "Default", "Display", "Eq", "Ord", "Hash", "Send", "Sync"}
+PINNED_TRAITS = {
+    "Clone",
+    "Copy",
+    "Debug",
+    "Default",
+    "Display",
+    "Eq",
+    "Ord",
+    "Hash",
+    "Send",
+    "Sync",
+}
 
 
 class UnnameableError(Exception):

@@ -20,7 +20,7 @@ const CRATE_LAYERS: &[&[&str]] = &[
 
 /// Broker modules. A module may use only earlier ones.
 const BROKER_LAYERS: &[&str] = &["core", "handlers", "network", "metrics", "host"];
-const CORE_LAYERS: &[&str] = &["logs", "replicas", "coordinator"];
+const CORE_LAYERS: &[&str] = &["partition", "log_manager", "replica_manager", "coordinators"];
 
 #[test]
 fn crates_depend_only_on_earlier_layers() {

@@ -1,0 +1,45 @@
+# shellcheck shell=bash
+# Settings and installation steps shared by .ci/run and .ci/full. Every step is idempotent.
+
+# A commit gets one verdict: property tests use a fixed seed here and a random one elsewhere.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+export CARGO_INCREMENTAL=0
+
+PYTHON_BIN=target/python-clients/bin
+
+step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
+
+fail() {
+    echo "error: $*" >&2
+    exit 1
+}
+
+apt_install() {
+    command -v apt-get >/dev/null || fail "install these packages first: $*"
+    local as_root=(env DEBIAN_FRONTEND=noninteractive)
+    [ "$(id -u)" -eq 0 ] || as_root=(sudo "${as_root[@]}")
+    "${as_root[@]}" apt-get update -q
+    "${as_root[@]}" apt-get install -y -q --no-install-recommends "$@"
+}
+
+# Installs missing programs. Each argument is PROGRAM or PROGRAM:DEBIAN_PACKAGE.
+require() {
+    local entry missing=()
+    for entry in "$@"; do
+        command -v "${entry%%:*}" >/dev/null || missing+=("${entry##*:}")
+    done
+    [ ${#missing[@]} -eq 0 ] || apt_install "${missing[@]}"
+}
+
+pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$@"; }
+
+# The external programs that ignored tests run, except Java.
+install_clients() {
+    require kcat strace ip:iproute2 python3 node:nodejs npm
+    python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+    [ -x "$PYTHON_BIN/pip" ] || python3 -m venv target/python-clients
+    pip_install 'kafka-python==3.0.*' 'confluent-kafka==2.16.*' 'aiokafka==0.14.*' \
+        lz4 zstandard python-snappy
+    [ -d target/node-clients/node_modules/kafkajs ] ||
+        npm install --no-audit --no-fund --prefix target/node-clients 'kafkajs@2.2'
+}
