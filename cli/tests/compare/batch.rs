@@ -1,26 +1,27 @@
-//! Record batches with any field wrong that a case wants wrong: what the library builds would be right.
+//! Builds record batches in which any field may be invalid, which the `protocol` crate's builder
+//! does not allow.
 
 use anyhow::{Context, Result, bail};
 use protocol::reflect::Value;
 
-use crate::language::value::{number, raw};
+use super::language::value::{number, raw};
 
-/// Long ago, so that the same case gives the same bytes on any day.
+/// Fixed, so that a case produces the same bytes on every run.
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
-/// A batch with one record for each value. `faults` may set any field of the header by its name in
-/// [`Header`], `keys` (a list), `body` (bytes in place of the records), `extraLength` (added to the length) and
-/// `crc` (a number that is added to the right one).
+/// Builds a batch with one record per value. `faults` may override any field named in
+/// [`Header::FIELDS`]: the header fields, `keys` (a list), `body` (bytes that replace the records),
+/// and `extraLength` and `crc` (added to the correct length and checksum).
 pub fn batch(values: &[Value], faults: &Value) -> Result<Vec<u8>> {
-    let header = Header(faults.as_object().context("faults are an object")?);
+    let header = Header(faults.as_object().context("the faults must be an object")?);
     header.check()?;
     let body = match faults.get("body") {
         Some(body) => raw(body)?,
         None => {
             let mut body = Vec::new();
-            for (place, value) in values.iter().enumerate() {
-                let key = faults.get("keys").and_then(|keys| keys.get(place));
-                body.extend(record(place as i64, key.unwrap_or(&Value::Null), value)?);
+            for (index, value) in values.iter().enumerate() {
+                let key = faults.get("keys").and_then(|keys| keys.get(index));
+                body.extend(record(index as i64, key.unwrap_or(&Value::Null), value)?);
             }
             body
         }
@@ -39,7 +40,7 @@ pub fn batch(values: &[Value], faults: &Value) -> Result<Vec<u8>> {
     checked.extend_from_slice(&body);
     let crc = crc32c::crc32c(&checked).wrapping_add(header.get("crc", 0)? as u32);
 
-    // Leader epoch, magic and checksum stand between the length and what is checked.
+    // The leader epoch, magic and CRC (9 bytes) lie between the length and the checksummed part.
     let length = checked.len() as i64 + 9 + header.get("extraLength", 0)?;
     let mut batch = Vec::new();
     batch.extend_from_slice(&header.get("baseOffset", 0)?.to_be_bytes());
@@ -51,7 +52,7 @@ pub fn batch(values: &[Value], faults: &Value) -> Result<Vec<u8>> {
     Ok(batch)
 }
 
-/// One record of a batch; a key or value is a text or null.
+/// Encodes one record. The key and the value are each a string or null.
 pub fn record(offset_delta: i64, key: &Value, value: &Value) -> Result<Vec<u8>> {
     let mut record = vec![0];
     put_varint(&mut record, 0);
@@ -63,7 +64,7 @@ pub fn record(offset_delta: i64, key: &Value, value: &Value) -> Result<Vec<u8>> 
                 put_varint(&mut record, text.len() as i64);
                 record.extend_from_slice(text.as_bytes());
             }
-            other => bail!("{other} is neither a text nor null"),
+            other => bail!("{other} is neither a string nor null"),
         }
     }
     put_varint(&mut record, 0);
@@ -96,7 +97,7 @@ impl Header<'_> {
 
     fn check(&self) -> Result<()> {
         match self.0.keys().find(|key| !Self::FIELDS.contains(&key.as_str())) {
-            Some(unknown) => bail!("a batch has no {unknown}"),
+            Some(unknown) => bail!("unknown batch field {unknown}"),
             None => Ok(()),
         }
     }

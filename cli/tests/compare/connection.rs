@@ -1,65 +1,60 @@
-//! One connection of a case: requests by number and JSON, in versions that may not exist, and what came back.
+//! Adapts the test client to JSON requests, including unsupported versions and malformed bodies.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bytes::Bytes;
 use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::reflect::Value;
 use protocol::{ApiKey, RequestBody, join_parts};
 use serde_json::json;
+use testkit::client::Client;
 
-use crate::language::value::raw;
-
-/// Longer than any wait that a case asks for.
-const PATIENCE: Duration = Duration::from_secs(6);
+use super::language::value::raw;
 
 /// A connection to one broker.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    client: Client,
     correlation_id: i32,
-    /// What was sent last, to know how to read the answer.
+    /// The API and version of the last request, needed to decode its response.
     sent: (ApiKey, i16),
 }
 
-/// What a request came to.
+/// The result of a request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum Response {
     Body(Value),
-    /// Nothing, though the next request was answered.
-    Silence,
+    /// No response, although the next request got one.
+    Omitted,
     Closed,
-    TooLate,
-    /// An answer that does not fit the version it was asked in.
-    Unreadable(String),
+    TimedOut,
+    /// A response that cannot be decoded in the request's version.
+    Undecodable(String),
 }
 
-impl Answer {
-    /// As it is compared and shown.
+impl Response {
+    /// Converts to the form that is compared and recorded.
     pub fn into_value(self) -> Value {
         match self {
-            Answer::Body(value) => value,
-            Answer::Silence => json!("no answer, as it should be"),
-            Answer::Closed => json!("the connection was closed"),
-            Answer::TooLate => json!("no answer in time"),
-            Answer::Unreadable(problem) => json!(format!("unreadable: {problem}")),
+            Response::Body(value) => value,
+            Response::Omitted => json!("no response, as expected"),
+            Response::Closed => json!("connection closed"),
+            Response::TimedOut => json!("timed out"),
+            Response::Undecodable(problem) => json!(format!("undecodable: {problem}")),
         }
     }
 }
 
 impl Connection {
-    pub fn open(address: &str) -> Result<Connection> {
-        let stream = TcpStream::connect(address).with_context(|| address.to_owned())?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        Ok(Connection { stream, correlation_id: 0, sent: (ApiKey::ApiVersions, 0) })
+    pub fn open(address: &str, timeout: Duration) -> Result<Connection> {
+        let client = Client::connect(address, timeout)?;
+        Ok(Connection { client, correlation_id: 0, sent: (ApiKey::ApiVersions, 0) })
     }
 
-    /// Sends a request. A body that is a text is bytes to send as they are; `written_as` is the version of the
-    /// body and the header where `version` itself does not exist.
+    /// Sends a request. A string body is sent as raw bytes. If `version` is unsupported,
+    /// `written_as` gives the version in which to encode the header and body.
     pub fn send(
         &mut self,
         api_key: ApiKey,
@@ -85,57 +80,49 @@ impl Connection {
             frame[..4].copy_from_slice(&size.to_be_bytes());
         }
         frame[6..8].copy_from_slice(&version.to_be_bytes());
-        // A broker that has closed already is found out by reading.
-        let _ = self.stream.write_all(&frame);
+        // If the broker has already closed the connection, the next read reports it.
+        let _ = self.client.send_raw(&[&frame]);
         Ok(())
     }
 
-    /// The answer to what was sent last.
-    pub fn receive(&mut self) -> Answer {
+    /// Reads the response to the last request.
+    pub fn receive(&mut self) -> Response {
         let (api_key, version) = self.sent;
         match self.frame() {
             Ok(frame) => match decode_response(frame, self.correlation_id, api_key, version) {
-                Ok(body) => Answer::Body(body.to_json(version)),
-                Err(error) => Answer::Unreadable(error.to_string()),
+                Ok(body) => Response::Body(body.to_json(version)),
+                Err(error) => Response::Undecodable(error.to_string()),
             },
-            Err(answer) => answer,
+            Err(response) => response,
         }
     }
 
-    /// What came back when nothing should: another request shows that nothing did.
-    pub fn receive_nothing(&mut self) -> Result<Answer> {
+    /// Checks that the last request gets no response, by sending a probe after it.
+    pub fn receive_nothing(&mut self) -> Result<Response> {
         let (sent, first) = (self.sent, self.correlation_id);
         self.send(ApiKey::ApiVersions, 0, &json!({}), None)?;
         let frame = match self.frame() {
             Ok(frame) => frame,
-            Err(answer) => return Ok(answer),
+            Err(response) => return Ok(response),
         };
         if frame.get(..4) == Some(&self.correlation_id.to_be_bytes()) {
-            return Ok(Answer::Silence);
+            return Ok(Response::Omitted);
         }
         let body = decode_response(frame, first, sent.0, sent.1);
-        // The probe's own answer is still to come.
-        if let Err(answer) = self.frame() {
-            return Ok(answer);
+        // Discard the response to the probe.
+        if let Err(response) = self.frame() {
+            return Ok(response);
         }
         Ok(match body {
-            Ok(body) => Answer::Body(body.to_json(sent.1)),
-            Err(error) => Answer::Unreadable(error.to_string()),
+            Ok(body) => Response::Body(body.to_json(sent.1)),
+            Err(error) => Response::Undecodable(error.to_string()),
         })
     }
 
-    fn frame(&mut self) -> Result<Bytes, Answer> {
-        let mut size = [0; 4];
-        self.fill(&mut size)?;
-        let mut frame = vec![0; u32::from_be_bytes(size) as usize & 0xfff_ffff];
-        self.fill(&mut frame)?;
-        Ok(frame.into())
-    }
-
-    fn fill(&mut self, buffer: &mut [u8]) -> Result<(), Answer> {
-        self.stream.read_exact(buffer).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => Answer::TooLate,
-            _ => Answer::Closed,
+    fn frame(&mut self) -> Result<Bytes, Response> {
+        self.client.read_frame().map_err(|error| match error.downcast_ref().map(io::Error::kind) {
+            Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => Response::TimedOut,
+            _ => Response::Closed,
         })
     }
 }

@@ -1,21 +1,22 @@
-//! The table of differences that are wanted or accepted, each with its reason. An entry that nothing differs by any
-//! more is an error, so that the table says what is true.
+//! Parses `known.txt`, the table of deliberate or accepted differences. An entry that matches
+//! nothing fails the comparison, which keeps the table current.
 
 use anyhow::{Context, Result, ensure};
 
-use crate::differ::{Difference, shown};
+use super::diff::{Difference, shown};
 
-/// One line of `known.txt`: `case | path | ours | kafka | reason`, the first four with `*` for anything.
+/// One line of `known.txt`: `case | path | ours | kafka | reason`. In the first four columns `*` is
+/// a wildcard.
 #[derive(Debug)]
 pub struct Known {
     case: String,
     path: String,
     ours: String,
-    kafkas: String,
+    kafka: String,
     pub used: usize,
 }
 
-/// Reads the table.
+/// Parses the table.
 pub fn table(text: &str) -> Result<Vec<Known>> {
     let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
     lines.map(|line| entry(line).with_context(|| line.to_owned())).collect()
@@ -23,28 +24,28 @@ pub fn table(text: &str) -> Result<Vec<Known>> {
 
 fn entry(line: &str) -> Result<Known> {
     let parts: Vec<String> = line.split(" | ").map(|part| part.trim().to_owned()).collect();
-    let [case, path, ours, kafkas, reason]: [String; 5] =
-        parts.try_into().ok().context("five parts with | between them")?;
-    ensure!(!reason.is_empty(), "a reason");
-    Ok(Known { case, path, ours, kafkas, used: 0 })
+    let [case, path, ours, kafka, reason]: [String; 5] =
+        parts.try_into().ok().context("expected five columns separated by |")?;
+    ensure!(!reason.is_empty(), "the reason is missing");
+    Ok(Known { case, path, ours, kafka, used: 0 })
 }
 
 impl Known {
-    /// Whether the entry speaks of this difference.
+    /// Whether this entry matches the difference.
     pub fn covers(&self, case: &str, difference: &Difference) -> bool {
         matches(&self.case, case)
             && matches(&self.path, &difference.path)
             && matches(&self.ours, &shown(&difference.ours, false))
-            && matches(&self.kafkas, &shown(&difference.kafkas, false))
+            && matches(&self.kafka, &shown(&difference.kafka, false))
     }
 
-    /// The entry as it stands in the table.
+    /// Formats the entry as in the table, without its reason.
     pub fn line(&self) -> String {
-        format!("{} | {} | {} | {}", self.case, self.path, self.ours, self.kafkas)
+        format!("{} | {} | {} | {}", self.case, self.path, self.ours, self.kafka)
     }
 }
 
-/// Whether the text fits the pattern, in which `*` stands for anything.
+/// Whether `text` matches `pattern`, in which `*` is a wildcard.
 fn matches(pattern: &str, text: &str) -> bool {
     let mut pieces = pattern.split('*');
     let first = pieces.next().unwrap_or_default();
@@ -53,7 +54,7 @@ fn matches(pattern: &str, text: &str) -> bool {
     for piece in pieces {
         if let Some(before) = last.replace(piece) {
             match rest.find(before) {
-                Some(place) => rest = &rest[place + before.len()..],
+                Some(index) => rest = &rest[index + before.len()..],
                 None => return false,
             }
         }
@@ -69,7 +70,7 @@ mod tests {
     use super::matches;
 
     #[test]
-    fn a_star_stands_for_anything_and_nothing_else_does() {
+    fn star_is_the_only_wildcard() {
         for (pattern, text) in
             [("*", ""), ("a*", "a"), ("*b", "ab"), ("a*b*c", "a-bb-c"), ("a", "a")]
         {

@@ -1,39 +1,38 @@
-//! Cases that are the same for every API: versions that do not exist, and bodies that are not there.
+//! Cases generated for every API: unsupported versions and missing bodies.
 
 use protocol::{ApiKey, Listener};
 
-use crate::language::value::Expression;
-use crate::language::{Call, Options, Step, Story};
+use super::language::value::Expression;
+use super::language::{Call, Options, Sequence, Step};
 
-/// One story for each kind of bad request.
-pub fn stories() -> Vec<Story> {
+/// Returns one sequence per kind of invalid request.
+pub fn sequences() -> Vec<Sequence> {
     let apis: Vec<ApiKey> = ApiKey::ALL
         .into_iter()
         .filter(|key| key.is_served_on(Listener::Broker) && *key != ApiKey::ApiVersions)
         .collect();
     let below = apis.iter().map(|key| {
         let first = *key.served_versions().start();
-        call(*key, "a version below", first - 1, Some(first))
+        call(*key, "version too low", first - 1, Some(first))
     });
     let above = apis.iter().map(|key| {
         let last = *key.served_versions().end();
-        call(*key, "a version above", last + 1, Some(last))
+        call(*key, "version too high", last + 1, Some(last))
     });
-    let empty =
-        apis.iter().map(|key| call(*key, "without its body", *key.served_versions().end(), None));
+    let empty = apis.iter().map(|key| call(*key, "no body", *key.served_versions().end(), None));
     let controllers = ApiKey::ALL
         .into_iter()
         .filter(|key| !key.is_served_on(Listener::Broker))
-        .map(|key| call(key, "what only controllers serve", *key.served_versions().end(), None));
+        .map(|key| call(key, "controller-only API", *key.served_versions().end(), None));
     vec![
-        story("versions that do not exist", below.chain(above)),
-        story("requests that end after their header", empty),
-        story("requests for controllers", controllers),
+        sequence("unsupported versions", below.chain(above)),
+        sequence("truncated requests", empty),
+        sequence("controller requests", controllers),
     ]
 }
 
-fn story(name: &str, calls: impl Iterator<Item = Step>) -> Story {
-    Story { name: name.into(), repeat: None, steps: calls.collect() }
+fn sequence(name: &str, calls: impl Iterator<Item = Step>) -> Sequence {
+    Sequence { name: name.into(), repeat: None, steps: calls.collect() }
 }
 
 fn call(api_key: ApiKey, label: &str, version: i16, written_as: Option<i16>) -> Step {
@@ -45,4 +44,13 @@ fn call(api_key: ApiKey, label: &str, version: i16, written_as: Option<i16>) -> 
         body: Expression::Text(String::new()),
         options: Options { written_as, ..Options::default() },
     })
+}
+
+/// Describes everything the generated cases depend on, so that a change invalidates the recording.
+pub fn inputs() -> String {
+    let describe = |key: ApiKey| {
+        let (first, last) = key.served_versions().into_inner();
+        format!("{} {first} {last} {}", key.name(), key.is_served_on(Listener::Broker))
+    };
+    ApiKey::ALL.map(describe).join("\n")
 }

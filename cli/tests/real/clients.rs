@@ -1,86 +1,32 @@
-//! Real clients: librdkafka (kcat and confluent-kafka) and kafka-python create topics, produce with
-//! acks=all and each codec, and read everything back from assigned partitions.
+//! Round trips with third-party clients: they create topics, produce with acks=all and each
+//! compression codec, and consume everything from assigned partitions.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use crate::{alone, cluster};
-
-pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace root").to_path_buf()
-}
-
-/// A Python that has these modules; `.ci/run` makes it.
-fn python_with(modules: &str) -> Option<PathBuf> {
-    let candidates = [root().join("target/python-clients/bin/python"), PathBuf::from("python3")];
-    candidates.into_iter().find(|python| {
-        let check = Command::new(python).args(["-c", &format!("import {modules}")]).output();
-        check.is_ok_and(|output| output.status.success())
-    })
-}
-
-/// A script of testkit/clients for this cluster and with these arguments, its prefix made of its name; or
-/// nothing, and a word about it, where its client is absent.
-pub(crate) fn script(name: &str, modules: &str, bootstrap: &str, more: &[&str]) -> Option<Command> {
-    let Some(python) = python_with(modules) else {
-        println!("SKIPPED {name}: no Python with {modules}; .ci/run installs them");
-        return None;
-    };
-    let mut command = Command::new(python);
-    command
-        .arg(root().join("testkit/clients").join(name))
-        .args([bootstrap, &name.trim_end_matches(".py").replace('_', "-")])
-        .args(more);
-    Some(command)
-}
-
-/// Runs a script to its end; its last line must be `ok`.
-pub(crate) fn run(name: &str, command: Option<Command>) {
-    let Some(mut command) = command else { return };
-    let output = command.output().expect("the script runs");
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let last = out.trim().lines().last().unwrap_or_default();
-    assert!(output.status.success() && last == "ok", "{name} failed:\n{out}\n{err}");
-    println!("{out}");
-}
+use crate::support::clients::{kcat, run_client, script};
+use crate::support::process::{Process, stdout_of};
+use crate::support::{cluster, permit};
 
 #[test]
-fn python_clients_write_and_read_every_codec() {
-    let _alone = alone();
+#[ignore = "needs confluent-kafka and kafka-python"]
+fn python_clients_round_trip_every_codec() {
+    let _permit = permit::heavy();
     let cluster = cluster().start().expect("a cluster");
-    for (name, modules) in
-        [("round_trip_confluent.py", "confluent_kafka"), ("round_trip_kafka_python.py", "kafka")]
-    {
-        run(name, script(name, modules, &cluster.bootstrap(), &[]));
+    for name in ["round_trip_confluent.py", "round_trip_kafka_python.py"] {
+        run_client(script(name, &cluster.bootstrap(), &[]));
     }
 }
 
 #[test]
-fn kcat_writes_to_a_topic_that_makes_itself_and_reads_it_back() {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        println!("SKIPPED: no kcat; .ci/run installs it");
-        return;
-    }
-    let _alone = alone();
+#[ignore = "needs kcat"]
+fn kcat_round_trips_every_codec_through_auto_created_topics() {
+    let _permit = permit::shared();
     let cluster = cluster().set("default.replication.factor", 3).start().expect("a cluster");
     let bootstrap = cluster.bootstrap();
     let lines: String = (0..1000).map(|i| format!("line {i}\n")).collect();
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = format!("kcat-{codec}");
-        let arguments = ["-b", &bootstrap, "-t", &topic, "-P", "-z", codec, "-X", "acks=all"];
-        let mut producer = Command::new("kcat")
-            .args(arguments)
-            .stdin(std::process::Stdio::piped())
-            .spawn()
-            .expect("kcat starts");
-        let mut stdin = producer.stdin.take().expect("a pipe");
-        std::io::Write::write_all(&mut stdin, lines.as_bytes()).expect("kcat reads");
-        drop(stdin);
-        assert!(producer.wait().expect("kcat ends").success(), "producing with {codec}");
-        let arguments = ["-b", &bootstrap, "-t", &topic, "-C", "-o", "beginning", "-e", "-q"];
-        let output = Command::new("kcat").args(arguments).output().expect("kcat runs");
-        assert!(output.status.success());
-        assert_eq!(String::from_utf8_lossy(&output.stdout), lines, "reading back {codec}");
+        let producer = ["-t", &topic, "-P", "-z", codec, "-X", "acks=all"];
+        Process::spawn(kcat(&bootstrap, &[]).args(producer)).finish_with_input(&lines);
+        let consumer = ["-t", &topic, "-C", "-o", "beginning", "-e", "-q"];
+        assert_eq!(stdout_of(kcat(&bootstrap, &[]).args(consumer)), lines, "{codec}");
     }
 }

@@ -1,32 +1,28 @@
-//! What a cluster is for: leaders die, freeze and come back, and no acknowledged record is lost, moved
-//! or doubled (I2, I6, I14, C01, X02).
+//! Leaders are killed, frozen and restarted under load, and no acknowledged record is lost, moved
+//! or duplicated (INV-I2, INV-I6, INV-I14). This exercises fencing on session expiry (C01) and
+//! idempotent retries across a failover (X02).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use protocol::messages::DescribeQuorumRequest;
-use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use testkit::client::describe_quorum_request;
 use testkit::producer::{Acknowledged, RetryingProducer};
 use testkit::real::{Cluster, NodeId};
 
-use crate::{alone, cluster};
+use crate::support::{Presets, SESSION_TIMEOUT, TIMEOUT, cluster, permit, wait_for};
 
 const TOPIC: &str = "ledger";
-const SESSION_TIMEOUT_MS: u64 = 1500;
-/// A history of fewer records would prove little.
-const FEWEST: usize = 200;
-const PATIENCE: Duration = Duration::from_secs(45);
 
-pub fn quick_cluster() -> Cluster {
+/// A shorter history would prove little.
+const MIN_RECORDS: usize = 200;
+
+fn start(session_timeout: Duration) -> Cluster {
     let mut cluster = cluster()
-        .set("broker.session.timeout.ms", SESSION_TIMEOUT_MS)
-        .set("broker.heartbeat.interval.ms", 300)
-        .set("controller.quorum.election.timeout.ms", 300)
-        .set("controller.quorum.fetch.timeout.ms", 600)
+        .fast_failover()
+        .set("broker.session.timeout.ms", session_timeout.as_millis())
         .set("replica.lag.time.max.ms", 3000)
-        .set("replica.fetch.backoff.ms", 100)
         .start()
         .expect("a cluster");
     cluster
@@ -35,7 +31,7 @@ pub fn quick_cluster() -> Cluster {
     cluster
 }
 
-/// A producer on a thread of its own, until it is told to stop.
+/// A producer running on its own thread.
 struct Load {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
@@ -46,29 +42,34 @@ impl Load {
     fn start(bootstrap: &str) -> Load {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicUsize::new(0));
-        let (told, counter) = (stop.clone(), acknowledged.clone());
+        let (stopping, counter) = (stop.clone(), acknowledged.clone());
         let bootstrap = bootstrap.to_owned();
         let thread = std::thread::spawn(move || {
             let mut producer = RetryingProducer::new(&bootstrap, TOPIC, 0).expect("a producer");
             let mut number = 0;
-            while !told.load(Ordering::SeqCst) {
+            while !stopping.load(Ordering::SeqCst) {
                 let value = format!("record {number}");
-                producer.send(value.as_bytes(), PATIENCE).expect("acknowledged in time");
+                producer.send(value.as_bytes(), TIMEOUT).expect("acknowledged in time");
                 number += 1;
                 counter.store(number, Ordering::SeqCst);
-                std::thread::sleep(Duration::from_millis(2));
+                std::thread::sleep(Duration::from_millis(10));
             }
             producer.history
         });
         Load { stop, acknowledged, thread }
     }
 
-    /// Goes on until enough records are acknowledged to say something, then gives them all.
+    fn wait_for_total(&self, total: usize) {
+        wait_for("acknowledged records", || self.acknowledged.load(Ordering::SeqCst) >= total);
+    }
+
+    fn wait_for_more(&self, more: usize) {
+        self.wait_for_total(self.acknowledged.load(Ordering::SeqCst) + more);
+    }
+
+    /// Waits for enough acknowledged records, then stops the producer and returns them all.
     fn finish(self) -> Vec<Acknowledged> {
-        let deadline = Instant::now() + PATIENCE;
-        while self.acknowledged.load(Ordering::SeqCst) <= FEWEST && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        self.wait_for_total(MIN_RECORDS + 1);
         self.stop.store(true, Ordering::SeqCst);
         self.thread.join().expect("the producer ends without a panic")
     }
@@ -76,14 +77,14 @@ impl Load {
 
 /// Every acknowledged record is at its offset on every replica, and nowhere else.
 fn check_history(cluster: &mut Cluster, history: &[Acknowledged]) {
-    assert!(history.len() > FEWEST, "only {} records were acknowledged", history.len());
+    assert!(history.len() > MIN_RECORDS, "only {} records were acknowledged", history.len());
     let log = cluster.wait_for_equal_replicas(TOPIC, 0).expect("equal replicas");
-    let mut places: BTreeMap<&[u8], Vec<i64>> = BTreeMap::new();
+    let mut offsets: BTreeMap<&[u8], Vec<i64>> = BTreeMap::new();
     for record in &log {
-        places.entry(record.value.as_deref().unwrap_or_default()).or_default().push(record.offset);
+        offsets.entry(record.value.as_deref().unwrap_or_default()).or_default().push(record.offset);
     }
     for acknowledged in history {
-        let found = places.get(acknowledged.value.as_slice());
+        let found = offsets.get(acknowledged.value.as_slice());
         let value = String::from_utf8_lossy(&acknowledged.value);
         assert_eq!(found, Some(&vec![acknowledged.offset]), "{value}");
     }
@@ -91,24 +92,17 @@ fn check_history(cluster: &mut Cluster, history: &[Acknowledged]) {
 
 /// The node that leads the metadata quorum.
 fn active_controller(cluster: &Cluster, through: NodeId) -> NodeId {
-    let request = DescribeQuorumRequest {
-        topics: vec![TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![PartitionData { partition_index: 0, ..PartitionData::default() }],
-            ..TopicData::default()
-        }],
-        ..DescribeQuorumRequest::default()
-    };
-    let response = cluster.client(through).expect("a client").call(2, request).expect("an answer");
+    let request = describe_quorum_request();
+    let response = cluster.client(through).expect("a client").call(2, request).expect("a response");
     response.topics[0].partitions[0].leader_id
 }
 
 #[test]
-fn leaders_die_by_sigkill_and_nothing_acknowledged_is_lost() {
-    let _alone = alone();
-    let mut cluster = quick_cluster();
+fn killing_leaders_loses_no_acknowledged_record() {
+    let _permit = permit::shared();
+    let mut cluster = start(SESSION_TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
-    std::thread::sleep(Duration::from_millis(500));
+    load.wait_for_more(50);
     let first = cluster.leader(TOPIC, 0).expect("a leader");
     cluster.kill(first).expect("killed");
     let second = cluster.wait_for_other_leader(TOPIC, 0, first).expect("a second leader");
@@ -123,15 +117,16 @@ fn leaders_die_by_sigkill_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn a_leader_frozen_longer_than_its_session_loses_nothing_acknowledged() {
-    let _alone = alone();
-    let mut cluster = quick_cluster();
+fn freezing_a_leader_past_its_session_loses_no_acknowledged_record() {
+    let _permit = permit::shared();
+    let mut cluster = start(SESSION_TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
-    std::thread::sleep(Duration::from_millis(500));
+    load.wait_for_more(50);
     let frozen = cluster.leader(TOPIC, 0).expect("a leader");
     cluster.freeze(frozen).expect("frozen");
     cluster.wait_for_other_leader(TOPIC, 0, frozen).expect("another leader");
-    std::thread::sleep(Duration::from_millis(SESSION_TIMEOUT_MS));
+    // The new leader must get ahead of the frozen one.
+    load.wait_for_more(50);
     cluster.thaw(frozen).expect("thawed");
     cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("the frozen one is in the ISR again");
     let history = load.finish();
@@ -139,11 +134,11 @@ fn a_leader_frozen_longer_than_its_session_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn the_active_controller_dies_and_nothing_acknowledged_is_lost() {
-    let _alone = alone();
-    let mut cluster = quick_cluster();
+fn killing_the_active_controller_loses_no_acknowledged_record() {
+    let _permit = permit::shared();
+    let mut cluster = start(SESSION_TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
-    std::thread::sleep(Duration::from_millis(500));
+    load.wait_for_more(50);
     let victim = active_controller(&cluster, 1);
     cluster.kill(victim).expect("killed");
     let survivor = if victim == 1 { 2 } else { 1 };
@@ -165,11 +160,11 @@ fn the_active_controller_dies_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn all_nodes_die_at_once_and_nothing_acknowledged_is_lost() {
-    let _alone = alone();
-    let mut cluster = quick_cluster();
+fn killing_all_nodes_loses_no_acknowledged_record() {
+    let _permit = permit::shared();
+    let mut cluster = start(SESSION_TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
-    std::thread::sleep(Duration::from_millis(1000));
+    load.wait_for_more(100);
     for node in cluster.nodes() {
         cluster.kill(node).expect("killed");
     }
@@ -179,33 +174,31 @@ fn all_nodes_die_at_once_and_nothing_acknowledged_is_lost() {
     cluster.wait_until_all_live().expect("all live again");
     cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("a full ISR");
     let epoch = cluster.partition(TOPIC, 0).expect("a partition").leader_epoch;
-    std::thread::sleep(Duration::from_millis(2 * SESSION_TIMEOUT_MS));
+    // Outlast the sessions of the killed processes, whose expiry must not cause an election.
+    std::thread::sleep(2 * SESSION_TIMEOUT);
     let settled = cluster.partition(TOPIC, 0).expect("a partition").leader_epoch;
-    assert_eq!(epoch, settled, "leaders are elected again and again");
+    assert_eq!(epoch, settled, "leadership did not stabilize");
     let history = load.finish();
     check_history(&mut cluster, &history);
 }
 
 #[test]
-fn c03_a_clean_stop_moves_the_leaders_first_and_loses_nothing() {
-    let _alone = alone();
-    let mut cluster = quick_cluster();
+fn c03_controlled_shutdown_moves_leadership_first_and_loses_nothing() {
+    let _permit = permit::shared();
+    // Sessions never expire here, so only the controlled shutdown can move leadership.
+    let mut cluster = start(10 * TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
-    std::thread::sleep(Duration::from_millis(500));
+    load.wait_for_more(50);
     let leader = cluster.leader(TOPIC, 0).expect("a leader");
     cluster.stop(leader).expect("a clean stop");
-    let marker = cluster.data_folder(leader).join(".kafka_cleanshutdown");
-    assert!(marker.is_file(), "no marker of a clean stop");
+    let marker = cluster.data_dir(leader).join(".kafka_cleanshutdown");
+    assert!(marker.is_file(), "the clean shutdown marker is missing");
     let next = cluster.leader(TOPIC, 0).expect("the leader had moved before the stop");
     assert_ne!(next, leader);
+    load.wait_for_more(50);
     cluster.start(leader).expect("started again");
     cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("in the ISR again");
     let history = load.finish();
-    let slowest = history.iter().map(|record| record.took).max().unwrap_or_default();
-    let session = Duration::from_millis(SESSION_TIMEOUT_MS);
-    assert!(
-        slowest < session,
-        "an append waited {slowest:?}: the leader did not move before the stop"
-    );
+
     check_history(&mut cluster, &history);
 }

@@ -1,10 +1,8 @@
-//! The coordinator of a group dies by SIGKILL: in a stream of commits, in each part of a rebalance, and while its
-//! successor is still loading. Members find the new one, no acknowledged commit goes back, and no
-//! partition is owned twice in one generation.
+//! The group coordinator is killed during a stream of commits, in each phase of a rebalance, and
+//! while it is loading. Members find its successor, no acknowledged commit is lost, and no
+//! partition has two owners in one generation.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -18,177 +16,157 @@ use protocol::messages::offset_commit_request::{
 use testkit::group::{GroupClient, Owned, RawMember};
 use testkit::real::{Cluster, NodeId};
 
-use crate::alone;
-use crate::clients::script;
-use crate::groups::with_quick_groups;
+use crate::support::clients::script;
+use crate::support::process::Process;
+use crate::support::{Presets, TIMEOUT, cluster, permit};
 
 const TOPIC: &str = "work";
 const PARTITIONS: i32 = 4;
 const OFFSETS: &str = "__consumer_offsets";
-const PATIENCE: Duration = Duration::from_secs(90);
 
 /// All groups of this cluster have the same coordinator.
-fn cluster_of_one_coordinator(load_buffer_bytes: usize) -> Cluster {
-    let mut cluster = with_quick_groups()
+fn single_coordinator_cluster(load_buffer_bytes: usize) -> Cluster {
+    let mut cluster = cluster()
+        .fast_groups()
         .set("offsets.topic.num.partitions", 1)
         .set("offsets.load.buffer.size", load_buffer_bytes)
-        .set("broker.session.timeout.ms", 1500)
-        .set("broker.heartbeat.interval.ms", 300)
-        .set("controller.quorum.election.timeout.ms", 300)
-        .set("controller.quorum.fetch.timeout.ms", 600)
+        .fast_failover()
         .set("replica.lag.time.max.ms", 3000)
-        .set("replica.fetch.backoff.ms", 100)
-        .patience(PATIENCE)
         .start()
         .expect("a cluster");
     let replicas: &[&[NodeId]] = &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]];
     cluster.create_topic(TOPIC, replicas, &[]).expect("a topic");
     let mut client = GroupClient::new(&cluster.bootstrap(), "first");
-    let none = client.committed(TOPIC, 0, PATIENCE).expect("a coordinator");
+    let none = client.committed(TOPIC, 0, TIMEOUT).expect("a coordinator");
     assert_eq!(none, -1);
     cluster.wait_for_isr(OFFSETS, 0, &[1, 2, 3]).expect("a full ISR");
     cluster
 }
 
-/// Kills who coordinates; gives the node.
+/// Kills the group coordinator and returns its node id.
 fn kill_coordinator(cluster: &mut Cluster) -> NodeId {
     let victim = cluster.leader(OFFSETS, 0).expect("a leader");
     cluster.kill(victim).expect("killed");
     victim
 }
 
-fn bring_back(cluster: &mut Cluster, node: NodeId) {
+fn restart(cluster: &mut Cluster, node: NodeId) {
     cluster.start(node).expect("started again");
     cluster.wait_for_isr(OFFSETS, 0, &[1, 2, 3]).expect("in the ISR again");
 }
 
-/// Somebody who commits one offset after the other, on a thread of its own.
-struct Stream {
+/// A thread that commits increasing offsets.
+struct CommitStream {
     stop: Arc<AtomicBool>,
     count: Arc<AtomicUsize>,
     thread: JoinHandle<i64>,
 }
 
-impl Stream {
-    /// `step` commits an offset until it is acknowledged.
-    fn start(mut step: impl FnMut(i64) + Send + 'static) -> Stream {
+impl CommitStream {
+    /// `step` commits one offset, retrying until it is acknowledged.
+    fn start(mut step: impl FnMut(i64) + Send + 'static) -> CommitStream {
         let stop = Arc::new(AtomicBool::new(false));
         let count = Arc::new(AtomicUsize::new(0));
-        let (told, counter) = (stop.clone(), count.clone());
+        let (stopping, counter) = (stop.clone(), count.clone());
         let thread = std::thread::spawn(move || {
             let mut last = 0;
-            while !told.load(Ordering::SeqCst) {
+            while !stopping.load(Ordering::SeqCst) {
                 step(last + 1);
                 last += 1;
                 counter.store(last as usize, Ordering::SeqCst);
+                // Leave CPU time for the other clusters.
+                std::thread::sleep(Duration::from_millis(10));
             }
             last
         });
-        Stream { stop, count, thread }
+        CommitStream { stop, count, thread }
     }
 
-    /// Offsets from outside the group. Every tenth is read back at once.
-    fn without_member(bootstrap: &str, group: &str) -> Stream {
+    /// Commits without group membership, and reads every tenth offset back.
+    fn without_member(bootstrap: &str, group: &str) -> CommitStream {
         let mut client = GroupClient::new(bootstrap, group);
-        Stream::start(move |offset| {
-            let error = client.commit(TOPIC, 0, offset, None, PATIENCE).expect("an answer");
+        CommitStream::start(move |offset| {
+            let error = client.commit(TOPIC, 0, offset, None, TIMEOUT).expect("a response");
             assert_eq!(error, ErrorCode::None);
             if offset % 10 == 0 {
-                let committed = client.committed(TOPIC, 0, PATIENCE).expect("an answer");
-                assert_eq!(committed, offset, "what was acknowledged went back");
+                let committed = client.committed(TOPIC, 0, TIMEOUT).expect("a response");
+                assert_eq!(committed, offset, "an acknowledged commit was lost");
             }
         })
     }
 
-    /// Offsets of a member, whose generation outlives its coordinators.
-    fn of_a_member(bootstrap: &str, group: &str) -> Stream {
+    /// Commits as a member, whose generation must survive coordinator failovers.
+    fn of_a_member(bootstrap: &str, group: &str) -> CommitStream {
         let mut member = RawMember::new(bootstrap, group, 1, Duration::from_secs(60));
-        member.enter(PATIENCE).expect("a generation");
-        Stream::start(move |offset| {
+        member.enter(TIMEOUT).expect("a generation");
+        CommitStream::start(move |offset| {
             let generation = member.owned().expect("a generation").generation;
             let id = member.id().to_owned();
-            let error = member.client.commit(TOPIC, 0, offset, Some((&id, generation)), PATIENCE);
-            assert_eq!(error.expect("an answer"), ErrorCode::None);
+            let error = member.client.commit(TOPIC, 0, offset, Some((&id, generation)), TIMEOUT);
+            assert_eq!(error.expect("a response"), ErrorCode::None);
             if offset % 10 == 0 {
-                assert!(member.heartbeat(PATIENCE).expect("an answer"), "the generation ended");
-                let committed = member.client.committed(TOPIC, 0, PATIENCE).expect("an answer");
-                assert_eq!(committed, offset, "what was acknowledged went back");
+                assert!(member.heartbeat(TIMEOUT).expect("a response"), "the generation ended");
+                let committed = member.client.committed(TOPIC, 0, TIMEOUT).expect("a response");
+                assert_eq!(committed, offset, "an acknowledged commit was lost");
             }
         })
     }
 
     /// Waits for this many more acknowledgements.
     fn wait_for_more(&self, more: usize) {
-        let wanted = self.count.load(Ordering::SeqCst) + more;
-        let deadline = Instant::now() + PATIENCE;
-        while self.count.load(Ordering::SeqCst) < wanted {
-            assert!(!self.thread.is_finished(), "the stream of commits broke off");
-            assert!(Instant::now() < deadline, "no {more} more commits within {PATIENCE:?}");
+        let expected = self.count.load(Ordering::SeqCst) + more;
+        let deadline = Instant::now() + TIMEOUT;
+        while self.count.load(Ordering::SeqCst) < expected {
+            assert!(!self.thread.is_finished(), "the committing thread failed");
+            assert!(Instant::now() < deadline, "timed out waiting for {more} more commits");
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 
-    /// The offset that was acknowledged last.
+    /// Stops the thread and returns the last acknowledged offset.
     fn finish(self) -> i64 {
         self.stop.store(true, Ordering::SeqCst);
         self.thread.join().expect("the stream ends without a panic")
     }
 }
 
-/// librdkafka's members, told by testkit/clients/group_confluent.py.
-struct Members(Child);
+/// librdkafka group members, run by `testkit/clients/group_confluent.py`.
+struct Members(Process);
 
 impl Members {
-    fn start(bootstrap: &str, story: &str) -> Option<Members> {
-        let name = "group_confluent.py";
-        let mut command = script(name, "confluent_kafka", bootstrap, &[story])?;
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut members = Members(child.expect("the script starts"));
-        let out = members.0.stdout.as_mut().expect("a pipe");
-        let mut line = String::new();
-        BufReader::with_capacity(1, out).read_line(&mut line).expect("a line");
-        assert_eq!(line.trim(), "ready");
-        Some(members)
+    fn start(bootstrap: &str, scenario: &str) -> Members {
+        let mut process = Process::spawn(&mut script("group_confluent.py", bootstrap, &[scenario]));
+        process.wait_for_output("ready\n");
+        Members(process)
     }
 
-    /// They read to the end and check what happened to them.
+    /// Makes the members consume to the end and verify their event history.
     fn finish(mut self) {
-        self.0.stdin.take().expect("a pipe").write_all(b"\n").expect("it reads");
-        let mut out = String::new();
-        self.0.stdout.take().expect("a pipe").read_to_string(&mut out).expect("text");
-        let status = self.0.wait().expect("it ends");
-        assert!(status.success() && out.trim().ends_with("ok"), "{status}: {out}");
-        println!("{out}");
+        self.0.finish_with_input("\n");
+        assert!(self.0.stdout().ends_with("ok\n"), "{}", self.0.output());
     }
 }
 
-impl Drop for Members {
-    fn drop(&mut self) {
-        // Both fail only when it is gone already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// The coordinator dies twice while commits stream in and librdkafka's members read.
-fn commits_survive(story: &str) {
-    let mut cluster = cluster_of_one_coordinator(5 << 20);
+/// Kills the coordinator twice while commits stream in. `scenario` adds librdkafka members.
+fn commits_survive(scenario: Option<&str>) {
+    let _permit = permit::shared();
+    let mut cluster = single_coordinator_cluster(5 << 20);
     let bootstrap = cluster.bootstrap();
-    let outside = Stream::without_member(&bootstrap, "outside");
-    let member = Stream::of_a_member(&bootstrap, "member");
-    let members = Members::start(&bootstrap, story);
+    let outside = CommitStream::without_member(&bootstrap, "outside");
+    let member = CommitStream::of_a_member(&bootstrap, "member");
+    let members = scenario.map(|scenario| Members::start(&bootstrap, scenario));
     for _ in 0..2 {
         outside.wait_for_more(50);
         member.wait_for_more(50);
         let victim = kill_coordinator(&mut cluster);
         outside.wait_for_more(50);
         member.wait_for_more(50);
-        bring_back(&mut cluster, victim);
+        restart(&mut cluster, victim);
     }
     for (stream, group) in [(outside, "outside"), (member, "member")] {
         let last = stream.finish();
         let mut client = GroupClient::new(&bootstrap, group);
-        let committed = client.committed(TOPIC, 0, PATIENCE).expect("an answer");
+        let committed = client.committed(TOPIC, 0, TIMEOUT).expect("a response");
         assert_eq!(committed, last, "the acknowledged commits of {group}");
         println!("{group}: {last} commits");
     }
@@ -198,71 +176,76 @@ fn commits_survive(story: &str) {
 }
 
 #[test]
-fn a_stream_of_commits_survives_its_coordinators_beside_eager_members() {
-    let _alone = alone();
-    commits_survive("endures-range");
+fn commits_survive_coordinator_failover() {
+    commits_survive(None);
 }
 
 #[test]
-fn a_stream_of_commits_survives_its_coordinators_beside_cooperative_members() {
-    let _alone = alone();
-    commits_survive("endures-cooperative");
+#[ignore = "needs confluent-kafka"]
+fn commits_and_eager_members_survive_coordinator_failover() {
+    commits_survive(Some("endures-range"));
 }
 
 #[test]
-fn a_stream_of_commits_survives_its_coordinators_beside_members_of_kip_848() {
-    let _alone = alone();
-    commits_survive("endures-consumer");
+#[ignore = "needs confluent-kafka"]
+fn commits_and_cooperative_members_survive_coordinator_failover() {
+    commits_survive(Some("endures-cooperative"));
 }
 
-/// Where in a rebalance the coordinator dies.
+#[test]
+#[ignore = "needs confluent-kafka"]
+fn commits_and_kip_848_members_survive_coordinator_failover() {
+    commits_survive(Some("endures-consumer"));
+}
+
+/// The phase of a rebalance in which the coordinator is killed.
 #[derive(Clone, Copy, Debug)]
-enum Moment {
-    /// One has asked to join, the others have not heard of it.
+enum Phase {
+    /// One member has sent JoinGroup and the others have not.
     Joining,
-    /// All have joined; the followers wait for what the leader makes of it.
+    /// All have joined, and the followers are waiting for the leader's assignment.
     Syncing,
-    /// The leader has just sent that, and nobody has read an answer.
+    /// The leader has just sent the assignment.
     Sent,
 }
 
 /// Members of one group and what they committed.
-struct Crowd {
+struct Group {
     members: Vec<RawMember>,
     acknowledged: BTreeMap<i32, i64>,
 }
 
-impl Crowd {
-    /// All of them take part, each in its own time, until they agree on a generation.
+impl Group {
+    /// Runs all members concurrently until they agree on a generation.
     fn settle(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
-        let board = Mutex::new(vec![None; self.members.len()]);
+        let deadline = Instant::now() + TIMEOUT;
+        let generations = Mutex::new(vec![None; self.members.len()]);
         let agreed = AtomicBool::new(false);
         loop {
             agreed.store(false, Ordering::SeqCst);
             std::thread::scope(|scope| {
                 for (at, member) in self.members.iter_mut().enumerate() {
-                    let (board, agreed) = (&board, &agreed);
+                    let (generations, agreed) = (&generations, &agreed);
                     scope.spawn(move || {
                         while !agreed.load(Ordering::SeqCst) {
-                            take_part(member, at, board, agreed);
+                            poll_member(member, at, generations, agreed);
                             std::thread::sleep(Duration::from_millis(50));
                         }
                     });
                 }
             });
-            if self.all_hold() {
+            if self.is_stable() {
                 return;
             }
-            assert!(Instant::now() < deadline, "no common generation within {PATIENCE:?}");
+            assert!(Instant::now() < deadline, "no common generation within {TIMEOUT:?}");
         }
     }
 
-    fn all_hold(&mut self) -> bool {
-        self.members.iter_mut().all(|member| member.heartbeat(PATIENCE).expect("an answer"))
+    fn is_stable(&mut self) -> bool {
+        self.members.iter_mut().all(|member| member.heartbeat(TIMEOUT).expect("a response"))
     }
 
-    /// Everybody commits the next offset of each partition that it owns.
+    /// Each member commits the next offset of every partition it owns.
     fn commit(&mut self) {
         for member in &mut self.members {
             let Owned { generation, member_id, partitions } =
@@ -270,18 +253,18 @@ impl Crowd {
             for partition in partitions {
                 let offset = self.acknowledged.get(&partition).copied().unwrap_or(0) + 1;
                 let by = Some((member_id.as_str(), generation));
-                let error = member.client.commit(TOPIC, partition, offset, by, PATIENCE);
-                assert_eq!(error.expect("an answer"), ErrorCode::None);
+                let error = member.client.commit(TOPIC, partition, offset, by, TIMEOUT);
+                assert_eq!(error.expect("a response"), ErrorCode::None);
                 self.acknowledged.insert(partition, offset);
             }
         }
     }
 
-    /// Nothing went back, and no generation gave a partition to two.
+    /// Checks that no commit was lost and no generation assigned a partition twice.
     fn check(&mut self) {
         for (partition, offset) in &self.acknowledged {
             let client = &mut self.members[0].client;
-            let committed = client.committed(TOPIC, *partition, PATIENCE).expect("an answer");
+            let committed = client.committed(TOPIC, *partition, TIMEOUT).expect("a response");
             assert_eq!(committed, *offset, "the commit of partition {partition}");
         }
         let mut owners = BTreeMap::new();
@@ -296,26 +279,26 @@ impl Crowd {
         assert!(covered, "generation {last} leaves partitions out: {owners:?}");
     }
 
-    /// A rebalance whose coordinator dies at this moment; gives the node that died.
-    fn rebalance_and_kill(&mut self, cluster: &mut Cluster, moment: Moment) -> NodeId {
+    /// Starts a rebalance, kills the coordinator in the given phase and returns its node id.
+    fn rebalance_and_kill(&mut self, cluster: &mut Cluster, phase: Phase) -> NodeId {
         let leader = self.leader();
         self.members.swap(0, leader);
         let (first, others) = self.members.split_first_mut().expect("members");
-        if matches!(moment, Moment::Joining) {
+        if matches!(phase, Phase::Joining) {
             return std::thread::scope(|scope| {
-                // It breaks off with the connection, unless the answer was under way.
+                // This fails when the connection closes, unless the response was already in flight.
                 scope.spawn(|| first.try_join());
-                wait_until_told(&mut others[0]);
+                wait_for_rebalance(&mut others[0]);
                 kill_coordinator(cluster)
             });
         }
-        // The leader joins anew, which starts a rebalance; it ends when the others have joined too.
+        // The leader rejoins to trigger a rebalance. The join phase ends once the others rejoin.
         let joined: Vec<_> = std::thread::scope(|scope| {
-            let leading = scope.spawn(|| first.join(PATIENCE).expect("joined"));
-            wait_until_told(&mut others[0]);
+            let leading = scope.spawn(|| first.join(TIMEOUT).expect("joined"));
+            wait_for_rebalance(&mut others[0]);
             let following: Vec<_> = others
                 .iter_mut()
-                .map(|member| scope.spawn(|| member.join(PATIENCE).expect("joined")))
+                .map(|member| scope.spawn(|| member.join(TIMEOUT).expect("joined")))
                 .collect();
             let threads = std::iter::once(leading).chain(following);
             threads.map(|thread| thread.join().expect("no panic")).collect()
@@ -327,18 +310,19 @@ impl Crowd {
                 if at == leader {
                     leading = Some((member, joined));
                 } else {
-                    scope.spawn(|| member.sync(joined, PATIENCE).expect("an answer"));
+                    scope.spawn(|| member.sync(joined, TIMEOUT).expect("a response"));
                 }
             }
+            // No request reveals that the followers' SyncGroup has arrived; the test holds either way.
             std::thread::sleep(Duration::from_millis(300));
             let (member, joined) = leading.expect("a leader");
-            if matches!(moment, Moment::Sent) {
-                scope.spawn(|| member.sync(joined, PATIENCE).expect("an answer"));
+            if matches!(phase, Phase::Sent) {
+                scope.spawn(|| member.sync(joined, TIMEOUT).expect("a response"));
                 std::thread::sleep(Duration::from_millis(2));
                 return kill_coordinator(cluster);
             }
             let victim = kill_coordinator(cluster);
-            member.sync(joined, PATIENCE).expect("an answer");
+            member.sync(joined, TIMEOUT).expect("a response");
             victim
         })
     }
@@ -348,57 +332,57 @@ impl Crowd {
     }
 }
 
-/// One heartbeat, or one way into the group; what comes of it goes to the board.
-fn take_part(
+/// Sends a heartbeat, rejoins if necessary, and publishes the member's generation.
+fn poll_member(
     member: &mut RawMember,
     at: usize,
-    board: &Mutex<Vec<Option<i32>>>,
+    generations: &Mutex<Vec<Option<i32>>>,
     agreed: &AtomicBool,
 ) {
-    let holds = member.owned().is_some() && member.heartbeat(PATIENCE).expect("an answer");
+    let holds = member.owned().is_some() && member.heartbeat(TIMEOUT).expect("a response");
     if !holds {
-        board.lock().expect("not poisoned")[at] = None;
-        member.enter(PATIENCE).expect("a generation");
+        generations.lock().expect("not poisoned")[at] = None;
+        member.enter(TIMEOUT).expect("a generation");
     }
-    let mut board = board.lock().expect("not poisoned");
-    board[at] = member.owned().map(|owned| owned.generation);
-    if board.iter().all(|generation| generation.is_some() && *generation == board[at]) {
+    let mut generations = generations.lock().expect("not poisoned");
+    generations[at] = member.owned().map(|owned| owned.generation);
+    if generations.iter().all(|generation| generation.is_some() && *generation == generations[at]) {
         agreed.store(true, Ordering::SeqCst);
     }
 }
 
-/// Waits until a member hears of the rebalance with its heartbeat.
-fn wait_until_told(member: &mut RawMember) {
-    let deadline = Instant::now() + PATIENCE;
-    while member.heartbeat(PATIENCE).expect("an answer") {
-        assert!(Instant::now() < deadline, "no rebalance within {PATIENCE:?}");
+/// Waits until a heartbeat reports the rebalance.
+fn wait_for_rebalance(member: &mut RawMember) {
+    let deadline = Instant::now() + TIMEOUT;
+    while member.heartbeat(TIMEOUT).expect("a response") {
+        assert!(Instant::now() < deadline, "no rebalance within {TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 #[test]
-fn a_rebalance_survives_the_death_of_its_coordinator_at_every_moment() {
-    let _alone = alone();
-    let mut cluster = cluster_of_one_coordinator(5 << 20);
+fn a_rebalance_survives_coordinator_failover_in_every_phase() {
+    let _permit = permit::shared();
+    let mut cluster = single_coordinator_cluster(5 << 20);
     let member =
-        || RawMember::new(&cluster.bootstrap(), "crowd", PARTITIONS, Duration::from_secs(10));
+        || RawMember::new(&cluster.bootstrap(), "rebalancing", PARTITIONS, Duration::from_secs(10));
     let members = vec![member(), member(), member()];
-    let mut crowd = Crowd { members, acknowledged: BTreeMap::new() };
-    crowd.settle();
-    crowd.commit();
-    for moment in [Moment::Joining, Moment::Syncing, Moment::Sent] {
-        let victim = crowd.rebalance_and_kill(&mut cluster, moment);
-        crowd.settle();
-        crowd.check();
-        crowd.commit();
-        bring_back(&mut cluster, victim);
-        crowd.settle();
-        crowd.check();
-        println!("{moment:?}: generation {:?}", crowd.members[0].owned());
+    let mut group = Group { members, acknowledged: BTreeMap::new() };
+    group.settle();
+    group.commit();
+    for phase in [Phase::Joining, Phase::Syncing, Phase::Sent] {
+        let victim = group.rebalance_and_kill(&mut cluster, phase);
+        group.settle();
+        group.check();
+        group.commit();
+        restart(&mut cluster, victim);
+        group.settle();
+        group.check();
+        println!("{phase:?}: generation {:?}", group.members[0].owned());
     }
 }
 
-/// Makes the log long, one batch a commit, many under way at a time.
+/// Lengthens the offsets log with pipelined commits, one batch each.
 fn fill(cluster: &Cluster, commits: i64) {
     let leader = cluster.leader(OFFSETS, 0).expect("a leader");
     let mut client = cluster.client(leader).expect("a client");
@@ -416,34 +400,34 @@ fn fill(cluster: &Cluster, commits: i64) {
         }],
         ..OffsetCommitRequest::default()
     };
-    let mut under_way = 0;
+    let mut in_flight = 0;
     for offset in 1..=commits {
         client.send(8, request(offset).into()).expect("sent");
-        under_way += 1;
-        if under_way == 100 {
-            for _ in 0..under_way {
-                client.read_frame().expect("an answer");
+        in_flight += 1;
+        if in_flight == 100 {
+            for _ in 0..in_flight {
+                client.read_frame().expect("a response");
             }
-            under_way = 0;
+            in_flight = 0;
         }
     }
-    for _ in 0..under_way {
-        client.read_frame().expect("an answer");
+    for _ in 0..in_flight {
+        client.read_frame().expect("a response");
     }
 }
 
 #[test]
-fn a_coordinator_that_dies_while_it_loads_loses_nothing() {
+fn killing_a_loading_coordinator_loses_no_commit() {
     const COMMITS: i64 = 3000;
-    let _alone = alone();
-    // A batch at a time: loading takes long enough to be interrupted.
-    let mut cluster = cluster_of_one_coordinator(1);
+    let _permit = permit::heavy();
+    // Loading one batch at a time is slow enough to be interrupted.
+    let mut cluster = single_coordinator_cluster(1);
     let bootstrap = cluster.bootstrap();
     let mut ledger = GroupClient::new(&bootstrap, "ledger");
-    let error = ledger.commit(TOPIC, 0, 17, None, PATIENCE).expect("an answer");
+    let error = ledger.commit(TOPIC, 0, 17, None, TIMEOUT).expect("a response");
     assert_eq!(error, ErrorCode::None);
     fill(&cluster, COMMITS);
-    let error = ledger.commit(TOPIC, 1, 18, None, PATIENCE).expect("an answer");
+    let error = ledger.commit(TOPIC, 1, 18, None, TIMEOUT).expect("a response");
     assert_eq!(error, ErrorCode::None);
 
     let first = kill_coordinator(&mut cluster);
@@ -453,26 +437,26 @@ fn a_coordinator_that_dies_while_it_loads_loses_nothing() {
     assert!(loading, "node {second} had loaded {COMMITS} commits before it could be killed");
     cluster.start(first).expect("started again");
     for (partition, offset) in [(0, 17), (1, 18)] {
-        let committed = ledger.committed(TOPIC, partition, PATIENCE).expect("an answer");
+        let committed = ledger.committed(TOPIC, partition, TIMEOUT).expect("a response");
         assert_eq!(committed, offset);
     }
     let mut filler = GroupClient::new(&bootstrap, "filler");
-    assert_eq!(filler.committed(TOPIC, 0, PATIENCE).expect("an answer"), COMMITS);
-    bring_back(&mut cluster, second);
-    ledger.forget();
-    assert_eq!(ledger.committed(TOPIC, 1, PATIENCE).expect("an answer"), 18);
+    assert_eq!(filler.committed(TOPIC, 0, TIMEOUT).expect("a response"), COMMITS);
+    restart(&mut cluster, second);
+    ledger.disconnect();
+    assert_eq!(ledger.committed(TOPIC, 1, TIMEOUT).expect("a response"), 18);
 }
 
-/// Asks the node itself until it says that it loads, or that it has loaded.
+/// Polls the node until it is the coordinator, and returns whether it was still loading.
 fn is_loading(cluster: &Cluster, node: NodeId) -> bool {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut client = GroupClient::at(&format!("127.0.0.1:{}", cluster.port(node)), "ledger")
             .expect("a connection");
-        match client.error_of_fetch().expect("an answer") {
+        match client.error_of_fetch().expect("a response") {
             ErrorCode::CoordinatorLoadInProgress => return true,
             ErrorCode::None => return false,
-            _ => assert!(Instant::now() < deadline, "node {node} neither loads nor answers"),
+            _ => assert!(Instant::now() < deadline, "node {node} did not become the coordinator"),
         }
     }
 }

@@ -1,22 +1,18 @@
-//! C08 on real processes and a real full disk: a node has two log directories, one of them on a small
-//! volume of its own (a tmpfs). It fills up; the partitions in it get other leaders, the others stay,
-//! and a restart with room again brings everything back. Needs the right to mount; says so and passes
-//! where it has none.
+//! Log directories on real disks: a directory fails alone when its volume fills up (C08), and logs
+//! unknown to the metadata are kept as strays (I01).
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use testkit::producer::RetryingProducer;
 use testkit::real::Cluster;
 
-use crate::volume::Volume;
-use crate::{alone, cluster};
+use crate::support::volume::Volume;
+use crate::support::{Presets, TIMEOUT, cluster, permit};
 
 const TOPIC: &str = "ledger";
-const PATIENCE: Duration = Duration::from_secs(45);
 
-/// The partitions whose folders lie in `dir`.
+/// The partitions stored in the log directory `dir`.
 fn partitions_in(dir: &Path) -> Vec<i32> {
     let names = fs::read_dir(dir).expect("the log directory").filter_map(|entry| {
         entry.ok()?.file_name().to_str()?.strip_prefix("ledger-")?.parse().ok()
@@ -24,8 +20,8 @@ fn partitions_in(dir: &Path) -> Vec<i32> {
     names.collect()
 }
 
-fn offline_replicas(cluster: &Cluster, asked: i32, index: i32) -> Vec<i32> {
-    let mut client = cluster.client(asked).expect("a client");
+fn offline_replicas(cluster: &Cluster, requested: i32, index: i32) -> Vec<i32> {
+    let mut client = cluster.client(requested).expect("a client");
     let response = client.metadata().expect("metadata");
     let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(TOPIC));
     let partitions = &topic.expect("the topic").partitions;
@@ -34,26 +30,24 @@ fn offline_replicas(cluster: &Cluster, asked: i32, index: i32) -> Vec<i32> {
 }
 
 #[test]
-fn a_full_volume_costs_its_own_partitions_their_leader_and_they_come_back_with_room_c08() {
-    let _alone = alone();
-    let root = tempfile::tempdir().expect("a folder");
+#[ignore = "needs the privilege to mount a tmpfs"]
+fn c08_a_full_volume_moves_only_its_own_leaders_and_recovers_after_a_restart() {
+    let _permit = permit::shared();
+    let root = tempfile::tempdir().expect("a directory");
     let second = root.path().join("second");
-    let Some(volume) = Volume::mount(&second) else {
-        return;
-    };
-    let (first, folder) = (root.path().join("first"), second.join("data"));
-    let dirs = format!("{},{}", first.display(), folder.display());
+    let volume = Volume::mount(&second);
+    let (first, dir) = (root.path().join("first"), second.join("data"));
+    let dirs = format!("{},{}", first.display(), dir.display());
     let mut cluster = cluster()
         .set_on(1, "log.dirs", dirs)
-        .set("broker.session.timeout.ms", 1500)
-        .set("broker.heartbeat.interval.ms", 300)
+        .fast_failover()
         .set("replica.lag.time.max.ms", 3000)
         .set("log.index.size.max.bytes", 65536)
         .start()
         .expect("a cluster");
     let replicas: &[i32] = &[1, 2, 3];
     cluster.create_topic(TOPIC, &[replicas; 4], &[]).expect("a topic");
-    let lost = partitions_in(&folder);
+    let lost = partitions_in(&dir);
     let kept = partitions_in(&first);
     assert_eq!((lost.len(), kept.len()), (2, 2), "two partitions in each directory");
     let bootstrap = cluster.bootstrap();
@@ -61,7 +55,7 @@ fn a_full_volume_costs_its_own_partitions_their_leader_and_they_come_back_with_r
         let mut producer = RetryingProducer::new(&bootstrap, TOPIC, index).expect("a producer");
         for number in 0..count {
             let value = format!("{index}: {number} {}", "x".repeat(2000));
-            producer.send(value.as_bytes(), PATIENCE).expect("acknowledged in time");
+            producer.send(value.as_bytes(), TIMEOUT).expect("acknowledged in time");
         }
     };
     for index in 0..4 {
@@ -69,7 +63,7 @@ fn a_full_volume_costs_its_own_partitions_their_leader_and_they_come_back_with_r
     }
     volume.fill();
     for index in &lost {
-        // The write that meets the full volume is refused, and goes to the next leader.
+        // The write that hits the full volume fails and is retried at the new leader.
         send(*index, 20);
         cluster.wait_for_isr(TOPIC, *index, &[2, 3]).expect("the ISR without node 1");
         assert_ne!(cluster.leader(TOPIC, *index).expect("a leader"), 1);
@@ -78,9 +72,13 @@ fn a_full_volume_costs_its_own_partitions_their_leader_and_they_come_back_with_r
     for index in &kept {
         send(*index, 5);
         assert_eq!(cluster.leader(TOPIC, *index).expect("a leader"), 1);
-        cluster.wait_for_isr(TOPIC, *index, replicas).expect("the whole ISR");
+        cluster.wait_for_isr(TOPIC, *index, replicas).expect("a full ISR");
     }
-    assert_eq!(partitions_in(&first).len(), 2, "nothing made anew there");
+    assert_eq!(
+        partitions_in(&first).len(),
+        2,
+        "offline logs must not be recreated in another directory"
+    );
     let output = cluster.output(1);
     assert!(output.contains("log directory failed") && output.contains("second/data"), "{output}");
     cluster.kill(1).expect("killed");
@@ -90,14 +88,14 @@ fn a_full_volume_costs_its_own_partitions_their_leader_and_they_come_back_with_r
         cluster.wait_for_isr(TOPIC, index, replicas).expect("everything is back");
     }
     for index in lost {
-        let log = std::fs::metadata(folder.join(format!("{TOPIC}-{index}")));
+        let log = std::fs::metadata(dir.join(format!("{TOPIC}-{index}")));
         assert!(log.is_ok(), "in its own directory");
         assert!(offline_replicas(&cluster, 2, index).is_empty());
     }
 }
 
 fn values(cluster: &mut Cluster) -> Vec<Vec<u8>> {
-    // Metadata names a leader a moment before it leads.
+    // Metadata shows a leader slightly before it serves requests.
     let records = cluster.wait_for("node 1 to lead", |cluster| {
         Ok(cluster.client(1)?.read_all(TOPIC, 0, 0).map_err(|error| error.to_string()))
     });
@@ -105,28 +103,29 @@ fn values(cluster: &mut Cluster) -> Vec<Vec<u8>> {
     records.into_iter().filter_map(|record| record.value).collect()
 }
 
-/// As when its configuration names other controllers: the cluster has the right id and knows none of its
-/// topics. Its records are set aside, and are there again once it is back in its own cluster (I01).
+/// Simulates a broker configured with the wrong controllers: the cluster id matches, but its topics
+/// are unknown. Their logs are renamed to `-stray`, and restored when it rejoins its own quorum
+/// (I01).
 #[test]
-fn a_broker_that_joins_a_cluster_without_its_topics_keeps_their_records_i01() {
-    let _alone = alone();
+fn i01_a_broker_keeps_the_logs_of_topics_unknown_to_the_cluster() {
+    let _permit = permit::shared();
     let mut cluster = cluster().brokers(1).start().expect("a node");
     cluster.create_topic(TOPIC, &[&[1]], &[]).expect("a topic");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
-    producer.send(b"kept", PATIENCE).expect("acknowledged");
-    let folder = cluster.data_folder(1);
-    let (metadata, hidden) = (folder.join("__cluster_metadata-0"), folder.join("hidden"));
+    producer.send(b"kept", TIMEOUT).expect("acknowledged");
+    let dir = cluster.data_dir(1);
+    let (metadata, hidden) = (dir.join("__cluster_metadata-0"), dir.join("hidden"));
     cluster.kill(1).expect("killed");
     fs::rename(&metadata, &hidden).expect("renamed");
     cluster.start(1).expect("a node of a new quorum");
-    let names = || fs::read_dir(&folder).expect("a folder").filter_map(|entry| entry.ok());
-    let is_aside = |entry: fs::DirEntry| entry.file_name().to_string_lossy().ends_with("-stray");
+    let names = || fs::read_dir(&dir).expect("a directory").filter_map(|entry| entry.ok());
+    let is_stray = |entry: fs::DirEntry| entry.file_name().to_string_lossy().ends_with("-stray");
     cluster
         .wait_for("the log to be set aside", |_| {
-            Ok(if names().any(is_aside) { Ok(()) } else { Err("it is not".to_owned()) })
+            Ok(if names().any(is_stray) { Ok(()) } else { Err("it is not".to_owned()) })
         })
-        .expect("its folder");
-    assert!(partitions_in(&folder).is_empty());
+        .expect("a stray directory");
+    assert!(partitions_in(&dir).is_empty());
     cluster.create_topic(TOPIC, &[&[1]], &[]).expect("another topic of that name");
     assert!(values(&mut cluster).is_empty());
 
@@ -136,5 +135,5 @@ fn a_broker_that_joins_a_cluster_without_its_topics_keeps_their_records_i01() {
     cluster.start(1).expect("a node of its own quorum");
     cluster.wait_for_isr(TOPIC, 0, &[1]).expect("a leader");
     assert_eq!(values(&mut cluster), [b"kept"]);
-    assert!(!names().any(is_aside), "nobody wrote to the other topic");
+    assert!(!names().any(is_stray), "an empty log must not be kept as a stray");
 }

@@ -1,9 +1,8 @@
-//! A cluster of processes is scraped while clients write and read and a node dies: every page is well
-//! formed, no counter of a living node ever falls, and the gauges tell of the failure and of its end.
+//! Scrapes a cluster under load while a node is killed and restarted. Every page is well formed, no
+//! counter of a running node decreases, and the gauges show the failure and the recovery.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -13,46 +12,31 @@ use protocol::messages::FetchRequest;
 use testkit::client::{Client, fetch_request};
 use testkit::metrics::{Labels, MetricsPage};
 use testkit::producer::RetryingProducer;
-use testkit::real::{Cluster, NodeId, free_ports, free_row};
+use testkit::real::{Cluster, NodeId, free_port_range, free_ports};
 
-use crate::command_line::interrupt;
-use crate::{BINARY, alone, cluster};
+use crate::support::process::Process;
+use crate::support::{BINARY, Presets, TIMEOUT, cluster, permit, wait_for};
 
 const TOPIC: &str = "watched";
-const PATIENCE: Duration = Duration::from_secs(45);
 const CONTROLLER: &str = "kafka_controller_kafkacontroller_";
 
-/// Where each node's metrics are.
+/// The metrics address of each node.
 type Addresses = BTreeMap<NodeId, String>;
 
-fn watched_cluster() -> (Cluster, Addresses) {
-    // A port may be taken between its choice and its use.
-    let started = (0..3).find_map(|_| try_start());
-    let (mut cluster, addresses) = started.expect("a cluster");
-    cluster
-        .create_topic(TOPIC, &[&[1, 2, 3]], &[("min.insync.replicas", "2")])
-        .expect("a topic with three replicas");
-    (cluster, addresses)
-}
-
-fn try_start() -> Option<(Cluster, Addresses)> {
+fn start() -> (Cluster, Addresses) {
     let ports = free_ports(3).expect("ports");
     let addresses: Addresses =
         (1..).zip(ports).map(|(node, port)| (node, format!("127.0.0.1:{port}"))).collect();
-    let mut builder = cluster()
-        .set("broker.session.timeout.ms", 1500)
-        .set("broker.heartbeat.interval.ms", 300)
-        .set("controller.quorum.election.timeout.ms", 300)
-        .set("controller.quorum.fetch.timeout.ms", 600)
-        .set("replica.fetch.backoff.ms", 100);
+    let mut builder = cluster().fast_failover();
     for (node, address) in &addresses {
         builder = builder.set_on(*node, "highwater.metrics.listener", address);
     }
-    let started = builder.start().inspect_err(|error| println!("not started: {error:#}"));
-    Some((started.ok()?, addresses))
+    let mut cluster = builder.start().expect("a cluster");
+    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[("min.insync.replicas", "2")]).expect("a topic");
+    (cluster, addresses)
 }
 
-/// Work on threads of its own, until it is told to stop.
+/// Producer, consumer and scraper threads.
 struct Background {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -63,20 +47,20 @@ impl Background {
         let stop = Arc::new(AtomicBool::new(false));
         let bootstrap = cluster.bootstrap();
         let mut threads = Vec::new();
-        let told = stop.clone();
+        let stopping = stop.clone();
         threads.push(std::thread::spawn(move || {
             let mut producer = RetryingProducer::new(&bootstrap, TOPIC, 0).expect("a producer");
-            while !told.load(Ordering::SeqCst) {
-                producer.send(&[7; 1000], PATIENCE).expect("acknowledged in time");
+            while !stopping.load(Ordering::SeqCst) {
+                producer.send(&[7; 1000], TIMEOUT).expect("acknowledged in time");
                 std::thread::sleep(Duration::from_millis(5));
             }
         }));
         for node in cluster.nodes() {
-            let (told, address) = (stop.clone(), format!("127.0.0.1:{}", cluster.port(node)));
-            threads.push(std::thread::spawn(move || read(&told, &address)));
-            let (told, address) = (stop.clone(), addresses[&node].clone());
+            let (stopping, address) = (stop.clone(), format!("127.0.0.1:{}", cluster.port(node)));
+            threads.push(std::thread::spawn(move || read(&stopping, &address)));
+            let (stopping, address) = (stop.clone(), addresses[&node].clone());
             let scrapes = scrapes.clone();
-            threads.push(std::thread::spawn(move || scrape(&told, &address, &scrapes)));
+            threads.push(std::thread::spawn(move || scrape(&stopping, &address, &scrapes)));
         }
         Background { stop, threads }
     }
@@ -89,15 +73,15 @@ impl Background {
     }
 }
 
-/// Reads what comes, from whoever leads.
-fn read(told: &AtomicBool, address: &str) {
+/// Consumes from one node, reconnecting as needed.
+fn read(stopping: &AtomicBool, address: &str) {
     let mut offset = 0;
-    while !told.load(Ordering::SeqCst) {
+    while !stopping.load(Ordering::SeqCst) {
         let Ok(mut client) = Client::connect(address, Duration::from_secs(5)) else {
             std::thread::sleep(Duration::from_millis(50));
             continue;
         };
-        while !told.load(Ordering::SeqCst) {
+        while !stopping.load(Ordering::SeqCst) {
             let waiting = FetchRequest { max_wait_ms: 200, ..fetch_request(TOPIC, 0, offset) };
             match client.fetch_with(12, waiting, TOPIC) {
                 Ok(data) if data.error_code == 0 => offset = data.high_watermark.max(offset),
@@ -108,10 +92,10 @@ fn read(told: &AtomicBool, address: &str) {
     }
 }
 
-/// Scrapes a node for as long as it lives, and again when it is back.
-fn scrape(told: &AtomicBool, address: &str, scrapes: &AtomicUsize) {
+/// Scrapes one node repeatedly, across restarts.
+fn scrape(stopping: &AtomicBool, address: &str, scrapes: &AtomicUsize) {
     let mut before: Option<MetricsPage> = None;
-    while !told.load(Ordering::SeqCst) {
+    while !stopping.load(Ordering::SeqCst) {
         match MetricsPage::scrape(address) {
             Ok(page) => {
                 if let Some(before) = &before {
@@ -121,7 +105,7 @@ fn scrape(told: &AtomicBool, address: &str, scrapes: &AtomicUsize) {
                 before = Some(page);
             }
             Err(error) => {
-                // A node that died answers nothing; what it answers must be right.
+                // A dead node is unreachable, but a page that does arrive must parse.
                 let text = format!("{error:#}");
                 assert!(!text.contains("line "), "{text}");
                 before = None;
@@ -133,7 +117,7 @@ fn scrape(told: &AtomicBool, address: &str, scrapes: &AtomicUsize) {
 
 fn check_counters(before: &MetricsPage, after: &MetricsPage) {
     for (name, family) in after.families.iter().filter(|(_, family)| family.kind == "counter") {
-        // Those of a fetch loop begin anew with it.
+        // Fetcher counters restart with their fetcher.
         let earlier = before.families.get(name).filter(|_| !name.contains("_fetcherstats_"));
         let earlier: BTreeMap<&Labels, f64> = earlier
             .map(|family| family.samples.iter().map(|(labels, value)| (labels, *value)).collect())
@@ -150,22 +134,13 @@ fn sum(addresses: &Addresses, name: &str) -> f64 {
     pages.map(|page| page.sum(name, &[])).sum()
 }
 
-#[track_caller]
-fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = std::time::Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(std::time::Instant::now() < deadline, "never so: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 #[test]
-fn metrics_tell_of_a_leaders_death_and_return_while_clients_work() {
-    let _alone = alone();
-    let (mut cluster, addresses) = watched_cluster();
+fn metrics_show_a_leader_failure_and_recovery_under_load() {
+    let _permit = permit::heavy();
+    let (mut cluster, addresses) = start();
     let scrapes = Arc::new(AtomicUsize::new(0));
     let background = Background::start(&cluster, &addresses, &scrapes);
-    eventually("records are written and read", || {
+    wait_for("produce and fetch traffic", || {
         let total = |name: &str| {
             sum(&addresses, &format!("kafka_server_brokertopicmetrics_{name}_total")) > 50_000.0
         };
@@ -180,7 +155,7 @@ fn metrics_tell_of_a_leaders_death_and_return_while_clients_work() {
         .filter(|(node, _)| **node != leader)
         .map(|(k, v)| (*k, v.clone()))
         .collect();
-    eventually("both controllers have fenced it, and another leads", || {
+    wait_for("the broker to be fenced and replaced", || {
         sum(&alive, &format!("{CONTROLLER}fencedbrokercount")) == 2.0
             && sum(&alive, &format!("{CONTROLLER}offlinepartitionscount")) == 0.0
             && sum(&alive, "kafka_server_replicamanager_underreplicatedpartitions") == 1.0
@@ -189,39 +164,33 @@ fn metrics_tell_of_a_leaders_death_and_return_while_clients_work() {
     assert!(sum(&alive, "kafka_server_replicamanager_leadercount") >= 1.0);
     let expands = sum(&alive, "kafka_server_replicamanager_isrexpands_total");
     cluster.start(leader).expect("started again");
-    eventually("it is in sync again", || {
+    wait_for("the broker to rejoin the ISR", || {
         sum(&addresses, "kafka_server_replicamanager_underreplicatedpartitions") == 0.0
             && sum(&addresses, &format!("{CONTROLLER}activebrokercount")) == 9.0
     });
     assert!(sum(&addresses, "kafka_server_replicamanager_isrexpands_total") > expands);
+    wait_for("enough scrapes", || scrapes.load(Ordering::SeqCst) > 30);
     background.finish();
-    assert!(scrapes.load(Ordering::SeqCst) > 30, "{scrapes:?} scrapes prove little");
 }
 
 #[test]
-fn up_says_where_the_metrics_are_and_can_do_without() {
-    let _alone = alone();
-    let (port, metrics) = (free_row(2).expect("ports"), free_ports(1).expect("a port")[0]);
-    let told = |arguments: &[&str]| {
+fn up_prints_the_metrics_url_unless_metrics_are_disabled() {
+    let _permit = permit::shared();
+    let (port, metrics) = (free_port_range(2).expect("ports"), free_ports(1).expect("a port")[0]);
+    let up = |arguments: &[&str]| {
         let mut command = Command::new(BINARY);
         command.args(["up", "--brokers", "1", "--port", &port.to_string()]).args(arguments);
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("highwater starts");
-        let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut text = String::new();
-        for line in stdout.lines() {
-            text += &(line.expect("text") + "\n");
-            if text.contains("Ctrl-C stops") {
-                break;
-            }
-        }
+        let mut child = Process::spawn(&mut command);
+        child.wait_for_output("Ctrl-C");
+        let text = child.stdout();
         (child, text)
     };
-    let (child, text) = told(&["--metrics-port", &metrics.to_string()]);
+    let (child, text) = up(&["--metrics-port", &metrics.to_string()]);
     assert!(text.contains(&format!("metrics: http://127.0.0.1:{metrics}/metrics\n")), "{text}");
     let page = MetricsPage::scrape(&format!("127.0.0.1:{metrics}")).expect("a page");
     assert_eq!(page.plain("kafka_server_kafkaserver_brokerstate").expect("a number"), 3.0);
-    interrupt(child);
-    let (child, text) = told(&["--metrics-port", "0"]);
+    child.interrupt();
+    let (child, text) = up(&["--metrics-port", "0"]);
     assert!(!text.contains("metrics"), "{text}");
-    interrupt(child);
+    child.interrupt();
 }

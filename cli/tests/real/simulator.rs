@@ -1,226 +1,232 @@
-//! `highwater scenario` and `highwater sim` as a person or a script uses them.
-
-use std::process::{Command, Output};
+//! The `scenario`, `sim`, `trace` and `check --history` subcommands.
 
 use serde_json::Value;
 
-use crate::BINARY;
-
-fn highwater(arguments: &[&str]) -> Output {
-    Command::new(BINARY).args(arguments).output().expect("highwater runs")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
+use crate::support::permit;
+use crate::support::process::{highwater, text};
 
 #[test]
-fn scenario_list_has_a_line_for_every_story_with_its_rules_and_title() {
+fn scenario_list_prints_every_scenario_with_its_rules_and_title() {
     let output = highwater(&["scenario", "list"]);
     assert!(output.status.success());
     let listed = text(&output.stdout);
     assert_eq!(listed.lines().count(), scenarios::list().len());
     for (line, scenario) in listed.lines().zip(scenarios::list()) {
-        let mut words = line.split_whitespace();
-        assert_eq!(words.next(), Some(scenario.name));
-        assert_eq!(words.next(), Some(scenario.rules.join(",").as_str()));
+        let mut arguments = line.split_whitespace();
+        assert_eq!(arguments.next(), Some(scenario.name));
+        assert_eq!(arguments.next(), Some(scenario.rules.join(",").as_str()));
         assert!(line.contains(scenario.title), "{line}");
     }
 }
 
 #[test]
-fn scenario_run_tells_the_kept_story_and_writes_its_trace_as_json_lines() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let trace = folder.path().join("t01.jsonl");
+fn scenario_run_prints_the_stored_transcript_and_writes_a_json_trace() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trace = dir.path().join("t01.jsonl");
     let output = highwater(&["scenario", "run", "t01", "--trace", trace.to_str().expect("a path")]);
     assert!(output.status.success(), "{}", text(&output.stderr));
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let kept = std::fs::read_to_string(format!("{root}/scenarios/transcripts/T01.txt"));
-    assert_eq!(text(&output.stdout), kept.expect("a transcript"));
+    let stored = std::fs::read_to_string(format!("{root}/scenarios/transcripts/T01.txt"));
+    assert_eq!(text(&output.stdout), stored.expect("a transcript"));
     let lines = std::fs::read_to_string(&trace).expect("a trace");
     let events: Vec<Value> =
         lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let elected = events.iter().filter(|event| event["event"] == "LeaderElected");
     let leaders: Vec<&Value> =
         elected.filter(|event| event["partition"] == "t-0").map(|event| &event["to"]).collect();
-    assert_eq!(leaders, [5, 4, -1, 4], "as the transcript has it");
+    assert_eq!(leaders, [5, 4, -1, 4], "the trace must match the transcript");
     let mut decisions = events.iter().filter(|line| line.get("operation").is_none());
     assert!(decisions.all(|event| event["why"].is_string() && event["rule"].is_string()));
 }
 
 #[test]
-fn another_seed_tells_the_same_story_at_other_moments() {
-    let told = |seed| text(&highwater(&["scenario", "run", "H01", "--seed", seed]).stdout);
-    assert_eq!(told("8"), told("8"));
-    assert_ne!(told("8"), told("9"));
-    assert!(told("9").ends_with("verdict: as it must be\n"));
+fn the_seed_determines_the_transcript() {
+    let transcript = |seed| text(&highwater(&["scenario", "run", "H01", "--seed", seed]).stdout);
+    assert_eq!(transcript("8"), transcript("8"));
+    assert_ne!(transcript("8"), transcript("9"));
+    assert!(transcript("9").ends_with("result: PASSED\n"));
 }
 
 #[test]
-fn a_story_that_nobody_knows_is_refused_and_one_for_the_simulator_is_not_told_for_real() {
+fn unknown_scenarios_and_unsupported_backends_are_rejected() {
     let output = highwater(&["scenario", "run", "T99"]);
     assert_eq!(output.status.code(), Some(1));
-    let said = text(&output.stderr);
-    assert!(said.contains("no story is called T99; there are T01, T02"), "{said}");
+    let printed = text(&output.stderr);
+    assert!(printed.contains("unknown scenario T99; available scenarios: T01, T02"), "{printed}");
     let output = highwater(&["scenario", "run", "Q07", "--real"]);
     assert_eq!(output.status.code(), Some(1));
-    let said = text(&output.stderr);
-    assert!(said.contains("only the simulator"), "{said}");
+    let printed = text(&output.stderr);
+    assert!(printed.contains("only the simulator"), "{printed}");
     let output = highwater(&["scenario", "run", "H01", "--kafka", "--trace", "x"]);
-    assert_eq!(output.status.code(), Some(2), "Kafka tells no events");
+    assert_eq!(output.status.code(), Some(2), "Kafka has no trace");
 }
 
 #[test]
-fn scenario_run_real_tells_a_story_with_processes() {
-    let _alone = crate::alone();
+fn scenario_run_real_uses_child_processes() {
+    let _permit = permit::shared();
     let file = tempfile::NamedTempFile::new().expect("a file");
     let trace = file.path().to_str().expect("a path");
     let output = highwater(&["scenario", "run", "C04", "--real", "--trace", trace]);
-    let told = text(&output.stdout);
-    assert!(output.status.success(), "{told}{}", text(&output.stderr));
-    for part in ["C04 (real)", "| lead e0 from 0", "| leads e0 hw 0 end 0 {"] {
-        assert!(told.contains(part), "no {part} in {told}");
+    let transcript = text(&output.stdout);
+    assert!(output.status.success(), "{transcript}{}", text(&output.stderr));
+    for part in ["C04 (real)", "| become leader e0 at offset 0", "| leader e0 HW 0 LEO 0 {"] {
+        assert!(transcript.contains(part), "no {part} in {transcript}");
     }
     let diagram = highwater(&["trace", trace, "--to", "mermaid"]);
     assert!(text(&diagram.stdout).contains("participant"), "{diagram:?}");
-    assert!(told.ends_with("verdict: as it must be\n"), "{told}");
+    assert!(transcript.ends_with("result: PASSED\n"), "{transcript}");
 }
 
 #[test]
-fn sim_runs_the_seeds_it_is_given_and_tells_its_rates() {
+fn sim_runs_the_given_seeds_and_prints_its_rate() {
+    let _permit = permit::heavy();
     let output = highwater(&["sim", "--first", "3", "--seeds", "4", "--jobs", "2"]);
-    let said = text(&output.stdout);
-    assert!(output.status.success(), "{said}{}", text(&output.stderr));
-    assert!(said.starts_with("4 runs, 0 failed; "), "{said}");
-    assert!(said.contains("seeds per second"), "{said}");
+    let printed = text(&output.stdout);
+    assert!(output.status.success(), "{printed}{}", text(&output.stderr));
+    assert!(printed.starts_with("4 runs, 0 failed; "), "{printed}");
+    assert!(printed.contains("seeds per second"), "{printed}");
 }
 
 #[test]
-fn a_seed_that_fails_is_told_with_the_command_that_repeats_it() {
-    // Nothing comes back to health in no time.
-    let hopeless = ["sim", "--first", "5", "--until-failure", "--jobs", "2", "--patience", "0"];
-    let output = highwater(&hopeless);
+fn a_failing_seed_is_reported_with_a_command_that_reproduces_it() {
+    let _permit = permit::heavy();
+    // No cluster recovers within a timeout of zero.
+    let failing = ["sim", "--first", "5", "--until-failure", "--jobs", "2", "--timeout", "0"];
+    let output = highwater(&failing);
     assert_eq!(output.status.code(), Some(1));
-    let said = text(&output.stdout);
-    let repeat = "repeat: highwater sim --seed 5 --patience 0";
-    assert!(said.contains(repeat), "{said}");
-    assert!(said.contains("seed 5 failed:") && said.contains("did not come within 0ns"), "{said}");
-    let what = |said: &str| {
-        let line = said.lines().find(|line| line.starts_with("seed 5: "));
-        line.expect("what broke").to_owned()
+    let printed = text(&output.stdout);
+    let repeat = "reproduce: highwater sim --seed 5 --timeout 0";
+    assert!(printed.contains(repeat), "{printed}");
+    assert!(
+        printed.contains("seed 5 failed:") && printed.contains("timed out after 0ns"),
+        "{printed}"
+    );
+    let what = |printed: &str| {
+        let line = printed.lines().find(|line| line.starts_with("seed 5: "));
+        line.expect("the failure").to_owned()
     };
-    let words = repeat.trim_start_matches("repeat: highwater ");
-    let again = highwater(&words.split(' ').collect::<Vec<_>>());
+    let arguments = repeat.trim_start_matches("reproduce: highwater ");
+    let again = highwater(&arguments.split(' ').collect::<Vec<_>>());
     assert_eq!(again.status.code(), Some(1));
-    assert_eq!(what(&text(&again.stdout)), what(&said), "the same run");
+    assert_eq!(what(&text(&again.stdout)), what(&printed), "the same run");
 }
 
 #[test]
-fn a_run_and_a_story_leave_histories_that_check_judges_with_the_lines_that_show_it() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = |name: &str| folder.path().join(name).to_str().expect("a path").to_owned();
-    let (run, story) = (path("run.jsonl"), path("story.jsonl"));
+fn check_validates_histories_and_quotes_the_offending_lines() {
+    let _permit = permit::heavy();
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).to_str().expect("a path").to_owned();
+    let (run, scenario) = (path("run.jsonl"), path("scenario.jsonl"));
     assert!(highwater(&["sim", "--seed", "3", "--history", &run]).status.success());
-    assert!(highwater(&["scenario", "run", "T01", "--history", &story]).status.success());
-    for file in [&run, &story] {
+    assert!(highwater(&["scenario", "run", "T01", "--history", &scenario]).status.success());
+    for file in [&run, &scenario] {
         let output = highwater(&["check", "--history", file]);
-        let said = text(&output.stdout);
-        assert!(output.status.success(), "{said}{}", text(&output.stderr));
-        assert!(said.contains("records sent") && said.ends_with("nothing is broken\n"), "{said}");
+        let printed = text(&output.stdout);
+        assert!(output.status.success(), "{printed}{}", text(&output.stderr));
+        assert!(
+            printed.contains("records sent") && printed.ends_with("no violations found\n"),
+            "{printed}"
+        );
     }
-    let kept = std::fs::read_to_string(&run).expect("a history");
+    let stored = std::fs::read_to_string(&run).expect("a history");
     let broken = path("broken.jsonl");
     let sends = r#""f":"send""#;
-    let without: String =
-        kept.lines().filter(|line| !line.contains(sends)).map(|line| format!("{line}\n")).collect();
+    let without: String = stored
+        .lines()
+        .filter(|line| !line.contains(sends))
+        .map(|line| format!("{line}\n"))
+        .collect();
     std::fs::write(&broken, without).expect("written");
     let output = highwater(&["check", "--history", &broken]);
     assert_eq!(output.status.code(), Some(1));
-    let said = text(&output.stdout);
-    assert!(said.contains("BROKEN not sent: t-0: \"p"), "{said}");
-    assert!(said.contains("    {\"index\":") && said.contains("more"), "{said}");
+    let printed = text(&output.stdout);
+    assert!(printed.contains("VIOLATION not sent: t-0: \"p"), "{printed}");
+    assert!(printed.contains("    {\"index\":") && printed.contains("more"), "{printed}");
 }
 
 #[test]
-fn the_trace_of_a_run_or_a_story_gives_its_history_with_the_transactions() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = |name: &str| folder.path().join(name).to_str().expect("a path").to_owned();
-    let (trace, history) = (path("trace.jsonl"), path("history.jsonl"));
+fn a_trace_exports_its_history_including_transactions() {
+    let _permit = permit::heavy();
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).to_str().expect("a path").to_owned();
+    let (trace, history) = (path("trace.jsonl"), path("hiscenario.jsonl"));
     for command in ["sim --seed 3 --transactions 2", "scenario run X03"] {
-        let words = command.split(' ').chain(["--trace", &trace, "--history", &history]);
-        assert!(highwater(&words.collect::<Vec<_>>()).status.success(), "{command}");
+        let arguments = command.split(' ').chain(["--trace", &trace, "--history", &history]);
+        assert!(highwater(&arguments.collect::<Vec<_>>()).status.success(), "{command}");
         let exported = text(&highwater(&["trace", &trace, "--to", "history"]).stdout);
         assert_eq!(exported, std::fs::read_to_string(&history).expect("a history"));
         assert!(exported.contains(r#""read_committed":true"#), "{command}");
-        let said = text(&highwater(&["check", "--history", &history]).stdout);
+        let printed = text(&highwater(&["check", "--history", &history]).stdout);
         assert!(
-            said.contains("transactions committed") && said.ends_with("nothing is broken\n"),
-            "{said}"
+            printed.contains("transactions committed")
+                && printed.ends_with("no violations found\n"),
+            "{printed}"
         );
         assert!(text(&highwater(&["trace", &trace, "--to", "mermaid"]).stdout).contains("t-0"));
     }
 }
 
 #[test]
-fn a_historical_bug_breaks_a_story_and_a_run_that_hold_without_it() {
+fn a_historical_bug_fails_a_scenario_and_a_run_that_otherwise_pass() {
+    let _permit = permit::heavy();
     for (command, bug) in [
         ("scenario run T01", "truncate-to-high-watermark"),
         ("sim --seeds 3 --shrink-runs 0", "acked-by-append-alone"),
     ] {
-        let mut words: Vec<&str> = command.split(' ').collect();
-        assert!(highwater(&words).status.success(), "{command}");
-        words.extend(["--bug", bug]);
-        let output = highwater(&words);
-        let said = text(&output.stdout);
-        assert_eq!(output.status.code(), Some(1), "{said}");
+        let mut arguments: Vec<&str> = command.split(' ').collect();
+        assert!(highwater(&arguments).status.success(), "{command}");
+        arguments.extend(["--bug", bug]);
+        let output = highwater(&arguments);
+        let printed = text(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{printed}");
         assert!(
-            said.contains("verdict: NOT") || said.contains(&format!("--bug {bug}\n")),
-            "{said}"
+            printed.contains("result: FAILED") || printed.contains(&format!("--bug {bug}\n")),
+            "{printed}"
         );
     }
 }
 
-/// Has a story told with these words behind `scenario run`, and its history judged.
-pub fn tells_and_judges_a_history(words: &[&str]) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("story.jsonl");
+/// Runs `scenario run` with these arguments and validates the resulting history.
+pub fn run_scenario_and_check_history(arguments: &[&str]) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("scenario.jsonl");
     let file = file.to_str().expect("a path");
-    let output = highwater(&[&["scenario", "run"][..], words, &["--history", file]].concat());
-    let said = text(&output.stdout);
-    assert!(output.status.success(), "{said}{}", text(&output.stderr));
+    let output = highwater(&[&["scenario", "run"][..], arguments, &["--history", file]].concat());
+    let printed = text(&output.stdout);
+    assert!(output.status.success(), "{printed}{}", text(&output.stderr));
     let output = highwater(&["check", "--history", file]);
-    let said = text(&output.stdout);
-    assert!(output.status.success(), "{said}{}", text(&output.stderr));
-    assert!(!said.contains("0 records sent") && said.contains("records sent"), "{said}");
-    assert!(said.ends_with("nothing is broken\n"), "{said}");
+    let printed = text(&output.stdout);
+    assert!(output.status.success(), "{printed}{}", text(&output.stderr));
+    assert!(!printed.contains("0 records sent") && printed.contains("records sent"), "{printed}");
+    assert!(printed.ends_with("no violations found\n"), "{printed}");
 }
 
 #[test]
-fn a_story_told_by_real_processes_leaves_a_history_that_check_judges() {
-    let _alone = crate::alone();
-    tells_and_judges_a_history(&["H01", "--real"]);
+fn a_scenario_on_real_processes_writes_a_valid_history() {
+    let _permit = permit::shared();
+    run_scenario_and_check_history(&["H01", "--real"]);
 }
 
 #[test]
-fn what_is_no_history_is_refused_by_its_line_and_a_history_wants_one_run() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("no.jsonl");
+fn malformed_histories_and_invalid_history_options_are_rejected() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("no.jsonl");
     std::fs::write(&file, "{}\n").expect("written");
     let output = highwater(&["check", "--history", file.to_str().expect("a path")]);
     assert_eq!(output.status.code(), Some(1));
-    let said = text(&output.stderr);
-    assert!(said.contains("line 1 is no line of a history"), "{said}");
+    let printed = text(&output.stderr);
+    assert!(printed.contains("line 1 is no line of a history"), "{printed}");
     let output = highwater(&["sim", "--seeds", "2", "--history", "x"]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("name it with --seed"));
+    assert!(text(&output.stderr).contains("select one with --seed"));
     let output = highwater(&[
         "sim",
         "--seed",
         "2",
-        "--cleaning",
+        "--compaction",
         "--history",
         file.to_str().expect("a path"),
     ]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("cannot go with --cleaning"));
+    assert!(text(&output.stderr).contains("cannot be used with --compaction"));
 }

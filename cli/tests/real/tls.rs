@@ -1,108 +1,26 @@
-//! A cluster under TLS: clients, brokers and controllers, with real clients and a leader that dies.
+//! TLS between clients, brokers and controllers: failover, client authentication and certificate
+//! reloading.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use protocol::messages::IncrementalAlterConfigsRequest;
-use protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
-use testkit::client::{Client, batch_of};
-use testkit::real::{Cluster, Encryption};
+use testkit::client::{Client, set_config_request};
+use testkit::real::Cluster;
 
-use crate::clients::{run, script};
-use crate::group_tools::tool;
-use crate::{BINARY, alone, cluster};
+use crate::support::certificates::Certificates;
+use crate::support::clients::{run_client, script};
+use crate::support::topics::produce;
+use crate::support::{BINARY, Presets, TIMEOUT, cluster, kafka, permit};
 
-const CONSOLE: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-const NOT_LEADER: i16 = 6;
-const PATIENCE: Duration = Duration::from_secs(60);
-const TEN_DAYS: Duration = Duration::from_secs(10 * 24 * 3600);
-
-/// The files of an authority, of the nodes it signed for, of a client, and of a stranger.
-pub(crate) struct Files {
-    folder: tempfile::TempDir,
+fn start(files: &Certificates) -> Cluster {
+    let builder = cluster().fast_failover().encrypted(files.encryption("required"));
+    builder.set("default.replication.factor", 3).start().expect("a cluster")
 }
 
-/// What a certificate shall say: its owner's name, and the address all nodes have here.
-fn named(name: &str) -> CertificateParams {
-    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("an address");
-    // Owners with one name would look as if each had signed for itself.
-    params.distinguished_name.push(DnType::CommonName, name);
-    params
-}
-
-impl Files {
-    pub(crate) fn make() -> Files {
-        let files = Files { folder: tempfile::tempdir().expect("a folder") };
-        let signed: [(&str, &[(&str, &str)]); 2] = [
-            ("ours", &[("node", "node"), ("client", "client")]),
-            // The same node, as somebody else signed for it.
-            ("theirs", &[("stranger", "stranger"), ("moved", "node")]),
-        ];
-        for (authority, names) in signed {
-            let mut params = named(authority);
-            if authority == "theirs" {
-                params.not_after = (SystemTime::now() + TEN_DAYS).into();
-            }
-            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            let key = KeyPair::generate().expect("a key");
-            let certificate = params.self_signed(&key).expect("signed").pem();
-            files.write(&format!("{authority}.pem"), &certificate);
-            let issuer = Issuer::new(params, key);
-            for (name, owner) in names {
-                let key = KeyPair::generate().expect("a key");
-                let chain = named(owner).signed_by(&key, &issuer).expect("signed").pem();
-                files.write(&format!("{name}.key"), &key.serialize_pem());
-                files.write(&format!("{name}.crt"), &chain);
-                files.write(&format!("{name}.pem"), &format!("{}{chain}", key.serialize_pem()));
-            }
-        }
-        files
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.path(name), text).expect("written");
-    }
-
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn text(&self, name: &str) -> String {
-        self.path(name).display().to_string()
-    }
-
-    fn start(&self) -> Cluster {
-        let encryption = Encryption {
-            key_store: self.path("node.pem"),
-            trust_store: self.path("ours.pem"),
-            client_auth: "required",
-        };
-        let cluster = cluster().encrypted(encryption).set("default.replication.factor", 3);
-        cluster.set("broker.session.timeout.ms", 3000).start().expect("a cluster")
-    }
-
-    /// librdkafka's settings for whoever has this key, if any.
-    pub(crate) fn settings(&self, key: Option<&str>) -> Vec<String> {
-        let mut settings = vec![
-            "security.protocol=ssl".to_owned(),
-            format!("ssl.ca.location={}", self.text("ours.pem")),
-        ];
-        if let Some(key) = key {
-            settings.push(format!("ssl.key.location={}", self.text(&format!("{key}.key"))));
-            settings.push(format!("ssl.certificate.location={}", self.text(&format!("{key}.crt"))));
-        }
-        settings
-    }
-}
-
-/// Kafka's own client under TLS, where Java is.
-fn console_reads(tool: &Path, files: &Files, cluster: &Cluster, topic: &str, count: usize) {
-    let mut command = Command::new(tool);
-    command.args(["tool", CONSOLE, "--bootstrap-server", &cluster.ssl_bootstrap()]);
+/// Consumes `count` records with Kafka's Java client over mutual TLS.
+fn console_reads(files: &Certificates, cluster: &Cluster, topic: &str, count: usize) {
+    let mut command = kafka::tool(kafka::CONSOLE_CONSUMER, &cluster.ssl_bootstrap());
     command.args(["--topic", topic, "--from-beginning", "--timeout-ms", "60000"]);
     command.args(["--max-messages", &count.to_string()]);
     for property in [
@@ -121,14 +39,35 @@ fn console_reads(tool: &Path, files: &Files, cluster: &Cluster, topic: &str, cou
 }
 
 #[test]
-fn clients_brokers_and_controllers_speak_tls_and_a_leader_that_dies_costs_nothing() {
-    let _alone = alone();
-    let files = Files::make();
-    let mut cluster = files.start();
+#[ignore = "needs confluent-kafka"]
+fn librdkafka_round_trips_over_mutual_tls() {
+    let _permit = permit::shared();
+    let files = Certificates::generate();
+    let cluster = start(&files);
     let settings = files.settings(Some("client"));
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let name = "round_trip_confluent.py";
-    run(name, script(name, "confluent_kafka", &cluster.ssl_bootstrap(), &settings));
+    run_client(script("round_trip_confluent.py", &cluster.ssl_bootstrap(), &settings));
+}
+
+#[test]
+fn replication_and_failover_work_over_tls() {
+    let _permit = permit::shared();
+    let files = Certificates::generate();
+    let mut cluster = produce_across_failover(&files);
+    assert_eq!(cluster.wait_for_equal_replicas("ledger", 0).expect("equal replicas").len(), 2);
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn live_kafka_consumer_reads_over_mutual_tls_after_a_failover() {
+    let _permit = permit::heavy();
+    let files = Certificates::generate();
+    console_reads(&files, &produce_across_failover(&files), "ledger", 2);
+}
+
+/// Produces one record to "ledger" before killing its leader, and one after.
+fn produce_across_failover(files: &Certificates) -> Cluster {
+    let mut cluster = start(files);
 
     cluster
         .create_topic("ledger", &[&[1, 2, 3]], &[("min.insync.replicas", "2")])
@@ -136,17 +75,9 @@ fn clients_brokers_and_controllers_speak_tls_and_a_leader_that_dies_costs_nothin
     let mut written = 0;
     let mut write = |cluster: &mut Cluster| {
         let leader = cluster.leader("ledger", 0).expect("a leader");
-        let batch = batch_of(&[format!("record {written}").as_bytes()]).expect("a batch");
         let mut client = cluster.client(leader).expect("a client");
-        let mut produce =
-            || client.produce("ledger", 0, -1, batch.clone(), PATIENCE).expect("an answer");
-        let mut answer = produce();
-        // A leader hears of its part a moment after the others.
-        while answer.error_code == NOT_LEADER {
-            std::thread::sleep(Duration::from_millis(10));
-            answer = produce();
-        }
-        assert_eq!((answer.error_code, answer.base_offset), (0, written));
+        let value = format!("record {written}");
+        assert_eq!(produce(&mut client, "ledger", 0, &[value.as_bytes()]), written);
         written += 1;
     };
     write(&mut cluster);
@@ -156,20 +87,15 @@ fn clients_brokers_and_controllers_speak_tls_and_a_leader_that_dies_costs_nothin
     write(&mut cluster);
     cluster.start(leader).expect("started again");
     cluster.wait_for_isr("ledger", 0, &[1, 2, 3]).expect("all in sync again");
-    if let Some(tool) = tool() {
-        console_reads(&tool, &files, &cluster, "ledger", 2);
-    }
+    cluster
 }
 
 #[test]
-fn strangers_and_plain_clients_are_not_served_on_a_listener_with_tls() {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        println!("SKIPPED: no kcat; .ci/run installs it");
-        return;
-    }
-    let _alone = alone();
-    let files = Files::make();
-    let cluster = files.start();
+#[ignore = "needs kcat"]
+fn a_tls_listener_rejects_untrusted_and_plaintext_clients() {
+    let _permit = permit::shared();
+    let files = Certificates::generate();
+    let cluster = start(&files);
     let listed = |key: Option<&str>| {
         let mut command = Command::new("kcat");
         command.args(["-b", &cluster.ssl_bootstrap(), "-L", "-m", "3"]).stderr(Stdio::null());
@@ -179,75 +105,63 @@ fn strangers_and_plain_clients_are_not_served_on_a_listener_with_tls() {
         command.output().expect("kcat runs").status.success()
     };
     assert!(listed(Some("client")));
-    assert!(!listed(Some("stranger")), "signed by somebody else");
+    assert!(!listed(Some("stranger")), "signed by an untrusted CA");
     assert!(!listed(None), "without a certificate");
     let address = cluster.ssl_bootstrap();
     let address = address.split(',').next().expect("an address");
-    let mut plain = Client::connect(address, PATIENCE).expect("connected");
-    plain.metadata().expect_err("closed, and nothing told");
+    let mut plain = Client::connect(address, TIMEOUT).expect("connected");
+    plain.metadata().expect_err("the connection closes without a response");
 }
 
 #[test]
-fn health_and_check_ask_under_tls_and_say_what_keeps_them_out() {
-    let _alone = alone();
-    let files = Files::make();
-    let mut cluster = files.start();
+fn health_and_check_support_tls_and_explain_handshake_failures() {
+    let _permit = permit::shared();
+    let files = Certificates::generate();
+    let mut cluster = start(&files);
     cluster.create_topic("ledger", &[&[1, 2, 3]], &[]).expect("a topic");
     let bootstrap = cluster.ssl_bootstrap();
     let first = bootstrap.split(',').next().expect("an address");
     let (ca, client) = (files.text("ours.pem"), files.text("client.pem"));
-    let asked = |arguments: &[&str]| {
+    let run = |arguments: &[&str]| {
         let output = Command::new(BINARY).args(arguments).output().expect("runs");
-        let said = [output.stdout, output.stderr].concat();
-        (output.status.success(), String::from_utf8_lossy(&said).into_owned())
+        let printed = [output.stdout, output.stderr].concat();
+        (output.status.success(), String::from_utf8_lossy(&printed).into_owned())
     };
     let trusted = ["--ca", &ca, "--certificate", &client];
-    let (is_well, said) =
-        asked(&[&["health", "--brokers", "3", "--bootstrap", first], &trusted[..]].concat());
-    assert!(is_well && said.contains("3 live brokers"), "{said}");
+    let (succeeded, printed) =
+        run(&[&["health", "--brokers", "3", "--bootstrap", first], &trusted[..]].concat());
+    assert!(succeeded && printed.contains("3 live brokers"), "{printed}");
     let check = ["check", "--topic", "ledger", "--seconds", "1", "--bootstrap", &bootstrap];
-    let (is_well, said) = asked(&[&check[..], &trusted].concat());
-    assert!(is_well && said.contains("nothing broken was seen"), "{said}");
+    let (succeeded, printed) = run(&[&check[..], &trusted].concat());
+    assert!(succeeded && printed.contains("no violations found"), "{printed}");
     let (theirs, moved) = (files.text("theirs.pem"), files.text("moved.pem"));
     for (options, why) in [
-        (&[][..], "a listener with TLS"),
+        (&[][..], "the listener requires TLS"),
         (&["--ca", &ca][..], "ertificate"),
-        (&["--ca", &theirs, "--certificate", &client][..], "no TLS"),
+        (&["--ca", &theirs, "--certificate", &client][..], "TLS handshake failed"),
         (&["--ca", &ca, "--certificate", &moved][..], "health"),
         (&["--ca", "/nowhere.pem"][..], "/nowhere.pem"),
         (&["--certificate", &client][..], "--ca"),
     ] {
-        let (is_well, said) = asked(&[&["health", "--bootstrap", first], options].concat());
-        assert!(!is_well && (why == "health" || said.contains(why)), "{options:?}: {said}");
+        let (succeeded, printed) = run(&[&["health", "--bootstrap", first], options].concat());
+        assert!(!succeeded && (why == "health" || printed.contains(why)), "{options:?}: {printed}");
     }
 }
 
 const BROKER: i8 = 4;
 
-/// Sets a key of a node's listener `SSL` to a file; the error and its words.
+/// Points the key store or trust store of a node's `SSL` listener at a file. Returns the error code
+/// and message.
 fn set_store(cluster: &Cluster, node: i32, key: &str, path: &Path) -> (i16, String) {
-    let config = AlterableConfig {
-        name: format!("listener.name.ssl.ssl.{key}.location"),
-        value: Some(path.display().to_string()),
-        ..AlterableConfig::default()
-    };
-    let resource = AlterConfigsResource {
-        resource_type: BROKER,
-        resource_name: node.to_string(),
-        configs: vec![config],
-        ..AlterConfigsResource::default()
-    };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        ..IncrementalAlterConfigsRequest::default()
-    };
+    let key = format!("listener.name.ssl.ssl.{key}.location");
+    let request = set_config_request(BROKER, &node.to_string(), &key, &path.to_string_lossy());
     let mut client = cluster.client(node).expect("a client");
-    let answer = client.call(1, request).expect("an answer").responses.remove(0);
-    (answer.error_code, answer.error_message.unwrap_or_default())
+    let response = client.call(1, request).expect("a response").responses.remove(0);
+    (response.error_code, response.error_message.unwrap_or_default())
 }
 
 /// Whether a node's certificate is one that `authority` signed.
-fn is_signed_by(files: &Files, cluster: &Cluster, node: usize, authority: &str) -> bool {
+fn is_signed_by(files: &Certificates, cluster: &Cluster, node: usize, authority: &str) -> bool {
     let address = cluster.ssl_bootstrap().split(',').nth(node - 1).expect("an address").to_owned();
     let mut command = Command::new("kcat");
     command.args(["-b", &address, "-L", "-m", "5"]).stderr(Stdio::null());
@@ -259,24 +173,22 @@ fn is_signed_by(files: &Files, cluster: &Cluster, node: usize, authority: &str) 
     command.output().expect("kcat runs").status.success()
 }
 
-fn wait_for_words(cluster: &Cluster, node: i32, words: &str) {
-    let until = Instant::now() + PATIENCE;
+fn wait_for_log(cluster: &Cluster, node: i32, words: &str) {
+    let until = Instant::now() + TIMEOUT;
     while !cluster.output(node).contains(words) {
         assert!(Instant::now() < until, "no {words:?}: {}", cluster.output(node));
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// KIP-226: to the same value, too, since the file may have changed.
+/// Setting a store location reloads it even if the path is unchanged, since the file may have
+/// changed (KIP-226).
 #[test]
-fn certificates_are_read_again_while_nodes_run_and_what_cannot_be_used_changes_nothing() {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        println!("SKIPPED: no kcat; .ci/run installs it");
-        return;
-    }
-    let _alone = alone();
-    let files = Files::make();
-    let mut cluster = files.start();
+#[ignore = "needs kcat"]
+fn certificates_are_reloaded_at_run_time_and_invalid_ones_are_rejected() {
+    let _permit = permit::shared();
+    let files = Certificates::generate();
+    let mut cluster = start(&files);
     let (one, two) = (1, 2);
     let settings = [("min.insync.replicas", "2")];
     cluster.create_topic("ledger", &[&[1, 2, 3]], &settings).expect("a topic");
@@ -289,9 +201,9 @@ fn certificates_are_read_again_while_nodes_run_and_what_cannot_be_used_changes_n
     assert!(is_signed_by(&files, &cluster, 1, "ours.pem"));
 
     files.write("live.pem", &read("moved.pem"));
-    assert!(is_signed_by(&files, &cluster, 1, "ours.pem"), "nobody was told");
+    assert!(is_signed_by(&files, &cluster, 1, "ours.pem"), "no reload was requested");
     assert_eq!(set(&cluster), (0, String::new()));
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !is_signed_by(&files, &cluster, 1, "theirs.pem") {
         assert!(Instant::now() < until, "{}", cluster.output(one));
     }
@@ -305,16 +217,16 @@ fn certificates_are_read_again_while_nodes_run_and_what_cannot_be_used_changes_n
     assert!(is_signed_by(&files, &cluster, 1, "theirs.pem"), "as before");
     files.write("live.pem", &read("moved.pem"));
 
-    // A follower that comes back does not know who signed for its leader now, until it is told.
+    // A restarted follower distrusts the leader's new CA until its trust store is updated.
     cluster.stop(two).expect("stopped");
     cluster.start(two).expect("started");
-    let untrusting = "no TLS with another node";
-    wait_for_words(&cluster, two, untrusting);
+    let untrusting = "TLS handshake with another node failed";
+    wait_for_log(&cluster, two, untrusting);
     files.write("both.pem", &(read("ours.pem") + &read("theirs.pem")));
     assert_eq!(set_store(&cluster, two, "truststore", &files.path("both.pem")).0, 0);
-    wait_for_words(&cluster, two, "TLS with another node works again");
+    wait_for_log(&cluster, two, "TLS connection to another node recovered");
     cluster.wait_for_isr("ledger", 0, &[1, 2, 3]).expect("all in sync again");
-    let said = cluster.output(two);
-    assert_eq!(said.matches(untrusting).count(), 1, "told once: {said}");
-    assert!(said.contains("trust store") && said.contains("expires at"), "{said}");
+    let printed = cluster.output(two);
+    assert_eq!(printed.matches(untrusting).count(), 1, "must be logged once: {printed}");
+    assert!(printed.contains("trust store") && printed.contains("expires at"), "{printed}");
 }

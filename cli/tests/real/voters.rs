@@ -1,34 +1,29 @@
-//! Q06 (KIP-853) by processes: controllers join and leave while a client writes, and a node that starts again finds
-//! the voters in its log.
+//! Dynamic quorum membership (Q06, KIP-853): controllers are added and removed under load, and a
+//! restarted node reads the voter set from its log.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
+use std::{fs, thread};
 
 use protocol::messages::add_raft_voter_request::Listener;
-use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
+use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use protocol::{ErrorCode, Uuid};
+use testkit::client::describe_quorum_request;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId};
 
-use crate::group_tools::tool;
-use crate::{alone, cluster};
+use crate::support::process::stdout_of;
+use crate::support::{Presets, TIMEOUT, cluster, kafka, permit};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Four nodes, three of which vote.
+/// Four nodes, three of which are voters.
 fn three_of_four() -> Cluster {
-    let cluster = cluster().brokers(4).first_voters(3).set("broker.session.timeout.ms", 3000);
+    let cluster = cluster().brokers(4).first_voters(3).fast_failover();
     cluster.start().expect("a cluster")
 }
 
 /// A value from a node's `meta.properties`.
 fn meta(cluster: &Cluster, node: NodeId, key: &str) -> String {
-    let path = cluster.data_folder(node).join("meta.properties");
+    let path = cluster.data_dir(node).join("meta.properties");
     let text = fs::read_to_string(path).expect("a formatted directory");
     let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     value.expect("the key").replace("\\=", "=")
@@ -53,7 +48,7 @@ fn add(cluster: &Cluster, through: NodeId, voter: NodeId) -> ErrorCode {
         ..Default::default()
     };
     let mut client = cluster.client(through).expect("a client");
-    let response = client.call(1, request).expect("an answer");
+    let response = client.call(1, request).expect("a response");
     ErrorCode::from_code(response.error_code)
 }
 
@@ -65,18 +60,15 @@ fn remove(cluster: &Cluster, through: NodeId, voter: NodeId) -> ErrorCode {
         ..Default::default()
     };
     let mut client = cluster.client(through).expect("a client");
-    ErrorCode::from_code(client.call(0, request).expect("an answer").error_code)
+    ErrorCode::from_code(client.call(0, request).expect("a response").error_code)
 }
 
-/// Waits until a node names these voters, with their directories.
-fn wait_for_voters(cluster: &mut Cluster, through: NodeId, wanted: &[NodeId]) {
-    let ids = wanted.iter().map(|node| (*node, directory_id(cluster, *node)));
+/// Waits until a node reports exactly these voters, with their directory ids.
+fn wait_for_voters(cluster: &mut Cluster, through: NodeId, expected: &[NodeId]) {
+    let ids = expected.iter().map(|node| (*node, directory_id(cluster, *node)));
     let ids: BTreeMap<NodeId, Uuid> = ids.collect();
-    let seen = cluster.wait_for(&format!("{wanted:?} to vote"), |cluster| {
-        let partitions = vec![PartitionData::default()];
-        let topic_name = "__cluster_metadata".to_owned();
-        let topics = vec![TopicData { topic_name, partitions, ..Default::default() }];
-        let request = DescribeQuorumRequest { topics, ..Default::default() };
+    let seen = cluster.wait_for(&format!("{expected:?} to vote"), |cluster| {
+        let request = describe_quorum_request();
         let response = cluster.client(through)?.call(2, request)?;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         let voters =
@@ -90,18 +82,21 @@ fn wait_for_voters(cluster: &mut Cluster, through: NodeId, wanted: &[NodeId]) {
 
 #[test]
 fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
-    let _alone = alone();
+    let _permit = permit::shared();
     let mut cluster = three_of_four();
     cluster.create_topic("t", &[&[2, 3, 4]], &[]).expect("a topic");
     wait_for_voters(&mut cluster, 4, &[1, 2, 3]);
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), "t", 0).expect("a producer");
-    let is_over = &AtomicBool::new(false);
+    let is_done = &AtomicBool::new(false);
     let producer = thread::scope(|scope| {
         let writing = scope.spawn(move || {
             let mut count = 0;
-            while !is_over.load(Ordering::Relaxed) {
+            // The deadline ends the scope if the other thread panics.
+            let deadline = std::time::Instant::now() + TIMEOUT;
+            while count <= 10 || !is_done.load(Ordering::Relaxed) {
+                assert!(std::time::Instant::now() < deadline, "the quorum changes timed out");
                 count += 1;
-                producer.send(format!("value {count}").as_bytes(), PATIENCE).expect("written");
+                producer.send(format!("value {count}").as_bytes(), TIMEOUT).expect("written");
             }
             producer
         });
@@ -113,8 +108,10 @@ fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
         cluster.kill(1).expect("killed");
         // Without the new voter there would be no majority from here on.
         cluster.kill(2).expect("killed");
-        cluster.create_topic("decided", &[&[3, 4]], &[]).expect("two of three decide");
-        is_over.store(true, Ordering::Relaxed);
+        cluster
+            .create_topic("decided", &[&[3, 4]], &[])
+            .expect("two of three voters are a majority");
+        is_done.store(true, Ordering::Relaxed);
         writing.join().expect("the producer ends")
     });
     let leader = cluster.leader("t", 0).expect("a leader");
@@ -134,14 +131,14 @@ fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
 }
 
 #[test]
-fn kafkas_quorum_tool_adds_and_removes_controllers() {
-    let _alone = alone();
-    let Some(tool) = tool() else { return };
+#[ignore = "needs Java and Kafka"]
+fn live_kafka_quorum_tool_adds_and_removes_controllers() {
+    let _permit = permit::heavy();
     let mut cluster = three_of_four();
     wait_for_voters(&mut cluster, 1, &[1, 2, 3]);
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("controller.properties");
-    let data = cluster.data_folder(4);
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("controller.properties");
+    let data = cluster.data_dir(4);
     let port = cluster.controller_port(4);
     let properties = format!(
         "node.id=4\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\n\
@@ -150,15 +147,8 @@ fn kafkas_quorum_tool_adds_and_removes_controllers() {
         data.display()
     );
     fs::write(&file, properties).expect("a file");
-    let run = |words: &[&str]| {
-        let mut command = Command::new(&tool);
-        command.args(["tool", "org.apache.kafka.tools.MetadataQuorumCommand"]);
-        command.args(["--bootstrap-server", &cluster.bootstrap()]).args(words);
-        let output = command.output().expect("runs");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{words:?}:\n{text}\n{error}");
-        text
+    let run = |arguments: &[&str]| {
+        stdout_of(kafka::tool("MetadataQuorumCommand", &cluster.bootstrap()).args(arguments))
     };
     let file = file.display().to_string();
     run(&["--command-config", &file, "add-controller"]);

@@ -1,24 +1,31 @@
-//! The little language of the cases. A file holds stories, a story steps; every step is one line, and
-//! goes on while a bracket is open or the next line is indented. `#` begins a comment.
+//! The language of `.cases` files. A file contains sequences of steps. A step is one line,
+//! continued while a bracket is open or the next line is indented. `#` starts a comment line.
 //!
 //! ```text
-//! let NAME = VALUE                 a value for the steps below; worked out anew wherever it is used
-//! story NAME [for V in LIST]       its own connections and names, told once for each V
+//! let NAME = VALUE                 defines a name; evaluated again at every use
+//! sequence NAME [for V in LIST]    has its own connections and names; runs once per V
 //! LABEL: [@CONNECTION] API VERSIONS BODY [OPTIONS]
-//!                                  one request and its answer, for each version: `4`, `0..13`, `0,4,7`, `v`
-//! send LABEL: @CONNECTION API VERSION BODY     a request whose answer is taken later, by
-//! receive LABEL @CONNECTION
-//! keep NAME = PATH                 a part of the last answer; a text is shown as <NAME> from now on
+//!                                  one request per version: `4`, `0..13`, `0,4,7` or `v`
+//! send LABEL: @CONNECTION API VERSION BODY
+//!                                  sends a request without waiting for the response
+//! receive LABEL @CONNECTION        reads that response
+//! keep NAME = PATH                 captures part of the last response; a captured string is
+//!                                  normalized to <NAME> from then on
 //! pause MILLISECONDS
 //! ```
 //!
-//! Values are JSON with bare keys, 'texts', names, `...spread`, `+`, `-` and the functions of
-//! [`value`]. A body that is a text is sent as these bytes. In a body, `v` is the version of a step
-//! that has several, and fields which that version lacks are left out.
+//! Values are JSON with bare keys, 'strings', names, `...spread`, `+`, `-` and the functions in
+//! [`value`]. A string body is sent as raw bytes. In a step with several versions, `v` is the
+//! current one, and fields that it lacks are omitted.
 //!
-//! Options: `for X in LIST` repeats the step; `except NAME, NAME` leaves fields out of the
-//! comparison; `hidden` leaves out the whole answer; `until PATH is VALUE` asks again until it is so; `silent`
-//! expects that nothing is answered; `written as N` writes the body in version N whatever the header says.
+//! | option | effect |
+//! |---|---|
+//! | `for X in LIST` | repeats the step |
+//! | `except NAME, NAME` | excludes fields from the comparison |
+//! | `hidden` | excludes the whole response |
+//! | `until PATH is VALUE` | retries until the response has that value |
+//! | `silent` | expects no response |
+//! | `written as N` | encodes the request in version N, whichever version the header states |
 
 pub mod parse;
 pub mod token;
@@ -27,30 +34,30 @@ pub mod value;
 use protocol::ApiKey;
 use value::{Expression, Path};
 
-/// Values defined before the first story, and the stories.
+/// A parsed `.cases` file: its top-level definitions and its sequences.
 #[derive(Debug)]
-pub struct Chapter {
+pub struct CaseFile {
     pub lets: Vec<(String, Expression)>,
-    pub stories: Vec<Story>,
+    pub sequences: Vec<Sequence>,
 }
 
-/// Steps that hang together.
+/// Steps that share connections and names.
 #[derive(Debug)]
-pub struct Story {
+pub struct Sequence {
     pub name: String,
-    /// Told once for each value of this list.
+    /// Runs the sequence once per value.
     pub repeat: Option<Loop>,
     pub steps: Vec<Step>,
 }
 
-/// A name that takes each value of a list.
+/// A variable and the list it iterates over.
 #[derive(Clone, Debug)]
 pub struct Loop {
     pub name: String,
     pub list: Expression,
 }
 
-/// One line of a story.
+/// One line of a sequence.
 #[derive(Debug)]
 pub enum Step {
     Let(String, Expression),
@@ -61,19 +68,19 @@ pub enum Step {
     Receive { label: String, connection: String },
 }
 
-/// A request, or one for each version and each value of its loops.
+/// A request, sent once per version and combination of loop values.
 #[derive(Debug)]
 pub struct Call {
     pub label: String,
     pub connection: String,
     pub api_key: ApiKey,
-    /// A list of numbers.
+    /// Evaluates to a list of numbers.
     pub versions: Expression,
     pub body: Expression,
     pub options: Options,
 }
 
-/// What comes behind a body.
+/// The options that follow a request body.
 #[derive(Debug, Default)]
 pub struct Options {
     pub loops: Vec<Loop>,

@@ -1,15 +1,15 @@
-//! From the text of a file to its stories.
+//! Parser for `.cases` files.
 
 use anyhow::{Context, Result, bail, ensure};
 use protocol::ApiKey;
 
 use super::token::{Token, open_brackets, tokens};
 use super::value::{Expression, Part, Path};
-use super::{Call, Chapter, Loop, Options, Step, Story};
+use super::{Call, CaseFile, Loop, Options, Sequence, Step};
 
-/// Reads a file of cases.
-pub fn chapter(text: &str) -> Result<Chapter> {
-    let mut chapter = Chapter { lets: Vec::new(), stories: Vec::new() };
+/// Parses the contents of one file.
+pub fn case_file(text: &str) -> Result<CaseFile> {
+    let mut case_file = CaseFile { lets: Vec::new(), sequences: Vec::new() };
     let mut lines = text.lines().enumerate().peekable();
     while let Some((number, first)) = lines.next() {
         let mut line = first.trim().to_owned();
@@ -19,17 +19,18 @@ pub fn chapter(text: &str) -> Result<Chapter> {
         while open_brackets(&line) > 0
             || lines.peek().is_some_and(|(_, next)| next.starts_with(' '))
         {
-            let (_, more) = lines.next().with_context(|| format!("line {}: open", number + 1))?;
+            let (_, more) =
+                lines.next().with_context(|| format!("line {}: unclosed bracket", number + 1))?;
             line.push(' ');
             line.push_str(more.trim());
         }
-        add_line(&mut chapter, &line).with_context(|| format!("line {}: {line}", number + 1))?;
+        add_line(&mut case_file, &line).with_context(|| format!("line {}: {line}", number + 1))?;
     }
-    Ok(chapter)
+    Ok(case_file)
 }
 
-fn add_line(chapter: &mut Chapter, line: &str) -> Result<()> {
-    if let Some(rest) = line.strip_prefix("story ") {
+fn add_line(case_file: &mut CaseFile, line: &str) -> Result<()> {
+    if let Some(rest) = line.strip_prefix("sequence ") {
         let (name, repeat) = match rest.split_once(" for ") {
             Some((name, repeat)) => {
                 let mut parser = Parser::new(repeat)?;
@@ -39,14 +40,14 @@ fn add_line(chapter: &mut Chapter, line: &str) -> Result<()> {
             }
             None => (rest, None),
         };
-        let story = Story { name: name.trim().to_owned(), repeat, steps: Vec::new() };
-        chapter.stories.push(story);
+        let sequence = Sequence { name: name.trim().to_owned(), repeat, steps: Vec::new() };
+        case_file.sequences.push(sequence);
         return Ok(());
     }
-    match (chapter.stories.last_mut(), step(line)?) {
-        (Some(story), step) => story.steps.push(step),
-        (None, Step::Let(name, value)) => chapter.lets.push((name, value)),
-        (None, _) => bail!("a step outside of a story"),
+    match (case_file.sequences.last_mut(), step(line)?) {
+        (Some(sequence), step) => sequence.steps.push(step),
+        (None, Step::Let(name, value)) => case_file.lets.push((name, value)),
+        (None, _) => bail!("a step outside a sequence"),
     }
     Ok(())
 }
@@ -83,10 +84,10 @@ fn step(line: &str) -> Result<Step> {
 fn call(line: &str) -> Result<Call> {
     let (label, rest) = line.split_once(':').context("a step without a label")?;
     let mut parser = Parser::new(rest)?;
-    let connection = if parser.takes("@") { parser.word()? } else { "main".to_owned() };
+    let connection = if parser.accept("@") { parser.word()? } else { "main".to_owned() };
     let api = parser.word()?;
     let api_key = ApiKey::ALL.into_iter().find(|key| key.name() == api);
-    let api_key = api_key.with_context(|| format!("no API {api}"))?;
+    let api_key = api_key.with_context(|| format!("unknown API {api}"))?;
     let versions = parser.versions()?;
     let body = parser.expression()?;
     let options = parser.options()?;
@@ -109,59 +110,63 @@ impl Parser {
     }
 
     fn next(&mut self) -> Result<Token> {
-        let token = self.peek().cloned().context("the line ends too early")?;
+        let token = self.peek().cloned().context("unexpected end of line")?;
         self.at += 1;
         Ok(token)
     }
 
     fn end(&self) -> Result<()> {
-        ensure!(self.at == self.tokens.len(), "left over: {:?}", &self.tokens[self.at..]);
+        ensure!(
+            self.at == self.tokens.len(),
+            "unexpected trailing tokens: {:?}",
+            &self.tokens[self.at..]
+        );
         Ok(())
     }
 
-    fn takes(&mut self, sign: &'static str) -> bool {
-        let there = self.peek() == Some(&Token::Sign(sign));
-        self.at += usize::from(there);
-        there
+    fn accept(&mut self, symbol: &'static str) -> bool {
+        let matched = self.peek() == Some(&Token::Punctuation(symbol));
+        self.at += usize::from(matched);
+        matched
     }
 
-    fn takes_word(&mut self, word: &str) -> bool {
-        let there = matches!(self.peek(), Some(Token::Word(found)) if found == word);
-        self.at += usize::from(there);
-        there
+    fn accept_word(&mut self, word: &str) -> bool {
+        let matched = matches!(self.peek(), Some(Token::Word(found)) if found == word);
+        self.at += usize::from(matched);
+        matched
     }
 
-    fn expect(&mut self, sign: &'static str) -> Result<()> {
-        ensure!(self.takes(sign), "{sign} expected, found {:?}", self.peek());
+    fn expect(&mut self, symbol: &'static str) -> Result<()> {
+        ensure!(self.accept(symbol), "expected `{symbol}`, found {:?}", self.peek());
         Ok(())
     }
 
     fn word(&mut self) -> Result<String> {
         match self.next()? {
             Token::Word(word) => Ok(word),
-            other => bail!("a word expected, found {other:?}"),
+            other => bail!("expected an identifier, found {other:?}"),
         }
     }
 
     fn number(&mut self) -> Result<i64> {
-        let negative = self.takes("-");
+        let negative = self.accept("-");
         match self.next()? {
             Token::Number(number) => Ok(if negative { -number } else { number }),
-            other => bail!("a number expected, found {other:?}"),
+            other => bail!("expected a number, found {other:?}"),
         }
     }
 
     /// `NAME in LIST`.
     fn repeat(&mut self) -> Result<Loop> {
         let name = self.word()?;
-        ensure!(self.takes_word("in"), "in expected, found {:?}", self.peek());
+        ensure!(self.accept_word("in"), "expected `in`, found {:?}", self.peek());
         Ok(Loop { name, list: self.list()? })
     }
 
     /// A list in brackets or a range of numbers.
     fn list(&mut self) -> Result<Expression> {
         let first = self.expression()?;
-        if !self.takes("..") {
+        if !self.accept("..") {
             return Ok(first);
         }
         Ok(Expression::Range(Box::new(first), Box::new(self.expression()?)))
@@ -170,11 +175,11 @@ impl Parser {
     /// One version or several; always a list.
     fn versions(&mut self) -> Result<Expression> {
         let first = self.version()?;
-        if self.takes("..") {
+        if self.accept("..") {
             return Ok(Expression::Range(Box::new(first), Box::new(self.version()?)));
         }
         let mut versions = vec![first];
-        while self.takes(",") {
+        while self.accept(",") {
             versions.push(self.version()?);
         }
         Ok(Expression::List(versions))
@@ -182,7 +187,7 @@ impl Parser {
 
     /// A number, a name or a call: never a sum, so that the body can follow.
     fn version(&mut self) -> Result<Expression> {
-        if self.takes("-") {
+        if self.accept("-") {
             return Ok(Expression::Number(-self.number()?));
         }
         self.operand()
@@ -191,8 +196,8 @@ impl Parser {
     fn expression(&mut self) -> Result<Expression> {
         let mut left = self.operand()?;
         loop {
-            let plus = self.takes("+");
-            if !plus && !self.takes("-") {
+            let plus = self.accept("+");
+            if !plus && !self.accept("-") {
                 return Ok(left);
             }
             let right = self.operand()?;
@@ -204,31 +209,31 @@ impl Parser {
         Ok(match self.next()? {
             Token::Number(number) => Expression::Number(number),
             Token::Text(text) => Expression::Text(text),
-            Token::Sign("-") => Expression::Number(-self.number()?),
-            Token::Sign("[") => Expression::List(self.expressions("]")?),
-            Token::Sign("{") => Expression::Object(self.parts()?),
+            Token::Punctuation("-") => Expression::Number(-self.number()?),
+            Token::Punctuation("[") => Expression::List(self.expressions("]")?),
+            Token::Punctuation("{") => Expression::Object(self.parts()?),
             Token::Word(word) => match word.as_str() {
                 "true" => Expression::Bool(true),
                 "false" => Expression::Bool(false),
                 "null" => Expression::Null,
-                _ if self.takes("(") => Expression::Call(word, self.expressions(")")?),
+                _ if self.accept("(") => Expression::Call(word, self.expressions(")")?),
                 _ => {
                     let mut value = Expression::Name(word);
-                    while self.takes(".") {
+                    while self.accept(".") {
                         value = Expression::Field(Box::new(value), self.word()?);
                     }
                     value
                 }
             },
-            other => bail!("a value expected, found {other:?}"),
+            other => bail!("expected a value, found {other:?}"),
         })
     }
 
     fn expressions(&mut self, end: &'static str) -> Result<Vec<Expression>> {
         let mut expressions = Vec::new();
-        while !self.takes(end) {
+        while !self.accept(end) {
             expressions.push(self.expression()?);
-            if !self.takes(",") {
+            if !self.accept(",") {
                 self.expect(end)?;
                 break;
             }
@@ -238,15 +243,15 @@ impl Parser {
 
     fn parts(&mut self) -> Result<Vec<Part>> {
         let mut parts = Vec::new();
-        while !self.takes("}") {
-            if self.takes("...") {
+        while !self.accept("}") {
+            if self.accept("...") {
                 parts.push(Part::Spread(self.expression()?));
             } else {
                 let key = self.word()?;
                 self.expect(":")?;
                 parts.push(Part::Field(key, self.expression()?));
             }
-            if !self.takes(",") {
+            if !self.accept(",") {
                 self.expect("}")?;
                 break;
             }
@@ -258,9 +263,9 @@ impl Parser {
     fn path(&mut self) -> Result<Path> {
         let mut path = vec![self.word()?];
         loop {
-            if self.takes(".") {
+            if self.accept(".") {
                 path.push(self.word()?);
-            } else if self.takes("[") {
+            } else if self.accept("[") {
                 path.push(self.number()?.to_string());
                 self.expect("]")?;
             } else {
@@ -278,20 +283,20 @@ impl Parser {
                 "silent" => options.silent = true,
                 "except" => {
                     options.except.push(self.word()?);
-                    while self.takes(",") {
+                    while self.accept(",") {
                         options.except.push(self.word()?);
                     }
                 }
                 "until" => {
                     let path = self.path()?;
-                    ensure!(self.takes_word("is"), "is expected, found {:?}", self.peek());
+                    ensure!(self.accept_word("is"), "expected `is`, found {:?}", self.peek());
                     options.until = Some((path, self.expression()?));
                 }
                 "written" => {
-                    ensure!(self.takes_word("as"), "as expected, found {:?}", self.peek());
+                    ensure!(self.accept_word("as"), "expected `as`, found {:?}", self.peek());
                     options.written_as = Some(self.number()?.try_into()?);
                 }
-                other => bail!("no option {other}"),
+                other => bail!("unknown option {other}"),
             }
         }
         Ok(options)

@@ -1,18 +1,19 @@
-//! Words, numbers, texts and signs of one step.
+//! Tokenizer for `.cases` files.
 
 use anyhow::{Result, bail};
 
-/// The smallest parts of a line.
+/// One lexical element of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Token {
     Word(String),
     Number(i64),
     Text(String),
-    /// A sign; `..` and `...` are one each.
-    Sign(&'static str),
+    /// Punctuation; `..` and `...` are single tokens.
+    Punctuation(&'static str),
 }
 
-const SIGNS: [&str; 14] = ["...", "..", "{", "}", "[", "]", "(", ")", ",", ":", ".", "+", "-", "@"];
+const PUNCTUATION: [&str; 14] =
+    ["...", "..", "{", "}", "[", "]", "(", ")", ",", ":", ".", "+", "-", "@"];
 
 /// Splits a step into its tokens.
 pub fn tokens(line: &str) -> Result<Vec<Token>> {
@@ -28,24 +29,24 @@ pub fn tokens(line: &str) -> Result<Vec<Token>> {
             length = rest.find(end).unwrap_or(rest.len());
             tokens.push(Token::Word(rest[..length].to_owned()));
         } else if first == '\'' {
-            let Some(end) = rest[1..].find('\'') else { bail!("a text does not end: {rest}") };
+            let Some(end) = rest[1..].find('\'') else { bail!("unterminated string: {rest}") };
             length = end + 2;
             tokens.push(Token::Text(rest[1..=end].to_owned()));
         } else if first == '=' {
             length = 1;
-            tokens.push(Token::Sign("="));
-        } else if let Some(sign) = SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
-            length = sign.len();
-            tokens.push(Token::Sign(sign));
+            tokens.push(Token::Punctuation("="));
+        } else if let Some(symbol) = PUNCTUATION.iter().find(|symbol| rest.starts_with(**symbol)) {
+            length = symbol.len();
+            tokens.push(Token::Punctuation(symbol));
         } else {
-            bail!("what is this: {rest}");
+            bail!("unexpected character at: {rest}");
         }
         rest = rest[length..].trim_start();
     }
     Ok(tokens)
 }
 
-/// How many brackets the line opens beyond those it closes; texts and comments do not count.
+/// Counts the brackets that the line leaves open, ignoring those in strings.
 pub fn open_brackets(line: &str) -> i32 {
     let mut in_text = false;
     let mut open = 0;

@@ -1,25 +1,26 @@
-//! Values of the language: how they are worked out, and the functions they may call.
+//! Evaluates expressions and their built-in functions.
 //!
-//! | function | gives |
+//! | function | returns |
 //! |---|---|
-//! | `bytes('abc')`, `hex('00ff')` | bytes (base64, as messages carry them) |
-//! | `join(a, b)`, `cut(a, n)` | bytes one behind the other, or without their last n |
-//! | `batch([values], {faults})`, `record(delta, key, value)` | what produce sends; see [`crate::batch`] |
-//! | `subscription('t', 'u')` | a classic member's metadata |
-//! | `repeat('x', n)`, `min(a, b)` | text, number |
-//! | `topic('t')`, `cluster()` | the topic's and the cluster's id on the side that is asked |
-//! | `nobody(n)` | an id that nothing has |
+//! | `bytes('abc')`, `hex('00ff')` | bytes (base64, as in a message's JSON form) |
+//! | `join(a, b)`, `truncate(a, n)` | bytes concatenated, or without the last n |
+//! | `batch([values], {faults})`, `record(delta, key, value)` | Produce payloads; see [`batch`] |
+//! | `subscription('t', 'u')` | a classic group member's metadata |
+//! | `repeat('x', n)`, `min(a, b)` | a string, a number |
+//! | `topic('t')`, `cluster()` | the topic id and cluster id of the broker under test |
+//! | `unknown_id(n)` | a UUID that identifies nothing |
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use protocol::Uuid;
-use protocol::reflect::{Value, base64, unbase64};
+use protocol::reflect::Value;
 use serde_json::{Map, json};
 
-use crate::batch;
+use crate::compare::batch;
 
-/// A value as it is written.
+/// An unevaluated expression.
 #[derive(Clone, Debug)]
 pub enum Expression {
     Null,
@@ -30,7 +31,7 @@ pub enum Expression {
     /// A field of an object.
     Field(Box<Expression>, String),
     List(Vec<Expression>),
-    /// From the first to the second, both included.
+    /// An inclusive range.
     Range(Box<Expression>, Box<Expression>),
     Object(Vec<Part>),
     Sum {
@@ -41,35 +42,35 @@ pub enum Expression {
     Call(String, Vec<Expression>),
 }
 
-/// A part of an object.
+/// One entry of an object literal.
 #[derive(Clone, Debug)]
 pub enum Part {
     Field(String, Expression),
-    /// All fields of another object; what comes later wins.
+    /// All fields of another object; later entries override earlier ones.
     Spread(Expression),
 }
 
-/// The way to a part of an answer: names of fields and places in lists.
+/// A path into a response: field names and list indexes.
 #[derive(Clone, Debug)]
 pub struct Path(pub Vec<String>);
 
 impl Path {
-    /// The part, if the answer has it.
-    pub fn find<'a>(&self, answer: &'a Value) -> Option<&'a Value> {
-        self.0.iter().try_fold(answer, |value, key| match key.parse::<usize>() {
-            Ok(place) => value.get(place),
+    /// Returns the value at this path, if the response has it.
+    pub fn find<'a>(&self, response: &'a Value) -> Option<&'a Value> {
+        self.0.iter().try_fold(response, |value, key| match key.parse::<usize>() {
+            Ok(index) => value.get(index),
             Err(_) => value.get(key),
         })
     }
 }
 
-/// What only the side that is asked knows.
-pub trait World {
+/// Looks up the ids that each cluster generates for itself.
+pub trait ClusterIds {
     fn topic_id(&mut self, topic: &str) -> Result<String>;
     fn cluster_id(&mut self) -> Result<String>;
 }
 
-/// The names that a value may use.
+/// The names visible to an expression.
 #[derive(Clone, Debug, Default)]
 pub struct Scope {
     pub values: BTreeMap<String, Value>,
@@ -77,8 +78,8 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Works a value out.
-    pub fn value(&self, expression: &Expression, world: &mut dyn World) -> Result<Value> {
+    /// Evaluates an expression.
+    pub fn value(&self, expression: &Expression, ids: &mut dyn ClusterIds) -> Result<Value> {
         Ok(match expression {
             Expression::Null => Value::Null,
             Expression::Bool(value) => json!(value),
@@ -86,41 +87,41 @@ impl Scope {
             Expression::Text(text) => json!(text),
             Expression::Name(name) => match (self.values.get(name), self.lets.get(name)) {
                 (Some(value), _) => value.clone(),
-                (None, Some(expression)) => self.value(expression, world)?,
-                (None, None) => bail!("there is no {name}"),
+                (None, Some(expression)) => self.value(expression, ids)?,
+                (None, None) => bail!("undefined name {name}"),
             },
             Expression::Field(object, field) => {
-                let object = self.value(object, world)?;
+                let object = self.value(object, ids)?;
                 object.get(field).with_context(|| format!("no {field} in {object}"))?.clone()
             }
             Expression::List(list) => {
-                list.iter().map(|element| self.value(element, world)).collect::<Result<_>>()?
+                list.iter().map(|element| self.value(element, ids)).collect::<Result<_>>()?
             }
             Expression::Range(first, last) => {
-                let first = number(&self.value(first, world)?)?;
-                let last = number(&self.value(last, world)?)?;
+                let first = number(&self.value(first, ids)?)?;
+                let last = number(&self.value(last, ids)?)?;
                 (first..=last).collect()
             }
-            Expression::Object(parts) => self.object(parts, world)?,
+            Expression::Object(parts) => self.object(parts, ids)?,
             Expression::Sum { left, right, plus } => {
-                sum(&self.value(left, world)?, &self.value(right, world)?, *plus)?
+                sum(&self.value(left, ids)?, &self.value(right, ids)?, *plus)?
             }
             Expression::Call(name, arguments) => {
-                let arguments = arguments.iter().map(|argument| self.value(argument, world));
+                let arguments = arguments.iter().map(|argument| self.value(argument, ids));
                 let arguments: Vec<Value> = arguments.collect::<Result<_>>()?;
-                call(name, &arguments, world).with_context(|| format!("{name}{arguments:?}"))?
+                call(name, &arguments, ids).with_context(|| format!("{name}{arguments:?}"))?
             }
         })
     }
 
-    fn object(&self, parts: &[Part], world: &mut dyn World) -> Result<Value> {
+    fn object(&self, parts: &[Part], ids: &mut dyn ClusterIds) -> Result<Value> {
         let mut object = Map::new();
         for part in parts {
             match part {
                 Part::Field(key, value) => {
-                    object.insert(key.clone(), self.value(value, world)?);
+                    object.insert(key.clone(), self.value(value, ids)?);
                 }
-                Part::Spread(value) => match self.value(value, world)? {
+                Part::Spread(value) => match self.value(value, ids)? {
                     Value::Object(more) => object.extend(more),
                     other => bail!("{other} cannot be spread"),
                 },
@@ -131,9 +132,9 @@ impl Scope {
 }
 
 fn sum(left: &Value, right: &Value, plus: bool) -> Result<Value> {
-    let words = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
+    let to_text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
     Ok(match (left, right) {
-        (Value::String(left), right) if plus => json!(format!("{left}{}", words(right))),
+        (Value::String(left), right) if plus => json!(format!("{left}{}", to_text(right))),
         (Value::Array(left), Value::Array(right)) if plus => {
             left.iter().chain(right).cloned().collect()
         }
@@ -144,34 +145,34 @@ fn sum(left: &Value, right: &Value, plus: bool) -> Result<Value> {
     })
 }
 
-/// A whole number.
+/// Converts a value to an integer.
 pub fn number(value: &Value) -> Result<i64> {
-    value.as_i64().with_context(|| format!("{value} is no number"))
+    value.as_i64().with_context(|| format!("{value} is not an integer"))
 }
 
 fn text(value: &Value) -> Result<&str> {
-    value.as_str().with_context(|| format!("{value} is no text"))
+    value.as_str().with_context(|| format!("{value} is not a string"))
 }
 
-/// Bytes of a value that holds them as base64.
+/// Decodes a base64 string.
 pub fn raw(value: &Value) -> Result<Vec<u8>> {
-    unbase64(text(value)?).with_context(|| format!("{value} is no base64"))
+    BASE64_STANDARD.decode(text(value)?).with_context(|| format!("{value} is not base64"))
 }
 
-fn call(name: &str, arguments: &[Value], world: &mut dyn World) -> Result<Value> {
-    let argument = |place: usize| arguments.get(place).context("too few arguments");
-    let bytes = |bytes: &[u8]| json!(base64(bytes));
+fn call(name: &str, arguments: &[Value], ids: &mut dyn ClusterIds) -> Result<Value> {
+    let argument = |index: usize| arguments.get(index).context("too few arguments");
+    let bytes = |bytes: &[u8]| json!(BASE64_STANDARD.encode(bytes));
     Ok(match name {
         "bytes" => bytes(text(argument(0)?)?.as_bytes()),
-        "hex" => bytes(&unhex(text(argument(0)?)?)?),
+        "hex" => bytes(&hex::decode(text(argument(0)?)?)?),
         "join" => bytes(&arguments.iter().map(raw).collect::<Result<Vec<_>>>()?.concat()),
-        "cut" => {
+        "truncate" => {
             let whole = raw(argument(0)?)?;
             let keep = whole.len().saturating_sub(number(argument(1)?)? as usize);
             bytes(&whole[..keep])
         }
         "batch" => {
-            let values = argument(0)?.as_array().context("a list of values")?;
+            let values = argument(0)?.as_array().context("expected a list of values")?;
             let faults = arguments.get(1).cloned().unwrap_or_else(|| json!({}));
             bytes(&batch::batch(values, &faults)?)
         }
@@ -182,19 +183,11 @@ fn call(name: &str, arguments: &[Value], world: &mut dyn World) -> Result<Value>
         }
         "repeat" => json!(text(argument(0)?)?.repeat(number(argument(1)?)? as usize)),
         "min" => json!(number(argument(0)?)?.min(number(argument(1)?)?)),
-        "topic" => json!(world.topic_id(text(argument(0)?)?)?),
-        "cluster" => json!(world.cluster_id()?),
-        "nobody" => json!(Uuid([number(argument(0)?)? as u8; 16]).to_base64()),
-        _ => bail!("there is no function {name}"),
+        "topic" => json!(ids.topic_id(text(argument(0)?)?)?),
+        "cluster" => json!(ids.cluster_id()?),
+        "unknown_id" => json!(Uuid([number(argument(0)?)? as u8; 16]).to_base64()),
+        _ => bail!("unknown function {name}"),
     })
-}
-
-fn unhex(text: &str) -> Result<Vec<u8>> {
-    let digits: Vec<u32> = text.chars().filter_map(|digit| digit.to_digit(16)).collect();
-    if digits.len() != text.len() || !digits.len().is_multiple_of(2) {
-        bail!("{text} is no hex");
-    }
-    Ok(digits.chunks(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect())
 }
 
 /// Version 0 of a consumer's subscription, without user data.

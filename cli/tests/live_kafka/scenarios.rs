@@ -1,0 +1,223 @@
+//! Runs scenarios on both Highwater and Apache Kafka and compares the transcripts: every step,
+//! assertion, error and offset, and the final leader, epoch, ISR and records. Both client histories
+//! must be valid. `scenario_differences.txt` lists the deliberate differences.
+//!
+//! Replica states between steps depend on timing and are not compared. Neither side uses network
+//! faults, which the Kafka backend lacks. All scenarios share one five-node Kafka cluster, because
+//! its startup takes longer than most of them. `KAFKA_SCENARIOS=all` adds the slow ones, and
+//! `KAFKA_SCENARIOS=H01,T05` selects by name.
+//!
+//! Five JVMs with short timeouts on few cores are not deterministic, so Kafka gets a second attempt
+//! before a difference counts. Highwater does not.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use scenarios::{Failure, Scenario, find, run_portable};
+use testkit::backend::{Backend, ClusterRequirements, KafkaBackend, RealBackend};
+use testkit::history::{Recorder, check};
+
+use crate::support::{cluster, env_var, kafka, permit};
+
+/// The scenarios compared by default.
+const DEFAULT: &[&str] = &[
+    "H01", "I02", "X01", "S01", "C07", "F07", "E04", "C03", "C04", "F04", "S04", "I01", "X05",
+    "T05",
+];
+/// Added by `KAFKA_SCENARIOS=all`. Their waits and restarts make them slow.
+const SLOW: &[&str] = &[
+    "H04",
+    "H06",
+    "H07",
+    "E01",
+    "E03",
+    "T02",
+    "T04",
+    "T11",
+    "C01",
+    "C02-again",
+    "C03-alone",
+    "C05",
+    "K01",
+    "Q02",
+    "I02-failover",
+    "cut",
+    "X03",
+];
+/// Five nodes in five racks. Unclean election is left to each topic's config.
+const KAFKA: ClusterRequirements = ClusterRequirements {
+    settings: &[("auto.create.topics.enable", "false")],
+    racks: true,
+    ..ClusterRequirements::nodes(5)
+};
+
+/// One line of `scenario_differences.txt`.
+struct Known {
+    scenario: String,
+    ours: String,
+    reference: String,
+    used: bool,
+}
+
+fn table() -> Result<Vec<Known>> {
+    let text = include_str!("scenario_differences.txt");
+    let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
+    lines
+        .map(|line| {
+            let parts: Vec<&str> = line.split(" | ").map(str::trim).collect();
+            let [scenario, ours, reference, reason] = parts[..] else {
+                anyhow::bail!("expected four columns separated by |: {line}");
+            };
+            ensure!(!reason.is_empty(), "the reason is missing: {line}");
+            let (ours, reference) = (ours.to_owned(), reference.to_owned());
+            Ok(Known { scenario: scenario.to_owned(), ours, reference, used: false })
+        })
+        .collect()
+}
+
+/// Runs a scenario and returns its timing-independent transcript lines and final partition state.
+fn transcript(scenario: &Scenario, backend: &mut dyn Backend) -> Result<Vec<String>> {
+    let text = match run_portable(scenario, backend, &mut |_| {}) {
+        Ok(transcript) => transcript.text,
+        Err(error) => match error.downcast_ref::<Failure>() {
+            Some(broken) => broken.text.clone(),
+            None => return Err(error),
+        },
+    };
+    let lines = text.lines().skip(1).filter(|line| !line.contains(" | ") && !line.ends_with('='));
+    let mut lines: Vec<String> = lines.map(str::to_owned).collect();
+    lines.push(match backend.partition("t") {
+        Ok(seen) => format!("{seen:?}"),
+        Err(error) => format!("no partition: {error:#}"),
+    });
+    lines.push(match backend.read_all("t") {
+        Ok(records) => format!("{records:?}"),
+        Err(error) => format!("not read: {error:#}"),
+    });
+    Ok(lines)
+}
+
+/// Resets the Kafka cluster, runs a scenario on it, and also returns the client history.
+fn kafka_transcript(
+    scenario: &Scenario,
+    kafka: &mut KafkaBackend,
+) -> Result<(Vec<String>, Recorder)> {
+    kafka.clear().with_context(|| format!("before {}", scenario.name))?;
+    let history = Recorder::new();
+    kafka.record_history(history.clone());
+    Ok((transcript(scenario, kafka).with_context(|| format!("{}, Kafka", scenario.name))?, history))
+}
+
+/// Returns the first pair of differing lines. Later ones add nothing, because a scenario stops at
+/// its first failed assertion.
+fn first_difference(ours: &[String], reference: &[String]) -> Option<(String, String)> {
+    let ended = "(ended)".to_owned();
+    let length = ours.len().max(reference.len());
+    let pairs = (0..length).map(|at| {
+        (ours.get(at).unwrap_or(&ended).trim(), reference.get(at).unwrap_or(&ended).trim())
+    });
+    let mut differing = pairs.filter(|(one, other)| one != other);
+    differing.next().map(|(one, other)| (one.to_owned(), other.to_owned()))
+}
+
+fn violations(whose: &str, history: &Recorder) -> Vec<String> {
+    let report = check(&history.operations());
+    report.broken.iter().map(|broken| format!("{whose}: {broken}")).collect()
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn kafka_and_highwater_produce_the_same_transcripts() {
+    // KAFKA_STORIES is an alias.
+    let filter = env_var("KAFKA_SCENARIOS").or_else(|| env_var("KAFKA_STORIES"));
+    let selected = select(filter.as_deref()).expect("a valid KAFKA_SCENARIOS");
+    let _permit = permit::exclusive();
+    kafka::launcher();
+    compare(&selected).expect("equal transcripts");
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn a_scenario_on_kafka_writes_a_valid_history() {
+    let _permit = permit::exclusive();
+    kafka::launcher();
+    crate::real::simulator::run_scenario_and_check_history(&["H01", "--kafka"]);
+}
+
+#[test]
+fn known_differences_refer_to_compared_scenarios() {
+    for known in table().expect("a table") {
+        let name = known.scenario.as_str();
+        assert!(DEFAULT.contains(&name) || SLOW.contains(&name), "{name} is never compared");
+    }
+}
+
+#[test]
+fn a_mistyped_scenario_filter_fails() {
+    assert_eq!(select(Some("H01,cut")).expect("known names"), ["H01", "cut"]);
+    assert!(select(Some("H01,H99")).is_err());
+}
+
+fn select(filter: Option<&str>) -> Result<Vec<&str>> {
+    let all = [DEFAULT, SLOW].concat();
+    let selected = match filter {
+        None => DEFAULT.to_vec(),
+        Some("all") => all.clone(),
+        Some(names) => names.split(',').collect(),
+    };
+    for name in &selected {
+        ensure!(all.contains(name), "unknown scenario {name:?}; use `all` or some of {all:?}");
+    }
+    Ok(selected)
+}
+
+fn compare(selected: &[&str]) -> Result<()> {
+    let begin = Instant::now();
+
+    let mut known = table()?;
+    let mut kafka = KafkaBackend::start_kafka(KAFKA)?;
+    println!("Kafka is ready after {:.1} s", begin.elapsed().as_secs_f32());
+    let mut failures = Vec::new();
+    for name in selected {
+        let before = Instant::now();
+        let scenario = find(name)?;
+        let our_history = Recorder::new();
+        let mut backend = RealBackend::start_with(scenario.needs, cluster())?;
+        backend.record_history(our_history.clone());
+        let ours = transcript(scenario, &mut backend).with_context(|| format!("{name}, ours"))?;
+        drop(backend);
+        let (mut reference, mut theirs) = kafka_transcript(scenario, &mut kafka)?;
+        if let Some(first_difference) = first_difference(&ours, &reference) {
+            println!("{name}: retrying on Kafka after {first_difference:?}");
+            (reference, theirs) = kafka_transcript(scenario, &mut kafka)?;
+        }
+        println!("{name}: {:.1} s", before.elapsed().as_secs_f32());
+        // A recreated topic restarts at offset 0, which the history checker cannot distinguish from
+        // data loss.
+        if *name != "I01" {
+            failures.extend(violations(&format!("{name}, Kafka's history"), &theirs));
+            failures.extend(violations(&format!("{name}, our history"), &our_history));
+        }
+        if !ours.contains(&"result: PASSED".to_owned()) {
+            failures.push(format!("{name} failed on Highwater:\n{}", ours.join("\n")));
+        }
+        let Some((mine, theirs)) = first_difference(&ours, &reference) else { continue };
+        let line = known
+            .iter_mut()
+            .find(|line| line.scenario == *name && line.ours == mine && line.reference == theirs);
+        match line {
+            Some(line) => line.used = true,
+            None => failures.push(format!(
+                "{name}: ours\n  {mine}\nKafka's\n  {theirs}\nKafka's transcript:\n{}",
+                reference.join("\n")
+            )),
+        }
+    }
+    println!("total: {:.0} s", begin.elapsed().as_secs_f32());
+    let unused =
+        known.iter().filter(|line| !line.used && selected.contains(&line.scenario.as_str()));
+    let unused: Vec<&str> = unused.map(|line| line.scenario.as_str()).collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
+    ensure!(unused.is_empty(), "unused entries in scenario_differences.txt: {unused:?}");
+    Ok(())
+}

@@ -1,0 +1,26 @@
+//! The binary as users run it. Each cluster costs seconds, so behaviour that the simulator or a pure
+//! crate can demonstrate is tested there instead.
+
+mod amplification;
+mod check;
+mod clients;
+mod command_line;
+mod control_api;
+mod eligible_leaders;
+mod failover;
+mod faults;
+mod fetch;
+mod follower_fetching;
+mod group_failover;
+mod group_kcat;
+mod groups;
+mod log_dirs;
+mod metrics;
+mod node_failures;
+mod open_files;
+mod scenarios;
+pub mod simulator;
+mod tls;
+mod transactions;
+mod voters;
+mod zero_copy;
