@@ -1,14 +1,14 @@
-//! AlterConfigs (version 0 on) and IncrementalAlterConfigs (KIP-339): what only this broker can judge is
-//! judged here, the rest by the controller.
+//! AlterConfigs and IncrementalAlterConfigs (KIP-339). Runs the checks that need this broker's
+//! state and forwards the rest to the controller.
 //!
-//! | resource | judged here |
+//! | resource | handled locally |
 //! |---|---|
-//! | a logger | wholly, see [`super::loggers`]; AlterConfigs, which would replace all of them, is refused |
-//! | a broker by id | only its own: another broker's configs are to be sent to that one |
-//! | a broker by id | whether its listeners could use the keys and certificates |
-//! | a broker by id, or all | how far the number of a pool's threads moves from what is in force here |
+//! | logger | everything, see [`super::loggers`]; AlterConfigs is rejected, as it would replace all levels |
+//! | broker by id | the id must be this broker's |
+//! | broker by id | the listeners must be able to load the keys and certificates |
+//! | broker by id, or cluster default | limits on resizing a thread pool from its current size |
 //!
-//! Answers keep the request's order. What is refused for a broker is INVALID_REQUEST, as with Kafka.
+//! Results keep the request order. As in Kafka, a rejected broker resource gets `INVALID_REQUEST`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,30 +28,31 @@ use super::describe_configs::broker_value;
 use super::forward::to_controller;
 use crate::core::{Broker, CallContext, Outcome, Responder};
 
-const LOGGERS_REFUSED: &str = "log levels can be changed one by one only";
-/// Kafka's numbers of the steps: set, delete, append, subtract.
+const LOGGERS_UNSUPPORTED: &str =
+    "AlterConfigs cannot change log levels; use IncrementalAlterConfigs";
+/// Kafka's operation codes are 0 (set), 1 (delete), 2 (append) and 3 (subtract).
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;
 const LAST_OPERATION: i8 = 3;
 
-/// What a request wants of one resource.
-struct Wanted<'a> {
+/// The changes requested for one resource.
+struct ResourceChange<'a> {
     kind: i8,
     name: &'a str,
-    steps: Vec<Step<'a>>,
-    /// Whether what it does not name is removed.
+    ops: Vec<ConfigOp<'a>>,
+    /// Whether keys absent from the request are removed.
     replaces: bool,
 }
 
-/// One key and what shall become of it.
-pub(super) struct Step<'a> {
+/// An operation on one config key.
+pub(super) struct ConfigOp<'a> {
     pub(super) key: &'a str,
     pub(super) operation: i8,
     pub(super) value: Option<&'a str>,
 }
 
-/// What is decided here about a resource: done, or refused with a code and a message.
-type Verdict = Result<(), (ErrorCode, String)>;
+/// The result for a resource that is not forwarded.
+type LocalResult = Result<(), (ErrorCode, String)>;
 
 pub(super) fn handle(
     core: &Arc<Broker>,
@@ -59,38 +60,40 @@ pub(super) fn handle(
     mut request: AlterConfigsRequest,
     reply: Responder,
 ) {
-    let wanted = request.resources.iter().map(|resource| Wanted {
+    let requested = request.resources.iter().map(|resource| ResourceChange {
         kind: resource.resource_type,
         name: &resource.resource_name,
         replaces: true,
-        steps: resource
+        ops: resource
             .configs
             .iter()
-            .map(|config| Step {
+            .map(|config| ConfigOp {
                 key: &config.name,
                 operation: SET,
                 value: config.value.as_deref(),
             })
             .collect(),
     });
-    let refuse = |_: &Wanted<'_>| Err((ErrorCode::InvalidRequest, LOGGERS_REFUSED.to_owned()));
-    let verdicts = judge(core, &wanted.collect::<Vec<_>>(), refuse);
-    let places = take_judged(&mut request.resources, verdicts, |resource, verdict| AlterResult {
-        error_code: verdict.as_ref().err().map_or(0, |(code, _)| code.code()),
-        error_message: verdict.err().map(|(_, message)| message),
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.clone(),
-        ..AlterResult::default()
-    });
-    if request.resources.is_empty() && !places.is_empty() {
-        let responses = places.into_iter().flatten().collect();
+    let refuse =
+        |_: &ResourceChange<'_>| Err((ErrorCode::InvalidRequest, LOGGERS_UNSUPPORTED.to_owned()));
+    let local_results = preprocess(core, &requested.collect::<Vec<_>>(), refuse);
+    let slots =
+        take_local_results(&mut request.resources, local_results, |resource, local| AlterResult {
+            error_code: local.as_ref().err().map_or(0, |(code, _)| code.code()),
+            error_message: local.err().map(|(_, message)| message),
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+            ..AlterResult::default()
+        });
+    if request.resources.is_empty() && !slots.is_empty() {
+        let responses = slots.into_iter().flatten().collect();
         let response = AlterConfigsResponse { responses, ..AlterConfigsResponse::default() };
-        return super::answer(reply, response);
+        return super::respond(reply, response);
     }
     let merged: Responder = Box::new(move |outcome| {
         reply(match outcome {
             Outcome::Answer(ResponseBody::AlterConfigs(mut response)) => {
-                response.responses = merge(places, response.responses);
+                response.responses = merge(slots, response.responses);
                 Outcome::Answer(response.into())
             }
             other => other,
@@ -105,14 +108,14 @@ pub(super) fn handle_incremental(
     mut request: IncrementalAlterConfigsRequest,
     reply: Responder,
 ) {
-    let wanted = request.resources.iter().map(|resource| Wanted {
+    let requested = request.resources.iter().map(|resource| ResourceChange {
         kind: resource.resource_type,
         name: &resource.resource_name,
         replaces: false,
-        steps: resource
+        ops: resource
             .configs
             .iter()
-            .map(|config| Step {
+            .map(|config| ConfigOp {
                 key: &config.name,
                 operation: config.config_operation,
                 value: config.value.as_deref(),
@@ -120,30 +123,31 @@ pub(super) fn handle_incremental(
             .collect(),
     });
     let (node, validate_only) = (core.node.get(), request.validate_only);
-    let loggers = |wanted: &Wanted<'_>| {
-        super::loggers::alter(node, wanted.name, &wanted.steps, validate_only)
+    let loggers = |requested: &ResourceChange<'_>| {
+        super::loggers::alter(node, requested.name, &requested.ops, validate_only)
     };
-    let verdicts = judge(core, &wanted.collect::<Vec<_>>(), loggers);
-    let places =
-        take_judged(&mut request.resources, verdicts, |resource, verdict| IncrementalResult {
-            error_code: verdict.as_ref().err().map_or(0, |(code, _)| code.code()),
-            error_message: verdict.err().map(|(_, message)| message),
+    let local_results = preprocess(core, &requested.collect::<Vec<_>>(), loggers);
+    let slots = take_local_results(&mut request.resources, local_results, |resource, local| {
+        IncrementalResult {
+            error_code: local.as_ref().err().map_or(0, |(code, _)| code.code()),
+            error_message: local.err().map(|(_, message)| message),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
             ..IncrementalResult::default()
-        });
-    if request.resources.is_empty() && !places.is_empty() {
-        let responses = places.into_iter().flatten().collect();
+        }
+    });
+    if request.resources.is_empty() && !slots.is_empty() {
+        let responses = slots.into_iter().flatten().collect();
         let response = IncrementalAlterConfigsResponse {
             responses,
             ..IncrementalAlterConfigsResponse::default()
         };
-        return super::answer(reply, response);
+        return super::respond(reply, response);
     }
     let merged: Responder = Box::new(move |outcome| {
         reply(match outcome {
             Outcome::Answer(ResponseBody::IncrementalAlterConfigs(mut response)) => {
-                response.responses = merge(places, response.responses);
+                response.responses = merge(slots, response.responses);
                 Outcome::Answer(response.into())
             }
             other => other,
@@ -152,50 +156,51 @@ pub(super) fn handle_incremental(
     to_controller(core, context, request.into(), merged);
 }
 
-/// Takes the resources that are decided here out of a request; their results stand in their places.
-fn take_judged<T, R>(
+/// Removes locally handled resources from the request. Returns one slot per original resource,
+/// empty for those still to be forwarded.
+fn take_local_results<T, R>(
     resources: &mut Vec<T>,
-    verdicts: Vec<Option<Verdict>>,
-    result: impl Fn(&T, Verdict) -> R,
+    local_results: Vec<Option<LocalResult>>,
+    result: impl Fn(&T, LocalResult) -> R,
 ) -> Vec<Option<R>> {
-    let each = verdicts.into_iter().zip(&*resources);
-    let places: Vec<Option<R>> =
-        each.map(|(verdict, resource)| verdict.map(|verdict| result(resource, verdict))).collect();
-    let mut place = places.iter();
-    resources.retain(|_| place.next().is_some_and(Option::is_none));
-    places
+    let each = local_results.into_iter().zip(&*resources);
+    let slots: Vec<Option<R>> =
+        each.map(|(local, resource)| local.map(|local| result(resource, local))).collect();
+    let mut slot = slots.iter();
+    resources.retain(|_| slot.next().is_some_and(Option::is_none));
+    slots
 }
 
-/// What is decided here about each resource; `None` for those that are the controller's to judge.
-fn judge(
+/// Returns each resource's local result, or `None` if it must go to the controller.
+fn preprocess(
     core: &Broker,
-    wanted: &[Wanted<'_>],
-    loggers: impl Fn(&Wanted<'_>) -> Verdict,
-) -> Vec<Option<Verdict>> {
+    requested: &[ResourceChange<'_>],
+    loggers: impl Fn(&ResourceChange<'_>) -> LocalResult,
+) -> Vec<Option<LocalResult>> {
     let mut seen = BTreeSet::new();
-    let keys = wanted.iter().map(|resource| (resource.kind, resource.name));
+    let keys = requested.iter().map(|resource| (resource.kind, resource.name));
     let repeated: BTreeSet<(i8, &str)> = keys.filter(|key| !seen.insert(*key)).collect();
-    let judged = wanted.iter().map(|resource| {
+    let results = requested.iter().map(|resource| {
         if repeated.contains(&(resource.kind, resource.name)) {
             return None;
         }
         match ConfigResourceType::from_code(resource.kind) {
             Some(ConfigResourceType::BrokerLogger) => Some(loggers(resource)),
             Some(ConfigResourceType::Broker) => {
-                let refusal = judge_broker(core, resource).err()?;
-                Some(Err((ErrorCode::InvalidRequest, refusal)))
+                let rejection = validate_broker(core, resource).err()?;
+                Some(Err((ErrorCode::InvalidRequest, rejection)))
             }
             _ => None,
         }
     });
-    judged.collect()
+    results.collect()
 }
 
-fn judge_broker(core: &Broker, resource: &Wanted<'_>) -> Result<(), String> {
-    let keys: BTreeSet<&str> = resource.steps.iter().map(|step| step.key).collect();
-    let lacks_value = |step: &Step<'_>| step.operation != DELETE && step.value.is_none();
-    if keys.len() < resource.steps.len() || resource.steps.iter().any(lacks_value) {
-        // Nonsense of any resource, which the controller refuses.
+fn validate_broker(core: &Broker, resource: &ResourceChange<'_>) -> Result<(), String> {
+    let keys: BTreeSet<&str> = resource.ops.iter().map(|op| op.key).collect();
+    let lacks_value = |op: &ConfigOp<'_>| op.operation != DELETE && op.value.is_none();
+    if keys.len() < resource.ops.len() || resource.ops.iter().any(lacks_value) {
+        // The controller rejects duplicate keys and missing values for every resource type.
         return Ok(());
     }
     if !resource.name.is_empty() {
@@ -208,31 +213,31 @@ fn judge_broker(core: &Broker, resource: &Wanted<'_>) -> Result<(), String> {
             return Err(format!("Unexpected broker id, expected {own}, but received {id}"));
         }
     }
-    for step in &resource.steps {
-        if !(SET..=LAST_OPERATION).contains(&step.operation) {
-            return Err(format!("Unknown operations type {}", step.operation));
+    for op in &resource.ops {
+        if !(SET..=LAST_OPERATION).contains(&op.operation) {
+            return Err(format!("Unknown operations type {}", op.operation));
         }
-        if let (SET, Some(value)) = (step.operation, step.value) {
-            judge_thread_count(core, step.key, value)?;
+        if let (SET, Some(value)) = (op.operation, op.value) {
+            validate_thread_count(core, op.key, value)?;
         }
     }
     match resource.name.is_empty() {
         true => Ok(()),
-        false => judge_certificates(core, resource),
+        false => validate_certificates(core, resource),
     }
 }
 
-/// Keys and certificates that this broker's listeners cannot use are refused; files are read for it.
-fn judge_certificates(core: &Broker, resource: &Wanted<'_>) -> Result<(), String> {
+/// Rejects keys and certificates that this broker's listeners cannot use. Reads their files.
+fn validate_certificates(core: &Broker, resource: &ResourceChange<'_>) -> Result<(), String> {
     let metadata = core.metadata();
     let current = metadata.image.configs(&ConfigResource::broker(core.node));
     let mut after = current.filter(|_| !resource.replaces).cloned().unwrap_or_default();
-    let mut changed: Vec<&str> = resource.steps.iter().map(|step| step.key).collect();
-    for step in &resource.steps {
-        match (step.operation, step.value) {
-            (SET, Some(value)) => after.insert(step.key.to_owned(), value.to_owned()),
-            (DELETE, _) => after.remove(step.key),
-            // Keys of stores are no lists; the controller refuses.
+    let mut changed: Vec<&str> = resource.ops.iter().map(|op| op.key).collect();
+    for op in &resource.ops {
+        match (op.operation, op.value) {
+            (SET, Some(value)) => after.insert(op.key.to_owned(), value.to_owned()),
+            (DELETE, _) => after.remove(op.key),
+            // Keystore configs are not lists, so the controller rejects append and subtract.
             _ => continue,
         };
     }
@@ -242,28 +247,28 @@ fn judge_certificates(core: &Broker, resource: &Wanted<'_>) -> Result<(), String
     core.host.certificates.check(&after, &changed)
 }
 
-/// Values that are no numbers are left to the controller, which knows what the key takes.
-fn judge_thread_count(core: &Broker, key: &str, value: &str) -> Result<(), String> {
+/// Checks a thread pool resize. Non-numeric values are left to the controller's type check.
+fn validate_thread_count(core: &Broker, key: &str, value: &str) -> Result<(), String> {
     if !THREAD_COUNTS.contains(&key) {
         return Ok(());
     }
-    let wanted = ConfigCatalogue::broker().get(key).and_then(|def| def.validate(value).ok());
-    let wanted = wanted.and_then(|wanted| wanted.as_i64());
+    let requested = ConfigCatalogue::broker().get(key).and_then(|def| def.validate(value).ok());
+    let requested = requested.and_then(|requested| requested.as_i64());
     let current = broker_value(core, key).and_then(|current| current.trim().parse().ok());
-    match (wanted, current) {
-        (Some(wanted), Some(current)) => {
-            check_thread_count(key, wanted, current).map_err(|error| error.to_string())
+    match (requested, current) {
+        (Some(requested), Some(current)) => {
+            check_thread_count(key, requested, current).map_err(|error| error.to_string())
         }
         _ => Ok(()),
     }
 }
 
-/// Fills the empty places with what the controller answered, in order.
-fn merge<T>(places: Vec<Option<T>>, answered: Vec<T>) -> Vec<T> {
-    let mut answered = answered.into_iter();
+/// Fills the empty slots with the controller's results, in order.
+fn merge<T>(slots: Vec<Option<T>>, results: Vec<T>) -> Vec<T> {
+    let mut results = results.into_iter();
     let mut merged: Vec<T> =
-        places.into_iter().filter_map(|place| place.or_else(|| answered.next())).collect();
-    merged.extend(answered);
+        slots.into_iter().filter_map(|slot| slot.or_else(|| results.next())).collect();
+    merged.extend(results);
     merged
 }
 
@@ -277,12 +282,12 @@ mod tests {
     use protocol::{ErrorCode, RequestBody};
 
     use super::*;
-    use crate::handlers::testing::{TestBroker, UNUSABLE, answer_of};
+    use crate::handlers::testing::{TestBroker, UNUSABLE, response_of};
 
     const BROKER: i8 = 4;
 
-    /// One step on a broker's configs: `None` when it is forwarded, else why it is refused.
-    fn refusal(
+    /// Sends one broker config operation. Returns the error message, or `None` if it was forwarded.
+    fn rejection(
         broker: &TestBroker,
         name: &str,
         key: &str,
@@ -309,35 +314,39 @@ mod tests {
         if !broker.calls().is_empty() {
             return None;
         }
-        let response = answer_of::<IncrementalAlterConfigsRequest>(&inbox, 1).responses.remove(0);
+        let response = response_of::<IncrementalAlterConfigsRequest>(&inbox, 1).responses.remove(0);
         assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
         response.error_message
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn only_this_brokers_configs_and_those_of_all_are_taken() {
+    fn accepts_only_own_id_or_cluster_default() {
         let broker = TestBroker::new();
-        for taken in ["1", "01", "+1", ""] {
-            assert_eq!(refusal(&broker, taken, "log.retention.ms", 0, "9"), None, "{taken:?}");
+        for accepted in ["1", "01", "+1", ""] {
+            assert_eq!(
+                rejection(&broker, accepted, "log.retention.ms", 0, "9"),
+                None,
+                "{accepted:?}"
+            );
         }
-        for (name, why) in [
+        for (name, message) in [
             ("2", "Unexpected broker id, expected 1, but received 2"),
             ("99", "Unexpected broker id, expected 1, but received 99"),
             ("-1", "Unexpected broker id, expected 1, but received -1"),
             ("x", "Node id must be an integer, but it is: x"),
         ] {
-            let refused = refusal(&broker, name, "log.retention.ms", 0, "9");
-            assert_eq!(refused.as_deref(), Some(why));
+            let refused = rejection(&broker, name, "log.retention.ms", 0, "9");
+            assert_eq!(refused.as_deref(), Some(message));
         }
     }
 
     /// Measured on Kafka 4.4.0: from 8 threads to 4 .. 16, from 3 to 1 .. 6.
     #[test]
-    fn a_pool_s_threads_may_be_halved_or_doubled_at_once_and_no_more() {
+    fn thread_pool_may_at_most_halve_or_double() {
         let broker = TestBroker::new();
-        let may =
-            |name: &str, key: &str, value: &str| refusal(&broker, name, key, 0, value).is_none();
+        let accepts =
+            |name: &str, key: &str, value: &str| rejection(&broker, name, key, 0, value).is_none();
         for name in ["", "1"] {
             for (key, allowed, refused) in [
                 ("num.io.threads", ["4", "16"], ["3", "17"]),
@@ -345,28 +354,28 @@ mod tests {
                 ("log.cleaner.threads", ["1", "2"], ["0", "3"]),
                 ("background.threads", ["5", "20"], ["4", "21"]),
             ] {
-                assert!(allowed.iter().all(|value| may(name, key, value)), "{key}");
-                assert!(!refused.iter().any(|value| may(name, key, value)), "{key}");
+                assert!(allowed.iter().all(|value| accepts(name, key, value)), "{key}");
+                assert!(!refused.iter().any(|value| accepts(name, key, value)), "{key}");
             }
         }
-        // What is no number, or no number of threads, is refused by the controller.
-        assert!(may("1", "num.io.threads", "x") && may("1", "num.io.threads", "0"));
+        // The controller rejects non-numeric and out-of-range values.
+        assert!(accepts("1", "num.io.threads", "x") && accepts("1", "num.io.threads", "0"));
         broker.set_config(i32::from(BROKER), "1", "num.io.threads", "16");
-        assert_eq!(refusal(&broker, "1", "num.io.threads", 0, "32"), None);
+        assert_eq!(rejection(&broker, "1", "num.io.threads", 0, "32"), None);
     }
 
     #[test]
-    fn certificates_that_cannot_be_used_are_refused_for_the_broker_they_are_meant_for() {
+    fn target_broker_rejects_unusable_certificates() {
         let broker = TestBroker::new();
         let key = "listener.name.ssl.ssl.keystore.location";
-        let refused = refusal(&broker, "1", key, SET, UNUSABLE).expect("refused");
+        let refused = rejection(&broker, "1", key, SET, UNUSABLE).expect("refused");
         assert!(refused.contains(key) && refused.contains(UNUSABLE), "{refused}");
-        assert_eq!(refusal(&broker, "1", key, SET, "/good.pem"), None);
-        // All of the broker's configs are shown, those that stay among them, without what is removed.
+        assert_eq!(rejection(&broker, "1", key, SET, "/good.pem"), None);
+        // The check sees the resulting config: unchanged keys are included, deleted keys are not.
         broker.set_config(i32::from(BROKER), "1", key, UNUSABLE);
-        assert!(refusal(&broker, "1", "log.retention.ms", SET, "9").is_some());
-        assert_eq!(refusal(&broker, "1", key, DELETE, ""), None);
-        assert_eq!(refusal(&broker, "", "log.retention.ms", SET, "9"), None);
+        assert!(rejection(&broker, "1", "log.retention.ms", SET, "9").is_some());
+        assert_eq!(rejection(&broker, "1", key, DELETE, ""), None);
+        assert_eq!(rejection(&broker, "", "log.retention.ms", SET, "9"), None);
         let resource = PlainResource {
             resource_type: BROKER,
             resource_name: "1".into(),
@@ -375,18 +384,18 @@ mod tests {
         let request =
             AlterConfigsRequest { resources: vec![resource], ..AlterConfigsRequest::default() };
         let _inbox = broker.send(2, request);
-        assert_eq!(broker.calls().len(), 1, "it replaces what cannot be used");
+        assert_eq!(broker.calls().len(), 1, "the request replaces the unusable keystore");
     }
 
     #[test]
-    fn a_step_that_does_not_exist_is_refused_for_a_broker() {
+    fn rejects_unknown_operation() {
         let broker = TestBroker::new();
-        let refused = refusal(&broker, "1", "log.retention.ms", 7, "9");
+        let refused = rejection(&broker, "1", "log.retention.ms", 7, "9");
         assert_eq!(refused.as_deref(), Some("Unknown operations type 7"));
     }
 
     #[test]
-    fn resources_that_come_twice_are_left_to_the_controller() {
+    fn forwards_duplicate_resources() {
         let broker = TestBroker::new();
         let resource = || PlainResource {
             resource_type: BROKER,
@@ -402,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn loggers_are_refused_here_and_the_answers_keep_the_requests_order() {
+    fn merges_local_and_forwarded_results_in_request_order() {
         let broker = TestBroker::new();
         let resource = |resource_type: i8, name: &str| AlterConfigsResource {
             resource_type,
@@ -425,18 +434,18 @@ mod tests {
             resource_name: name.into(),
             ..AlterConfigsResourceResponse::default()
         };
-        call.answer(IncrementalAlterConfigsResponse {
+        call.respond(IncrementalAlterConfigsResponse {
             responses: vec![decided("a"), decided("b")],
             ..IncrementalAlterConfigsResponse::default()
         });
-        let response = answer_of::<IncrementalAlterConfigsRequest>(&inbox, 1);
-        let answered: Vec<_> =
+        let response = response_of::<IncrementalAlterConfigsRequest>(&inbox, 1);
+        let results: Vec<_> =
             response.responses.iter().map(|r| (r.resource_name.as_str(), r.error_code)).collect();
-        assert_eq!(answered, [("a", 0), ("1", ErrorCode::InvalidRequest.code()), ("b", 0)]);
+        assert_eq!(results, [("a", 0), ("1", ErrorCode::InvalidRequest.code()), ("b", 0)]);
     }
 
     #[test]
-    fn a_request_about_loggers_alone_asks_nobody() {
+    fn logger_only_request_is_not_forwarded() {
         let broker = TestBroker::new();
         let request = AlterConfigsRequest {
             resources: vec![PlainResource {
@@ -446,7 +455,7 @@ mod tests {
             }],
             ..AlterConfigsRequest::default()
         };
-        let response = broker.ask(2, request);
+        let response = broker.call(2, request);
         assert_eq!(response.responses[0].error_code, ErrorCode::InvalidRequest.code());
         assert!(broker.calls().is_empty());
     }

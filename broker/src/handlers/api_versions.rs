@@ -1,9 +1,11 @@
-//! ApiVersions (KIP-35, KIP-511): what this broker serves, exactly.
+//! ApiVersions (KIP-35, KIP-511): lists exactly the APIs that this broker serves.
 //!
-//! Versions: 3 checks the client's name and version, and tells the features that the cluster's brokers
-//! support and those that are in force (KIP-584); 4 may list ones whose lowest version is 0; 5 carries
-//! the cluster and node that the client believes to talk to (P01). An unknown version is
-//! answered by the network in version 0 with error 35.
+//! - v3 validates the client software name and version, and returns supported and finalized
+//!   features (KIP-584).
+//! - v4 may list features whose minimum level is 0.
+//! - v5 checks the cluster and node id that the client expects (P01).
+//!
+//! For an unknown version, the network layer sends a v0 response with `UNSUPPORTED_VERSION`.
 
 use controller::ClusterImage;
 use controller::state::{FeatureSupport, default_features};
@@ -16,9 +18,9 @@ use protocol::{ApiKey, ErrorCode};
 use super::SERVED;
 use crate::core::{Broker, CallContext};
 
-/// The first version that may tell of features whose lowest level is 0.
+/// The first version that may list features whose minimum level is 0.
 const FIRST_WITH_LEVEL_0: i16 = 4;
-/// Whether the quorum's voters come and go (KIP-853): the controllers' configuration decides.
+/// The dynamic quorum feature (KIP-853). Its level follows from the controllers' configuration.
 const QUORUM_FEATURE: &str = "kraft.version";
 
 pub(super) fn handle(
@@ -40,41 +42,41 @@ pub(super) fn handle(
     }
 }
 
-/// Features that have a level at all; those of old versions must have one always.
+/// Features that can be enabled. Before v4, only those that cannot be disabled.
 fn supported_features(version: i16) -> Vec<SupportedFeatureKey> {
-    let is_told = |feature: &FeatureSupport| {
+    let is_listed = |feature: &FeatureSupport| {
         feature.max_level > 0 && (version >= FIRST_WITH_LEVEL_0 || feature.min_level > 0)
     };
-    let features = default_features().into_iter().filter(is_told);
-    let told = features.map(|feature| SupportedFeatureKey {
+    let features = default_features().into_iter().filter(is_listed);
+    let reported = features.map(|feature| SupportedFeatureKey {
         name: feature.name,
         min_version: feature.min_level,
         max_version: feature.max_level,
         ..SupportedFeatureKey::default()
     });
-    let mut told: Vec<_> = told.collect();
+    let mut reported: Vec<_> = reported.collect();
     if version >= FIRST_WITH_LEVEL_0 {
-        told.push(SupportedFeatureKey {
+        reported.push(SupportedFeatureKey {
             name: QUORUM_FEATURE.to_owned(),
             max_version: 1,
             ..SupportedFeatureKey::default()
         });
     }
-    told
+    reported
 }
 
 fn finalized_features(image: &ClusterImage) -> Vec<FinalizedFeatureKey> {
     let features = image.features().iter().map(|(name, level)| (name.as_str(), *level));
-    // Voters come and go where the log names them; no record says so a second time.
+    // The quorum is dynamic if the metadata log lists voters; it has no feature record.
     let quorum = (QUORUM_FEATURE, i16::from(!image.voters().is_empty()));
     let features = features.chain([quorum]).filter(|(_, level)| *level > 0);
-    let told = features.map(|(name, level)| FinalizedFeatureKey {
+    let reported = features.map(|(name, level)| FinalizedFeatureKey {
         name: name.to_owned(),
         max_version_level: level,
         min_version_level: level,
         ..FinalizedFeatureKey::default()
     });
-    told.collect()
+    reported.collect()
 }
 
 fn check(core: &Broker, version: i16, request: &ApiVersionsRequest) -> ErrorCode {
@@ -146,55 +148,59 @@ mod tests {
     }
 
     #[test]
-    fn features_are_told_from_version_3_on_as_the_metadata_has_them() {
+    fn reports_features_from_v3() {
         let broker = TestBroker::new();
         let level = FeatureLevel { name: "metadata.version".into(), level: 33 };
         broker.apply(&[level.into()]);
-        let told = broker.ask(3, request(None, -1));
-        let supported = |told: &ApiVersionsResponse| {
-            let features = told.supported_features.iter();
+        let reported = broker.call(3, request(None, -1));
+        let supported = |reported: &ApiVersionsResponse| {
+            let features = reported.supported_features.iter();
             let levels = features.map(|f| (f.name.clone(), f.min_version, f.max_version));
             levels.collect::<Vec<_>>()
         };
         let metadata = ("metadata.version".to_owned(), 7, 33);
-        assert_eq!(supported(&told), std::slice::from_ref(&metadata));
+        assert_eq!(supported(&reported), std::slice::from_ref(&metadata));
         let group = ("group.version".to_owned(), 0, 1);
         let eligible = ("eligible.leader.replicas.version".to_owned(), 0, 1);
         let quorum = ("kraft.version".to_owned(), 0, 1);
         let transaction = ("transaction.version".to_owned(), 0, 2);
         let all = [metadata, eligible, group, transaction, quorum];
-        assert_eq!(supported(&broker.ask(4, request(None, -1))), all);
-        let finalized = told.finalized_features.iter();
+        assert_eq!(supported(&broker.call(4, request(None, -1))), all);
+        let finalized = reported.finalized_features.iter();
         let finalized =
             finalized.map(|f| (f.name.as_str(), f.min_version_level, f.max_version_level));
         assert_eq!(finalized.collect::<Vec<_>>(), [("metadata.version", 33, 33)]);
-        assert_eq!(told.finalized_features_epoch, broker.core.metadata().image.offset().get());
-        broker.ask(2, request(None, -1));
+        assert_eq!(reported.finalized_features_epoch, broker.core.metadata().image.offset().get());
+        broker.call(2, request(None, -1));
     }
 
     #[test]
-    fn exactly_the_served_apis_are_listed_and_every_version_listed_is_served() {
+    fn advertised_versions_match_served_versions() {
         let broker = TestBroker::new();
         for version in 0..=5 {
-            let response = broker.ask(version, request(None, -1));
+            let response = broker.call(version, request(None, -1));
             let listed: Vec<i16> = response.api_keys.iter().map(|api| api.api_key).collect();
             let served: Vec<i16> = SERVED.iter().map(|api_key| api_key.to_i16()).collect();
             assert_eq!(listed, served);
         }
-        for api in broker.ask(3, request(None, -1)).api_keys {
+        for api in broker.call(3, request(None, -1)).api_keys {
             let api_key = ApiKey::from_i16(api.api_key).unwrap();
             for version in api.min_version..=api.max_version {
-                // Old clients must see Produce from 0 on, which is not served below 3 (KAFKA-18659).
-                let is_pretended = api_key == ApiKey::Produce && version < 3;
-                assert_eq!(super::super::serves(api_key, version), !is_pretended, "{api:?}");
+                // Old clients need Produce advertised from v0, though v3 is the minimum
+                // (KAFKA-18659).
+                let is_advertised_only = api_key == ApiKey::Produce && version < 3;
+                assert_eq!(super::super::serves(api_key, version), !is_advertised_only, "{api:?}");
             }
-            assert!(!super::super::serves(api_key, api.max_version + 1), "{api:?} serves more");
+            assert!(
+                !super::super::serves(api_key, api.max_version + 1),
+                "{api:?} serves an unadvertised version"
+            );
         }
     }
 
-    /// P01: what the client believes to talk to.
+    /// The expected cluster and node id must match (P01).
     #[test]
-    fn a_client_that_means_another_cluster_or_node_is_sent_to_bootstrap_again() {
+    fn wrong_cluster_or_node_requires_rebootstrap() {
         let broker = TestBroker::new();
         for (cluster, node, error) in [
             (None, -1, ErrorCode::None),
@@ -204,17 +210,17 @@ mod tests {
             (Some("test-cluster"), -1, ErrorCode::InvalidRequest),
             (None, 1, ErrorCode::InvalidRequest),
         ] {
-            let response = broker.ask(5, request(cluster, node));
+            let response = broker.call(5, request(cluster, node));
             assert_eq!(response.error_code, error.code(), "{cluster:?} {node}");
             assert_eq!(response.api_keys.is_empty(), error != ErrorCode::None);
         }
     }
 
     #[test]
-    fn a_client_that_does_not_name_itself_is_refused_from_version_3_on() {
+    fn client_software_name_is_required_from_v3() {
         let broker = TestBroker::new();
-        assert_eq!(broker.ask(2, ApiVersionsRequest::default()).error_code, 0);
-        let response = broker.ask(3, ApiVersionsRequest::default());
+        assert_eq!(broker.call(2, ApiVersionsRequest::default()).error_code, 0);
+        let response = broker.call(3, ApiVersionsRequest::default());
         assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
     }
 }

@@ -1,14 +1,14 @@
-//! CreateTopics, and the topics that come to be because somebody asked for them.
+//! CreateTopics and automatic topic creation.
 //!
-//! A client's CreateTopics goes to the controller, and its answer back: the topics are committed then.
-//! This broker may hear of them a moment later; a client that asks Metadata in between gets
-//! UNKNOWN_TOPIC_OR_PARTITION and tries again, as with Kafka. Versions: 4 lets the defaults choose
-//! (-1); 5 answers with configs; 7 with topic ids; the controller follows them.
+//! A client's request is forwarded to the controller, which responds once the topics are committed.
+//! This broker's metadata may lag briefly; as in Kafka, a Metadata request in that window gets
+//! `UNKNOWN_TOPIC_OR_PARTITION` and the client retries. The controller handles the version
+//! differences: v4 accepts -1 for defaults, v5 returns configs, v7 returns topic ids.
 //!
-//! Automatic creation (from Metadata and FindCoordinator) is sent and not waited for; a topic is asked
-//! for once at a time. Ordinary topics get this broker's `num.partitions` and
-//! `default.replication.factor`; the coordinators' topics their own settings, whatever
-//! `auto.create.topics.enable` says when a coordinator needs them.
+//! Automatic creation, triggered by Metadata and FindCoordinator, is asynchronous, with at most one
+//! request in flight per topic. Ordinary topics use this broker's `num.partitions` and
+//! `default.replication.factor`. Internal topics have their own settings and are created whenever a
+//! coordinator needs them, regardless of `auto.create.topics.enable`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +22,9 @@ use crate::core::host::CallError;
 use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC};
 use crate::core::{Broker, CallContext, Responder};
 
-/// The version in which a broker asks for topics itself.
-const OWN_VERSION: i16 = 7;
-/// The longest name, so that the names of a partition's folders fit.
+/// The CreateTopics version used for automatic creation.
+const AUTO_CREATE_VERSION: i16 = 7;
+/// Keeps partition directory names within the file name limit.
 const MAX_NAME_LENGTH: usize = 249;
 
 pub(super) fn handle(
@@ -36,8 +36,7 @@ pub(super) fn handle(
     forward::to_controller(core, context, request.into(), reply);
 }
 
-/// Whether a topic may have this name: letters, digits, dots, dashes and underscores, at most 249, and
-/// neither `.` nor `..`.
+/// A topic name has 1 to 249 letters, digits, dots, dashes or underscores, and is not `.` or `..`.
 pub(super) fn is_valid_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=MAX_NAME_LENGTH).contains(&name.len())
@@ -46,58 +45,59 @@ pub(super) fn is_valid_name(name: &str) -> bool {
         && name.bytes().all(is_allowed)
 }
 
-/// Asks the controller for topics that are missing, but for those that it is being asked for already.
-/// Does not wait; whoever wants to know asks Metadata again.
+/// Starts creating the topics that have no request in flight. Clients poll Metadata for the result.
 pub(super) fn create_missing(core: &Arc<Broker>, context: &CallContext, names: &[String]) {
-    let mut wanted: Vec<String> = Vec::new();
+    let mut topics: Vec<String> = Vec::new();
     {
         let mut creating = core.creating_topics.lock();
         for name in names {
             if is_valid_name(name) && creating.insert(name.clone()) {
-                wanted.push(name.clone());
+                topics.push(name.clone());
             }
         }
     }
-    if wanted.is_empty() {
+    if topics.is_empty() {
         return;
     }
     let timeout = core.config.request_timeout;
     let request = CreateTopicsRequest {
-        topics: wanted.iter().map(|name| creatable(core, name)).collect(),
+        topics: topics.iter().map(|name| creatable(core, name)).collect(),
         timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
         ..CreateTopicsRequest::default()
     };
     let creating = core.creating_topics.clone();
-    let on_answer = Box::new(move |answer: Result<ResponseBody, CallError>| {
+    let on_response = Box::new(move |result: Result<ResponseBody, CallError>| {
         {
             let mut creating = creating.lock();
-            for name in &wanted {
+            for name in &topics {
                 creating.remove(name);
             }
         }
-        note(&wanted, answer);
+        log_result(&topics, result);
     });
     let body = RequestBody::CreateTopics(request);
     let client = Some(core.quotas.client_identity(context));
     let timeout = timeout.max(Duration::from_millis(1));
-    core.host.controller.call(client, OWN_VERSION, body, timeout, on_answer);
+    core.host.controller.call(client, AUTO_CREATE_VERSION, body, timeout, on_response);
 }
 
-fn note(wanted: &[String], answer: Result<ResponseBody, CallError>) {
-    let response: CreateTopicsResponse = match answer {
+fn log_result(topics: &[String], result: Result<ResponseBody, CallError>) {
+    let response: CreateTopicsResponse = match result {
         Ok(ResponseBody::CreateTopics(response)) => response,
-        Ok(_) => return tracing::error!(?wanted, "the controller answered another question"),
-        Err(error) => return tracing::warn!(?wanted, %error, "topics were not created"),
+        Ok(_) => return tracing::error!(?topics, "unexpected response type from the controller"),
+        Err(error) => {
+            return tracing::warn!(?topics, %error, "automatic topic creation request failed");
+        }
     };
     for topic in response.topics {
         match ErrorCode::from_code(topic.error_code) {
-            ErrorCode::None => tracing::info!(topic = topic.name, "topic created on demand"),
+            ErrorCode::None => tracing::info!(topic = topic.name, "topic created automatically"),
             ErrorCode::TopicAlreadyExists => {}
             error => tracing::warn!(
                 topic = topic.name,
                 error = error.kafka_name(),
                 message = topic.error_message,
-                "topic was not created on demand"
+                "automatic topic creation failed"
             ),
         }
     }
@@ -155,28 +155,28 @@ mod tests {
 
     use super::is_valid_name;
     use crate::core::host::CallError;
-    use crate::handlers::testing::{Call, TestBroker, answer_of};
+    use crate::handlers::testing::{Call, TestBroker, response_of};
 
     fn creation(call: &Call) -> &CreateTopicsRequest {
         match &call.request {
             RequestBody::CreateTopics(request) => request,
-            other => panic!("not a creation: {other:?}"),
+            other => panic!("expected CreateTopics, got {other:?}"),
         }
     }
 
-    fn ask_metadata(broker: &TestBroker, names: &[&str]) {
+    fn request_metadata(broker: &TestBroker, names: &[&str]) {
         let topics = names.iter().map(|name| MetadataRequestTopic {
             name: Some((*name).to_owned()),
             ..MetadataRequestTopic::default()
         });
-        let _answer = broker.ask(
+        let _response = broker.call(
             12,
             MetadataRequest { topics: Some(topics.collect()), ..MetadataRequest::default() },
         );
     }
 
     #[test]
-    fn names_are_up_to_249_letters_digits_dots_dashes_and_underscores_and_no_folder_of_its_own() {
+    fn validates_topic_names() {
         for good in ["a", "A.b_c-9", "...", &"x".repeat(249)] {
             assert!(is_valid_name(good), "{good}");
         }
@@ -186,17 +186,17 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_creation_is_answered_with_what_the_controller_says() {
+    fn relays_controller_response() {
         let broker = TestBroker::new();
         let inbox = broker.send(7, CreateTopicsRequest::default());
-        broker.one_call().answer(CreateTopicsResponse::default());
-        answer_of::<CreateTopicsRequest>(&inbox, 7);
+        broker.one_call().respond(CreateTopicsResponse::default());
+        response_of::<CreateTopicsRequest>(&inbox, 7);
     }
 
     #[test]
-    fn a_topic_is_asked_for_once_at_a_time_and_again_after_any_answer() {
+    fn one_auto_creation_in_flight_per_topic() {
         let broker = TestBroker::new();
-        ask_metadata(&broker, &["new", "not a name"]);
+        request_metadata(&broker, &["new", "not a name"]);
         let first = broker.one_call();
         let topic = &creation(&first).topics[..];
         assert_eq!(topic.len(), 1);
@@ -204,26 +204,26 @@ mod tests {
             (topic[0].name.as_str(), topic[0].num_partitions, topic[0].replication_factor),
             ("new", 4, 2)
         );
-        ask_metadata(&broker, &["new", "other"]);
+        request_metadata(&broker, &["new", "other"]);
         let second = broker.one_call();
         assert_eq!(creation(&second).topics.len(), 1);
         assert_eq!(creation(&second).topics[0].name, "other");
         first.fail(CallError::TimedOut);
-        ask_metadata(&broker, &["new", "other"]);
+        request_metadata(&broker, &["new", "other"]);
         let third = broker.one_call();
         assert_eq!(creation(&third).topics.len(), 1);
         assert_eq!(creation(&third).topics[0].name, "new");
     }
 
     #[test]
-    fn the_coordinators_topics_have_their_own_partitions_replicas_and_configs() {
+    fn internal_topics_use_their_own_settings() {
         let configs =
             [("offsets.topic.segment.bytes", "4096"), ("transaction.state.log.min.isr", "3")];
         let broker = TestBroker::with_configs(&configs);
-        ask_metadata(&broker, &["__consumer_offsets", "__transaction_state"]);
+        request_metadata(&broker, &["__consumer_offsets", "__transaction_state"]);
         let call = broker.one_call();
         let topics = &creation(&call).topics;
-        let facts = |at: usize| {
+        let settings = |at: usize| {
             let topic = &topics[at];
             let configs: BTreeMap<&str, &str> = topic
                 .configs
@@ -237,7 +237,7 @@ mod tests {
             ("compression.type", "producer"),
             ("segment.bytes", "4096"),
         ]);
-        assert_eq!(facts(0), (5, 3, offsets));
+        assert_eq!(settings(0), (5, 3, offsets));
         let transactions = BTreeMap::from([
             ("cleanup.policy", "compact"),
             ("compression.type", "uncompressed"),
@@ -245,6 +245,6 @@ mod tests {
             ("segment.bytes", "104857600"),
             ("unclean.leader.election.enable", "false"),
         ]);
-        assert_eq!(facts(1), (7, 2, transactions));
+        assert_eq!(settings(1), (7, 2, transactions));
     }
 }

@@ -1,6 +1,7 @@
-//! DeleteRecords (KIP-107): everything below an offset goes; the answer comes when every live replica
-//! has forgotten it (I02), or at the timeout with what the replicas have forgotten so far. A partition is
-//! told once, topics and partitions in their order.
+//! DeleteRecords (KIP-107): advances the log start offset.
+//!
+//! The response waits until every live replica has advanced its own (I02). On timeout it carries
+//! the low watermark reached so far. Each partition appears once, sorted by topic and index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,24 +22,24 @@ pub(super) fn handle(
     request: &DeleteRecordsRequest,
     reply: Responder,
 ) {
-    // A partition that comes twice counts once, and its later offset counts.
-    let mut wanted: BTreeMap<TopicPartition, Offset> = BTreeMap::new();
+    // For a duplicate partition, the last offset wins.
+    let mut requested: BTreeMap<TopicPartition, Offset> = BTreeMap::new();
     for topic in &request.topics {
         let name: Arc<str> = topic.name.as_str().into();
         for partition in &topic.partitions {
             let key = TopicPartition::new(name.clone(), partition.partition_index);
-            wanted.insert(key, Offset(partition.offset));
+            requested.insert(key, Offset(partition.offset));
         }
     }
-    let partitions: Vec<(TopicPartition, Offset)> = wanted.into_iter().collect();
+    let partitions: Vec<(TopicPartition, Offset)> = requested.into_iter().collect();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let names: Vec<TopicPartition> =
         partitions.iter().map(|(partition, _)| partition.clone()).collect();
     let on_done = Box::new(move |outcomes: Vec<DeleteRecordsOutcome>| {
         reply(Outcome::Answer(respond(&names, &outcomes).into()));
     });
-    let parked = core.replicas.delete_records(timeout, partitions, on_done);
-    context.cancel_with_client(parked);
+    let delayed = core.replicas.delete_records(timeout, partitions, on_done);
+    context.cancel_with_client(delayed);
 }
 
 fn respond(names: &[TopicPartition], outcomes: &[DeleteRecordsOutcome]) -> DeleteRecordsResponse {
@@ -70,15 +71,15 @@ mod tests {
     use protocol::records::ProducerStamp;
 
     use super::*;
-    use crate::handlers::testing::{TestBroker, answer_of, batch, produce};
+    use crate::handlers::testing::{TestBroker, batch, produce, response_of};
 
-    /// What is told of each partition: its topic, index, error and low watermark.
-    fn ask(
+    /// Returns the topic, index, error code and low watermark of each partition.
+    fn call(
         broker: &TestBroker,
         timeout_ms: i32,
-        wanted: &[(&str, i32, i64)],
+        requested: &[(&str, i32, i64)],
     ) -> Vec<(String, i32, i16, i64)> {
-        let topics = wanted.iter().map(|(topic, partition_index, offset)| DeleteRecordsTopic {
+        let topics = requested.iter().map(|(topic, partition_index, offset)| DeleteRecordsTopic {
             name: (*topic).to_owned(),
             partitions: vec![DeleteRecordsPartition {
                 partition_index: *partition_index,
@@ -95,12 +96,17 @@ mod tests {
         let inbox = broker.send(2, request);
         let now = broker.core.host.clock.now();
         broker.core.replicas.expire(now);
-        let topics = answer_of::<DeleteRecordsRequest>(&inbox, 2).topics.into_iter();
+        let topics = response_of::<DeleteRecordsRequest>(&inbox, 2).topics.into_iter();
         topics
             .flat_map(|topic| {
                 let of = topic.partitions.into_iter();
-                of.map(move |told| {
-                    (topic.name.clone(), told.partition_index, told.error_code, told.low_watermark)
+                of.map(move |result| {
+                    (
+                        topic.name.clone(),
+                        result.partition_index,
+                        result.error_code,
+                        result.low_watermark,
+                    )
                 })
             })
             .collect()
@@ -109,24 +115,24 @@ mod tests {
     fn broker(replicas: &[i32]) -> TestBroker {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, replicas)]);
-        broker.ask(9, produce(1, "t", &[(0, batch(&[1, 2, 3, 4], ProducerStamp::NONE))]));
+        broker.call(9, produce(1, "t", &[(0, batch(&[1, 2, 3, 4], ProducerStamp::NONE))]));
         broker
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_partition_that_comes_twice_is_told_once_by_its_later_offset() {
+    fn duplicate_partition_uses_last_offset() {
         let broker = broker(&[1]);
-        let told = ask(&broker, 1000, &[("t", 0, 9), ("u", 0, 0), ("t", 0, 2), ("u", 0, 1)]);
-        assert_eq!(told, [("t".into(), 0, 0, 2), ("u".into(), 0, 3, -1)]);
-        let told = ask(&broker, 1000, &[("t", 0, 3), ("t", 0, 9)]);
-        assert_eq!(told, [("t".into(), 0, 1, -1)]);
-        assert_eq!(ask(&broker, 1000, &[("t", 0, 0)]), [("t".into(), 0, 0, 2)]);
+        let result = call(&broker, 1000, &[("t", 0, 9), ("u", 0, 0), ("t", 0, 2), ("u", 0, 1)]);
+        assert_eq!(result, [("t".into(), 0, 0, 2), ("u".into(), 0, 3, -1)]);
+        let result = call(&broker, 1000, &[("t", 0, 3), ("t", 0, 9)]);
+        assert_eq!(result, [("t".into(), 0, 1, -1)]);
+        assert_eq!(call(&broker, 1000, &[("t", 0, 0)]), [("t".into(), 0, 0, 2)]);
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn i02_a_timeout_tells_what_the_replicas_have_forgotten_so_far() {
+    fn i02_timeout_reports_current_low_watermark() {
         let broker = broker(&[1, 2]);
         let fetch = |log_start_offset: i64| {
             let partition = FetchPartition {
@@ -140,13 +146,13 @@ mod tests {
                 partitions: vec![partition],
                 ..FetchTopic::default()
             }];
-            broker.ask(12, FetchRequest { replica_id: 2, topics, ..FetchRequest::default() });
+            broker.call(12, FetchRequest { replica_id: 2, topics, ..FetchRequest::default() });
         };
         fetch(0);
-        assert_eq!(ask(&broker, 0, &[("t", 0, 2)]), [("t".into(), 0, 7, 0)]);
+        assert_eq!(call(&broker, 0, &[("t", 0, 2)]), [("t".into(), 0, 7, 0)]);
         fetch(1);
-        assert_eq!(ask(&broker, -5, &[("t", 0, 3)]), [("t".into(), 0, 7, 1)]);
+        assert_eq!(call(&broker, -5, &[("t", 0, 3)]), [("t".into(), 0, 7, 1)]);
         fetch(3);
-        assert_eq!(ask(&broker, 0, &[("t", 0, 3)]), [("t".into(), 0, 0, 3)]);
+        assert_eq!(call(&broker, 0, &[("t", 0, 3)]), [("t".into(), 0, 0, 3)]);
     }
 }

@@ -1,8 +1,8 @@
-//! DescribeClientQuotas (KIP-546): the quotas of the entities that a filter matches, from this broker's metadata.
+//! DescribeClientQuotas (KIP-546): returns the matching quotas from this broker's metadata.
 //!
-//! Each component of the filter names a part of entities (user, client id, address) and asks for one name (0), for the
-//! default (1) or for any of the two (2). An entity matches that has all these parts; with `strict` it has no
-//! others. Versions: 1 is flexible and changes nothing else.
+//! Each filter component selects an entity type (user, client id or IP) and matches an exact name
+//! (0), the default (1) or either (2). An entity must match every component and, with `strict`,
+//! have no other parts. v1 only adds flexible encoding.
 
 use std::collections::BTreeMap;
 
@@ -18,15 +18,15 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
-/// What is asked of a part: this name, or any (`None`).
-type Wanted = Option<QuotaName>;
+/// The name to match, or `None` to match any.
+type NameFilter = Option<QuotaName>;
 
 pub(super) fn handle(
     core: &Broker,
     request: &DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    let wanted = match wanted(&request.components) {
-        Ok(wanted) => wanted,
+    let filters = match filters(&request.components) {
+        Ok(filters) => filters,
         Err((code, message)) => {
             return DescribeClientQuotasResponse {
                 error_code: code.code(),
@@ -38,15 +38,15 @@ pub(super) fn handle(
     };
     let metadata = core.metadata();
     let matching = metadata.image.quotas().iter().filter(|(entity, _)| {
-        let has = |(kind, name): (&&str, &Wanted)| match (entity.part(kind), name) {
+        let has = |(kind, name): (&&str, &NameFilter)| match (entity.part(kind), name) {
             (Some(own), Some(name)) => own == name,
             (own, None) => own.is_some(),
             (None, Some(_)) => false,
         };
-        wanted.iter().all(has) && (!request.strict || entity.parts().count() == wanted.len())
+        filters.iter().all(has) && (!request.strict || entity.parts().count() == filters.len())
     });
     let entries = matching.map(|(entity, quotas)| EntryData {
-        entity: entity.parts().map(told).collect(),
+        entity: entity.parts().map(entity_data).collect(),
         values: quotas
             .iter()
             .map(|(key, value)| ValueData { key: key.clone(), value: *value, ..Default::default() })
@@ -60,7 +60,7 @@ pub(super) fn handle(
     }
 }
 
-fn told((kind, name): (&'static str, &QuotaName)) -> EntityData {
+fn entity_data((kind, name): (&'static str, &QuotaName)) -> EntityData {
     EntityData {
         entity_type: kind.to_owned(),
         entity_name: name.name().map(str::to_owned),
@@ -68,37 +68,39 @@ fn told((kind, name): (&'static str, &QuotaName)) -> EntityData {
     }
 }
 
-fn wanted(components: &[ComponentData]) -> Result<BTreeMap<&str, Wanted>, (ErrorCode, String)> {
+fn filters(
+    components: &[ComponentData],
+) -> Result<BTreeMap<&str, NameFilter>, (ErrorCode, String)> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
-    let mut wanted = BTreeMap::new();
+    let mut filters = BTreeMap::new();
     for component in components {
         let kind = component.entity_type.as_str();
         if kind.is_empty() {
-            return invalid("a component without a type".into());
+            return invalid("filter component has an empty entity type".into());
         }
-        if wanted.contains_key(kind) {
-            return invalid(format!("{kind} is asked for more than once"));
+        if filters.contains_key(kind) {
+            return invalid(format!("duplicate filter component for entity type {kind}"));
         }
         if ![QuotaEntity::CLIENT_ID, QuotaEntity::USER, QuotaEntity::IP].contains(&kind) {
-            let message = format!("{kind:?} is not something that quotas are for");
+            let message = format!("unsupported quota entity type {kind:?}");
             return Err((ErrorCode::UnsupportedVersion, message));
         }
         let name = match (component.match_type, &component.r#match) {
             (EXACT, Some(name)) => Some(QuotaName::of(Some(name))),
             (DEFAULT, None) => Some(QuotaName::Default),
             (ANY, None) => None,
-            (EXACT, None) => return invalid(format!("no name of a {kind} to match")),
+            (EXACT, None) => return invalid(format!("an exact match on {kind} requires a name")),
             (DEFAULT | ANY, Some(_)) => {
-                return invalid(format!("a name of a {kind} that is not to be matched"));
+                return invalid(format!("only an exact match on {kind} may specify a name"));
             }
-            (other, _) => return invalid(format!("there is no match of type {other}")),
+            (other, _) => return invalid(format!("unknown match type {other}")),
         };
-        wanted.insert(kind, name);
+        filters.insert(kind, name);
     }
-    if wanted.contains_key(QuotaEntity::IP) && wanted.len() > 1 {
-        return invalid("a quota of an address has no user and no client id".into());
+    if filters.contains_key(QuotaEntity::IP) && filters.len() > 1 {
+        return invalid("an IP filter cannot be combined with a user or client id filter".into());
     }
-    Ok(wanted)
+    Ok(filters)
 }
 
 #[cfg(test)]
@@ -133,7 +135,7 @@ mod tests {
         broker
     }
 
-    fn ask(broker: &TestBroker, parts: &[Part<'_>], strict: bool) -> DescribeClientQuotasResponse {
+    fn call(broker: &TestBroker, parts: &[Part<'_>], strict: bool) -> DescribeClientQuotasResponse {
         let components = parts.iter().map(|(kind, match_type, name)| ComponentData {
             entity_type: (*kind).to_owned(),
             match_type: *match_type,
@@ -141,15 +143,15 @@ mod tests {
             ..Default::default()
         });
         let components = components.collect();
-        broker.ask(1, DescribeClientQuotasRequest { components, strict, ..Default::default() })
+        broker.call(1, DescribeClientQuotasRequest { components, strict, ..Default::default() })
     }
 
-    /// As Kafka 4.4.0 matches, measured.
+    /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_filter_matches_by_name_by_default_or_by_part_and_strictly_without_other_parts() {
+    fn exact_default_any_and_strict_matching() {
         let broker = broker();
         let values = |parts: &[Part<'_>], strict| -> Vec<i32> {
-            let entries = ask(&broker, parts, strict).entries.expect("no error");
+            let entries = call(&broker, parts, strict).entries.expect("no error");
             let mut values: Vec<i32> =
                 entries.iter().map(|entry| entry.values[0].value as i32).collect();
             values.sort_unstable();
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_makes_no_sense_is_an_error_without_entries() {
+    fn invalid_filter_returns_error_without_entries() {
         let broker = broker();
         let refused: [(&[Part<'_>], i16); 9] = [
             (&[("", 0, Some("x"))], 42),
@@ -182,7 +184,7 @@ mod tests {
             (&[("x", 9, Some("x")), ("", 0, Some(""))], 35),
         ];
         for (parts, code) in refused {
-            let response = ask(&broker, parts, false);
+            let response = call(&broker, parts, false);
             assert_eq!((response.error_code, response.entries), (code, None), "{parts:?}");
         }
     }

@@ -1,9 +1,10 @@
-//! DescribeCluster (KIP-700): the cluster's id and its brokers, as this broker knows them.
+//! DescribeCluster (KIP-700): returns the cluster id and brokers from this broker's metadata.
 //!
-//! Versions: 1 has the type of the endpoint that the client believes to talk to: a broker's listener
-//! answers 1 (brokers); 2 (controllers) is a mismatch (114), anything else not supported (115). 2 can
-//! include fenced brokers and marks them. The controller named is a broker: any takes a controller's
-//! requests and passes them on.
+//! - v1 adds the endpoint type, which must be 1 (brokers). Type 2 (controllers) gets
+//!   `MISMATCHED_ENDPOINT_TYPE` and any other `UNSUPPORTED_ENDPOINT_TYPE`.
+//! - v2 can include fenced brokers, marked as such.
+//!
+//! The reported controller id is a broker's, since every broker forwards admin requests.
 
 use protocol::ErrorCode;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -23,15 +24,16 @@ pub(super) fn handle(
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
-            return refused(
+            return error_response(
                 ErrorCode::MismatchedEndpointType,
-                "this is a broker's listener, and the request is meant for a controller".to_owned(),
+                "the request is for a controller endpoint, but this is a broker endpoint"
+                    .to_owned(),
             );
         }
         other => {
-            return refused(
+            return error_response(
                 ErrorCode::UnsupportedEndpointType,
-                format!("endpoint type {other} does not exist"),
+                format!("unsupported endpoint type {other}"),
             );
         }
     }
@@ -63,14 +65,14 @@ pub(super) fn handle(
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             operations::CLUSTER
         } else {
-            operations::NOT_ASKED
+            operations::NOT_REQUESTED
         },
         brokers,
         ..DescribeClusterResponse::default()
     }
 }
 
-fn refused(error: ErrorCode, message: String) -> DescribeClusterResponse {
+fn error_response(error: ErrorCode, message: String) -> DescribeClusterResponse {
     DescribeClusterResponse {
         error_code: error.code(),
         error_message: Some(message),
@@ -84,19 +86,19 @@ mod tests {
     use crate::handlers::testing::TestBroker;
 
     #[test]
-    fn fenced_brokers_are_told_only_to_those_who_ask() {
+    fn lists_fenced_brokers_only_on_request() {
         let broker = TestBroker::new();
-        let response = broker.ask(1, DescribeClusterRequest::default());
-        let facts = |response: &DescribeClusterResponse| -> Vec<(i32, String, i32, bool)> {
+        let response = broker.call(1, DescribeClusterRequest::default());
+        let summary = |response: &DescribeClusterResponse| -> Vec<(i32, String, i32, bool)> {
             let brokers = response.brokers.iter();
             brokers.map(|b| (b.broker_id, b.host.clone(), b.port, b.is_fenced)).collect()
         };
         let alive = [(1, "host1".to_owned(), 9091, false), (2, "host2".to_owned(), 9092, false)];
-        assert_eq!(facts(&response), alive);
+        assert_eq!(summary(&response), alive);
         assert_eq!(response.brokers[1].rack.as_deref(), Some("b"));
         assert_eq!((response.cluster_id.as_str(), response.controller_id), ("test-cluster", 1));
         assert_eq!(response.cluster_authorized_operations, i32::MIN);
-        let response = broker.ask(
+        let response = broker.call(
             2,
             DescribeClusterRequest {
                 include_fenced_brokers: true,
@@ -104,16 +106,16 @@ mod tests {
                 ..DescribeClusterRequest::default()
             },
         );
-        assert_eq!(facts(&response)[2], (3, "host3".to_owned(), 9093, true));
-        // Measured at Kafka 4.4.0.
+        assert_eq!(summary(&response)[2], (3, "host3".to_owned(), 9093, true));
+        // Measured on Kafka 4.4.0.
         assert_eq!(response.cluster_authorized_operations, 8096);
     }
 
     #[test]
-    fn a_request_meant_for_controllers_is_told_that_this_is_a_broker() {
+    fn rejects_non_broker_endpoint_types() {
         let broker = TestBroker::new();
         for (endpoint_type, error) in [(2, 114), (7, 115)] {
-            let response = broker.ask(
+            let response = broker.call(
                 1,
                 DescribeClusterRequest { endpoint_type, ..DescribeClusterRequest::default() },
             );

@@ -1,15 +1,16 @@
-//! DescribeConfigs: the configs of topics and of this broker, with where each value comes from.
+//! DescribeConfigs: returns config values and their sources.
 //!
-//! | resource | what is told |
+//! | resource | result |
 //! |---|---|
-//! | a topic | every topic key, with what the topic, this broker's layers and the defaults say |
-//! | a broker by id | every broker key; only the broker itself knows its static ones, so another id is 42 |
-//! | every broker (empty name) | the dynamic defaults that are set |
-//! | a group, client metrics | every key of it, with what is set for it and, for a group, this broker's layers |
-//! | the loggers of this broker | see [`super::loggers`] |
+//! | topic | every topic key, resolved through topic, broker and default values |
+//! | broker by id | every broker key; static values are local, so another id gets `INVALID_REQUEST` |
+//! | cluster default (empty name) | the dynamic defaults that are set |
+//! | group, client metrics | every key; group keys fall back to this broker's configs |
+//! | broker logger | see [`super::loggers`] |
 //!
-//! Keys that Kafka calls internal are told when set; values of passwords, and of keys nobody knows, never. A null or
-//! empty list of keys means all. Versions: 1 sources and synonyms; 3 types and documentation (ours) if asked for.
+//! Internal keys are listed only when set. Values of passwords and unknown keys are always
+//! redacted. A null or empty key list selects all keys. v1 adds sources and synonyms; v3 adds types
+//! and, on request, Highwater's own documentation strings.
 
 mod listener_keys;
 
@@ -31,11 +32,11 @@ use crate::core::metadata_cache::MetadataCache;
 use crate::core::settings::StaticConfigs;
 use crate::core::{Broker, CallContext};
 
-/// The type of a key that nobody knows.
+/// The config type reported for an unknown key.
 const UNKNOWN_TYPE: i8 = 0;
 
-/// Why a resource is refused.
-type Refusal = (ErrorCode, Option<String>);
+/// The error code and message for a rejected resource.
+type Rejection = (ErrorCode, Option<String>);
 
 pub(super) fn handle(
     core: &Broker,
@@ -48,21 +49,21 @@ pub(super) fn handle(
         metadata: &metadata,
         static_configs: core.replicas.static_configs(),
         with_synonyms: request.include_synonyms,
-        knows_documentation: context.api_version >= 3,
+        supports_documentation: context.api_version >= 3,
         with_documentation: context.api_version >= 3 && request.include_documentation,
     };
-    // What is asked for again in the same words is told once: an answer is a thousand times larger than
-    // its question, and a question may come a million times in one request.
-    let mut told = BTreeSet::new();
+    // Drop identical resources to limit amplification: a result is a thousand times larger than its
+    // request entry, and a request can repeat an entry a million times.
+    let mut described = BTreeSet::new();
     let mut resources: Vec<&DescribeConfigsResource> = request.resources.iter().collect();
     resources.retain(|resource| {
         let name = resource.resource_name.as_str();
-        told.insert((resource.resource_type, name, &resource.configuration_keys))
+        described.insert((resource.resource_type, name, &resource.configuration_keys))
     });
     let results = resources.into_iter().map(|resource| {
-        let (refusal, mut configs) = match describer.describe(resource) {
+        let (rejection, mut configs) = match describer.describe(resource) {
             Ok(configs) => ((ErrorCode::None, Some(String::new())), configs),
-            Err(refusal) => (refusal, Vec::new()),
+            Err(rejection) => (rejection, Vec::new()),
         };
         if let Some(keys) = &resource.configuration_keys
             && !keys.is_empty()
@@ -70,8 +71,8 @@ pub(super) fn handle(
             configs.retain(|config| keys.contains(&config.name));
         }
         DescribeConfigsResult {
-            error_code: refusal.0.code(),
-            error_message: refusal.1,
+            error_code: rejection.0.code(),
+            error_message: rejection.1,
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
             configs,
@@ -81,7 +82,7 @@ pub(super) fn handle(
     DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() }
 }
 
-/// A broker key's value in force on this broker.
+/// The effective value of a broker config on this broker.
 pub(super) fn broker_value(core: &Broker, key: &str) -> Option<String> {
     let def = ConfigCatalogue::broker().get(key)?;
     let metadata = core.metadata();
@@ -106,8 +107,8 @@ struct Describer<'a> {
     metadata: &'a MetadataCache,
     static_configs: &'a StaticConfigs,
     with_synonyms: bool,
-    /// Whether answers of this version have documentation at all; loggers have an empty one.
-    knows_documentation: bool,
+    /// Whether the response version has a documentation field. It is empty for loggers.
+    supports_documentation: bool,
     with_documentation: bool,
 }
 
@@ -115,14 +116,14 @@ impl Describer<'_> {
     fn describe(
         &self,
         resource: &DescribeConfigsResource,
-    ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    ) -> Result<Vec<DescribeConfigsResourceResult>, Rejection> {
         let name = resource.resource_name.as_str();
         match ConfigResourceType::from_code(resource.resource_type) {
             Some(ConfigResourceType::Topic) => self.topic(name),
-            Some(ConfigResourceType::Broker) if name.is_empty() => Ok(self.every_broker()),
+            Some(ConfigResourceType::Broker) if name.is_empty() => Ok(self.cluster_defaults()),
             Some(ConfigResourceType::Broker) => self.broker(name),
             Some(ConfigResourceType::BrokerLogger) => {
-                super::loggers::describe(self.node, name, self.knows_documentation)
+                super::loggers::describe(self.node, name, self.supports_documentation)
                     .map_err(|(code, message)| (code, Some(message)))
             }
             Some(ConfigResourceType::Group) if name.is_empty() => {
@@ -134,15 +135,13 @@ impl Describer<'_> {
             Some(kind @ (ConfigResourceType::ClientMetrics | ConfigResourceType::Group)) => {
                 Ok(self.group_or_metrics(kind, name))
             }
-            None => {
-                Err(invalid(format!("resource type {} has no configs", resource.resource_type)))
-            }
+            None => Err(invalid(format!("unsupported resource type {}", resource.resource_type))),
         }
     }
 
-    fn topic(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    fn topic(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Rejection> {
         if !is_valid_name(name) {
-            let message = format!("'{name}' cannot be a topic's name");
+            let message = format!("invalid topic name '{name}'");
             return Err((ErrorCode::InvalidTopicException, Some(message)));
         }
         if self.metadata.image.topic_by_name(name).is_none() {
@@ -162,13 +161,13 @@ impl Describer<'_> {
         Ok(described.collect())
     }
 
-    fn broker(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    fn broker(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Rejection> {
         let id: i32 = name
             .parse()
-            .map_err(|_| invalid(format!("'{name}' is no broker id: it must be a number")))?;
+            .map_err(|_| invalid(format!("broker id must be an integer, got '{name}'")))?;
         if id != self.node {
             return Err(invalid(format!(
-                "broker {} cannot tell the configs of broker {id}: ask that one",
+                "broker {} cannot describe broker {id}; send the request to that broker",
                 self.node
             )));
         }
@@ -185,8 +184,8 @@ impl Describer<'_> {
         Ok(known.chain(unknown).collect())
     }
 
-    /// The dynamic defaults: what is set, and nothing else.
-    fn every_broker(&self) -> Vec<DescribeConfigsResourceResult> {
+    /// The cluster-wide dynamic defaults that are explicitly set.
+    fn cluster_defaults(&self) -> Vec<DescribeConfigsResourceResult> {
         let layers = ConfigLayers {
             dynamic_default: self.metadata.image.configs(&ConfigResource::default_broker()),
             ..ConfigLayers::default()
@@ -257,8 +256,8 @@ impl Describer<'_> {
         }
     }
 
-    /// A key that is not in the catalogue: a quota, or nobody knows whether its value is a secret. `set`
-    /// are the layers that have it with its values, the strongest first.
+    /// Describes a key outside the catalogue. Unless it is a listener override or a quota, it is
+    /// treated as sensitive. `set` holds its sources and values, highest precedence first.
     fn unknown_entry(
         &self,
         key: &str,
@@ -289,8 +288,8 @@ impl Describer<'_> {
     }
 }
 
-/// A broker key in force. One that leads a topic key's fallbacks (`log.retention.ms`) shows what it
-/// stands before (`log.retention.hours`) among its synonyms; its value is its own.
+/// Resolves a broker key. The first fallback of a topic key (`log.retention.ms`) keeps its own
+/// value but lists the later fallbacks (`log.retention.hours`) as synonyms.
 fn broker_config(layers: &ConfigLayers<'_>, def: &ConfigDef) -> EffectiveConfig {
     let mut effective = layers.broker_config(def);
     let leads = |topic: &&ConfigDef| {
@@ -303,8 +302,8 @@ fn broker_config(layers: &ConfigLayers<'_>, def: &ConfigDef) -> EffectiveConfig 
     effective
 }
 
-/// Kafka shows the keys that `first` stands before only below a value of `first` itself: a topic whose
-/// retention comes from `log.retention.hours` alone has no synonyms, and its source is the default.
+/// Drops fallback synonyms that precede any value of `first`, as Kafka does. A topic whose
+/// retention comes only from `log.retention.hours` has no synonyms and reports the default source.
 fn drop_indirect(effective: &mut EffectiveConfig, first: &str, keep_own: bool) {
     let own = usize::from(keep_own);
     let fallbacks = effective.synonyms.iter().skip(own);
@@ -314,7 +313,7 @@ fn drop_indirect(effective: &mut EffectiveConfig, first: &str, keep_own: bool) {
         effective.synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source);
 }
 
-/// Keys of a broker's layers that are not in the catalogue, with the layers that have them.
+/// The configured broker keys that are not in the catalogue, with their sources and values.
 fn unknown_keys<'a>(layers: &ConfigLayers<'a>) -> BTreeMap<&'a str, Vec<(ConfigSource, &'a str)>> {
     let mut found: BTreeMap<&str, Vec<(ConfigSource, &str)>> = BTreeMap::new();
     for (layer, source) in [
@@ -331,24 +330,24 @@ fn unknown_keys<'a>(layers: &ConfigLayers<'a>) -> BTreeMap<&'a str, Vec<(ConfigS
     found
 }
 
-fn invalid(message: String) -> Refusal {
+fn invalid(message: String) -> Rejection {
     (ErrorCode::InvalidRequest, Some(message))
 }
 
-/// What a key is, in a sentence or two.
+/// Generates a key's documentation string.
 fn documentation(def: &ConfigDef) -> String {
     let change = match def.scope {
-        ConfigScope::Static => "Changes with a restart.",
-        ConfigScope::Cluster => "Can change at run time, for one broker or for all.",
-        ConfigScope::Broker => "Can change at run time, for one broker.",
-        ConfigScope::Topic => "Can change at run time, for the topic.",
-        ConfigScope::Group => "Can change at run time, for the group.",
-        ConfigScope::Subscription => "Can change at run time, for the subscription.",
+        ConfigScope::Static => "Changing it requires a restart.",
+        ConfigScope::Cluster => "Dynamically updatable per broker or cluster-wide.",
+        ConfigScope::Broker => "Dynamically updatable per broker.",
+        ConfigScope::Topic => "Dynamically updatable per topic.",
+        ConfigScope::Group => "Dynamically updatable per group.",
+        ConfigScope::Subscription => "Dynamically updatable per subscription.",
     };
     let effect = if def.honoured {
-        "Highwater acts on it."
+        "Supported by Highwater."
     } else {
-        "Highwater accepts and shows it, and does not act on it."
+        "Accepted and reported by Highwater, but has no effect."
     };
     format!("Type {:?}. {change} {effect}", def.kind)
 }
@@ -363,13 +362,13 @@ mod tests {
     const CLIENT_METRICS: i8 = 16;
     const GROUP: i8 = 32;
 
-    fn ask(
+    fn call(
         broker: &TestBroker,
         kind: i8,
         name: &str,
         keys: Option<&[&str]>,
     ) -> DescribeConfigsResult {
-        let mut response = broker.ask(
+        let mut response = broker.call(
             4,
             DescribeConfigsRequest {
                 resources: vec![DescribeConfigsResource {
@@ -387,8 +386,8 @@ mod tests {
     }
 
     /// One key as `value source [name=value source, ..]`.
-    fn told(broker: &TestBroker, kind: i8, name: &str, key: &str) -> String {
-        let result = ask(broker, kind, name, Some(&[key]));
+    fn described(broker: &TestBroker, kind: i8, name: &str, key: &str) -> String {
+        let result = call(broker, kind, name, Some(&[key]));
         assert_eq!(result.error_code, 0, "{:?}", result.error_message);
         assert_eq!(result.configs.len(), 1, "{key}");
         let config = &result.configs[0];
@@ -401,18 +400,18 @@ mod tests {
         format!("{} {} [{}]", shown(&config.value), config.config_source, synonyms.join(", "))
     }
 
-    /// Everything here as Kafka 4.4.0 tells it, measured.
-    /// Keys that Kafka does not have.
-    const OURS: usize = 5;
+    /// The number of broker keys that Kafka lacks. All other expected values in these tests were
+    /// measured on Kafka 4.4.0.
+    const HIGHWATER_ONLY_KEYS: usize = 5;
 
     #[test]
-    fn the_source_and_synonyms_of_a_key_are_the_layers_that_give_it() {
+    fn source_and_synonyms_follow_config_precedence() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
-        let topic = |key: &str| told(&broker, TOPIC, "t", key);
-        let own = |key: &str| told(&broker, BROKER, "1", key);
+        let topic = |key: &str| described(&broker, TOPIC, "t", key);
+        let own = |key: &str| described(&broker, BROKER, "1", key);
         assert_eq!(topic("retention.bytes"), "-1 5 [log.retention.bytes=-1 5]");
-        // Only the last of three fallbacks has a value; then it is no synonym.
+        // Only the last of three fallbacks has a value, so it is not listed as a synonym.
         assert_eq!(topic("retention.ms"), "604800000 5 []");
         assert_eq!(own("log.retention.ms"), "null 5 []");
         assert_eq!(own("log.retention.hours"), "168 5 [log.retention.hours=168 5]");
@@ -424,7 +423,7 @@ mod tests {
         assert_eq!(own("log.retention.ms"), format!("8888 2 {layers}"));
         assert_eq!(topic("retention.ms"), format!("8888 2 {layers}"));
         assert_eq!(
-            told(&broker, BROKER, "", "log.retention.ms"),
+            described(&broker, BROKER, "", "log.retention.ms"),
             "7777 3 [log.retention.ms=7777 3]"
         );
 
@@ -437,33 +436,33 @@ mod tests {
     #[test]
     fn groups_and_client_metrics_have_keys_whether_or_not_anything_is_set() {
         let broker = TestBroker::new();
-        assert_eq!(ask(&broker, GROUP, "g", None).configs.len(), 21);
-        assert_eq!(ask(&broker, CLIENT_METRICS, "m", None).configs.len(), 3);
-        let session = || told(&broker, GROUP, "g", "consumer.session.timeout.ms");
+        assert_eq!(call(&broker, GROUP, "g", None).configs.len(), 21);
+        assert_eq!(call(&broker, CLIENT_METRICS, "m", None).configs.len(), 3);
+        let session = || described(&broker, GROUP, "g", "consumer.session.timeout.ms");
         let fallback = "group.consumer.session.timeout.ms=45000 5";
         assert_eq!(session(), format!("45000 5 [{fallback}]"));
         broker.set_config(32, "g", "consumer.session.timeout.ms", "50000");
         let own = "consumer.session.timeout.ms=50000 8";
         assert_eq!(session(), format!("50000 8 [{own}, {fallback}]"));
         assert_eq!(
-            told(&broker, GROUP, "g", "share.isolation.level"),
+            described(&broker, GROUP, "g", "share.isolation.level"),
             "read_uncommitted 5 [share.isolation.level=read_uncommitted 5]"
         );
-        let interval = || told(&broker, CLIENT_METRICS, "m", "interval.ms");
+        let interval = || described(&broker, CLIENT_METRICS, "m", "interval.ms");
         assert_eq!(interval(), "300000 5 []");
         broker.set_config(16, "m", "interval.ms", "5000");
         assert_eq!(interval(), "5000 7 [interval.ms=5000 7]");
         for kind in [GROUP, CLIENT_METRICS] {
-            assert_eq!(ask(&broker, kind, "", None).error_code, 42);
+            assert_eq!(call(&broker, kind, "", None).error_code, 42);
         }
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_group_s_internal_keys_are_told_when_it_sets_them_and_values_as_they_were_read() {
+    fn group_lists_set_internal_keys_and_normalizes_values() {
         let broker = TestBroker::new();
         assert!(
-            ask(&broker, GROUP, "g", Some(&["streams.num.warmup.replicas"])).configs.is_empty()
+            call(&broker, GROUP, "g", Some(&["streams.num.warmup.replicas"])).configs.is_empty()
         );
         for (key, given, shown) in [
             ("streams.num.warmup.replicas", "5", "5"),
@@ -471,45 +470,45 @@ mod tests {
             ("streams.rack.aware.assignment.tags", "a , b", "a,b"),
         ] {
             broker.set_config(i32::from(GROUP), "g", key, given);
-            let told = told(&broker, GROUP, "g", key);
+            let described = described(&broker, GROUP, "g", key);
             assert!(
-                told.starts_with(&format!("{shown} 8 [{key}={shown} 8, group.{key}=")),
-                "{told}"
+                described.starts_with(&format!("{shown} 8 [{key}={shown} 8, group.{key}=")),
+                "{described}"
             );
         }
-        assert_eq!(ask(&broker, GROUP, "g", None).configs.len(), 22);
-        assert_eq!(ask(&broker, GROUP, "no such group", None).configs.len(), 21);
+        assert_eq!(call(&broker, GROUP, "g", None).configs.len(), 22);
+        assert_eq!(call(&broker, GROUP, "no such group", None).configs.len(), 21);
     }
 
     #[test]
-    fn a_topics_own_value_alone_keeps_its_synonym() {
+    fn topic_override_is_its_own_synonym() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         broker.set_config(2, "t", "retention.ms", "1000");
-        assert_eq!(told(&broker, TOPIC, "t", "retention.ms"), "1000 1 [retention.ms=1000 1]");
+        assert_eq!(described(&broker, TOPIC, "t", "retention.ms"), "1000 1 [retention.ms=1000 1]");
     }
 
     #[test]
-    fn no_keys_or_a_null_list_are_all_keys_that_are_not_internal() {
+    fn empty_or_null_key_list_selects_all_public_keys() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         // Kafka 4.4.0's counts, measured.
-        assert_eq!(ask(&broker, TOPIC, "t", None).configs.len(), 37);
-        assert_eq!(ask(&broker, TOPIC, "t", Some(&[])).configs.len(), 37);
-        assert_eq!(ask(&broker, BROKER, "1", None).configs.len(), 350 + OURS);
-        assert!(ask(&broker, TOPIC, "t", Some(&["no.such.key"])).configs.is_empty());
-        assert!(ask(&broker, BROKER, "", None).configs.is_empty());
+        assert_eq!(call(&broker, TOPIC, "t", None).configs.len(), 37);
+        assert_eq!(call(&broker, TOPIC, "t", Some(&[])).configs.len(), 37);
+        assert_eq!(call(&broker, BROKER, "1", None).configs.len(), 350 + HIGHWATER_ONLY_KEYS);
+        assert!(call(&broker, TOPIC, "t", Some(&["no.such.key"])).configs.is_empty());
+        assert!(call(&broker, BROKER, "", None).configs.is_empty());
     }
 
     #[test]
-    fn passwords_and_keys_that_nobody_knows_are_never_shown() {
+    fn redacts_passwords_and_unknown_keys() {
         let broker = TestBroker::with_configs(&[
             ("ssl.keystore.password", "hush-hush"),
             ("plugin.key", "hush-hush"),
             ("node.id", "1"),
         ]);
         broker.set_config(4, "", "plugin.key", "hush-hush");
-        let result = ask(&broker, BROKER, "1", None);
+        let result = call(&broker, BROKER, "1", None);
         let config = |key: &str| result.configs.iter().find(|config| config.name == key).unwrap();
         assert!(!format!("{result:?}").contains("hush-hush"));
         let password = config("ssl.keystore.password");
@@ -533,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn documentation_comes_from_version_3_on_and_only_when_asked_for() {
+    fn documentation_is_optional_from_v3() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         let mut request = DescribeConfigsRequest {
@@ -545,18 +544,18 @@ mod tests {
             include_documentation: true,
             ..DescribeConfigsRequest::default()
         };
-        let response = broker.ask(4, request.clone());
+        let response = broker.call(4, request.clone());
         let configs = &response.results[0].configs;
         assert!(configs.iter().all(|config| config.documentation.is_some()));
-        // Without synonyms they are not told.
+        // Synonyms were not requested.
         assert!(configs.iter().all(|config| config.synonyms.is_empty()));
         request.include_documentation = false;
-        let response = broker.ask(1, request);
+        let response = broker.call(1, request);
         assert!(response.results[0].configs.iter().all(|config| config.documentation.is_none()));
     }
 
     #[test]
-    fn resources_that_are_not_here_say_why() {
+    fn rejects_unknown_and_invalid_resources() {
         let broker = TestBroker::new();
         for (kind, name, error) in [
             (TOPIC, "nowhere", ErrorCode::UnknownTopicOrPartition),
@@ -567,14 +566,14 @@ mod tests {
             (16, "", ErrorCode::InvalidRequest),
             (3, "x", ErrorCode::InvalidRequest),
         ] {
-            let result = ask(&broker, kind, name, None);
+            let result = call(&broker, kind, name, None);
             assert_eq!(result.error_code, error.code(), "{kind} {name}");
             assert!(result.configs.is_empty());
         }
     }
 
     #[test]
-    fn a_resource_that_is_asked_for_again_in_the_same_words_is_told_once() {
+    fn deduplicates_identical_resources() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         let resource = |kind: i8, name: &str, keys: Option<&str>| DescribeConfigsResource {
@@ -588,12 +587,12 @@ mod tests {
         resources.push(resource(BROKER, "1", None));
         resources.push(resource(TOPIC, "t", None));
         let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
-        let response = broker.ask(4, request);
-        let told: Vec<(&str, usize)> = response
+        let response = broker.call(4, request);
+        let described: Vec<(&str, usize)> = response
             .results
             .iter()
             .map(|result| (result.resource_name.as_str(), result.configs.len()))
             .collect();
-        assert_eq!(told, [("t", 37), ("t", 1), ("1", 350 + OURS)]);
+        assert_eq!(described, [("t", 37), ("t", 1), ("1", 350 + HIGHWATER_ONLY_KEYS)]);
     }
 }

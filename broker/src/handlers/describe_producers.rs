@@ -1,8 +1,8 @@
-//! DescribeProducers (KIP-664): the producers that a partition remembers here, leader or follower.
+//! DescribeProducers (KIP-664, v0 only): returns the producer state of a local leader or follower.
 //!
-//! A partition of which this broker is no replica is NOT_LEADER_OR_FOLLOWER, one that does not exist
-//! UNKNOWN_TOPIC_OR_PARTITION, a name that no topic can have INVALID_TOPIC_EXCEPTION. Version 0
-//! only.
+//! A partition gets `NOT_LEADER_OR_FOLLOWER` if it has no local replica,
+//! `UNKNOWN_TOPIC_OR_PARTITION` if it does not exist, and `INVALID_TOPIC_EXCEPTION` if the topic
+//! name is invalid.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ pub(super) fn handle(
     core: &Broker,
     request: &DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    // A partition is told once, however often it is named: its answer may be a million times larger
-    // than its number.
-    let mut told = BTreeSet::new();
+    // Drop duplicates to limit amplification: a result can be a million times larger than the
+    // partition index that requests it.
+    let mut described = BTreeSet::new();
     let topics = request.topics.iter().map(|topic| {
         let name = topic.name.as_str();
         let mut indexes = topic.partition_indexes.clone();
-        indexes.retain(|index| told.insert((name, *index)));
+        indexes.retain(|index| described.insert((name, *index)));
         let name: Arc<str> = name.into();
         let partitions = indexes
             .into_iter()
@@ -41,16 +41,16 @@ pub(super) fn handle(
 
 fn describe(core: &Broker, name: &TopicPartition) -> PartitionResponse {
     if !super::create_topics::is_valid_name(&name.topic) {
-        let message = "this cannot be a topic's name".to_owned();
-        return refused(name, ErrorCode::InvalidTopicException, Some(message));
+        let message = "invalid topic name".to_owned();
+        return error_response(name, ErrorCode::InvalidTopicException, Some(message));
     }
     let partition = match core.replicas.partition(name, Uuid::ZERO) {
         Ok(partition) => partition,
         Err(missing) => {
-            // Kafka has words for a missing topic, and none for a missing partition.
+            // Kafka sends a message for an unknown topic but not for an unknown partition.
             let is_topic = core.metadata().image.topic_by_name(&name.topic).is_none();
-            let message = is_topic.then(|| format!("there is no topic {}", name.topic));
-            return refused(name, missing.code(), message);
+            let message = is_topic.then(|| format!("topic {} does not exist", name.topic));
+            return error_response(name, missing.code(), message);
         }
     };
     let replica = partition.lock();
@@ -70,7 +70,7 @@ fn describe(core: &Broker, name: &TopicPartition) -> PartitionResponse {
     }
 }
 
-fn refused(
+fn error_response(
     name: &TopicPartition,
     error: ErrorCode,
     error_message: Option<String>,
@@ -92,8 +92,8 @@ mod tests {
     use super::*;
     use crate::handlers::testing::{TestBroker, batch, produce};
 
-    fn ask(broker: &TestBroker, name: &str, index: i32) -> PartitionResponse {
-        let mut response = broker.ask(
+    fn call(broker: &TestBroker, name: &str, index: i32) -> PartitionResponse {
+        let mut response = broker.call(
             0,
             DescribeProducersRequest {
                 topics: vec![TopicRequest {
@@ -108,16 +108,16 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_tells_the_producers_that_wrote_to_it() {
+    fn lists_active_producers() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1]), (2, &[2])]);
         let stamp = ProducerStamp { id: ProducerId(77), epoch: ProducerEpoch(4), base_sequence: 0 };
-        let appended = broker.ask(9, produce(1, "t", &[(0, batch(&[10, 20, 15], stamp))]));
+        let appended = broker.call(9, produce(1, "t", &[(0, batch(&[10, 20, 15], stamp))]));
         assert_eq!(appended.responses[0].partition_responses[0].error_code, 0);
-        let told = ask(&broker, "t", 0);
-        assert_eq!(told.error_code, 0);
+        let described = call(&broker, "t", 0);
+        assert_eq!(described.error_code, 0);
         assert_eq!(
-            told.active_producers,
+            described.active_producers,
             [ProducerState {
                 producer_id: 77,
                 producer_epoch: 4,
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_elsewhere_missing_ones_and_impossible_names_have_errors_of_their_own() {
+    fn distinguishes_remote_unknown_and_invalid_partitions() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1]), (2, &[2])]);
         for (name, index, error) in [
@@ -140,12 +140,12 @@ mod tests {
             ("u", 0, ErrorCode::UnknownTopicOrPartition),
             ("no name", 0, ErrorCode::InvalidTopicException),
         ] {
-            assert_eq!(ask(&broker, name, index).error_code, error.code(), "{name}-{index}");
+            assert_eq!(call(&broker, name, index).error_code, error.code(), "{name}-{index}");
         }
     }
 
     #[test]
-    fn a_partition_that_is_named_again_is_told_once() {
+    fn deduplicates_partitions() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1]), (1, &[1])]);
         let topic = |indexes: &[i32]| TopicRequest {
@@ -155,10 +155,10 @@ mod tests {
         };
         let topics = vec![topic(&[0, 0, 1, 0]), topic(&[1, 0])];
         let request = DescribeProducersRequest { topics, ..DescribeProducersRequest::default() };
-        let response = broker.ask(0, request);
-        let told = response.topics.iter().map(|topic| {
-            topic.partitions.iter().map(|told| told.partition_index).collect::<Vec<i32>>()
+        let response = broker.call(0, request);
+        let described = response.topics.iter().map(|topic| {
+            topic.partitions.iter().map(|described| described.partition_index).collect::<Vec<i32>>()
         });
-        assert_eq!(told.collect::<Vec<_>>(), [vec![0, 1], vec![]]);
+        assert_eq!(described.collect::<Vec<_>>(), [vec![0, 1], vec![]]);
     }
 }

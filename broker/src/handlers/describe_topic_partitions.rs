@@ -1,16 +1,17 @@
-//! DescribeTopicPartitions (KIP-966): topics with their partitions, page by page.
+//! DescribeTopicPartitions (KIP-966, v0 only): paginated topic and partition metadata.
 //!
-//! Topics come in the order of their names, each once; a request without topics means all. A page holds
-//! at most the smaller of the request's limit and `max.request.partition.size.limit` partitions, and at
-//! least one; the cursor of the answer says where the next page begins. Topics that do not exist are
-//! told when they were asked for by name; a cursor at a topic that was not asked for is 42, and an empty
-//! name -1, for every topic of the request. Version 0 only. The lists of eligible leader replicas and
-//! of last known ones (C06) are empty, never null.
+//! Topics are sorted by name and deduplicated; an empty list selects all. The page size in
+//! partitions is the smaller of the request's limit and `max.request.partition.size.limit`, and at
+//! least one. The response cursor points to the next page.
+//!
+//! Unknown topics are reported only if requested by name. All topics fail with `INVALID_REQUEST` if
+//! the cursor's topic was not requested, and with `UNKNOWN_SERVER_ERROR` if any name is empty. The
+//! lists of eligible leader replicas and last known ELR (C06) may be empty but are never null.
 
 use std::collections::BTreeSet;
 
 use controller::{PartitionImage, TopicImage};
-use protocol::messages::describe_topic_partitions_request::Cursor as AskedCursor;
+use protocol::messages::describe_topic_partitions_request::Cursor as RequestCursor;
 use protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -28,20 +29,20 @@ pub(super) fn handle(
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     if request.topics.iter().any(|topic| topic.name.is_empty()) {
-        return all_refused(request, ErrorCode::UnknownServerError);
+        return error_response(request, ErrorCode::UnknownServerError);
     }
     let metadata = core.metadata();
     let from = request.cursor.as_ref();
-    if from.is_some_and(|cursor| !is_cursor_of(request, cursor)) {
-        return all_refused(request, ErrorCode::InvalidRequest);
+    if from.is_some_and(|cursor| !is_valid_cursor(request, cursor)) {
+        return error_response(request, ErrorCode::InvalidRequest);
     }
     let limit = request.response_partition_limit.min(core.config.max_request_partitions).max(1);
     let is_all = request.topics.is_empty();
-    let names = wanted_names(&metadata, request, from);
+    let names = requested_names(&metadata, request, from);
     let mut page = Page {
         metadata: &metadata,
         listener: &context.listener,
-        left: usize::try_from(limit).unwrap_or(1),
+        remaining: usize::try_from(limit).unwrap_or(1),
         response: DescribeTopicPartitionsResponse::default(),
     };
     for name in names {
@@ -50,7 +51,7 @@ pub(super) fn handle(
             _ => 0,
         };
         let is_full = match metadata.image.topic_by_name(&name) {
-            _ if page.left == 0 => page.end_at(&name, 0),
+            _ if page.remaining == 0 => page.end_at(&name, 0),
             Some(topic) => page.add(topic, first),
             None if is_all => false,
             None => page.add_missing(&name),
@@ -62,30 +63,30 @@ pub(super) fn handle(
     page.response
 }
 
-/// A cursor names a partition, and one of the topics asked for if any are.
-fn is_cursor_of(request: &DescribeTopicPartitionsRequest, cursor: &AskedCursor) -> bool {
-    let is_asked = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
-    cursor.partition_index >= 0 && (request.topics.is_empty() || is_asked)
+/// A valid cursor has a non-negative partition and, if the request lists topics, names one of them.
+fn is_valid_cursor(request: &DescribeTopicPartitionsRequest, cursor: &RequestCursor) -> bool {
+    let is_requested = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+    cursor.partition_index >= 0 && (request.topics.is_empty() || is_requested)
 }
 
-/// The names to describe, in order, those before the cursor left out.
-fn wanted_names(
+/// The sorted topic names to describe, starting at the cursor.
+fn requested_names(
     metadata: &MetadataCache,
     request: &DescribeTopicPartitionsRequest,
-    from: Option<&AskedCursor>,
+    from: Option<&RequestCursor>,
 ) -> BTreeSet<String> {
     let first = from.map_or("", |cursor| cursor.topic_name.as_str());
-    let is_due = |name: &String| name.as_str() >= first;
+    let is_from_cursor = |name: &String| name.as_str() >= first;
     if request.topics.is_empty() {
         let all = metadata.image.topics_by_name().map(|topic| topic.name.to_string());
-        all.filter(is_due).collect()
+        all.filter(is_from_cursor).collect()
     } else {
-        request.topics.iter().map(|topic| topic.name.clone()).filter(is_due).collect()
+        request.topics.iter().map(|topic| topic.name.clone()).filter(is_from_cursor).collect()
     }
 }
 
-/// The answer to a request that makes no sense: the same error for each topic asked for.
-fn all_refused(
+/// Fails every requested topic with `error`.
+fn error_response(
     request: &DescribeTopicPartitionsRequest,
     error: ErrorCode,
 ) -> DescribeTopicPartitionsResponse {
@@ -104,20 +105,20 @@ fn all_refused(
 struct Page<'a> {
     metadata: &'a MetadataCache,
     listener: &'a str,
-    left: usize,
+    remaining: usize,
     response: DescribeTopicPartitionsResponse,
 }
 
 impl Page<'_> {
-    /// Adds partitions of `topic` from `first` on; whether the page ends within the topic.
+    /// Adds the partitions of `topic` starting at `first`. Returns true if they did not all fit.
     fn add(&mut self, topic: &TopicImage, first: i32) -> bool {
         let mut rest = topic.partitions.range(first..);
         let partitions: Vec<_> = rest
             .by_ref()
-            .take(self.left)
+            .take(self.remaining)
             .map(|(index, image)| describe(self.metadata, self.listener, *index, image))
             .collect();
-        self.left -= partitions.len();
+        self.remaining -= partitions.len();
         self.response.topics.push(DescribeTopicPartitionsResponseTopic {
             name: Some(topic.name.to_string()),
             topic_id: topic.id,
@@ -148,7 +149,7 @@ impl Page<'_> {
         false
     }
 
-    /// The next page begins there.
+    /// Sets the cursor for the next page and returns true.
     fn end_at(&mut self, topic: &str, partition: i32) -> bool {
         self.response.next_cursor = Some(Cursor {
             topic_name: topic.to_owned(),
@@ -200,23 +201,23 @@ mod tests {
                 .map(|name| TopicRequest { name: (*name).to_owned(), ..TopicRequest::default() })
                 .collect(),
             response_partition_limit: limit,
-            cursor: cursor.map(|(topic, partition)| AskedCursor {
+            cursor: cursor.map(|(topic, partition)| RequestCursor {
                 topic_name: topic.to_owned(),
                 partition_index: partition,
-                ..AskedCursor::default()
+                ..RequestCursor::default()
             }),
             ..DescribeTopicPartitionsRequest::default()
         }
     }
 
     /// Topics with their error and partitions, and the next page.
-    type Told = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
+    type PageSummary = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
-    fn ask(names: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> Told {
+    fn call(names: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> PageSummary {
         let broker = TestBroker::new();
         broker.add_topic("b", 2, &[(1, &[1]), (1, &[1]), (2, &[2])]);
         broker.add_topic("a", 1, &[(1, &[1]), (2, &[2, 1])]);
-        let response = broker.ask(0, request(names, limit, cursor));
+        let response = broker.call(0, request(names, limit, cursor));
         let topics = response.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|p| p.partition_index).collect();
             (topic.name.unwrap_or_default(), topic.error_code, partitions)
@@ -225,62 +226,62 @@ mod tests {
         (topics.collect(), next)
     }
 
-    fn told(topics: &[(&str, i16, &[i32])], next: Option<(&str, i32)>) -> Told {
+    fn page(topics: &[(&str, i16, &[i32])], next: Option<(&str, i32)>) -> PageSummary {
         let topics =
             topics.iter().map(|(name, error, of)| ((*name).to_owned(), *error, of.to_vec()));
         (topics.collect(), next.map(|(name, at)| (name.to_owned(), at)))
     }
 
     #[test]
-    fn topics_come_by_name_and_each_once_and_missing_ones_only_when_named() {
-        assert_eq!(ask(&[], 2000, None), told(&[("a", 0, &[0, 1]), ("b", 0, &[0, 1, 2])], None));
+    fn sorts_and_deduplicates_topics_including_unknown_ones() {
+        assert_eq!(call(&[], 2000, None), page(&[("a", 0, &[0, 1]), ("b", 0, &[0, 1, 2])], None));
         assert_eq!(
-            ask(&["zz", "b", "a", "b", "no name"], 2000, None),
-            told(
+            call(&["zz", "b", "a", "b", "no name"], 2000, None),
+            page(
                 &[("a", 0, &[0, 1]), ("b", 0, &[0, 1, 2]), ("no name", 17, &[]), ("zz", 3, &[])],
                 None
             )
         );
     }
 
-    /// The pages as Kafka 4.4.0 cuts them, measured.
+    /// Page boundaries measured on Kafka 4.4.0.
     #[test]
-    fn a_full_page_says_where_the_next_begins_and_the_pages_together_are_everything() {
-        assert_eq!(ask(&[], 1, None), told(&[("a", 0, &[0])], Some(("a", 1))));
-        assert_eq!(ask(&[], 2, None), told(&[("a", 0, &[0, 1])], Some(("b", 0))));
+    fn cursor_pages_through_all_partitions() {
+        assert_eq!(call(&[], 1, None), page(&[("a", 0, &[0])], Some(("a", 1))));
+        assert_eq!(call(&[], 2, None), page(&[("a", 0, &[0, 1])], Some(("b", 0))));
         assert_eq!(
-            ask(&[], 2, Some(("a", 1))),
-            told(&[("a", 0, &[1]), ("b", 0, &[0])], Some(("b", 1)))
+            call(&[], 2, Some(("a", 1))),
+            page(&[("a", 0, &[1]), ("b", 0, &[0])], Some(("b", 1)))
         );
-        assert_eq!(ask(&[], 2, Some(("b", 1))), told(&[("b", 0, &[1, 2])], None));
-        assert_eq!(ask(&["b", "zz"], 3, None), told(&[("b", 0, &[0, 1, 2])], Some(("zz", 0))));
+        assert_eq!(call(&[], 2, Some(("b", 1))), page(&[("b", 0, &[1, 2])], None));
+        assert_eq!(call(&["b", "zz"], 3, None), page(&[("b", 0, &[0, 1, 2])], Some(("zz", 0))));
         // At least one partition, whatever the limit.
-        assert_eq!(ask(&[], 0, None), told(&[("a", 0, &[0])], Some(("a", 1))));
+        assert_eq!(call(&[], 0, None), page(&[("a", 0, &[0])], Some(("a", 1))));
         // Beyond the topic's end.
-        assert_eq!(ask(&["b"], 10, Some(("b", 7))), told(&[("b", 0, &[])], None));
+        assert_eq!(call(&["b"], 10, Some(("b", 7))), page(&[("b", 0, &[])], None));
     }
 
     #[test]
-    fn a_cursor_must_name_a_partition_of_a_topic_that_was_asked_for() {
-        let refused = told(&[("a", 42, &[]), ("b", 42, &[])], None);
+    fn rejects_invalid_cursor() {
+        let refused = page(&[("a", 42, &[]), ("b", 42, &[])], None);
         for cursor in [("b", -1), ("c", 0), ("", 0)] {
-            assert_eq!(ask(&["a", "b"], 10, Some(cursor)), refused, "{cursor:?}");
+            assert_eq!(call(&["a", "b"], 10, Some(cursor)), refused, "{cursor:?}");
         }
-        assert_eq!(ask(&[], 1, Some(("aa", 5))), told(&[("b", 0, &[0])], Some(("b", 1))));
+        assert_eq!(call(&[], 1, Some(("aa", 5))), page(&[("b", 0, &[0])], Some(("b", 1))));
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn an_empty_name_is_an_unknown_error_of_every_topic() {
-        assert_eq!(ask(&["a", ""], 10, None), told(&[("a", -1, &[]), ("", -1, &[])], None));
+    fn empty_name_fails_every_topic() {
+        assert_eq!(call(&["a", ""], 10, None), page(&[("a", -1, &[]), ("", -1, &[])], None));
     }
 
     #[test]
-    fn a_leader_out_of_reach_is_no_leader_and_eligible_replicas_are_empty_lists() {
+    fn unreachable_leader_is_omitted_and_elr_lists_are_empty() {
         let broker = TestBroker::new();
         let id = broker.add_topic("a", 1, &[(2, &[2, 3])]);
         broker.elect(id, 0, 3);
-        let response = broker.ask(0, request(&["a"], 10, None));
+        let response = broker.call(0, request(&["a"], 10, None));
         assert_eq!(response.topics[0].topic_id, id);
         assert_eq!(response.topics[0].topic_authorized_operations, 3576);
         let partition = &response.topics[0].partitions[0];

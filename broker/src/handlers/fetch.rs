@@ -1,13 +1,23 @@
-//! Fetch: the one request that consumers and followers share.
+//! Fetch, for both consumers and followers.
 //!
-//! Header of the path: the session turns the request into a context; the replica manager reads, or
-//! parks and reads again; the session picks what an incremental answer carries; records leave as file
-//! regions. Versions: 7 sessions; 9 current leader epoch; 11 rack and preferred replica; 12 last
-//! fetched epoch and diverging answers; 13 topic ids; 15 replica state; 16 leader hints (KIP-951);
-//! 18 the high watermark of the asker, which data partitions ignore.
+//! The session cache resolves the request to a fetch context. The replica manager reads the logs,
+//! delaying the fetch and reading again if necessary. The session then selects the partitions for
+//! an incremental response, and records are sent as file regions.
 //!
-//! The zero topic id is nobody's. Kafka fails to write an answer in which anything follows one, and says -1 for
-//! the whole request; the session goes on. So do we: what else to say in its place is nowhere told.
+//! | version | adds |
+//! |---|---|
+//! | 7 | fetch sessions |
+//! | 9 | current leader epoch |
+//! | 11 | client rack and preferred read replica |
+//! | 12 | last fetched epoch and diverging epoch |
+//! | 13 | topic ids |
+//! | 15 | replica state |
+//! | 16 | leader hints (KIP-951) |
+//! | 18 | the fetcher's high watermark, ignored for data partitions |
+//!
+//! No topic has the zero id. Kafka cannot build a response in which any entry follows a zero id: it
+//! fails the request with `UNKNOWN_SERVER_ERROR` and keeps the session. No other behaviour is
+//! specified, so this handler does the same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,15 +36,15 @@ use crate::core::quotas::{Meter, throttled};
 use crate::core::replica_manager::{FetchParams, FetchResult};
 use crate::core::{Broker, CallContext, Outcome, Responder};
 
-/// What a frame's size takes, which Kafka counts too.
+/// The frame's length prefix, which Kafka counts towards the quota.
 const SIZE_PREFIX_BYTES: usize = 4;
-/// The first version in which any replica may answer a consumer.
+/// The first version that lets consumers fetch from followers.
 const FIRST_FOLLOWER_FETCH_VERSION: i16 = 11;
-/// The first version whose answer has room for who leads instead.
+/// The first version whose response can identify the current leader.
 const FIRST_LEADER_HINT_VERSION: i16 = 16;
 /// The first version that names topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
-/// The last version that knows no storage error.
+/// The last version without `KAFKA_STORAGE_ERROR`.
 const LAST_WITHOUT_STORAGE_ERROR: i16 = 5;
 
 pub(super) fn handle(
@@ -45,7 +55,10 @@ pub(super) fn handle(
 ) {
     let version = context.api_version;
     let Some(mut params) = params(&request, context) else {
-        return super::answer(reply, all_refused(request, version, ErrorCode::UnknownServerError));
+        return super::respond(
+            reply,
+            error_response(request, version, ErrorCode::UnknownServerError),
+        );
     };
     let is_follower = matches!(params.reader, FetchReader::Replica(_));
     let session_id = request.session_id;
@@ -58,14 +71,14 @@ pub(super) fn handle(
             session_id: error.session_id.get(),
             ..FetchResponse::default()
         };
-        return super::answer(reply, response);
+        return super::respond(reply, response);
     }
-    // Followers are held back by no client's quota.
+    // Client quotas do not apply to followers.
     let meter = context.meter.clone().filter(|_| !is_follower);
     if let Some(meter) = &meter {
         params.max_bytes = params.max_bytes.min(core.quotas.max_fetch_bytes(meter));
     }
-    // A follower knows the endpoints from the metadata; who leads is told to it as to a consumer.
+    // Followers get the current leader too, but look up its endpoint in their own metadata.
     let hints_for =
         (!is_follower && version >= FIRST_LEADER_HINT_VERSION).then(|| context.listener.clone());
     let core_for_reply = core.clone();
@@ -73,23 +86,25 @@ pub(super) fn handle(
         Box::new(move |context: FetchContext, results: Vec<FetchResult>, count_sent: &dyn Fn()| {
             let core = &core_for_reply;
             if let Some(meter) = &meter
-                && let Some(outcome) = hold_back(core, meter, &context, &results, version)
+                && let Some(outcome) =
+                    throttle_if_over_quota(core, meter, &context, &results, version)
             {
                 return reply(outcome);
             }
             count_sent();
-            let mut response = close(core, context, results, version, hints_for.as_deref());
-            if version >= FIRST_TOPIC_ID_VERSION && has_more_behind_a_zero_id(&response) {
+            let mut response =
+                build_response(core, context, results, version, hints_for.as_deref());
+            if version >= FIRST_TOPIC_ID_VERSION && has_entries_after_zero_id(&response) {
                 let error_code = ErrorCode::UnknownServerError.code();
                 response = FetchResponse { error_code, session_id, ..FetchResponse::default() };
             }
             reply(Outcome::Answer(response.into()));
         });
-    let parked = core.replicas.fetch(params, fetch_context, on_done);
-    context.cancel_with_client(parked);
+    let delayed = core.replicas.fetch(params, fetch_context, on_done);
+    context.cancel_with_client(delayed);
 }
 
-/// What the request asks for; `None` when its isolation level does not exist (F03).
+/// Extracts the fetch parameters. Returns `None` for an invalid isolation level (F03).
 fn params(request: &FetchRequest, context: &CallContext) -> Option<FetchParams> {
     let version = context.api_version;
     let (replica_id, replica_epoch) = if version >= 15 {
@@ -123,9 +138,9 @@ fn params(request: &FetchRequest, context: &CallContext) -> Option<FetchParams> 
     })
 }
 
-/// One error for the whole request, at the top and, before topic ids, for each partition: versions below
-/// 7 have no error at the top, and a client of one would take an answer without partitions for no news.
-fn all_refused(request: FetchRequest, version: i16, error: ErrorCode) -> FetchResponse {
+/// Fails the whole request. Before topic ids, each partition repeats the error: versions below 7
+/// have no top-level error, so their clients would mistake an empty response for no new data.
+fn error_response(request: FetchRequest, version: i16, error: ErrorCode) -> FetchResponse {
     let refused = |index| PartitionData {
         partition_index: index,
         error_code: error.code(),
@@ -136,7 +151,7 @@ fn all_refused(request: FetchRequest, version: i16, error: ErrorCode) -> FetchRe
     let named = if version < FIRST_TOPIC_ID_VERSION { request.topics } else { Vec::new() };
     let topics = named.into_iter().map(|topic| FetchableTopicResponse {
         topic: topic.topic,
-        partitions: topic.partitions.iter().map(|wanted| refused(wanted.partition)).collect(),
+        partitions: topic.partitions.iter().map(|requested| refused(requested.partition)).collect(),
         ..FetchableTopicResponse::default()
     });
     FetchResponse {
@@ -146,9 +161,9 @@ fn all_refused(request: FetchRequest, version: i16, error: ErrorCode) -> FetchRe
     }
 }
 
-/// Closes the session's part and builds the answer; `hints_for` names the listener whose endpoints the
-/// answer may give.
-fn close(
+/// Updates the session and builds the response. `hints_for` is the listener whose leader endpoints
+/// may be included.
+fn build_response(
     core: &Broker,
     mut context: FetchContext,
     mut results: Vec<FetchResult>,
@@ -187,20 +202,20 @@ fn by_topic(
     responses
 }
 
-/// Counts the answer against the client's quotas, before its session knows of it. A client that is above them
-/// gets none of it, and its session goes on all the same (S08).
-fn hold_back(
+/// Charges the response to the client's quotas before the session is updated. A throttled client
+/// gets an empty response and keeps its session (S08).
+fn throttle_if_over_quota(
     core: &Broker,
     meter: &Meter,
     context: &FetchContext,
     results: &[FetchResult],
     version: i16,
 ) -> Option<Outcome> {
-    let told = results.iter().filter(|result| context.tells(*result)).cloned();
-    let response = FetchResponse { responses: by_topic(told, version), ..Default::default() };
+    let returned = results.iter().filter(|result| context.tells(*result)).cloned();
+    let response = FetchResponse { responses: by_topic(returned, version), ..Default::default() };
     let bytes = SIZE_PREFIX_BYTES + response.encoded_size(version).unwrap_or(0);
-    let hold = core.quotas.on_fetched(meter, bytes, core.host.clock.now().monotonic);
-    if hold.is_zero() {
+    let throttle = core.quotas.on_fetched(meter, bytes, core.host.clock.now().monotonic);
+    if throttle.is_zero() {
         return None;
     }
     let session = context.finish_throttled();
@@ -209,18 +224,18 @@ fn hold_back(
         session_id: session.session_id.get(),
         ..FetchResponse::default()
     };
-    Some(throttled(response.into(), hold))
+    Some(throttled(response.into(), throttle))
 }
 
 /// Whether anything follows a partition of the zero topic id.
-fn has_more_behind_a_zero_id(response: &FetchResponse) -> bool {
+fn has_entries_after_zero_id(response: &FetchResponse) -> bool {
     let topics = &response.responses;
     topics.iter().enumerate().any(|(at, topic)| {
         topic.topic_id.is_zero() && (topic.partitions.len() > 1 || at + 1 < topics.len())
     })
 }
 
-/// Adds a partition to the answer, under its topic if that is the last one.
+/// Appends a partition, reusing the last topic entry if it matches.
 fn push(responses: &mut Vec<FetchableTopicResponse>, result: FetchResult, version: i16) {
     let belongs = |topic: &FetchableTopicResponse| match &result.key.topic {
         TopicKey::Id(id) => topic.topic_id == *id,
@@ -303,9 +318,9 @@ fn endpoints(metadata: &MetadataCache, listener: &str, leaders: &[NodeId]) -> Ve
 }
 
 #[cfg(test)]
-mod quiet_tests;
+mod delayed_tests;
 #[cfg(test)]
-mod waiting_tests;
+mod idle_tests;
 
 #[cfg(test)]
 mod tests {
@@ -316,45 +331,46 @@ mod tests {
 
     /// Measured on Kafka 4.4.0, with these offsets and an empty list of aborted transactions.
     #[test]
-    fn f03_an_isolation_level_that_does_not_exist_is_an_error_of_every_partition() {
+    fn f03_invalid_isolation_level_fails_every_partition() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         for version in [4, 6, 7, 12] {
-            let wanted = |partition| FetchPartition { partition, ..FetchPartition::default() };
+            let requested = |partition| FetchPartition { partition, ..FetchPartition::default() };
             let request = FetchRequest {
                 isolation_level: 2,
                 topics: vec![FetchTopic {
                     topic: "t".into(),
                     topic_id: topic_id(1),
-                    partitions: vec![wanted(0), wanted(9)],
+                    partitions: vec![requested(0), requested(9)],
                     ..FetchTopic::default()
                 }],
                 ..FetchRequest::default()
             };
-            let response = broker.ask(version, request);
+            let response = broker.call(version, request);
             assert_eq!(response.error_code, -1);
-            let told = response.responses[0].partitions.iter().map(|told| {
-                assert_eq!(told.records.as_ref().map(Records::len), Some(0));
-                assert_eq!(told.aborted_transactions.as_deref(), Some(&[][..]));
+            let returned = response.responses[0].partitions.iter().map(|returned| {
+                assert_eq!(returned.records.as_ref().map(Records::len), Some(0));
+                assert_eq!(returned.aborted_transactions.as_deref(), Some(&[][..]));
                 (
-                    told.partition_index,
-                    told.error_code,
-                    told.high_watermark,
-                    told.last_stable_offset,
-                    told.log_start_offset,
+                    returned.partition_index,
+                    returned.error_code,
+                    returned.high_watermark,
+                    returned.last_stable_offset,
+                    returned.log_start_offset,
                 )
             });
-            let told: Vec<_> = told.collect();
-            assert_eq!(told, [(0, -1, -1, -1, -1), (9, -1, -1, -1, -1)], "version {version}");
+            let returned: Vec<_> = returned.collect();
+            assert_eq!(returned, [(0, -1, -1, -1, -1), (9, -1, -1, -1, -1)], "version {version}");
         }
         for version in [13, 18] {
-            let request = FetchRequest { isolation_level: 2, ..asking(FetchPartition::default()) };
-            let response = broker.ask(version, request);
+            let request =
+                FetchRequest { isolation_level: 2, ..request_for(FetchPartition::default()) };
+            let response = broker.call(version, request);
             assert_eq!((response.error_code, response.responses.len()), (-1, 0));
         }
     }
 
-    fn asking(partition: FetchPartition) -> FetchRequest {
+    fn request_for(partition: FetchPartition) -> FetchRequest {
         let topic = FetchTopic {
             topic: "t".into(),
             topic_id: topic_id(1),
@@ -366,36 +382,38 @@ mod tests {
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn e01_any_negative_leader_epoch_asks_for_no_check() {
+    fn e01_negative_leader_epoch_skips_validation() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         for (current, last_fetched, error) in [(-1, -1, 0), (-2, -1, 0), (-1, -2, 0), (4, -1, 74)] {
-            let response = broker.ask(
+            let response = broker.call(
                 12,
-                asking(FetchPartition {
+                request_for(FetchPartition {
                     current_leader_epoch: current,
                     last_fetched_epoch: last_fetched,
                     ..FetchPartition::default()
                 }),
             );
-            let told = &response.responses[0].partitions[0];
-            assert_eq!(told.error_code, error, "{current} {last_fetched}");
-            assert_eq!(told.diverging_epoch.epoch, -1);
+            let returned = &response.responses[0].partitions[0];
+            assert_eq!(returned.error_code, error, "{current} {last_fetched}");
+            assert_eq!(returned.diverging_epoch.epoch, -1);
         }
     }
 
     /// KIP-951; measured on Kafka 4.4.0.
     #[test]
-    fn a_follower_is_told_who_leads_and_only_a_consumer_also_where() {
+    fn leader_hint_includes_endpoint_only_for_consumers() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1, 2])]);
         for (replica_id, endpoints) in [(-1, 1), (2, 0)] {
-            let mut request =
-                asking(FetchPartition { current_leader_epoch: 4, ..FetchPartition::default() });
+            let mut request = request_for(FetchPartition {
+                current_leader_epoch: 4,
+                ..FetchPartition::default()
+            });
             request.replica_state.replica_id = replica_id;
-            let response = broker.ask(16, request);
-            let told = &response.responses[0].partitions[0];
-            assert_eq!((told.error_code, told.current_leader.leader_id), (74, 1));
+            let response = broker.call(16, request);
+            let returned = &response.responses[0].partitions[0];
+            assert_eq!((returned.error_code, returned.current_leader.leader_id), (74, 1));
             assert_eq!(response.node_endpoints.len(), endpoints, "replica {replica_id}");
         }
     }

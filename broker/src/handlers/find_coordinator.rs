@@ -1,14 +1,13 @@
-//! FindCoordinator: which broker answers for a group or a transaction: the leader of the partition of
-//! the coordinators' topic that the key falls into.
+//! FindCoordinator: returns the leader of the internal topic partition that a group id or
+//! transactional id hashes to.
 //!
-//! Versions: 0 knows groups only; 1 key types and an error message; 3 is flexible; 4 takes many keys at
-//! once and answers by key; 5 changes errors for transactions that this broker never gives; 6 knows
-//! share groups. Key type 2 (share) is not served: INVALID_REQUEST, what Kafka says where share groups
-//! are off; so is any other type. Any text is a key, the empty one too: what a coordinator thinks of an
-//! empty group id it says itself.
+//! v0 supports only groups, v1 adds key types and an error message, v3 is flexible, v4 batches
+//! keys, v5 adds transaction errors that this broker never returns, and v6 adds share groups. Key
+//! type 2 (share) gets `INVALID_REQUEST`, as in Kafka with share groups disabled, and so do unknown
+//! types. Any key is accepted; validating an empty group id is left to the coordinator.
 //!
-//! A topic that is missing is created, and until it has a leader that the client can reach the answer is
-//! COORDINATOR_NOT_AVAILABLE, which clients retry.
+//! The internal topic is created on demand. Until the partition has a reachable leader, the result
+//! is the retriable `COORDINATOR_NOT_AVAILABLE`.
 
 use std::sync::Arc;
 
@@ -21,11 +20,11 @@ use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC, partition_of}
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, CallContext, Responder};
 
-/// The first version that answers by key.
+/// The first version that batches keys.
 const FIRST_BATCHED: i16 = 4;
 
-/// A broker, or why there is none.
-type Found = Result<(NodeId, Arc<str>, u16), ErrorCode>;
+/// The coordinator's node id, host and port.
+type LookupResult = Result<(NodeId, Arc<str>, u16), ErrorCode>;
 
 pub(super) fn handle(
     core: &Arc<Broker>,
@@ -43,17 +42,17 @@ pub(super) fn handle(
     } else {
         single(find(&request.key), context.api_version)
     };
-    let is_asked = context.api_version < FIRST_BATCHED || !request.coordinator_keys.is_empty();
-    if is_asked
+    let has_keys = context.api_version < FIRST_BATCHED || !request.coordinator_keys.is_empty();
+    if has_keys
         && let Some(topic) = topic_of(request.key_type)
         && metadata.image.topic_by_name(topic).is_none()
     {
         create_missing(core, context, &[topic.to_owned()]);
     }
-    super::answer(reply, response);
+    super::respond(reply, response);
 }
 
-/// The topic that keeps the state of coordinators of this type.
+/// The internal topic for this coordinator type.
 fn topic_of(key_type: i8) -> Option<&'static str> {
     match key_type {
         0 => Some(GROUP_TOPIC),
@@ -62,7 +61,7 @@ fn topic_of(key_type: i8) -> Option<&'static str> {
     }
 }
 
-fn find(metadata: &MetadataCache, listener: &str, key_type: i8, key: &str) -> Found {
+fn find(metadata: &MetadataCache, listener: &str, key_type: i8, key: &str) -> LookupResult {
     let topic = topic_of(key_type).ok_or(ErrorCode::InvalidRequest)?;
     let unavailable = ErrorCode::CoordinatorNotAvailable;
     let topic = metadata.image.topic_by_name(topic).ok_or(unavailable)?;
@@ -73,10 +72,10 @@ fn find(metadata: &MetadataCache, listener: &str, key_type: i8, key: &str) -> Fo
     Ok((partition.leader, host, port))
 }
 
-/// Types of keys that Kafka has: groups, transactions, shares.
+/// Kafka's key types: group, transaction and share.
 const KEY_TYPES: std::ops::RangeInclusive<i8> = 0..=2;
 
-fn by_key(key: &str, found: Found, key_type: i8) -> Coordinator {
+fn by_key(key: &str, found: LookupResult, key_type: i8) -> Coordinator {
     match found {
         Ok((node, host, port)) => Coordinator {
             key: key.to_owned(),
@@ -92,15 +91,15 @@ fn by_key(key: &str, found: Found, key_type: i8) -> Coordinator {
             error_code: error.code(),
             error_message: match KEY_TYPES.contains(&key_type) {
                 true => Some(String::new()),
-                false => Some(format!("there is no coordinator of type {key_type}")),
+                false => Some(format!("unknown coordinator type {key_type}")),
             },
             ..Coordinator::default()
         },
     }
 }
 
-fn single(found: Found, version: i16) -> FindCoordinatorResponse {
-    // Version 0 has no message; later ones carry the error's name even when there is none, as Kafka's do.
+fn single(found: LookupResult, version: i16) -> FindCoordinatorResponse {
+    // From v1 the message is the error name, even on success, as in Kafka.
     let message = |error: ErrorCode| (version >= 1).then(|| error.kafka_name().to_owned());
     match found {
         Ok((node, host, port)) => FindCoordinatorResponse {
@@ -137,10 +136,10 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_topic_is_created_once_and_the_coordinator_is_not_available_meanwhile() {
+    fn coordinator_is_unavailable_while_topic_is_created_once() {
         let broker = TestBroker::new();
         for _ in 0..2 {
-            let response = broker.ask(4, batched(0, &["g", "h"]));
+            let response = broker.call(4, batched(0, &["g", "h"]));
             let errors: Vec<i16> =
                 response.coordinators.iter().map(|found| found.error_code).collect();
             assert_eq!(errors, [15, 15]);
@@ -149,20 +148,20 @@ mod tests {
         let call = broker.one_call();
         assert!(matches!(&call.request, RequestBody::CreateTopics(request)
                 if request.topics[0].name == "__consumer_offsets"));
-        call.answer(CreateTopicsResponse::default());
+        call.respond(CreateTopicsResponse::default());
     }
 
     #[test]
-    fn the_leader_of_the_keys_partition_is_named_by_the_listener_that_the_client_uses() {
+    fn returns_partition_leader_on_client_listener() {
         let broker = TestBroker::new();
         broker.add_topic("__consumer_offsets", 7, &[(1, &[1]), (2, &[2]), (3, &[3]), (-1, &[3])]);
-        let by_partition = |wanted: i32| {
+        let by_partition = |requested: i32| {
             let keys = (0..100).map(|at| format!("g{at}"));
-            keys.into_iter().find(|key| partition_of(key, 4) == Some(wanted)).unwrap()
+            keys.into_iter().find(|key| partition_of(key, 4) == Some(requested)).unwrap()
         };
         let keys: Vec<String> = (0..4).map(by_partition).collect();
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-        let response = broker.ask(4, batched(0, &keys));
+        let response = broker.call(4, batched(0, &keys));
         let found: Vec<(&str, i32, &str, i32, i16)> = response
             .coordinators
             .iter()
@@ -182,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn before_version_4_there_is_one_key_and_from_1_a_message() {
+    fn unbatched_response_has_message_from_v1() {
         let broker = TestBroker::new();
         broker.add_topic("__consumer_offsets", 7, &[(2, &[2])]);
         for version in 0..4 {
             let request =
                 FindCoordinatorRequest { key: "g".into(), ..FindCoordinatorRequest::default() };
-            let response = broker.ask(version, request);
+            let response = broker.call(version, request);
             assert_eq!((response.error_code, response.node_id, response.port), (0, 2, 9092));
             let message = response.error_message.as_deref();
             assert_eq!(message, (version >= 1).then_some("NONE"), "version {version}");
@@ -196,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn types_that_are_not_served_are_invalid_and_create_nothing() {
+    fn unsupported_key_type_is_invalid_and_creates_no_topic() {
         let broker = TestBroker::new();
         for key_type in [2, 9] {
-            let response = broker.ask(6, batched(key_type, &["x"]));
+            let response = broker.call(6, batched(key_type, &["x"]));
             assert_eq!(response.coordinators[0].error_code, ErrorCode::InvalidRequest.code());
         }
-        assert!(broker.ask(4, batched(0, &[])).coordinators.is_empty());
+        assert!(broker.call(4, batched(0, &[])).coordinators.is_empty());
         assert!(broker.calls().is_empty());
     }
 }

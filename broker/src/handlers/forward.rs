@@ -1,26 +1,26 @@
-//! Requests that only the active controller can answer: sent there, and its answer handed on.
+//! Forwards admin requests to the active controller and relays its responses.
 //!
 //! DeleteTopics, CreatePartitions, ElectLeaders, AlterPartitionReassignments,
-//! ListPartitionReassignments, DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UpdateFeatures, AlterClientQuotas; CreateTopics comes by way of `create_topics.rs`, the
-//! changes of configs by way of `alter_configs.rs`. The request goes in the client's version and the answer comes in it, so versions
-//! change nothing here. The controller answers once its decision is committed; this broker's own
-//! metadata may show it a moment later, as in Kafka.
+//! ListPartitionReassignments, DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UpdateFeatures and
+//! AlterClientQuotas arrive directly. CreateTopics and config changes go through their own handlers
+//! first. Messages keep the client's version. The controller responds after committing; as in
+//! Kafka, this broker's metadata may lag briefly.
 //!
-//! No answer: every item (or the top level, where the API has one) says REQUEST_TIMED_OUT. The request
-//! may have had its effect. A request's `timeout_ms` shortens the wait; with none or a negative one the
-//! request has timed out before anything was done for it, as with Kafka, but for a list, which changes nothing.
+//! If no response arrives, every item (or the top level, if the API has one) gets
+//! `REQUEST_TIMED_OUT`, although the request may have taken effect. `timeout_ms` can shorten the
+//! wait. As in Kafka, a zero or negative value times out without forwarding, except for the
+//! read-only ListPartitionReassignments and for AddRaftVoter.
 
 use std::time::Duration;
 
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use super::no_answer;
+use super::forward_errors;
 use crate::core::host::CallError;
 use crate::core::quotas::throttled;
 use crate::core::{Broker, CallContext, Responder};
 
-/// Sends a request to the active controller; its answer, or one that says why there is none, goes to
-/// `reply`.
+/// Forwards a request and passes the controller's response, or an error response, to `reply`.
 pub(super) fn to_controller(
     core: &Broker,
     context: &CallContext,
@@ -28,41 +28,40 @@ pub(super) fn to_controller(
     reply: Responder,
 ) {
     let version = context.api_version;
-    let asked = request.clone();
+    let sent = request.clone();
     let Some(timeout) = timeout_of(&request, core.config.request_timeout) else {
-        return super::answer(
+        return super::respond(
             reply,
-            no_answer::response(&asked, version, ErrorCode::RequestTimedOut),
+            forward_errors::response(&sent, version, ErrorCode::RequestTimedOut),
         );
     };
-    let on_answer = Box::new(move |answer: Result<ResponseBody, CallError>| {
-        let response = match answer {
-            Ok(response) if response.api_key() == asked.api_key() => response,
+    let on_response = Box::new(move |result: Result<ResponseBody, CallError>| {
+        let response = match result {
+            Ok(response) if response.api_key() == sent.api_key() => response,
             Ok(response) => {
                 tracing::error!(
-                    asked = ?asked.api_key(),
-                    answered = ?response.api_key(),
-                    "the controller answered another question"
+                    sent = ?sent.api_key(),
+                    received = ?response.api_key(),
+                    "unexpected response type from the controller"
                 );
-                no_answer::response(&asked, version, ErrorCode::UnknownServerError)
+                forward_errors::response(&sent, version, ErrorCode::UnknownServerError)
             }
             Err(error) => {
-                tracing::warn!(api_key = ?asked.api_key(), %error, "a forwarded request failed");
-                no_answer::response(&asked, version, no_answer::code_of(&error))
+                tracing::warn!(api_key = ?sent.api_key(), %error, "a forwarded request failed");
+                forward_errors::response(&sent, version, forward_errors::code_of(&error))
             }
         };
-        // The controller has counted what the client asks of it, and tells for how long it is held back.
-        let hold = u64::try_from(response.throttle_time_ms()).unwrap_or(0);
-        reply(throttled(response, Duration::from_millis(hold)));
+        // The controller enforces the mutation quota and returns the throttle time.
+        let throttle = u64::try_from(response.throttle_time_ms()).unwrap_or(0);
+        reply(throttled(response, Duration::from_millis(throttle)));
     });
     let client = Some(core.quotas.client_identity(context));
-    core.host.controller.call(client, version, request, timeout, on_answer);
+    core.host.controller.call(client, version, request, timeout, on_response);
 }
 
-/// How long the controller may take: what the request says, if it says anything, within `limit`. `None`
-/// when the request leaves it no time.
+/// The request's timeout, capped at and defaulting to `limit`. `None` if it has already expired.
 fn timeout_of(request: &RequestBody, limit: Duration) -> Option<Duration> {
-    let wanted = match request {
+    let requested = match request {
         RequestBody::CreateTopics(request) => request.timeout_ms,
         RequestBody::DeleteTopics(request) => request.timeout_ms,
         RequestBody::CreatePartitions(request) => request.timeout_ms,
@@ -75,7 +74,7 @@ fn timeout_of(request: &RequestBody, limit: Duration) -> Option<Duration> {
         }
         _ => return Some(limit),
     };
-    let millis = u64::try_from(wanted).ok().filter(|millis| *millis > 0)?;
+    let millis = u64::try_from(requested).ok().filter(|millis| *millis > 0)?;
     Some(Duration::from_millis(millis).min(limit))
 }
 
@@ -92,7 +91,7 @@ mod tests {
     use protocol::{ErrorCode, RequestBody};
 
     use crate::core::host::CallError;
-    use crate::handlers::testing::{TestBroker, answer_of};
+    use crate::handlers::testing::{TestBroker, response_of};
 
     fn delete(name: &str, timeout_ms: i32) -> DeleteTopicsRequest {
         DeleteTopicsRequest {
@@ -106,10 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn the_controller_gets_the_request_as_it_came_and_its_answer_goes_back_as_it_is() {
+    fn forwards_request_and_response_unchanged() {
         let broker = TestBroker::new();
         let inbox = broker.send(6, delete("t", 5_000));
-        assert!(inbox.take().is_none(), "answered before the controller");
+        assert!(inbox.take().is_none(), "responded before the controller did");
         let call = broker.one_call();
         assert_eq!((call.version, call.timeout), (6, Duration::from_secs(5)));
         assert_eq!(call.request, RequestBody::DeleteTopics(delete("t", 5_000)));
@@ -121,26 +120,25 @@ mod tests {
             }],
             ..DeleteTopicsResponse::default()
         };
-        call.answer(decided.clone());
-        assert_eq!(answer_of::<DeleteTopicsRequest>(&inbox, 6), decided);
+        call.respond(decided.clone());
+        assert_eq!(response_of::<DeleteTopicsRequest>(&inbox, 6), decided);
     }
 
     #[test]
-    fn the_requests_timeout_holds_within_the_brokers_own() {
+    fn broker_timeout_caps_request_timeout() {
         let broker = TestBroker::new();
-        for (asked_ms, waited_s) in [(1_000, 1), (60_000, 30)] {
-            let _inbox = broker.send(6, delete("t", asked_ms));
-            assert_eq!(broker.one_call().timeout, Duration::from_secs(waited_s), "{asked_ms}");
+        for (requested_ms, waited_s) in [(1_000, 1), (60_000, 30)] {
+            let _inbox = broker.send(6, delete("t", requested_ms));
+            assert_eq!(broker.one_call().timeout, Duration::from_secs(waited_s), "{requested_ms}");
         }
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_request_without_time_has_timed_out_before_anything_was_done_but_a_list_has_the_brokers_own()
-     {
+    fn non_positive_timeout_expires_immediately_except_for_listing() {
         let broker = TestBroker::new();
         for timeout_ms in [0, -1] {
-            let response = broker.ask(6, delete("t", timeout_ms));
+            let response = broker.call(6, delete("t", timeout_ms));
             assert_eq!(response.responses[0].error_code, ErrorCode::RequestTimedOut.code());
             assert!(broker.calls().is_empty());
             let list = ListPartitionReassignmentsRequest { timeout_ms, ..Default::default() };
@@ -150,30 +148,30 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_another_question_is_an_unknown_error_and_not_handed_on() {
+    fn mismatched_response_becomes_unknown_server_error() {
         let broker = TestBroker::new();
         let inbox = broker.send(6, delete("t", 1_000));
-        broker.one_call().answer(IncrementalAlterConfigsResponse::default());
-        let response = answer_of::<DeleteTopicsRequest>(&inbox, 6);
+        broker.one_call().respond(IncrementalAlterConfigsResponse::default());
+        let response = response_of::<DeleteTopicsRequest>(&inbox, 6);
         assert_eq!(response.responses[0].error_code, ErrorCode::UnknownServerError.code());
     }
 
     #[test]
-    fn without_a_controller_each_api_says_it_where_it_can() {
+    fn controller_failure_sets_each_apis_error_field() {
         let broker = TestBroker::new();
         let timed_out = ErrorCode::RequestTimedOut.code();
 
         let inbox = broker.send(2, DescribeQuorumRequest::default());
         broker.one_call().fail(CallError::TimedOut);
-        assert_eq!(answer_of::<DescribeQuorumRequest>(&inbox, 2).error_code, timed_out);
+        assert_eq!(response_of::<DescribeQuorumRequest>(&inbox, 2).error_code, timed_out);
 
         let inbox = broker.send(2, ElectLeadersRequest::default());
         broker.one_call().fail(CallError::TimedOut);
-        assert_eq!(answer_of::<ElectLeadersRequest>(&inbox, 2).error_code, timed_out);
+        assert_eq!(response_of::<ElectLeadersRequest>(&inbox, 2).error_code, timed_out);
 
         let inbox = broker.send(6, delete("t", 1));
         broker.one_call().fail(CallError::Failed("gone".into()));
-        let response = answer_of::<DeleteTopicsRequest>(&inbox, 6);
+        let response = response_of::<DeleteTopicsRequest>(&inbox, 6);
         assert_eq!(response.responses[0].error_code, ErrorCode::UnknownServerError.code());
     }
 }

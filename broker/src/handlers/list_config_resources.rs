@@ -1,8 +1,8 @@
-//! ListConfigResources (KIP-1142; version 0 is KIP-714's list of client metrics subscriptions).
+//! ListConfigResources (KIP-1142).
 //!
-//! Version 0 lists client metrics subscriptions, of which there are none. Version 1 takes types, all of
-//! them when it names none: topics, brokers, client metrics and groups, the last two by their dynamic
-//! configs. A type that does not exist is UNSUPPORTED_VERSION. Every broker has loggers (8).
+//! v0 lists client metrics subscriptions (KIP-714). v1 filters by resource type, and an empty
+//! filter selects all: topics, brokers, broker loggers (one per broker), and the subscriptions and
+//! groups that have dynamic configs. An unknown type gets `UNSUPPORTED_VERSION`.
 
 use controller::ConfigResourceType;
 use protocol::ErrorCode;
@@ -11,7 +11,7 @@ use protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse
 
 use crate::core::{Broker, CallContext};
 
-/// In the order of the answer.
+/// All resource types, in response order.
 const ALL: [ConfigResourceType; 5] = [
     ConfigResourceType::Group,
     ConfigResourceType::ClientMetrics,
@@ -25,8 +25,8 @@ pub(super) fn handle(
     context: &CallContext,
     request: &ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
-    let wanted = match wanted_types(context.api_version, &request.resource_types) {
-        Ok(wanted) => wanted,
+    let requested = match requested_types(context.api_version, &request.resource_types) {
+        Ok(requested) => requested,
         Err(error) => {
             return ListConfigResourcesResponse {
                 error_code: error.code(),
@@ -34,7 +34,7 @@ pub(super) fn handle(
             };
         }
     };
-    let config_resources = wanted.into_iter().flat_map(|kind| {
+    let config_resources = requested.into_iter().flat_map(|kind| {
         names(core, &context.listener, kind).into_iter().map(move |name| ConfigResource {
             resource_name: name,
             resource_type: kind.code(),
@@ -47,16 +47,17 @@ pub(super) fn handle(
     }
 }
 
-fn wanted_types(version: i16, asked: &[i8]) -> Result<Vec<ConfigResourceType>, ErrorCode> {
+fn requested_types(version: i16, requested: &[i8]) -> Result<Vec<ConfigResourceType>, ErrorCode> {
     if version == 0 {
         return Ok(vec![ConfigResourceType::ClientMetrics]);
     }
     let known = |code: &i8| ConfigResourceType::from_code(*code).is_some();
-    if !asked.iter().all(known) {
+    if !requested.iter().all(known) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let is_wanted = |kind: &ConfigResourceType| asked.is_empty() || asked.contains(&kind.code());
-    Ok(ALL.into_iter().filter(is_wanted).collect())
+    let is_requested =
+        |kind: &ConfigResourceType| requested.is_empty() || requested.contains(&kind.code());
+    Ok(ALL.into_iter().filter(is_requested).collect())
 }
 
 fn names(core: &Broker, listener: &str, kind: ConfigResourceType) -> Vec<String> {
@@ -83,8 +84,8 @@ mod tests {
     use super::*;
     use crate::handlers::testing::TestBroker;
 
-    fn ask(broker: &TestBroker, version: i16, types: &[i8]) -> (i16, Vec<(i8, String)>) {
-        let response = broker.ask(
+    fn call(broker: &TestBroker, version: i16, types: &[i8]) -> (i16, Vec<(i8, String)>) {
+        let response = broker.call(
             version,
             ListConfigResourcesRequest {
                 resource_types: types.to_vec(),
@@ -96,22 +97,22 @@ mod tests {
     }
 
     #[test]
-    fn version_0_lists_client_metrics_and_version_1_what_is_asked_for() {
+    fn v0_lists_client_metrics_and_v1_filters_by_type() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1])]);
         broker.set_config(16, "subscription", "interval.ms", "1000");
         let named = |kind: i8, name: &str| (kind, name.to_owned());
-        assert_eq!(ask(&broker, 0, &[]), (0, vec![named(16, "subscription")]));
+        assert_eq!(call(&broker, 0, &[]), (0, vec![named(16, "subscription")]));
         let brokers = |kind: i8| [named(kind, "1"), named(kind, "2")];
         let mut all = vec![named(16, "subscription")];
         all.extend(brokers(8).into_iter().chain(brokers(4)).chain([named(2, "t")]));
-        assert_eq!(ask(&broker, 1, &[]), (0, all));
-        assert_eq!(ask(&broker, 1, &[2, 2]), (0, vec![named(2, "t")]));
-        assert_eq!(ask(&broker, 1, &[8]), (0, brokers(8).to_vec()));
+        assert_eq!(call(&broker, 1, &[]), (0, all));
+        assert_eq!(call(&broker, 1, &[2, 2]), (0, vec![named(2, "t")]));
+        assert_eq!(call(&broker, 1, &[8]), (0, brokers(8).to_vec()));
     }
 
     #[test]
-    fn a_type_that_does_not_exist_is_an_unsupported_version() {
-        assert_eq!(ask(&TestBroker::new(), 1, &[2, 77]), (35, Vec::new()));
+    fn unknown_type_is_unsupported_version() {
+        assert_eq!(call(&TestBroker::new(), 1, &[2, 77]), (35, Vec::new()));
     }
 }

@@ -1,10 +1,12 @@
-//! ListOffsets: the offset at a time, or at one of the special places.
+//! ListOffsets: looks up an offset by timestamp, or by a sentinel such as earliest or latest.
 //!
-//! Versions: 2 isolation level; 4 leader epochs; 5 may answer OFFSET_NOT_AVAILABLE, older clients get
-//! LEADER_NOT_AVAILABLE (H02, KIP-207); 7 max timestamp; 8 local start; 9 tiered end; 11 pending upload.
+//! v2 adds the isolation level and v4 leader epochs. From v5, a new leader whose high watermark
+//! lags returns `OFFSET_NOT_AVAILABLE` (H02, KIP-207); older clients get `LEADER_NOT_AVAILABLE`.
+//! Later sentinels are max timestamp (v7), earliest local (v8), latest tiered (v9) and earliest
+//! pending upload (v11).
 //!
-//! A topic that is named twice is told once, with the partitions of both; one without partitions is not told.
-//! Topics come in the order of the request, where Kafka's come in that of a hash.
+//! Duplicate topics are merged, and topics without partitions are omitted. Topics keep the request
+//! order, whereas Kafka returns them in hash order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +21,7 @@ use replication::partition::FetchIsolation;
 use crate::core::replica_manager::{OffsetQuery, OffsetResult, special};
 use crate::core::{Broker, CallContext};
 
-/// The replica id of a debugging consumer, which any replica answers (F07).
+/// The replica id of a debugging consumer, which may query any replica (F07).
 const DEBUGGING_REPLICA: i32 = -2;
 
 pub(super) fn handle(
@@ -31,30 +33,30 @@ pub(super) fn handle(
     let repeated = repeated_partitions(request);
     let mut refused = BTreeSet::new();
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::new();
-    let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut slots: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        let partitions = topic.partitions.iter().filter_map(|wanted| {
-            let key = (topic.name.as_str(), wanted.partition_index);
-            let answer = if !repeated.contains(&key) {
-                look_up(core, version, request, &topic.name, wanted)
+        let partitions = topic.partitions.iter().filter_map(|query| {
+            let key = (topic.name.as_str(), query.partition_index);
+            let result = if !repeated.contains(&key) {
+                look_up(core, version, request, &topic.name, query)
             } else if refused.insert(key) {
                 OffsetResult::refused(ErrorCode::InvalidRequest)
             } else {
                 return None;
             };
-            Some(partition_response(version, wanted.partition_index, answer))
+            Some(partition_response(version, query.partition_index, result))
         });
-        let place = *places.entry(topic.name.as_str()).or_insert_with(|| {
+        let slot = *slots.entry(topic.name.as_str()).or_insert_with(|| {
             let name = topic.name.clone();
             topics.push(ListOffsetsTopicResponse { name, ..ListOffsetsTopicResponse::default() });
             topics.len() - 1
         });
-        topics[place].partitions.extend(partitions);
+        topics[slot].partitions.extend(partitions);
     }
     ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
 }
 
-/// Partitions that are asked for more than once: each of them is answered with 42, once (F07).
+/// Finds duplicate partitions. Each gets a single `INVALID_REQUEST` result (F07).
 fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
     let mut seen = BTreeSet::new();
     let mut repeated = BTreeSet::new();
@@ -74,9 +76,9 @@ fn look_up(
     version: i16,
     request: &ListOffsetsRequest,
     topic: &str,
-    wanted: &ListOffsetsPartition,
+    query: &ListOffsetsPartition,
 ) -> OffsetResult {
-    if !is_known_time(version, wanted.timestamp) {
+    if !is_supported_timestamp(version, query.timestamp) {
         return OffsetResult::refused(ErrorCode::UnsupportedVersion);
     }
     let isolation = match (request.replica_id, request.isolation_level) {
@@ -86,16 +88,16 @@ fn look_up(
         _ => FetchIsolation::LogEnd,
     };
     core.replicas.list_offset(&OffsetQuery {
-        partition: TopicPartition::new(topic, wanted.partition_index),
-        current_leader_epoch: LeaderEpoch(wanted.current_leader_epoch),
-        timestamp: wanted.timestamp,
+        partition: TopicPartition::new(topic, query.partition_index),
+        current_leader_epoch: LeaderEpoch(query.current_leader_epoch),
+        timestamp: query.timestamp,
         isolation,
         from_any_replica: request.replica_id == DEBUGGING_REPLICA,
     })
 }
 
-/// Whether the version knows this special time; ordinary times are known to all.
-fn is_known_time(version: i16, time: i64) -> bool {
+/// Whether `time` is an ordinary timestamp or a sentinel that this version supports.
+fn is_supported_timestamp(version: i16, time: i64) -> bool {
     match time {
         special::LATEST | special::EARLIEST => true,
         special::MAX_TIMESTAMP => version >= 7,
@@ -109,18 +111,18 @@ fn is_known_time(version: i16, time: i64) -> bool {
 fn partition_response(
     version: i16,
     index: i32,
-    answer: OffsetResult,
+    result: OffsetResult,
 ) -> ListOffsetsPartitionResponse {
-    let error = match answer.error {
+    let error = match result.error {
         ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
         error => error,
     };
     ListOffsetsPartitionResponse {
         partition_index: index,
         error_code: error.code(),
-        timestamp: answer.timestamp,
-        offset: answer.offset.get(),
-        leader_epoch: if version >= 4 { answer.leader_epoch.get() } else { -1 },
+        timestamp: result.timestamp,
+        offset: result.offset.get(),
+        leader_epoch: if version >= 4 { result.leader_epoch.get() } else { -1 },
         ..ListOffsetsPartitionResponse::default()
     }
 }
@@ -135,7 +137,7 @@ mod tests {
     use super::*;
     use crate::handlers::testing::{TestBroker, batch, produce};
 
-    fn wanted(partition: i32, timestamp: i64) -> ListOffsetsPartition {
+    fn query(partition: i32, timestamp: i64) -> ListOffsetsPartition {
         ListOffsetsPartition {
             partition_index: partition,
             timestamp,
@@ -164,21 +166,21 @@ mod tests {
     fn broker() -> TestBroker {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1]), (1, &[1]), (2, &[2, 1])]);
-        broker.ask(9, produce(1, "t", &[(0, batch(&[10, 30, 20], ProducerStamp::NONE))]));
+        broker.call(9, produce(1, "t", &[(0, batch(&[10, 30, 20], ProducerStamp::NONE))]));
         broker
     }
 
-    fn ask(broker: &TestBroker, version: i16, partition: i32, time: i64) -> (i16, i64, i64) {
-        let response = broker.ask(version, request(-1, 0, vec![wanted(partition, time)]));
-        let told = &response.topics[0].partitions[0];
-        (told.error_code, told.timestamp, told.offset)
+    fn call(broker: &TestBroker, version: i16, partition: i32, time: i64) -> (i16, i64, i64) {
+        let response = broker.call(version, request(-1, 0, vec![query(partition, time)]));
+        let result = &response.topics[0].partitions[0];
+        (result.error_code, result.timestamp, result.offset)
     }
 
-    /// F07; the versions as Kafka 4.4.0 has them, measured.
+    /// Sentinels depend on the version (F07). Measured on Kafka 4.4.0.
     #[test]
-    fn each_special_time_is_known_from_its_version_on_and_is_error_35_before() {
+    fn sentinel_is_unsupported_before_its_first_version() {
         let broker = broker();
-        for (time, first_version, told) in [
+        for (time, first_version, result) in [
             (special::LATEST, 1, (0, -1, 3)),
             (special::EARLIEST, 1, (0, -1, 0)),
             (special::MAX_TIMESTAMP, 7, (0, 30, 1)),
@@ -188,26 +190,27 @@ mod tests {
             (-7, 12, (0, -1, -1)),
         ] {
             for version in 1..=11 {
-                let expected = if version < first_version { (35, -1, -1) } else { told };
-                assert_eq!(ask(&broker, version, 0, time), expected, "{time} in {version}");
+                let expected = if version < first_version { (35, -1, -1) } else { result };
+                assert_eq!(call(&broker, version, 0, time), expected, "{time} in {version}");
             }
         }
     }
 
     #[test]
-    fn a_time_finds_the_first_record_that_is_not_older() {
+    fn finds_first_record_at_or_after_timestamp() {
         let broker = broker();
-        for (time, told) in [(0, (0, 10, 0)), (11, (0, 30, 1)), (30, (0, 30, 1)), (31, (0, -1, -1))]
+        for (time, result) in
+            [(0, (0, 10, 0)), (11, (0, 30, 1)), (30, (0, 30, 1)), (31, (0, -1, -1))]
         {
-            assert_eq!(ask(&broker, 7, 0, time), told, "{time}");
+            assert_eq!(call(&broker, 7, 0, time), result, "{time}");
         }
-        assert_eq!(ask(&broker, 7, 1, 0), (0, -1, -1));
-        assert_eq!(ask(&broker, 7, 1, special::MAX_TIMESTAMP), (0, -1, -1));
+        assert_eq!(call(&broker, 7, 1, 0), (0, -1, -1));
+        assert_eq!(call(&broker, 7, 1, special::MAX_TIMESTAMP), (0, -1, -1));
     }
 
-    /// Measured on Kafka 4.4.0: the record below the log's start is told, with its batch's epoch.
+    /// Kafka 4.4.0 returns the record, with its batch's epoch, even below the log start offset.
     #[test]
-    fn the_newest_timestamp_of_a_log_whose_records_were_deleted_keeps_its_epoch() {
+    fn max_timestamp_keeps_its_epoch_after_delete_records() {
         let broker = broker();
         let deletion = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
@@ -222,72 +225,72 @@ mod tests {
             timeout_ms: 1000,
             ..DeleteRecordsRequest::default()
         };
-        broker.ask(2, deletion);
-        let asked = request(-1, 0, vec![wanted(0, special::MAX_TIMESTAMP)]);
-        let told = &broker.ask(7, asked).topics[0].partitions[0];
-        assert_eq!((told.timestamp, told.offset, told.leader_epoch), (30, 1, 5));
-        assert_eq!(ask(&broker, 7, 0, 30), (0, -1, -1));
+        broker.call(2, deletion);
+        let requested = request(-1, 0, vec![query(0, special::MAX_TIMESTAMP)]);
+        let result = &broker.call(7, requested).topics[0].partitions[0];
+        assert_eq!((result.timestamp, result.offset, result.leader_epoch), (30, 1, 5));
+        assert_eq!(call(&broker, 7, 0, 30), (0, -1, -1));
     }
 
     #[test]
-    fn f07_a_partition_asked_for_twice_is_42_once_and_the_others_are_answered() {
-        let asked = vec![wanted(0, -1), wanted(1, -1), wanted(0, -2)];
-        let response = broker().ask(7, request(-1, 0, asked));
-        let told: Vec<(i32, i16)> = response.topics[0]
+    fn f07_duplicate_partition_fails_once_without_affecting_others() {
+        let requested = vec![query(0, -1), query(1, -1), query(0, -2)];
+        let response = broker().call(7, request(-1, 0, requested));
+        let result: Vec<(i32, i16)> = response.topics[0]
             .partitions
             .iter()
-            .map(|told| (told.partition_index, told.error_code))
+            .map(|result| (result.partition_index, result.error_code))
             .collect();
-        assert_eq!(told, [(0, 42), (1, 0)]);
+        assert_eq!(result, [(0, 42), (1, 0)]);
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_topic_named_twice_is_told_once_and_one_without_partitions_not_at_all() {
-        let mut asked = request(-1, 0, vec![wanted(1, -1)]);
+    fn merges_duplicate_topics_and_omits_empty_ones() {
+        let mut requested = request(-1, 0, vec![query(1, -1)]);
         let empty = ListOffsetsTopic { name: "other".into(), ..ListOffsetsTopic::default() };
         let again = ListOffsetsTopic {
             name: "t".into(),
-            partitions: vec![wanted(1, -1), wanted(0, -1)],
+            partitions: vec![query(1, -1), query(0, -1)],
             ..ListOffsetsTopic::default()
         };
-        asked.topics.extend([empty, again]);
-        let response = broker().ask(7, asked);
-        let told = response.topics.iter().map(|topic| {
+        requested.topics.extend([empty, again]);
+        let response = broker().call(7, requested);
+        let result = response.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter();
-            let told = partitions.map(|told| (told.partition_index, told.error_code));
-            (topic.name.as_str(), told.collect::<Vec<_>>())
+            let result = partitions.map(|result| (result.partition_index, result.error_code));
+            (topic.name.as_str(), result.collect::<Vec<_>>())
         });
-        assert_eq!(told.collect::<Vec<_>>(), [("t", vec![(1, 42), (0, 0)])]);
+        assert_eq!(result.collect::<Vec<_>>(), [("t", vec![(1, 42), (0, 0)])]);
     }
 
     #[test]
-    fn only_the_leader_answers_but_for_a_debugging_consumer() {
+    fn follower_serves_only_debugging_consumer() {
         let broker = broker();
-        assert_eq!(ask(&broker, 7, 2, -1), (ErrorCode::NotLeaderOrFollower.code(), -1, -1));
-        assert_eq!(ask(&broker, 7, 9, -1), (ErrorCode::UnknownTopicOrPartition.code(), -1, -1));
-        let response = broker.ask(7, request(DEBUGGING_REPLICA, 0, vec![wanted(2, -1)]));
+        assert_eq!(call(&broker, 7, 2, -1), (ErrorCode::NotLeaderOrFollower.code(), -1, -1));
+        assert_eq!(call(&broker, 7, 9, -1), (ErrorCode::UnknownTopicOrPartition.code(), -1, -1));
+        let response = broker.call(7, request(DEBUGGING_REPLICA, 0, vec![query(2, -1)]));
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
 
     #[test]
-    fn leader_epochs_are_told_from_version_4_and_checked() {
+    fn leader_epoch_is_returned_and_validated_from_v4() {
         let broker = broker();
         let epoch = |version: i16| {
-            let response = broker.ask(version, request(-1, 0, vec![wanted(0, -1)]));
+            let response = broker.call(version, request(-1, 0, vec![query(0, -1)]));
             response.topics[0].partitions[0].leader_epoch
         };
         assert_eq!((epoch(3), epoch(4)), (-1, 5));
         for (current, error) in [(4, 74), (5, 0), (6, 75)] {
-            let asked = ListOffsetsPartition { current_leader_epoch: current, ..wanted(0, -1) };
-            let response = broker.ask(4, request(-1, 0, vec![asked]));
+            let requested = ListOffsetsPartition { current_leader_epoch: current, ..query(0, -1) };
+            let response = broker.call(4, request(-1, 0, vec![requested]));
             assert_eq!(response.topics[0].partitions[0].error_code, error, "epoch {current}");
         }
     }
 
     #[test]
-    fn an_isolation_level_that_does_not_exist_is_an_error_of_the_partition() {
-        let response = broker().ask(7, request(-1, 7, vec![wanted(0, -1)]));
+    fn invalid_isolation_level_is_partition_error() {
+        let response = broker().call(7, request(-1, 7, vec![query(0, -1)]));
         assert_eq!(response.topics[0].partitions[0].error_code, -1);
     }
 }

@@ -1,32 +1,32 @@
-//! The loggers of a broker as config resources (KIP-412): each key is a logger, each value its level. They belong
-//! to one process, are forgotten when it ends, and are neither forwarded nor kept.
+//! Broker loggers as config resources (KIP-412): each key is a logger and each value its level.
+//! Levels are local to the process and are neither forwarded nor persisted.
 //!
-//! | asked | answer |
+//! | request | error |
 //! |---|---|
-//! | another broker's loggers | INVALID_REQUEST |
-//! | a logger or a level that does not exist | INVALID_CONFIG |
-//! | the root logger's own level taken away, lists edited, a value left out | INVALID_REQUEST |
+//! | another broker's loggers | `INVALID_REQUEST` |
+//! | unknown logger or level | `INVALID_CONFIG` |
+//! | deleting the root level, append, subtract, or a missing value | `INVALID_REQUEST` |
 
 use std::collections::BTreeSet;
 
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use super::alter_configs::{DELETE, SET, Step};
+use super::alter_configs::{ConfigOp, DELETE, SET};
 use crate::log_levels::{LevelChange, Levels, LogLevel, LogLevels, ROOT, installed};
 
 /// The source of a level in DescribeConfigs.
 const LOGGER_SOURCE: i8 = 6;
 
-/// Why a resource is refused.
-type Refusal = (ErrorCode, String);
+/// The error code and message for a rejected resource.
+type Rejection = (ErrorCode, String);
 
-/// The loggers of this broker, named by its id.
+/// Lists the loggers and their levels. `name` must be this broker's id.
 pub(super) fn describe(
     node: i32,
     name: &str,
     with_documentation: bool,
-) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+) -> Result<Vec<DescribeConfigsResourceResult>, Rejection> {
     let levels = own_levels(node, name)?.levels();
     let entries =
         levels.effective().into_iter().map(|(logger, level)| DescribeConfigsResourceResult {
@@ -39,61 +39,63 @@ pub(super) fn describe(
     Ok(entries.collect())
 }
 
-/// Changes levels, or only checks whether they could be.
+/// Validates level changes and, unless `validate_only` is set, applies them.
 pub(super) fn alter(
     node: i32,
     name: &str,
-    steps: &[Step<'_>],
+    ops: &[ConfigOp<'_>],
     validate_only: bool,
-) -> Result<(), Refusal> {
-    let changer = own_levels(node, name)?;
-    let mut levels = changer.levels();
-    for change in changes(&levels, steps)? {
+) -> Result<(), Rejection> {
+    let control = own_levels(node, name)?;
+    let mut levels = control.levels();
+    for change in changes(&levels, ops)? {
         levels.apply(change);
     }
     if validate_only {
         return Ok(());
     }
-    let changed = changer.set_levels(levels);
+    let changed = control.set_levels(levels);
     changed.map_err(|error| (ErrorCode::UnknownServerError, error.to_string()))
 }
 
-fn own_levels(node: i32, name: &str) -> Result<&'static dyn LogLevels, Refusal> {
+fn own_levels(node: i32, name: &str) -> Result<&'static dyn LogLevels, Rejection> {
     if name.parse() != Ok(node) {
-        return Err(invalid(format!("this is broker {node}: it has no loggers of '{name}'")));
+        return Err(invalid(format!("unexpected broker id '{name}': this is broker {node}")));
     }
-    installed().ok_or_else(|| invalid("this broker's log levels cannot change".into()))
+    installed().ok_or_else(|| invalid("dynamic log levels are unavailable on this broker".into()))
 }
 
-fn changes(levels: &Levels, steps: &[Step<'_>]) -> Result<Vec<LevelChange>, Refusal> {
-    let keys: BTreeSet<&str> = steps.iter().map(|step| step.key).collect();
-    if keys.len() < steps.len() {
-        return Err(invalid("a logger comes twice".into()));
+fn changes(levels: &Levels, ops: &[ConfigOp<'_>]) -> Result<Vec<LevelChange>, Rejection> {
+    let keys: BTreeSet<&str> = ops.iter().map(|op| op.key).collect();
+    if keys.len() < ops.len() {
+        return Err(invalid("duplicate logger name".into()));
     }
-    steps.iter().map(|step| change(levels, step)).collect()
+    ops.iter().map(|op| change(levels, op)).collect()
 }
 
-fn change(levels: &Levels, step: &Step<'_>) -> Result<LevelChange, Refusal> {
-    let logger = step.key;
-    let wrong = |text: String| Err((ErrorCode::InvalidConfig, text));
-    match (step.operation, step.value) {
+fn change(levels: &Levels, op: &ConfigOp<'_>) -> Result<LevelChange, Rejection> {
+    let logger = op.key;
+    let invalid_config = |text: String| Err((ErrorCode::InvalidConfig, text));
+    match (op.operation, op.value) {
         (SET, None) => Err(invalid(format!("logger {logger} needs a level"))),
-        (SET | DELETE, _) if !levels.knows(logger) => wrong(format!("there is no logger {logger}")),
+        (SET | DELETE, _) if !levels.knows(logger) => {
+            invalid_config(format!("unknown logger {logger}"))
+        }
         (SET, Some(name)) => match LogLevel::of_name(name) {
             Some(level) => Ok(LevelChange::Set(logger.to_owned(), level)),
-            None => {
-                wrong(format!("{name} is no level: FATAL, ERROR, WARN, INFO, DEBUG, TRACE are"))
-            }
+            None => invalid_config(format!(
+                "invalid log level {name}; use FATAL, ERROR, WARN, INFO, DEBUG or TRACE"
+            )),
         },
         (DELETE, _) if logger == ROOT => {
-            Err(invalid("the root logger cannot be without a level".into()))
+            Err(invalid("the root logger's level cannot be deleted".into()))
         }
         (DELETE, _) => Ok(LevelChange::Reset(logger.to_owned())),
-        (operation, _) => Err(invalid(format!("operation {operation} is not for loggers"))),
+        (operation, _) => Err(invalid(format!("loggers do not support operation {operation}"))),
     }
 }
 
-fn invalid(message: String) -> Refusal {
+fn invalid(message: String) -> Rejection {
     (ErrorCode::InvalidRequest, message)
 }
 
@@ -103,16 +105,16 @@ mod tests {
 
     use super::*;
 
-    fn step<'a>(key: &'a str, operation: i8, value: Option<&'a str>) -> Step<'a> {
-        Step { key, operation, value }
+    fn op<'a>(key: &'a str, operation: i8, value: Option<&'a str>) -> ConfigOp<'a> {
+        ConfigOp { key, operation, value }
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_level_is_set_or_taken_away_and_nothing_else_kip_412() {
+    fn loggers_support_only_set_and_delete() {
         let levels = Levels { root: LogLevel::Warn, own: BTreeMap::new() };
         let code = |key: &str, operation: i8, value: Option<&str>| {
-            changes(&levels, &[step(key, operation, value)]).map_err(|(code, _)| code.code())
+            changes(&levels, &[op(key, operation, value)]).map_err(|(code, _)| code.code())
         };
         let set = LevelChange::Set("broker".into(), LogLevel::Debug);
         assert_eq!(code("broker", SET, Some("DEBUG")), Ok(vec![set]));
@@ -125,12 +127,12 @@ mod tests {
         for operation in [2, 3, 9] {
             assert_eq!(code(ROOT, operation, Some("INFO")), Err(42), "{operation}");
         }
-        let twice = [step(ROOT, SET, Some("INFO")), step(ROOT, SET, Some("WARN"))];
+        let twice = [op(ROOT, SET, Some("INFO")), op(ROOT, SET, Some("WARN"))];
         assert_eq!(changes(&levels, &twice).map_err(|(code, _)| code.code()), Err(42));
     }
 
     #[test]
-    fn only_its_own_loggers_are_a_broker_s_and_only_where_something_prints() {
+    fn requires_own_broker_id_and_installed_logging() {
         for name in ["2", "", "x", "1"] {
             assert_eq!(describe(1, name, false).map_err(|(code, _)| code.code()), Err(42));
         }

@@ -1,11 +1,16 @@
-//! Metadata: brokers, topics, partitions, leaders, as this broker knows them.
+//! Metadata: returns brokers, topics and partition leaders from this broker's metadata cache.
 //!
-//! Versions: 0 takes no topics as all, 1 and above null as all and empty as none; 4 lets the client
-//! forbid automatic creation (older ones allow it); 8 authorized operations, those on the cluster only up
-//! to 10; 10 gives topic ids; 12 takes them (an id or a null name in 10 or 11 is a mistake: 42 for every
-//! topic, and nothing else in the answer; later a null name without any id in the request is -1 in the same
-//! way, and names beside ids do not count); 13 has a top-level error. A topic asked for twice is answered
-//! once.
+//! - In v0 an empty topic list selects all topics. From v1, null selects all and empty selects
+//!   none.
+//! - v4 lets the client disable automatic creation; older versions always allow it.
+//! - v8 adds authorized operations (for the cluster, only up to v10).
+//! - v10 returns topic ids. In v10 and v11, an id or null name in the request fails every topic
+//!   with `INVALID_REQUEST` and leaves the rest of the response empty.
+//! - v12 looks up by id, ignoring names if any id is present. Without ids, a null name fails the
+//!   request in the same way, with `UNKNOWN_SERVER_ERROR`.
+//! - v13 adds a top-level error.
+//!
+//! Duplicate topics are returned once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +30,7 @@ use crate::core::{Broker, CallContext, Responder};
 
 /// The first version that takes topic ids.
 const FIRST_BY_ID: i16 = 12;
-/// The first version with an error at its top.
+/// The first version with a top-level error code.
 const FIRST_WITH_ERROR: i16 = 13;
 
 pub(super) fn handle(
@@ -39,15 +44,18 @@ pub(super) fn handle(
         && version < FIRST_BY_ID
         && topics.iter().any(|topic| !topic.topic_id.is_zero() || topic.name.is_none())
     {
-        return super::answer(reply, all_refused(topics, version, ErrorCode::InvalidRequest));
+        return super::respond(reply, error_response(topics, version, ErrorCode::InvalidRequest));
     }
-    // With ids in a request its names do not count; without any, all names must be there.
+    // If any id is present, names are ignored. Otherwise every topic needs a name.
     let by_id = request.topics.iter().flatten().any(|topic| !topic.topic_id.is_zero());
     if let Some(topics) = &request.topics
         && !by_id
         && topics.iter().any(|topic| topic.name.is_none())
     {
-        return super::answer(reply, all_refused(topics, version, ErrorCode::UnknownServerError));
+        return super::respond(
+            reply,
+            error_response(topics, version, ErrorCode::UnknownServerError),
+        );
     }
     let metadata = core.metadata();
     let listener = context.listener.clone();
@@ -60,11 +68,12 @@ pub(super) fn handle(
     } else {
         let mut missing = Vec::new();
         let mut seen = BTreeSet::new();
-        let wanted = request.topics.iter().flatten();
-        let wanted = wanted.filter(|topic| !by_id || !topic.topic_id.is_zero());
-        let wanted = wanted.filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
+        let requested = request.topics.iter().flatten();
+        let requested = requested.filter(|topic| !by_id || !topic.topic_id.is_zero());
+        let requested =
+            requested.filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
         let topics =
-            wanted.map(|topic| look_up(&metadata, topic, &listener, &mut missing)).collect();
+            requested.map(|topic| look_up(&metadata, topic, &listener, &mut missing)).collect();
         if core.config.auto_create_topics && request.allow_auto_topic_creation {
             super::create_topics::create_missing(core, context, &missing);
         }
@@ -75,22 +84,22 @@ pub(super) fn handle(
             topic.topic_authorized_operations = operations::TOPIC;
         }
     }
-    let mut response = respond(core, &metadata, &listener, topics);
+    let mut response = build_response(core, &metadata, &listener, topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
-    super::answer(reply, response);
+    super::respond(reply, response);
 }
 
-/// The answer to a request that makes no sense in its version.
-fn all_refused(
+/// Fails every requested topic with `error`.
+fn error_response(
     topics: &[MetadataRequestTopic],
     version: i16,
     error: ErrorCode,
 ) -> MetadataResponse {
     let topics = topics.iter().map(|topic| MetadataResponseTopic {
         error_code: error.code(),
-        // These versions cannot say that there is no name.
+        // The name is not nullable before v12.
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
         ..MetadataResponseTopic::default()
@@ -101,7 +110,7 @@ fn all_refused(
 
 fn look_up(
     metadata: &MetadataCache,
-    wanted: &MetadataRequestTopic,
+    requested: &MetadataRequestTopic,
     listener: &str,
     missing: &mut Vec<String>,
 ) -> MetadataResponseTopic {
@@ -109,17 +118,17 @@ fn look_up(
         error_code: error.code(),
         is_internal: name.as_deref().is_some_and(|name| INTERNAL_TOPICS.contains(&name)),
         name,
-        topic_id: wanted.topic_id,
+        topic_id: requested.topic_id,
         ..MetadataResponseTopic::default()
     };
-    if !wanted.topic_id.is_zero() {
-        // The id decides, whatever name comes with it.
-        return match metadata.image.topic(wanted.topic_id) {
+    if !requested.topic_id.is_zero() {
+        // The id takes precedence over the name.
+        return match metadata.image.topic(requested.topic_id) {
             Some(topic) => describe(metadata, topic, listener),
             None => refused(ErrorCode::UnknownTopicId, None),
         };
     }
-    let Some(name) = &wanted.name else {
+    let Some(name) = &requested.name else {
         return refused(ErrorCode::UnknownServerError, None);
     };
     match metadata.image.topic_by_name(name) {
@@ -180,7 +189,7 @@ fn partition(
     }
 }
 
-fn respond(
+fn build_response(
     core: &Broker,
     metadata: &MetadataCache,
     listener: &str,
@@ -249,24 +258,24 @@ mod tests {
     }
 
     #[test]
-    fn no_topics_are_all_in_version_0_and_none_later_where_null_is_all() {
+    fn empty_list_selects_all_in_v0_and_null_does_later() {
         let broker = cluster();
         let all = [("a", 0), ("b", 0)];
-        assert_eq!(names(&broker.ask(0, request(Some(Vec::new())))), all);
+        assert_eq!(names(&broker.call(0, request(Some(Vec::new())))), all);
         for version in 1..=13 {
-            let none = broker.ask(version, request(Some(Vec::new())));
+            let none = broker.call(version, request(Some(Vec::new())));
             assert!(none.topics.is_empty(), "version {version}");
             assert_eq!(none.brokers.len(), 2);
-            assert_eq!(names(&broker.ask(version, request(None))), all, "version {version}");
+            assert_eq!(names(&broker.call(version, request(None))), all, "version {version}");
         }
     }
 
     #[test]
-    fn an_id_or_a_null_name_before_version_12_is_a_mistake_of_the_whole_request() {
+    fn id_or_null_name_before_v12_fails_whole_request() {
         let broker = cluster();
         for version in [10, 11] {
             for wrong in [by_id(topic_id(1)), by_id(Uuid::ZERO)] {
-                let response = broker.ask(version, request(Some(vec![named("a"), wrong])));
+                let response = broker.call(version, request(Some(vec![named("a"), wrong])));
                 assert_eq!(names(&response), [("a", 42), ("", 42)]);
                 assert!(response.brokers.is_empty());
                 assert_eq!(response.cluster_id, None);
@@ -275,23 +284,23 @@ mod tests {
     }
 
     #[test]
-    fn from_version_12_a_topic_is_found_by_its_id_and_an_unknown_id_is_100() {
+    fn looks_up_by_topic_id_from_v12() {
         let broker = cluster();
-        let asked = vec![by_id(topic_id(1)), by_id(topic_id(9)), by_id(Uuid::ZERO)];
-        let response = broker.ask(12, request(Some(asked)));
+        let requested = vec![by_id(topic_id(1)), by_id(topic_id(9)), by_id(Uuid::ZERO)];
+        let response = broker.call(12, request(Some(requested)));
         assert_eq!(names(&response), [("a", 0), ("null", 100)]);
         assert_eq!(response.topics[1].topic_id, topic_id(9));
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn names_do_not_count_beside_ids_and_a_null_name_without_any_id_is_an_unknown_error() {
+    fn ids_override_names_and_null_name_without_ids_fails() {
         let broker = cluster();
-        let asked = vec![named("b"), by_id(topic_id(1)), by_id(Uuid::ZERO)];
-        assert_eq!(names(&broker.ask(12, request(Some(asked)))), [("a", 0)]);
+        let requested = vec![named("b"), by_id(topic_id(1)), by_id(Uuid::ZERO)];
+        assert_eq!(names(&broker.call(12, request(Some(requested)))), [("a", 0)]);
         for version in [12, 13] {
-            let asked = vec![named("a"), by_id(Uuid::ZERO)];
-            let response = broker.ask(version, request(Some(asked)));
+            let requested = vec![named("a"), by_id(Uuid::ZERO)];
+            let response = broker.call(version, request(Some(requested)));
             assert_eq!(names(&response), [("a", -1), ("", -1)]);
             assert_eq!((response.brokers.len(), response.cluster_id), (0, None));
             assert_eq!(response.error_code, if version == 13 { -1 } else { 0 });
@@ -299,29 +308,29 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_names_another_topic_than_the_name_decides() {
+    fn id_wins_over_conflicting_name() {
         let broker = cluster();
-        let asked = MetadataRequestTopic { name: Some("b".into()), ..by_id(topic_id(1)) };
-        assert_eq!(names(&broker.ask(12, request(Some(vec![asked])))), [("a", 0)]);
+        let requested = MetadataRequestTopic { name: Some("b".into()), ..by_id(topic_id(1)) };
+        assert_eq!(names(&broker.call(12, request(Some(vec![requested])))), [("a", 0)]);
     }
 
     #[test]
     fn every_topic_has_its_id_from_version_10_on() {
-        let response = cluster().ask(10, request(None));
+        let response = cluster().call(10, request(None));
         let ids: Vec<Uuid> = response.topics.iter().map(|topic| topic.topic_id).collect();
         assert_eq!(ids, [topic_id(1), topic_id(2)]);
     }
 
     #[test]
-    fn a_name_asked_for_twice_is_answered_once() {
-        let asked = vec![named("b"), named("zz"), named("b"), named("zz")];
-        assert_eq!(names(&cluster().ask(12, request(Some(asked)))), [("b", 0), ("zz", 3)]);
+    fn deduplicates_topic_names() {
+        let requested = vec![named("b"), named("zz"), named("b"), named("zz")];
+        assert_eq!(names(&cluster().call(12, request(Some(requested)))), [("b", 0), ("zz", 3)]);
     }
 
     #[test]
-    fn partitions_tell_leader_isr_and_replicas_that_are_offline() {
+    fn reports_leader_isr_and_offline_replicas() {
         let broker = cluster();
-        let response = broker.ask(9, request(None));
+        let response = broker.call(9, request(None));
         let partition = |topic: usize, at: usize| {
             let partition = &response.topics[topic].partitions[at];
             (partition.error_code, partition.leader_id, partition.offline_replicas.clone())
@@ -338,29 +347,29 @@ mod tests {
     #[test]
     fn missing_topics_are_created_only_where_client_and_broker_allow_it() {
         let broker = cluster();
-        let _answer = broker.ask(12, request(Some(vec![named("new")])));
-        assert!(broker.calls().is_empty(), "the client said no");
+        let _response = broker.call(12, request(Some(vec![named("new")])));
+        assert!(broker.calls().is_empty(), "the client disabled automatic creation");
         let allowing = MetadataRequest {
             allow_auto_topic_creation: true,
             ..request(Some(vec![named("new"), named("not a name"), named("a")]))
         };
-        let response = broker.ask(12, allowing);
+        let response = broker.call(12, allowing);
         assert_eq!(names(&response), [("new", 3), ("not a name", 17), ("a", 0)]);
         assert_eq!(broker.calls().len(), 1);
     }
 
     #[test]
-    fn authorized_operations_are_told_when_asked_for() {
+    fn reports_authorized_operations_on_request() {
         let broker = cluster();
-        let response = broker.ask(12, request(Some(vec![named("a"), named("zz")])));
+        let response = broker.call(12, request(Some(vec![named("a"), named("zz")])));
         assert!(response.topics.iter().all(|topic| topic.topic_authorized_operations == i32::MIN));
-        let asking = MetadataRequest {
+        let with_operations = MetadataRequest {
             include_topic_authorized_operations: true,
             include_cluster_authorized_operations: true,
             ..request(Some(vec![named("a"), named("zz")]))
         };
-        let response = broker.ask(10, asking);
-        // Measured at Kafka 4.4.0.
+        let response = broker.call(10, with_operations);
+        // Measured on Kafka 4.4.0.
         assert!(response.topics.iter().all(|topic| topic.topic_authorized_operations == 3576));
         assert_eq!(response.cluster_authorized_operations, 8096);
     }

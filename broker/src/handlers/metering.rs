@@ -35,9 +35,12 @@ pub(super) fn dispatch_metered(
                     let now = core.host.clock.now().monotonic;
                     reply(throttled(response, core.quotas.charge_handler(&meter, now)));
                 }
-                Outcome::HeldBack(Some(response), hold) => {
+                Outcome::HeldBack(Some(response), throttle) => {
                     let now = core.host.clock.now().monotonic;
-                    reply(throttled(response, hold.max(core.quotas.charge_handler(&meter, now))));
+                    reply(throttled(
+                        response,
+                        throttle.max(core.quotas.charge_handler(&meter, now)),
+                    ));
                 }
                 other => reply(other),
             };

@@ -1,5 +1,5 @@
-//! Request handlers: one file per API, called by both hosts. Each file's head says what the API does
-//! and what its versions changed.
+//! Kafka request handlers, shared by the real host and the simulator. Each module documents its API
+//! and the differences between versions.
 
 mod alter_configs;
 mod api_versions;
@@ -14,6 +14,7 @@ mod describe_topic_partitions;
 mod fetch;
 mod find_coordinator;
 mod forward;
+mod forward_errors;
 mod groups;
 mod init_producer_id;
 mod list_config_resources;
@@ -21,7 +22,6 @@ mod list_offsets;
 mod loggers;
 mod metadata;
 mod metering;
-mod no_answer;
 mod offset_for_leader_epoch;
 mod operations;
 mod produce;
@@ -94,7 +94,7 @@ pub fn serves(api_key: ApiKey, version: i16) -> bool {
     SERVED.contains(&api_key) && api_key.served_versions().contains(&version)
 }
 
-fn answer(reply: Responder, response: impl Into<ResponseBody>) {
+fn respond(reply: Responder, response: impl Into<ResponseBody>) {
     reply(Outcome::Answer(response.into()));
 }
 
@@ -114,14 +114,14 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         RequestBody::Produce(request) => produce::handle(core, &context, request, reply),
         RequestBody::Fetch(request) => fetch::handle(core, &context, request, reply),
         RequestBody::ListOffsets(request) => {
-            answer(reply, list_offsets::handle(core, &context, &request));
+            respond(reply, list_offsets::handle(core, &context, &request));
         }
         RequestBody::Metadata(request) => metadata::handle(core, &context, request, reply),
         RequestBody::ApiVersions(request) => {
-            answer(reply, api_versions::handle(core, &context, &request));
+            respond(reply, api_versions::handle(core, &context, &request));
         }
         RequestBody::OffsetForLeaderEpoch(request) => {
-            answer(reply, offset_for_leader_epoch::handle(core, &request));
+            respond(reply, offset_for_leader_epoch::handle(core, &request));
         }
         RequestBody::DeleteRecords(request) => {
             delete_records::handle(core, &context, &request, reply);
@@ -136,25 +136,25 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
             create_topics::handle(core, &context, request, reply);
         }
         RequestBody::DescribeConfigs(request) => {
-            answer(reply, describe_configs::handle(core, &context, &request));
+            respond(reply, describe_configs::handle(core, &context, &request));
         }
         RequestBody::DescribeLogDirs(request) => {
-            answer(reply, describe_log_dirs::handle(core, &request));
+            respond(reply, describe_log_dirs::handle(core, &request));
         }
         RequestBody::DescribeCluster(request) => {
-            answer(reply, describe_cluster::handle(core, &context, &request));
+            respond(reply, describe_cluster::handle(core, &context, &request));
         }
         RequestBody::DescribeClientQuotas(request) => {
-            answer(reply, describe_client_quotas::handle(core, &request));
+            respond(reply, describe_client_quotas::handle(core, &request));
         }
         RequestBody::DescribeProducers(request) => {
-            answer(reply, describe_producers::handle(core, &request));
+            respond(reply, describe_producers::handle(core, &request));
         }
         RequestBody::ListConfigResources(request) => {
-            answer(reply, list_config_resources::handle(core, &context, &request));
+            respond(reply, list_config_resources::handle(core, &context, &request));
         }
         RequestBody::DescribeTopicPartitions(request) => {
-            answer(reply, describe_topic_partitions::handle(core, &context, &request));
+            respond(reply, describe_topic_partitions::handle(core, &context, &request));
         }
         RequestBody::AlterConfigs(request) => {
             alter_configs::handle(core, &context, request, reply);

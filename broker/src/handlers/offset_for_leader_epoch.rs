@@ -1,9 +1,9 @@
-//! OffsetForLeaderEpoch (KIP-101, KIP-320): where an epoch ends here.
+//! OffsetForLeaderEpoch (KIP-101, KIP-320): returns the end offset of a leader epoch.
 //!
-//! Only the leader answers (E01, E02), whoever asks: a follower's idea of an epoch's end may be short of
-//! what is acknowledged, and a client that believes it reports lost records. Version 2 carries no
-//! replica id, and its default, -2, is that of a debugging consumer: it gets no exception here, as in
-//! Kafka 4.4.0, although ListOffsets makes one. Version 3 adds the replica id, 4 is flexible.
+//! Only the leader serves it (E01, E02). A follower's end offset may be below acknowledged records,
+//! which a client would report as data loss. v2 has no replica id and defaults to -2, the debugging
+//! consumer. Unlike ListOffsets, this API makes no exception for that id, matching Kafka 4.4.0. v3
+//! adds the replica id and v4 is flexible.
 
 use protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
@@ -18,17 +18,17 @@ pub(super) fn handle(
     request: &OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|wanted| {
-            let answer = core.replicas.end_offset_for_epoch_of(
-                &TopicPartition::new(topic.topic.as_str(), wanted.partition),
-                LeaderEpoch(wanted.current_leader_epoch),
-                LeaderEpoch(wanted.leader_epoch),
+        let partitions = topic.partitions.iter().map(|requested| {
+            let result = core.replicas.end_offset_for_epoch_of(
+                &TopicPartition::new(topic.topic.as_str(), requested.partition),
+                LeaderEpoch(requested.current_leader_epoch),
+                LeaderEpoch(requested.leader_epoch),
             );
             EpochEndOffset {
-                error_code: answer.error.code(),
-                partition: wanted.partition,
-                leader_epoch: answer.leader_epoch.get(),
-                end_offset: answer.end_offset.get(),
+                error_code: result.error.code(),
+                partition: requested.partition,
+                leader_epoch: result.leader_epoch.get(),
+                end_offset: result.end_offset.get(),
                 ..EpochEndOffset::default()
             }
         });
@@ -69,15 +69,15 @@ mod tests {
         }
     }
 
-    /// Measured: Kafka 4.4.0 says 6 on a follower to every replica id, in every version.
+    /// A Kafka 4.4.0 follower returns `NOT_LEADER_OR_FOLLOWER` for every replica id and version.
     #[test]
-    fn e01_a_follower_answers_nobody_not_even_a_debugging_consumer() {
+    fn e01_follower_rejects_even_debugging_consumer() {
         let broker = TestBroker::new();
         broker.add_topic("t", 1, &[(1, &[1]), (2, &[2, 1])]);
         for version in 2..=4 {
             for replica_id in [-2, -1, 3] {
                 let error = |partition| {
-                    let response = broker.ask(version, request(replica_id, partition));
+                    let response = broker.call(version, request(replica_id, partition));
                     response.topics[0].partitions[0].error_code
                 };
                 assert_eq!(error(0), 0, "version {version} from {replica_id}");

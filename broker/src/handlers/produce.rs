@@ -1,10 +1,10 @@
-//! Produce: appends one batch per partition and acknowledges it as the request asks.
+//! Produce: appends one batch per partition and acknowledges it according to `acks`.
 //!
-//! acks=0 gets no byte of answer, and an error closes the connection (P04). Versions: 7 allows zstd;
-//! 8 adds record errors and messages; 10 adds leader hints (KIP-951); 12 adds partitions to transactions
-//! (KIP-890, `produce/verified.rs`); 13 names topics by id.
+//! With `acks=0` there is no response, and an error closes the connection (P04). v7 allows zstd, v8
+//! adds record errors and messages, v10 adds leader hints (KIP-951), v12 adds partitions to
+//! transactions implicitly (KIP-890, see [`verification`]), and v13 identifies topics by id.
 
-mod verified;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,16 +25,16 @@ use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The first version that names topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
-/// The first version whose answer has room for who leads instead.
+/// The first version whose response can identify the current leader.
 const FIRST_LEADER_HINT_VERSION: i16 = 10;
 
-/// Where an outcome belongs: the topic as the request names it, and the partition.
-struct Place {
+/// One partition's entry in the response, identified as in the request.
+struct Slot {
     /// Shared by the partitions of a topic: a name may be thousands of times the size of an index.
     topic: Arc<str>,
     topic_id: Uuid,
     partition: i32,
-    /// Settled without an append.
+    /// Set if the partition failed before the append.
     refused: Option<ProduceOutcome>,
 }
 
@@ -48,30 +48,31 @@ pub(super) fn handle(
     let (version, acks) = (context.api_version, request.acks);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transactional_id = request.transactional_id.clone();
-    let (places, mut entries) = read(&metadata, version, transactional_id.is_some(), request);
+    let (slots, mut entries) =
+        split_request(&metadata, version, transactional_id.is_some(), request);
     let listener = context.listener.clone();
-    // From version 12 on the leader's question is what adds the partition.
-    let raises_epoch = version >= verified::FIRST_ADDING_VERSION;
+    // From v12, the leader's verification request also adds the partition to the transaction.
+    let raises_epoch = version >= verification::FIRST_ADDING_VERSION;
     let must_be_verified = raises_epoch || core.transactions.settings().verifies;
     for entry in &mut entries {
         entry.must_be_verified = must_be_verified;
     }
     let meter = context.meter.clone();
-    let write = Write { acks, timeout, version, listener, meter };
+    let params = ProduceParams { acks, timeout, version, listener, meter };
     let unverified = match &transactional_id {
         Some(_) if must_be_verified => core.replicas.begin_verification(&entries, raises_epoch),
         _ => Vec::new(),
     };
     match transactional_id {
         Some(id) if unverified.iter().any(Option::is_some) => {
-            verified::append(core, &id, write, (places, entries), unverified, reply);
+            verification::append(core, &id, params, (slots, entries), unverified, reply);
         }
-        _ => append(core, write, places, entries, reply),
+        _ => append(core, params, slots, entries, reply),
     }
 }
 
-/// What of a request concerns all of its partitions.
-struct Write {
+/// Parameters shared by all partitions of a request.
+struct ProduceParams {
     acks: i16,
     timeout: Duration,
     version: i16,
@@ -81,46 +82,47 @@ struct Write {
 
 fn append(
     core: &Arc<Broker>,
-    write: Write,
-    places: Vec<Place>,
+    params: ProduceParams,
+    slots: Vec<Slot>,
     entries: Vec<ProduceEntry>,
     reply: Responder,
 ) {
-    let Write { acks, timeout, version, listener, meter } = write;
+    let ProduceParams { acks, timeout, version, listener, meter } = params;
     let core_for_reply = core.clone();
     let on_done = Box::new(move |outcomes: Vec<ProduceOutcome>| {
-        let outcomes = merge(&places, outcomes);
-        let hold = meter.map_or(Duration::ZERO, |meter| {
+        let outcomes = merge(&slots, outcomes);
+        let throttle = meter.map_or(Duration::ZERO, |meter| {
             let now = core_for_reply.host.clock.now().monotonic;
             core_for_reply.quotas.on_produced(&meter, acks, now)
         });
         if acks == 0 {
             let failed = outcomes.iter().any(|outcome| outcome.error != ErrorCode::None);
-            return reply(match (failed, hold.is_zero()) {
+            return reply(match (failed, throttle.is_zero()) {
                 (true, _) => Outcome::Close,
                 (false, true) => Outcome::NoResponse,
-                (false, false) => Outcome::HeldBack(None, hold),
+                (false, false) => Outcome::HeldBack(None, throttle),
             });
         }
         let metadata = core_for_reply.metadata();
-        let response = respond(&metadata, &listener, version, places, outcomes);
-        reply(throttled(response.into(), hold));
+        let response = build_response(&metadata, &listener, version, slots, outcomes);
+        reply(throttled(response.into(), throttle));
     });
-    let parked = core.replicas.append(acks, timeout, version, entries, on_done);
-    // A write under way ends as usual when its client goes: only the answer has no taker. So it is
-    // not cancelled; it frees itself at its deadline.
-    drop(parked);
+    let delayed = core.replicas.append(acks, timeout, version, entries, on_done);
+    // A client disconnect does not cancel the write; only the response is discarded. The delayed
+    // operation is released by its deadline at the latest.
+    drop(delayed);
 }
 
-/// Takes the request apart. A partition that comes twice is answered once, by its later batch (P04).
-fn read(
+/// Splits the request into response slots and batches to append. For a duplicate partition, only
+/// the last batch is used (P04).
+fn split_request(
     metadata: &MetadataCache,
     version: i16,
     transactional: bool,
     request: ProduceRequest,
-) -> (Vec<Place>, Vec<ProduceEntry>) {
-    let mut by_place: BTreeMap<(Arc<str>, Uuid, i32), usize> = BTreeMap::new();
-    let mut places: Vec<Place> = Vec::new();
+) -> (Vec<Slot>, Vec<ProduceEntry>) {
+    let mut slot_indexes: BTreeMap<(Arc<str>, Uuid, i32), usize> = BTreeMap::new();
+    let mut slots: Vec<Slot> = Vec::new();
     let mut batches: Vec<Option<Records>> = Vec::new();
     for topic in request.topic_data {
         let (name, id) = if version >= FIRST_TOPIC_ID_VERSION {
@@ -132,12 +134,12 @@ fn read(
         let name: Arc<str> = name.into();
         for data in topic.partition_data {
             let key = (name.clone(), id, data.index);
-            if let Some(at) = by_place.get(&key) {
+            if let Some(at) = slot_indexes.get(&key) {
                 batches[*at] = data.records;
                 continue;
             }
-            by_place.insert(key, places.len());
-            places.push(Place {
+            slot_indexes.insert(key, slots.len());
+            slots.push(Slot {
                 topic: name.clone(),
                 topic_id: id,
                 partition: data.index,
@@ -147,32 +149,32 @@ fn read(
         }
     }
     let mut entries = Vec::new();
-    for (place, records) in places.iter_mut().zip(batches) {
-        match admit(metadata, place, version >= FIRST_TOPIC_ID_VERSION, transactional, records) {
+    for (slot, records) in slots.iter_mut().zip(batches) {
+        match admit(metadata, slot, version >= FIRST_TOPIC_ID_VERSION, transactional, records) {
             Ok(entry) => entries.push(entry),
-            Err(refused) => place.refused = Some(refused),
+            Err(refused) => slot.refused = Some(refused),
         }
     }
-    (places, entries)
+    (slots, entries)
 }
 
 fn admit(
     metadata: &MetadataCache,
-    place: &Place,
+    slot: &Slot,
     by_id: bool,
     transactional: bool,
     records: Option<Records>,
 ) -> Result<ProduceEntry, ProduceOutcome> {
-    if place.topic.is_empty() && by_id {
+    if slot.topic.is_empty() && by_id {
         return Err(ProduceOutcome::refused(ErrorCode::UnknownTopicId, None));
     }
     let exists = || {
-        let topic = metadata.image.topic_by_name(&place.topic);
-        topic.is_some_and(|topic| topic.partitions.contains_key(&place.partition))
+        let topic = metadata.image.topic_by_name(&slot.topic);
+        topic.is_some_and(|topic| topic.partitions.contains_key(&slot.partition))
     };
-    // One that does not exist is answered as any other: it is UNKNOWN_TOPIC_OR_PARTITION.
-    if INTERNAL_TOPICS.contains(&&*place.topic) && exists() {
-        let message = format!("{} is written by coordinators only", place.topic);
+    // A missing internal partition gets `UNKNOWN_TOPIC_OR_PARTITION` like any other.
+    if INTERNAL_TOPICS.contains(&&*slot.topic) && exists() {
+        let message = format!("cannot produce to internal topic {}", slot.topic);
         return Err(ProduceOutcome::refused(ErrorCode::InvalidTopicException, Some(message)));
     }
     let bytes = match records {
@@ -190,20 +192,20 @@ fn admit(
         ));
     }
     Ok(ProduceEntry {
-        partition: TopicPartition::new(place.topic.clone(), place.partition),
-        topic_id: place.topic_id,
+        partition: TopicPartition::new(slot.topic.clone(), slot.partition),
+        topic_id: slot.topic_id,
         records: bytes,
         guard: None,
         must_be_verified: false,
     })
 }
 
-/// One outcome per place, in the request's order.
-fn merge(places: &[Place], appended: Vec<ProduceOutcome>) -> Vec<ProduceOutcome> {
+/// Returns one outcome per slot, in request order.
+fn merge(slots: &[Slot], appended: Vec<ProduceOutcome>) -> Vec<ProduceOutcome> {
     let mut appended = appended.into_iter();
-    places
+    slots
         .iter()
-        .map(|place| match &place.refused {
+        .map(|slot| match &slot.refused {
             Some(refused) => refused.clone(),
             None => appended
                 .next()
@@ -212,16 +214,16 @@ fn merge(places: &[Place], appended: Vec<ProduceOutcome>) -> Vec<ProduceOutcome>
         .collect()
 }
 
-fn respond(
+fn build_response(
     metadata: &MetadataCache,
     listener: &str,
     version: i16,
-    places: Vec<Place>,
+    slots: Vec<Slot>,
     outcomes: Vec<ProduceOutcome>,
 ) -> ProduceResponse {
     let mut responses: Vec<TopicProduceResponse> = Vec::new();
     let mut leaders: Vec<NodeId> = Vec::new();
-    for (place, mut outcome) in places.into_iter().zip(outcomes) {
+    for (slot, mut outcome) in slots.into_iter().zip(outcomes) {
         if version < FIRST_LEADER_HINT_VERSION {
             outcome.current_leader = None;
         }
@@ -231,17 +233,17 @@ fn respond(
             leaders.push(leader);
         }
         let same = |topic: &TopicProduceResponse| {
-            topic.name == *place.topic && topic.topic_id == place.topic_id
+            topic.name == *slot.topic && topic.topic_id == slot.topic_id
         };
         if !responses.last().is_some_and(same) {
             responses.push(TopicProduceResponse {
-                name: place.topic.to_string(),
-                topic_id: place.topic_id,
+                name: slot.topic.to_string(),
+                topic_id: slot.topic_id,
                 ..TopicProduceResponse::default()
             });
         }
         if let Some(topic) = responses.last_mut() {
-            topic.partition_responses.push(partition_response(place.partition, outcome));
+            topic.partition_responses.push(partition_response(slot.partition, outcome));
         }
     }
     ProduceResponse {
@@ -312,34 +314,37 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_appended_and_its_first_offset_told() {
+    fn append_returns_base_offset() {
         let broker = broker();
         for base in [0, 2] {
             let response =
-                broker.ask(9, produce(-1, "t", &[(0, batch(&[1, 2], ProducerStamp::NONE))]));
-            let told = &response.responses[0].partition_responses[0];
-            assert_eq!((told.error_code, told.base_offset, told.log_start_offset), (0, base, 0));
-            assert_eq!(told.log_append_time_ms, -1);
+                broker.call(9, produce(-1, "t", &[(0, batch(&[1, 2], ProducerStamp::NONE))]));
+            let result = &response.responses[0].partition_responses[0];
+            assert_eq!(
+                (result.error_code, result.base_offset, result.log_start_offset),
+                (0, base, 0)
+            );
+            assert_eq!(result.log_append_time_ms, -1);
         }
         assert_eq!(log_end(&broker, "t", 0), 4);
     }
 
-    /// P04.
+    /// Produce acknowledgement rules (P04).
     #[test]
-    fn a_partition_that_comes_twice_is_answered_once_and_only_its_later_batch_is_written() {
+    fn duplicate_partition_appends_only_last_batch() {
         let broker = broker();
         let twice =
             [(0, batch(&[1, 2, 3], ProducerStamp::NONE)), (0, batch(&[4], ProducerStamp::NONE))];
-        let response = broker.ask(9, produce(1, "t", &twice));
-        let told = &response.responses[0].partition_responses;
-        assert_eq!(told.len(), 1);
-        assert_eq!((told[0].error_code, told[0].base_offset), (0, 0));
+        let response = broker.call(9, produce(1, "t", &twice));
+        let result = &response.responses[0].partition_responses;
+        assert_eq!(result.len(), 1);
+        assert_eq!((result[0].error_code, result[0].base_offset), (0, 0));
         assert_eq!(log_end(&broker, "t", 0), 1);
     }
 
-    /// P04.
+    /// Produce acknowledgement rules (P04).
     #[test]
-    fn acks_0_is_not_answered_and_a_failure_closes_the_connection() {
+    fn acks_0_has_no_response_and_closes_connection_on_error() {
         let broker = broker();
         let inbox = broker.send(9, produce(0, "t", &[(0, batch(&[1], ProducerStamp::NONE))]));
         assert!(matches!(inbox.take(), Some(Outcome::NoResponse)));
@@ -349,26 +354,26 @@ mod tests {
     }
 
     #[test]
-    fn acks_that_do_not_exist_write_nothing() {
+    fn invalid_acks_appends_nothing() {
         let broker = broker();
-        let response = broker.ask(9, produce(2, "t", &[(0, batch(&[1], ProducerStamp::NONE))]));
-        let told = &response.responses[0].partition_responses[0];
-        assert_eq!(told.error_code, ErrorCode::InvalidRequiredAcks.code());
+        let response = broker.call(9, produce(2, "t", &[(0, batch(&[1], ProducerStamp::NONE))]));
+        let result = &response.responses[0].partition_responses[0];
+        assert_eq!(result.error_code, ErrorCode::InvalidRequiredAcks.code());
         assert_eq!(log_end(&broker, "t", 0), 0);
     }
 
     /// KIP-951.
     #[test]
-    fn who_is_not_the_leader_names_the_leader_from_version_10_on() {
+    fn follower_returns_leader_hint_from_v10() {
         let broker = broker();
-        let response = broker.ask(10, produce(1, "t", &[(1, batch(&[1], ProducerStamp::NONE))]));
-        let told = &response.responses[0].partition_responses[0];
-        assert_eq!(told.error_code, ErrorCode::NotLeaderOrFollower.code());
-        assert_eq!((told.current_leader.leader_id, told.current_leader.leader_epoch), (2, 5));
+        let response = broker.call(10, produce(1, "t", &[(1, batch(&[1], ProducerStamp::NONE))]));
+        let result = &response.responses[0].partition_responses[0];
+        assert_eq!(result.error_code, ErrorCode::NotLeaderOrFollower.code());
+        assert_eq!((result.current_leader.leader_id, result.current_leader.leader_epoch), (2, 5));
         let endpoint = &response.node_endpoints[0];
         assert_eq!((endpoint.node_id, endpoint.host.as_str(), endpoint.port), (2, "host2", 9092));
-        // Older versions have no room for it; the answer must not carry it.
-        let response = broker.ask(9, produce(1, "t", &[(1, batch(&[1], ProducerStamp::NONE))]));
+        // Older versions cannot encode the hint, so it must be omitted.
+        let response = broker.call(9, produce(1, "t", &[(1, batch(&[1], ProducerStamp::NONE))]));
         assert_eq!(
             response.responses[0].partition_responses[0].error_code,
             ErrorCode::NotLeaderOrFollower.code()
@@ -380,37 +385,37 @@ mod tests {
         let broker = broker();
         let mut request = produce(1, "", &[(0, batch(&[1], ProducerStamp::NONE))]);
         request.topic_data[0].topic_id = topic_id(1);
-        let response = broker.ask(13, request.clone());
+        let response = broker.call(13, request.clone());
         assert_eq!(response.responses[0].topic_id, topic_id(1));
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         for unknown in [topic_id(9), Uuid::ZERO] {
             request.topic_data[0].topic_id = unknown;
-            let response = broker.ask(13, request.clone());
-            let told = &response.responses[0].partition_responses[0];
-            assert_eq!(told.error_code, ErrorCode::UnknownTopicId.code());
+            let response = broker.call(13, request.clone());
+            let result = &response.responses[0].partition_responses[0];
+            assert_eq!(result.error_code, ErrorCode::UnknownTopicId.code());
         }
         assert_eq!(log_end(&broker, "t", 0), 1);
     }
 
     #[test]
-    fn coordinators_topics_are_not_for_clients() {
+    fn rejects_produce_to_internal_topic() {
         let broker = TestBroker::new();
         broker.add_topic("__consumer_offsets", 1, &[(1, &[1])]);
         let batch = batch(&[1], ProducerStamp::NONE);
-        let response = broker.ask(9, produce(1, "__consumer_offsets", &[(0, batch)]));
-        let told = &response.responses[0].partition_responses[0];
-        assert_eq!(told.error_code, ErrorCode::InvalidTopicException.code());
+        let response = broker.call(9, produce(1, "__consumer_offsets", &[(0, batch)]));
+        let result = &response.responses[0].partition_responses[0];
+        assert_eq!(result.error_code, ErrorCode::InvalidTopicException.code());
     }
 
     #[test]
-    fn a_coordinators_topic_that_does_not_exist_is_unknown_as_any_other() {
+    fn missing_internal_partition_is_unknown() {
         let broker = TestBroker::new();
         broker.add_topic("__consumer_offsets", 1, &[(1, &[1])]);
         for (topic, partition) in [("__transaction_state", 0), ("__consumer_offsets", 1)] {
             let batch = batch(&[1], ProducerStamp::NONE);
-            let response = broker.ask(9, produce(1, topic, &[(partition, batch)]));
-            let told = &response.responses[0].partition_responses[0];
-            assert_eq!(told.error_code, ErrorCode::UnknownTopicOrPartition.code());
+            let response = broker.call(9, produce(1, topic, &[(partition, batch)]));
+            let result = &response.responses[0].partition_responses[0];
+            assert_eq!(result.error_code, ErrorCode::UnknownTopicOrPartition.code());
         }
     }
 
@@ -418,22 +423,22 @@ mod tests {
         ProducerStamp { id: ProducerId(77), epoch: ProducerEpoch(0), base_sequence }
     }
 
-    /// Measured on Kafka 4.4.0, which tells it whoever sets the timestamps.
+    /// Kafka 4.4.0 does this regardless of the timestamp type.
     #[test]
-    fn x02_a_duplicate_is_answered_with_its_batchs_newest_timestamp() {
+    fn x02_duplicate_returns_batch_max_timestamp() {
         let broker = broker();
         for expected in [-1, 20, 20] {
-            let response = broker.ask(9, produce(1, "t", &[(0, batch(&[10, 20, 15], stamp(0)))]));
-            let told = &response.responses[0].partition_responses[0];
-            assert_eq!((told.error_code, told.base_offset), (0, 0));
-            assert_eq!((told.log_append_time_ms, told.log_start_offset), (expected, 0));
+            let response = broker.call(9, produce(1, "t", &[(0, batch(&[10, 20, 15], stamp(0)))]));
+            let result = &response.responses[0].partition_responses[0];
+            assert_eq!((result.error_code, result.base_offset), (0, 0));
+            assert_eq!((result.log_append_time_ms, result.log_start_offset), (expected, 0));
         }
         assert_eq!(log_end(&broker, "t", 0), 3);
     }
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_refusal_by_the_log_tells_where_the_log_starts_and_an_earlier_one_does_not() {
+    fn only_errors_from_the_log_include_log_start_offset() {
         let broker = broker();
         let mut damaged = batch(&[1], ProducerStamp::NONE).to_vec();
         *damaged.last_mut().unwrap() ^= 1;
@@ -447,9 +452,9 @@ mod tests {
             (0, Bytes::new(), ErrorCode::InvalidRecord, -1),
             (1, batch(&[1], ProducerStamp::NONE), ErrorCode::NotLeaderOrFollower, -1),
         ] {
-            let response = broker.ask(9, produce(1, "t", &[(partition, bytes)]));
-            let told = &response.responses[0].partition_responses[0];
-            assert_eq!((told.error_code, told.log_start_offset), (error.code(), log_start));
+            let response = broker.call(9, produce(1, "t", &[(partition, bytes)]));
+            let result = &response.responses[0].partition_responses[0];
+            assert_eq!((result.error_code, result.log_start_offset), (error.code(), log_start));
         }
     }
 }

@@ -1,8 +1,8 @@
-//! What the handlers' tests share: a broker over a folder of its own, with a controller that only
-//! writes down what it is asked, and metadata made of records.
+//! Test fixture: a broker with a temporary log directory, a fake controller that records requests,
+//! and metadata built from records.
 //!
-//! The cluster: broker 1 is the one under test; broker 2 is alive, in rack `b`; broker 3 is fenced. All
-//! listen on `PLAINTEXT` at `host<id>:909<id>`; topics are added by the tests.
+//! Broker 1 is under test, broker 2 is live in rack `b`, and broker 3 is fenced. All advertise
+//! `PLAINTEXT` at `host<id>:909<id>`. Tests add their own topics.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,13 +43,13 @@ pub(crate) const LISTENER: &str = "PLAINTEXT";
 /// The wall clock of the tests.
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
-/// A question to the controller that waits for the test to answer it.
+/// An outgoing request that stays pending until the test completes it.
 pub(crate) struct Call {
-    /// In this version.
+    /// The request's API version.
     pub version: i16,
-    /// What is asked.
+    /// The request body.
     pub request: RequestBody,
-    /// For whom it is asked.
+    /// The client on whose behalf the request is sent.
     pub client: Option<ClientIdentity>,
     /// How long the broker would wait.
     pub timeout: Duration,
@@ -57,18 +57,18 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The controller answers.
-    pub(crate) fn answer(self, response: impl Into<ResponseBody>) {
+    /// Completes the call with a response.
+    pub(crate) fn respond(self, response: impl Into<ResponseBody>) {
         (self.reply)(Ok(response.into()));
     }
 
-    /// Nobody answers.
+    /// Completes the call with an error.
     pub(crate) fn fail(self, error: CallError) {
         (self.reply)(Err(error));
     }
 }
 
-/// Writes down what it is asked.
+/// Records requests to the controller.
 #[derive(Default)]
 struct FakeController(Mutex<Vec<Call>>);
 
@@ -85,10 +85,10 @@ impl ControllerLink for FakeController {
     }
 }
 
-/// A question to another broker that waits for the test to answer it.
+/// A pending request to another broker.
 pub(crate) type PeerCall = (NodeId, Call);
 
-/// Writes down what other brokers are asked.
+/// Records requests to other brokers.
 #[derive(Default)]
 struct FakePeers(Mutex<Vec<PeerCall>>);
 
@@ -105,24 +105,24 @@ impl PeerLink for FakePeers {
     }
 }
 
-/// Stands still, unless every look at it is to take time.
+/// A clock that is frozen by default and can advance on every read.
 #[derive(Default)]
 pub struct TestClock {
     now_ms: AtomicU64,
-    look_ms: AtomicU64,
+    step_ms: AtomicU64,
 }
 
 impl TestClock {
-    /// From now on every look at it takes so long.
-    pub fn run(&self, look_ms: u64) {
-        self.look_ms.store(look_ms, Ordering::Relaxed);
+    /// Makes each subsequent read advance the clock by `step_ms`.
+    pub fn run(&self, step_ms: u64) {
+        self.step_ms.store(step_ms, Ordering::Relaxed);
     }
 }
 
 impl Clock for TestClock {
     fn now(&self) -> Now {
-        let look_ms = self.look_ms.load(Ordering::Relaxed);
-        let now = Duration::from_millis(1000 + self.now_ms.fetch_add(look_ms, Ordering::Relaxed));
+        let step_ms = self.step_ms.load(Ordering::Relaxed);
+        let now = Duration::from_millis(1000 + self.now_ms.fetch_add(step_ms, Ordering::Relaxed));
         Now { monotonic: Instant(now), wall_clock_ms: NOW_MS }
     }
 }
@@ -133,16 +133,18 @@ impl FetcherLink for NoFetchers {
     fn change(&self, _stop: Vec<TopicIdPartition>, _start: Vec<FollowedPartition>) {}
 }
 
-/// Refuses what is set to [`UNUSABLE`], and says what it saw.
-struct PickyCertificates;
+/// Rejects any config set to [`UNUSABLE`], echoing its arguments in the error.
+struct FakeCertificates;
 
-/// A key store that nobody can use.
+/// A keystore path that fails validation.
 pub(crate) const UNUSABLE: &str = "/unusable.pem";
 
-impl Certificates for PickyCertificates {
+impl Certificates for FakeCertificates {
     fn check(&self, configs: &ConfigMap, changed: &[&str]) -> Result<(), String> {
         match configs.iter().find(|(_, value)| *value == UNUSABLE) {
-            Some((key, _)) => Err(format!("{key} of {configs:?} by {changed:?}")),
+            Some((key, _)) => {
+                Err(format!("{key} is unusable in {configs:?}; changed: {changed:?}"))
+            }
             None => Ok(()),
         }
     }
@@ -150,7 +152,7 @@ impl Certificates for PickyCertificates {
 
 type Callback = Box<dyn FnOnce() + Send>;
 
-/// Where the outcome of a request arrives, and where its client is.
+/// The client side of a request: receives the outcome and can signal a disconnect.
 #[derive(Clone, Default)]
 pub(crate) struct Inbox(Arc<Mutex<Option<Outcome>>>, Arc<Mutex<Option<Callback>>>);
 
@@ -161,34 +163,34 @@ impl ClientGone for Inbox {
 }
 
 impl Inbox {
-    /// The client sends no more.
-    pub(crate) fn leave(&self) {
+    /// Simulates the client closing its side of the connection.
+    pub(crate) fn disconnect(&self) {
         let callback = self.1.lock().take();
-        callback.expect("somebody works for the client")();
+        callback.expect("a disconnect callback is registered")();
     }
 
-    /// Whether no outcome is there.
+    /// Whether there is no outcome to take.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.lock().is_none()
     }
 
-    /// The outcome, if it is there.
+    /// Takes the outcome, if it has arrived.
     pub(crate) fn take(&self) -> Option<Outcome> {
         self.0.lock().take()
     }
 }
 
-/// A topic to be: its partitions as (leader, replicas), all replicas in the ISR.
+/// The leader and replicas of each partition of a new topic. All replicas are in the ISR.
 pub(crate) type Placement<'a> = &'a [(i32, &'a [i32])];
 
-/// A broker whose world the test plays.
+/// A broker whose controller, peers and clock are driven by the test.
 pub(crate) struct TestBroker {
     /// The broker.
     pub core: Arc<Broker>,
     controller: Arc<FakeController>,
     peers: Arc<FakePeers>,
     image: Mutex<ClusterImage>,
-    /// What it takes for the time.
+    /// The broker's clock.
     pub clock: Arc<TestClock>,
     /// Its log directory.
     pub dir: tempfile::TempDir,
@@ -200,7 +202,7 @@ impl TestBroker {
         TestBroker::with_settings(static_configs, handler_config())
     }
 
-    /// Broker 1 of three that does not ask the coordinator where it need not.
+    /// Broker 1 of three, with transaction partition verification disabled.
     pub(crate) fn unverified() -> TestBroker {
         let mut config = handler_config();
         config.transactions.verifies = false;
@@ -217,7 +219,7 @@ impl TestBroker {
             controller: controller.clone(),
             peers: peers.clone(),
             fetchers: Arc::new(NoFetchers),
-            certificates: Arc::new(PickyCertificates),
+            certificates: Arc::new(FakeCertificates),
             trace: Arc::new(NoTrace),
             wake_by: Arc::new(|_| {}),
         };
@@ -277,7 +279,7 @@ impl TestBroker {
         topic_id
     }
 
-    /// Commits another leader for a partition; -1 for none.
+    /// Commits a leader change; -1 means no leader.
     pub(crate) fn elect(&self, topic_id: Uuid, partition: i32, leader: i32) {
         self.apply(&[PartitionChange {
             topic_id: Some(topic_id.into()),
@@ -312,46 +314,46 @@ impl TestBroker {
             meter: None,
             gone: Box::new(inbox.clone()),
         };
-        let reply = Box::new(move |given| {
-            let before = outcome.0.lock().replace(given);
-            assert!(before.is_none(), "answered twice");
+        let reply = Box::new(move |result| {
+            let before = outcome.0.lock().replace(result);
+            assert!(before.is_none(), "responded twice");
         });
         crate::handlers::handle(&self.core, context, request.into(), reply);
         inbox
     }
 
-    /// Sends a request that is answered at once, with an answer that exists in its version.
-    pub(crate) fn ask<R: Request>(&self, version: i16, request: R) -> R::Response {
-        answer_of::<R>(&self.send(version, request), version)
+    /// Sends a request that must complete immediately, and checks that the response encodes.
+    pub(crate) fn call<R: Request>(&self, version: i16, request: R) -> R::Response {
+        response_of::<R>(&self.send(version, request), version)
     }
 
-    /// What the controller was asked since the last time.
+    /// Drains the recorded controller requests.
     pub(crate) fn calls(&self) -> Vec<Call> {
         std::mem::take(&mut *self.controller.0.lock())
     }
 
-    /// What other brokers were asked since the last time.
+    /// Drains the recorded requests to other brokers.
     pub(crate) fn peer_calls(&self) -> Vec<PeerCall> {
         std::mem::take(&mut *self.peers.0.lock())
     }
 
-    /// The one question that the controller was asked.
+    /// Takes the recorded controller request, asserting that there is exactly one.
     pub(crate) fn one_call(&self) -> Call {
         let mut calls = self.calls();
-        assert_eq!(calls.len(), 1, "questions to the controller");
+        assert_eq!(calls.len(), 1, "controller request count");
         calls.remove(0)
     }
 }
 
-/// The answer that has come, checked to be one that its version can carry.
-pub(crate) fn answer_of<R: Request>(inbox: &Inbox, version: i16) -> R::Response {
+/// Takes the response and checks that it encodes in `version`.
+pub(crate) fn response_of<R: Request>(inbox: &Inbox, version: i16) -> R::Response {
     match inbox.take() {
         Some(Outcome::Answer(response)) => {
             protocol::frame::encode_response(1, R::KEY, version, &response)
                 .unwrap_or_else(|error| panic!("{:?} in version {version}: {error}", R::KEY));
             response.try_into().unwrap()
         }
-        other => panic!("no answer but {other:?}"),
+        other => panic!("expected a response, got {other:?}"),
     }
 }
 
@@ -400,7 +402,7 @@ pub(crate) fn produce(acks: i16, topic: &str, batches: &[(i32, Bytes)]) -> Produ
     }
 }
 
-/// Where a partition's log ends.
+/// A partition's log end offset.
 pub(crate) fn log_end(broker: &TestBroker, topic: &str, partition: i32) -> i64 {
     let name = TopicPartition::new(topic, partition);
     broker.core.replicas.log_end_offset(&name).unwrap().get()

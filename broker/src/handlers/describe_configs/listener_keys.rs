@@ -1,6 +1,8 @@
-//! A listener's own value of a broker key (`listener.name.<listener>.<key>`) is told as one of that key: its
-//! type, whether it is a secret, and behind the values that are set for the listener what it stands before.
-//! It is called read-only, though it can change at run time, as Kafka 4.4.0 calls it.
+//! Describes per-listener overrides (`listener.name.<listener>.<key>`).
+//!
+//! An override takes its type and sensitivity from the base key, whose values follow its own in the
+//! synonym list. As in Kafka 4.4.0, it is reported as read-only although it can be updated
+//! dynamically.
 
 use controller::config::{ConfigCatalogue, ConfigDef, ConfigSource};
 use protocol::messages::describe_configs_response::{
@@ -9,14 +11,14 @@ use protocol::messages::describe_configs_response::{
 
 use super::{Describer, documentation, layers};
 
-/// What the key is without its listener.
+/// The definition of the key without its listener prefix.
 pub(super) fn definition(key: &str) -> Option<&'static ConfigDef> {
     let (_, key) = key.strip_prefix("listener.name.")?.split_once('.')?;
     ConfigCatalogue::broker().get(key)
 }
 
 impl Describer<'_> {
-    /// `set` are the layers that have the key with its values, the strongest first.
+    /// `set` holds the key's sources and values, highest precedence first.
     pub(super) fn listener_entry(
         &self,
         key: &str,
@@ -30,11 +32,11 @@ impl Describer<'_> {
         };
         let mut synonyms = Vec::new();
         if self.with_synonyms {
-            let behind = layers(self.metadata, self.node, self.static_configs).broker_config(def);
+            let base = layers(self.metadata, self.node, self.static_configs).broker_config(def);
             let own = set.iter().map(|(source, value)| (key, Some((*value).to_owned()), *source));
-            let behind = behind.synonyms.into_iter();
-            let behind = behind.map(|behind| (behind.name, behind.value, behind.source));
-            synonyms.extend(own.chain(behind).map(|(name, value, at)| synonym(name, value, at)));
+            let base = base.synonyms.into_iter();
+            let base = base.map(|base| (base.name, base.value, base.source));
+            synonyms.extend(own.chain(base).map(|(name, value, at)| synonym(name, value, at)));
         }
         DescribeConfigsResourceResult {
             name: key.to_owned(),
@@ -59,7 +61,7 @@ mod tests {
 
     /// Measured on Kafka 4.4.0.
     #[test]
-    fn a_listeners_key_is_as_secret_as_the_key_and_stands_before_its_values() {
+    fn listener_override_inherits_sensitivity_and_synonyms() {
         let broker = TestBroker::new();
         for (key, value) in [
             ("listener.name.tls.ssl.keystore.location", "/etc/node.pem"),
@@ -79,24 +81,24 @@ mod tests {
             include_synonyms: true,
             ..DescribeConfigsRequest::default()
         };
-        let response = broker.ask(4, request);
+        let response = broker.call(4, request);
         assert!(!format!("{response:?}").contains("hush-hush"));
-        let told = |key: &str| {
+        let describe = |key: &str| {
             let configs = &response.results[0].configs;
             let name = format!("listener.name.tls.{key}");
-            let config = configs.iter().find(|config| config.name == name).expect("told");
-            let behind = config.synonyms[1..].iter();
-            let behind: Vec<_> =
-                behind.map(|one| (one.name.as_str(), one.value.as_deref(), one.source)).collect();
+            let config = configs.iter().find(|config| config.name == name).expect("listed");
+            let base = config.synonyms[1..].iter();
+            let base: Vec<_> =
+                base.map(|one| (one.name.as_str(), one.value.as_deref(), one.source)).collect();
             assert_eq!((config.synonyms[0].name.as_str(), config.synonyms[0].source), (&*name, 2));
             assert_eq!((config.config_source, config.read_only), (2, true), "{key}");
-            (config.value.as_deref(), config.is_sensitive, config.config_type, behind)
+            (config.value.as_deref(), config.is_sensitive, config.config_type, base)
         };
         let location = Some("/etc/node.pem");
-        assert_eq!(told("ssl.keystore.location"), (location, false, 2, vec![]));
-        assert_eq!(told("ssl.keystore.password"), (None, true, 9, vec![]));
+        assert_eq!(describe("ssl.keystore.location"), (location, false, 2, vec![]));
+        assert_eq!(describe("ssl.keystore.password"), (None, true, 9, vec![]));
         let auth = vec![("ssl.client.auth", Some("none"), 5)];
-        assert_eq!(told("ssl.client.auth"), (Some("required"), false, 2, auth));
-        assert_eq!(told("no.such.key"), (None, true, 0, vec![]));
+        assert_eq!(describe("ssl.client.auth"), (Some("required"), false, 2, auth));
+        assert_eq!(describe("no.such.key"), (None, true, 0, vec![]));
     }
 }

@@ -1,10 +1,10 @@
-//! The APIs of consumer groups: each request goes to the shard of its group's partition; one that names
-//! several groups is divided among their shards and the answers joined in the request's order.
+//! Consumer group APIs. Each request is routed to the coordinator shard for its group. A request
+//! for several groups is split across shards, and the responses are merged in request order.
 //!
-//! | API | divided by |
+//! | API | split by |
 //! |---|---|
 //! | JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetDelete, ConsumerGroupHeartbeat | - |
-//! | OffsetFetch | group, from version 8 on |
+//! | OffsetFetch | group, from v8 |
 //! | DescribeGroups, DeleteGroups, ConsumerGroupDescribe | group |
 //! | ListGroups | all partitions that this broker leads |
 
@@ -30,7 +30,7 @@ use crate::core::{Broker, CallContext, Outcome, Responder};
 /// The first version of OffsetFetch that names several groups.
 const FIRST_BATCHED_FETCH: i16 = 8;
 
-/// Hands a request to the coordinator. Only for the APIs in the table above.
+/// Routes a request for one of this module's APIs to the group coordinator.
 pub(super) fn handle(
     core: &Arc<Broker>,
     context: &CallContext,
@@ -57,7 +57,7 @@ pub(super) fn handle(
     }
 }
 
-/// The group that a request is about, if it is about one.
+/// The group id of a single-group request.
 fn group_of(request: &RequestBody) -> Option<&str> {
     Some(match request {
         RequestBody::JoinGroup(request) => &request.group_id,
@@ -79,15 +79,15 @@ fn caller(context: &CallContext) -> Caller {
     }
 }
 
-/// Gathers the answers to the parts of one request.
+/// Collects the responses to a split request.
 struct Gather {
     parts: Vec<Option<ResponseBody>>,
     missing: usize,
     finish: Option<Box<dyn FnOnce(Vec<ResponseBody>) + Send>>,
 }
 
-/// Asks for every part; `finish` gets the answers in the order of the parts.
-fn ask_all<P: TryFrom<ResponseBody>>(
+/// Sends each part to its shard and calls `finish` with the responses, in the same order.
+fn fan_out<P: TryFrom<ResponseBody>>(
     core: &Arc<Broker>,
     context: &CallContext,
     parts: Vec<(Option<i32>, RequestBody)>,
@@ -99,8 +99,8 @@ fn ask_all<P: TryFrom<ResponseBody>>(
     let gather = Arc::new(Mutex::new(Gather {
         parts: vec![None; parts.len()],
         missing: parts.len(),
-        finish: Some(Box::new(|answers: Vec<ResponseBody>| {
-            finish(answers.into_iter().filter_map(|answer| answer.try_into().ok()).collect());
+        finish: Some(Box::new(|responses: Vec<ResponseBody>| {
+            finish(responses.into_iter().filter_map(|result| result.try_into().ok()).collect());
         })),
     }));
     let caller = caller(context);
@@ -124,8 +124,8 @@ fn ask_all<P: TryFrom<ResponseBody>>(
     }
 }
 
-/// Asks for each group at its own shard; `finish` gets the parts of the answer in the groups' order.
-fn ask_each<G, P: TryFrom<ResponseBody>>(
+/// Sends one request per group and calls `finish` with the responses, in the same order.
+fn fan_out_by_group<G, P: TryFrom<ResponseBody>>(
     core: &Arc<Broker>,
     context: &CallContext,
     groups: impl IntoIterator<Item = G>,
@@ -137,7 +137,7 @@ fn ask_each<G, P: TryFrom<ResponseBody>>(
         let partition = core.groups.partition_of(id(&group));
         (partition, part(vec![group]))
     });
-    ask_all(core, context, parts.collect(), finish);
+    fan_out(core, context, parts.collect(), finish);
 }
 
 fn fetch_offsets(
@@ -149,9 +149,9 @@ fn fetch_offsets(
     let require_stable = request.require_stable;
     let part = |groups| OffsetFetchRequest { groups, require_stable, ..Default::default() }.into();
     let id: fn(&OffsetFetchRequestGroup) -> &str = |group| &group.group_id;
-    ask_each(core, context, request.groups, id, part, |parts: Vec<OffsetFetchResponse>| {
+    fan_out_by_group(core, context, request.groups, id, part, |parts: Vec<OffsetFetchResponse>| {
         let groups = parts.into_iter().flat_map(|part| part.groups).collect();
-        super::answer(reply, OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
+        super::respond(reply, OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
     });
 }
 
@@ -161,16 +161,17 @@ fn describe(
     request: DescribeGroupsRequest,
     reply: Responder,
 ) {
-    let operations_asked = request.include_authorized_operations;
+    let include_operations = request.include_authorized_operations;
     let part = |groups| DescribeGroupsRequest { groups, ..Default::default() }.into();
     let finish = move |parts: Vec<DescribeGroupsResponse>| {
         let mut groups: Vec<_> = parts.into_iter().flat_map(|part| part.groups).collect();
         for group in &mut groups {
-            group.authorized_operations = allowed(operations_asked, group.error_code);
+            group.authorized_operations =
+                authorized_operations(include_operations, group.error_code);
         }
-        super::answer(reply, DescribeGroupsResponse { groups, ..Default::default() });
+        super::respond(reply, DescribeGroupsResponse { groups, ..Default::default() });
     };
-    ask_each(core, context, request.groups, String::as_str, part, finish);
+    fan_out_by_group(core, context, request.groups, String::as_str, part, finish);
 }
 
 fn describe_consumers(
@@ -179,21 +180,22 @@ fn describe_consumers(
     request: ConsumerGroupDescribeRequest,
     reply: Responder,
 ) {
-    let operations_asked = request.include_authorized_operations;
+    let include_operations = request.include_authorized_operations;
     let part = |group_ids| ConsumerGroupDescribeRequest { group_ids, ..Default::default() }.into();
     let finish = move |parts: Vec<ConsumerGroupDescribeResponse>| {
         let mut groups: Vec<_> = parts.into_iter().flat_map(|part| part.groups).collect();
         for group in &mut groups {
-            group.authorized_operations = allowed(operations_asked, group.error_code);
+            group.authorized_operations =
+                authorized_operations(include_operations, group.error_code);
         }
-        super::answer(reply, ConsumerGroupDescribeResponse { groups, ..Default::default() });
+        super::respond(reply, ConsumerGroupDescribeResponse { groups, ..Default::default() });
     };
-    ask_each(core, context, request.group_ids, String::as_str, part, finish);
+    fan_out_by_group(core, context, request.group_ids, String::as_str, part, finish);
 }
 
-/// What may be done with a group that could be described, if that was asked.
-fn allowed(asked: bool, error_code: i16) -> i32 {
-    if asked && error_code == 0 { operations::GROUP } else { operations::NOT_ASKED }
+/// A group's authorized operations, if they were requested and the group has no error.
+fn authorized_operations(requested: bool, error_code: i16) -> i32 {
+    if requested && error_code == 0 { operations::GROUP } else { operations::NOT_REQUESTED }
 }
 
 fn delete(
@@ -202,22 +204,29 @@ fn delete(
     request: DeleteGroupsRequest,
     reply: Responder,
 ) {
-    // A group that is named twice is deleted, and told of, once.
-    let mut named = BTreeSet::new();
-    let groups = request.groups_names.into_iter().filter(|group| named.insert(group.clone()));
+    // Duplicate group ids are deleted and reported once.
+    let mut seen = BTreeSet::new();
+    let groups = request.groups_names.into_iter().filter(|group| seen.insert(group.clone()));
     let part = |groups_names| DeleteGroupsRequest { groups_names, ..Default::default() }.into();
-    ask_each(core, context, groups, String::as_str, part, |parts: Vec<DeleteGroupsResponse>| {
-        let results = parts.into_iter().flat_map(|part| part.results).collect();
-        super::answer(reply, DeleteGroupsResponse { results, ..Default::default() });
-    });
+    fan_out_by_group(
+        core,
+        context,
+        groups,
+        String::as_str,
+        part,
+        |parts: Vec<DeleteGroupsResponse>| {
+            let results = parts.into_iter().flat_map(|part| part.results).collect();
+            super::respond(reply, DeleteGroupsResponse { results, ..Default::default() });
+        },
+    );
 }
 
-/// All groups of all partitions; of a partition that is still being loaded nobody can say, so the
-/// whole answer is its error. One that was lost meanwhile is somebody else's to list.
+/// Lists the groups of every local shard. A shard that is still loading fails the whole response.
+/// One that has lost leadership is skipped, since its new leader lists those groups.
 fn list(core: &Arc<Broker>, context: &CallContext, request: &ListGroupsRequest, reply: Responder) {
     let partitions = core.groups.partitions().into_iter();
     let parts = partitions.map(|index| (Some(index), request.clone().into()));
-    ask_all(core, context, parts.collect(), |parts: Vec<ListGroupsResponse>| {
+    fan_out(core, context, parts.collect(), |parts: Vec<ListGroupsResponse>| {
         let mut joined = ListGroupsResponse::default();
         for part in parts {
             if part.error_code == 0 {
@@ -229,6 +238,6 @@ fn list(core: &Arc<Broker>, context: &CallContext, request: &ListGroupsRequest, 
         if joined.error_code != 0 {
             joined.groups.clear();
         }
-        super::answer(reply, joined);
+        super::respond(reply, joined);
     });
 }

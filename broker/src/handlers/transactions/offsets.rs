@@ -1,6 +1,7 @@
-//! AddOffsetsToTxn and TxnOffsetCommit: offsets of a group in a transaction. The partition of the groups'
-//! topic that keeps the group is one of the transaction's partitions: added by AddOffsetsToTxn, from version
-//! 5 of TxnOffsetCommit on by that itself (KIP-890).
+//! AddOffsetsToTxn and TxnOffsetCommit: transactional offset commits.
+//!
+//! The group's `__consumer_offsets` partition takes part in the transaction. AddOffsetsToTxn adds
+//! it explicitly; from v5, TxnOffsetCommit adds it implicitly (KIP-890).
 
 use std::sync::Arc;
 
@@ -9,15 +10,15 @@ use coordinator::{Caller, refuse_request};
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, TxnOffsetCommitRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
 
-use super::{as_told, producer};
+use super::{error_for_version, producer};
 use crate::core::coordinators::groups::{GroupReply, Verified};
 use crate::core::internal_topics::{GROUP_TOPIC, partition_of};
 use crate::core::partition::VerificationRequest;
 use crate::core::{Broker, CallContext, Outcome, Responder};
 
-/// The first version of TxnOffsetCommit that adds the partition by itself.
+/// The first TxnOffsetCommit version that adds the partition implicitly.
 const FIRST_ADDING_VERSION: i16 = 5;
-/// The first one that knows TRANSACTION_ABORTABLE.
+/// The first version that supports `TRANSACTION_ABORTABLE`.
 const FIRST_ABORTABLE_VERSION: i16 = 4;
 
 pub(super) fn add(
@@ -26,26 +27,27 @@ pub(super) fn add(
     request: AddOffsetsToTxnRequest,
     reply: Responder,
 ) {
-    // Before the topic is there its partitions are as many as it will have.
+    // If the topic does not exist yet, use its configured partition count.
     let index = core
         .groups
         .partition_of(&request.group_id)
         .or_else(|| partition_of(&request.group_id, core.config.offsets_topic_partitions));
-    let asked = TxnRequest::AddPartitions {
+    let requested = TxnRequest::AddPartitions {
         producer: producer(request.producer_id, request.producer_epoch),
         partitions: vec![(GROUP_TOPIC.to_owned(), index.unwrap_or_default())],
         raises_epoch: false,
     };
-    let on_answer = Box::new(move |answer| {
-        let error = match answer {
-            TxnAnswer::Partitions(verdicts) => verdicts.first().map(|(_, error)| *error),
+    let on_response = Box::new(move |result| {
+        let error = match result {
+            TxnAnswer::Partitions(results) => results.first().map(|(_, error)| *error),
             TxnAnswer::Producer { error, .. } => Some(error),
         };
-        let error_code = as_told(version, error.unwrap_or(ErrorCode::UnknownServerError)).code();
+        let error_code =
+            error_for_version(version, error.unwrap_or(ErrorCode::UnknownServerError)).code();
         let response = AddOffsetsToTxnResponse { error_code, ..Default::default() };
-        crate::handlers::answer(reply, response);
+        crate::handlers::respond(reply, response);
     });
-    core.transactions.request(&request.transactional_id, asked, on_answer);
+    core.transactions.request(&request.transactional_id, requested, on_response);
 }
 
 pub(in crate::handlers) fn commit(
@@ -59,7 +61,7 @@ pub(in crate::handlers) fn commit(
         client_id: context.client_id.clone().unwrap_or_default(),
         client_host: format!("/{}", context.peer),
     };
-    let whom = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
+    let id_and_epoch = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let id = request.transactional_id.clone();
     let index = core.groups.partition_of(&request.group_id);
     let request = RequestBody::TxnOffsetCommit(request);
@@ -68,14 +70,15 @@ pub(in crate::handlers) fn commit(
         return core.groups.request(None, &caller, version, request, on_response);
     };
     let add = version >= FIRST_ADDING_VERSION;
-    // The question is what adds the partition.
+    // The verification request adds the partition, so it cannot be skipped from v5.
     let must_be_verified = add || core.transactions.settings().verifies;
-    // Offsets have no sequence.
-    let question = VerificationRequest { producer: whom, sequence: 0, raises_epoch: add };
+    // Offset commits have no sequence numbers.
+    let verification =
+        VerificationRequest { producer: id_and_epoch, sequence: 0, raises_epoch: add };
     let unverified =
-        if must_be_verified { core.groups.begin_verification(index, &question) } else { None };
+        if must_be_verified { core.groups.begin_verification(index, &verification) } else { None };
     let guard = unverified.as_ref().map(|unverified| unverified.guard);
-    let verified = must_be_verified.then_some(Verified { producer: whom, guard });
+    let verified = must_be_verified.then_some(Verified { producer: id_and_epoch, guard });
     let Some(unverified) = unverified else {
         let groups = &core.groups;
         return groups.request_in_transaction(
@@ -87,14 +90,14 @@ pub(in crate::handlers) fn commit(
             on_response,
         );
     };
-    let place = (GROUP_TOPIC.to_owned(), index);
-    let then = core.clone();
-    let asked = place.clone();
-    let on_verdict = Box::new(move |verdicts: std::collections::BTreeMap<_, ErrorCode>| {
-        let told = verdicts.get(&place).copied().unwrap_or(ErrorCode::UnknownServerError);
-        then.groups.complete_verification(index, &unverified, told);
-        match told {
-            ErrorCode::None => then.groups.request_in_transaction(
+    let partition = (GROUP_TOPIC.to_owned(), index);
+    let broker = core.clone();
+    let requested = partition.clone();
+    let on_verified = Box::new(move |results: std::collections::BTreeMap<_, ErrorCode>| {
+        let result = results.get(&partition).copied().unwrap_or(ErrorCode::UnknownServerError);
+        broker.groups.complete_verification(index, &unverified, result);
+        match result {
+            ErrorCode::None => broker.groups.request_in_transaction(
                 index,
                 &caller,
                 version,
@@ -103,18 +106,20 @@ pub(in crate::handlers) fn commit(
                 on_response,
             ),
             error => {
-                if let Some(response) = refuse_request(version, &request, verdict(version, error)) {
+                if let Some(response) =
+                    refuse_request(version, &request, commit_error(version, error))
+                {
                     on_response(response);
                 }
             }
         }
     });
-    let whom = producer(whom.0.get(), whom.1.get());
-    core.transactions.verify_partitions(&id, whom, vec![asked], add, on_verdict);
+    let id_and_epoch = producer(id_and_epoch.0.get(), id_and_epoch.1.get());
+    core.transactions.verify_partitions(&id, id_and_epoch, vec![requested], add, on_verified);
 }
 
-/// The coordinator's word as producers of this version know it.
-fn verdict(version: i16, error: ErrorCode) -> ErrorCode {
+/// Maps a verification error to a code that this TxnOffsetCommit version supports.
+fn commit_error(version: i16, error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::TransactionAbortable if version < FIRST_ABORTABLE_VERSION => {

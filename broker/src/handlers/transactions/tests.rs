@@ -1,5 +1,5 @@
-//! Transactions through the broker: a coordinator and leaders in one, and each of them with the other
-//! elsewhere.
+//! Tests for transactions with the coordinator and partition leaders on the same or different
+//! brokers.
 
 mod offsets;
 mod verification;
@@ -21,7 +21,7 @@ use protocol::records::{BatchBuilder, ProducerStamp};
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, RequestBody, TopicPartition, Uuid};
 
 use crate::core::internal_topics::TRANSACTION_TOPIC;
-use crate::handlers::testing::{NOW_MS, TestBroker, answer_of, log_end, produce, topic_id};
+use crate::handlers::testing::{NOW_MS, TestBroker, log_end, produce, response_of, topic_id};
 
 const TX: &str = "tx";
 
@@ -36,7 +36,7 @@ fn with_topics(broker: TestBroker, coordinator: i32) -> TestBroker {
     for _ in 0..3 {
         broker.core.on_tick();
     }
-    // What a tick asks the controller is not of interest here.
+    // Discard the controller requests caused by the ticks.
     drop(broker.calls());
     broker
 }
@@ -49,7 +49,7 @@ fn init() -> InitProducerIdRequest {
     }
 }
 
-fn some_ids() -> AllocateProducerIdsResponse {
+fn id_block() -> AllocateProducerIdsResponse {
     AllocateProducerIdsResponse {
         producer_id_start: 5000,
         producer_id_len: 1000,
@@ -57,13 +57,13 @@ fn some_ids() -> AllocateProducerIdsResponse {
     }
 }
 
-/// A producer that has started: id 5000, epoch 0.
+/// Initializes a producer with id 5000 and epoch 0.
 fn start(broker: &TestBroker) {
     let inbox = broker.send(4, init());
-    broker.one_call().answer(some_ids());
-    let response = answer_of::<InitProducerIdRequest>(&inbox, 4);
-    let told = (response.error_code, response.producer_id, response.producer_epoch);
-    assert_eq!(told, (0, 5000, 0));
+    broker.one_call().respond(id_block());
+    let response = response_of::<InitProducerIdRequest>(&inbox, 4);
+    let result = (response.error_code, response.producer_id, response.producer_epoch);
+    assert_eq!(result, (0, 5000, 0));
 }
 
 fn batch(epoch: i16, sequence: i32) -> Bytes {
@@ -88,12 +88,12 @@ fn write(version: i16, partition: i32, bytes: Bytes) -> ProduceRequest {
 }
 
 fn written(broker: &TestBroker, version: i16, partition: i32, bytes: Bytes) -> ErrorCode {
-    let response = broker.ask(version, write(version, partition, bytes));
+    let response = broker.call(version, write(version, partition, bytes));
     ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
 }
 
 fn add(broker: &TestBroker, partitions: &[i32]) -> Vec<i16> {
-    let response = broker.ask(
+    let response = broker.call(
         3,
         AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: TX.into(),
@@ -112,7 +112,7 @@ fn add(broker: &TestBroker, partitions: &[i32]) -> Vec<i16> {
 }
 
 fn end(broker: &TestBroker, version: i16, epoch: i16, committed: bool) -> EndTxnResponse {
-    broker.ask(
+    broker.call(
         version,
         EndTxnRequest {
             transactional_id: TX.into(),
@@ -129,7 +129,7 @@ fn state(broker: &TestBroker) -> String {
         transactional_ids: vec![TX.into()],
         ..DescribeTransactionsRequest::default()
     };
-    broker.ask(0, request).transaction_states.remove(0).transaction_state
+    broker.call(0, request).transaction_states.remove(0).transaction_state
 }
 
 fn open_transactions(broker: &TestBroker, partition: i32) -> usize {
@@ -151,7 +151,7 @@ fn a_transaction_is_open_until_its_marker_is_written() {
     assert_eq!(state(&broker), "CompleteCommit");
     assert_eq!((log_end(&broker, "t", 0), open_transactions(&broker, 0)), (3, 0));
     assert_eq!(log_end(&broker, "t", 1), 1);
-    let listed = broker.ask(
+    let listed = broker.call(
         2,
         ListTransactionsRequest {
             state_filters: vec!["CompleteCommit".into(), "Nonsense".into(), "Dead".into()],
@@ -164,7 +164,7 @@ fn a_transaction_is_open_until_its_marker_is_written() {
 }
 
 #[test]
-fn a_partition_that_does_not_exist_keeps_all_others_out() {
+fn unknown_partition_prevents_adding_any() {
     let broker = broker(1);
     start(&broker);
     assert_eq!(add(&broker, &[0, 7]), [55, 3]);
@@ -183,14 +183,14 @@ fn a_batch_of_a_partition_outside_the_transaction_is_not_written() {
     assert_eq!(add(&broker, &[0]), [0]);
     assert_eq!(written(&broker, 9, 0, batch(0, 0)), ErrorCode::None);
     assert_eq!(end(&broker, 3, 0, false).error_code, 0);
-    // What was on its way when the transaction ended begins no other.
+    // A batch still in flight when the transaction ended must not start a new one.
     assert_eq!(written(&broker, 9, 0, batch(0, 1)), ErrorCode::InvalidTxnState);
     assert_eq!((log_end(&broker, "t", 0), open_transactions(&broker, 0)), (2, 0));
 }
 
 /// KIP-890.
 #[test]
-fn from_version_12_on_produce_adds_the_partition_and_the_end_raises_the_epoch() {
+fn produce_v12_adds_partition_and_end_txn_bumps_epoch() {
     let broker = broker(1);
     start(&broker);
     assert_eq!(written(&broker, 12, 0, batch(0, 0)), ErrorCode::None);
@@ -204,8 +204,8 @@ fn from_version_12_on_produce_adds_the_partition_and_the_end_raises_the_epoch() 
     assert_eq!(end(&broker, 5, 0, true).error_code, ErrorCode::ProducerFenced.code());
 }
 
-/// The coordinator, broker 2, agrees to what it was asked.
-fn agree(broker: &TestBroker, verify_only: bool) {
+/// Approves the pending verification as the coordinator, broker 2.
+fn approve(broker: &TestBroker, verify_only: bool) {
     let (peer, call) = broker.peer_calls().remove(0);
     assert_eq!((peer.get(), call.version), (2, 5));
     let RequestBody::AddPartitionsToTxn(request) = &call.request else {
@@ -214,7 +214,7 @@ fn agree(broker: &TestBroker, verify_only: bool) {
     let AddPartitionsToTxnTransaction { producer_id, verify_only: only, .. } =
         &request.transactions[0];
     assert_eq!((*producer_id, *only), (5000, verify_only));
-    call.answer(AddPartitionsToTxnResponse {
+    call.respond(AddPartitionsToTxnResponse {
         results_by_transaction: vec![AddPartitionsToTxnResult {
             transactional_id: TX.into(),
             topic_results: vec![AddPartitionsToTxnTopicResult {
@@ -230,20 +230,20 @@ fn agree(broker: &TestBroker, verify_only: bool) {
 
 /// KIP-890.
 #[test]
-fn a_leader_asks_a_coordinator_elsewhere_once_for_each_transaction() {
+fn leader_verifies_with_remote_coordinator_once_per_transaction() {
     let broker = broker(2);
     let inbox = broker.send(9, write(9, 0, batch(0, 0)));
     assert!(inbox.is_empty());
     assert_eq!(log_end(&broker, "t", 0), 0);
-    agree(&broker, true);
-    let response = answer_of::<ProduceRequest>(&inbox, 9);
+    approve(&broker, true);
+    let response = response_of::<ProduceRequest>(&inbox, 9);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(written(&broker, 9, 0, batch(0, 1)), ErrorCode::None);
     assert!(broker.peer_calls().is_empty());
-    // Nobody answers: the producer comes again.
+    // A coordinator timeout yields a retriable error.
     let inbox = broker.send(12, write(12, 1, batch(0, 0)));
     broker.peer_calls().remove(0).1.fail(crate::core::host::CallError::TimedOut);
-    let response = answer_of::<ProduceRequest>(&inbox, 12);
+    let response = response_of::<ProduceRequest>(&inbox, 12);
     let error = response.responses[0].partition_responses[0].error_code;
     assert_eq!(error, ErrorCode::NotEnoughReplicas.code());
 }
@@ -268,26 +268,26 @@ fn markers(committed: bool, coordinator_epoch: i32) -> WriteTxnMarkersRequest {
 
 /// KIP-890.
 #[test]
-fn what_was_verified_before_a_marker_does_not_count_after_it() {
+fn marker_invalidates_pending_verification() {
     let broker = broker(2);
     let inbox = broker.send(9, write(9, 0, batch(0, 0)));
-    let told = broker.ask(1, markers(false, 7)).markers.remove(0);
+    let result = broker.call(1, markers(false, 7)).markers.remove(0);
     let errors: Vec<i16> =
-        told.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
+        result.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(errors, [0, ErrorCode::NotLeaderOrFollower.code()]);
-    agree(&broker, true);
-    let response = answer_of::<ProduceRequest>(&inbox, 9);
+    approve(&broker, true);
+    let response = response_of::<ProduceRequest>(&inbox, 9);
     let error = response.responses[0].partition_responses[0].error_code;
     assert_eq!(error, ErrorCode::InvalidTxnState.code());
     assert_eq!((log_end(&broker, "t", 0), open_transactions(&broker, 0)), (1, 0));
-    // An older coordinator has no say any more.
-    let told = broker.ask(1, markers(true, 6)).markers.remove(0);
-    let error = told.topics[0].partitions[0].error_code;
+    // An older coordinator epoch is fenced.
+    let result = broker.call(1, markers(true, 6)).markers.remove(0);
+    let error = result.topics[0].partitions[0].error_code;
     assert_eq!(error, ErrorCode::TransactionCoordinatorFenced.code());
 }
 
 #[test]
-fn markers_go_to_the_leaders_and_again_until_they_are_written() {
+fn commit_stays_prepared_until_leaders_write_markers() {
     let broker = broker(1);
     start(&broker);
     assert_eq!(add(&broker, &[0, 2]), [0, 0]);
@@ -309,17 +309,17 @@ fn markers_go_to_the_leaders_and_again_until_they_are_written() {
 }
 
 #[test]
-fn a_producer_that_waits_for_its_id_is_told_when_another_broker_coordinates() {
+fn coordinator_change_fails_pending_init_producer_id() {
     let broker = broker(1);
     let inbox = broker.send(4, init());
     broker.elect(topic_id(1), 0, 2);
-    broker.one_call().answer(some_ids());
-    let response = answer_of::<InitProducerIdRequest>(&inbox, 4);
+    broker.one_call().respond(id_block());
+    let response = response_of::<InitProducerIdRequest>(&inbox, 4);
     assert_eq!(response.error_code, ErrorCode::NotCoordinator.code());
 }
 
 #[test]
-fn a_long_name_is_written_down_once_however_many_partitions_it_has() {
+fn long_topic_name_is_not_copied_per_partition() {
     let broker = broker(1);
     start(&broker);
     let topics = |name: &str| {
@@ -337,7 +337,7 @@ fn a_long_name_is_written_down_once_however_many_partitions_it_has() {
         v3_and_below_topics: topics(&name),
         ..AddPartitionsToTxnRequest::default()
     };
-    let response = broker.ask(3, by_producer);
+    let response = broker.call(3, by_producer);
     assert_eq!(response.results_by_topic_v3_and_below[0].results_by_partition.len(), 1_000_000);
     let by_leader = AddPartitionsToTxnRequest {
         transactions: vec![AddPartitionsToTxnTransaction {
@@ -349,7 +349,7 @@ fn a_long_name_is_written_down_once_however_many_partitions_it_has() {
         }],
         ..AddPartitionsToTxnRequest::default()
     };
-    let told = broker.ask(5, by_leader).results_by_transaction.remove(0).topic_results.remove(0);
+    let result = broker.call(5, by_leader).results_by_transaction.remove(0).topic_results.remove(0);
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
-    assert_eq!(told.results_by_partition[0].partition_error_code, unknown);
+    assert_eq!(result.results_by_partition[0].partition_error_code, unknown);
 }

@@ -32,7 +32,7 @@ fn fetched(broker: &TestBroker, follower: i32, partition: i32) -> usize {
         }],
         ..FetchRequest::default()
     };
-    let response = broker.ask(15, request);
+    let response = broker.call(15, request);
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     response.responses[0].partitions[0].records.as_ref().map_or(0, Records::len)
 }
@@ -43,7 +43,7 @@ fn leader_throttles_only_out_of_sync_followers() {
     broker.add_topic("t", 1, &[(1, &[1, 2]), (1, &[1, 2]), (1, &[1, 2])]);
     let records = batch(&[NOW_MS; 100], ProducerStamp::NONE);
     for partition in 0..3 {
-        let _: ProduceResponse = broker.ask(12, produce(1, "t", &[(partition, records.clone())]));
+        let _: ProduceResponse = broker.call(12, produce(1, "t", &[(partition, records.clone())]));
     }
     let shrunk = |partition| PartitionChange {
         topic_id: Some(topic_id(1).into()),

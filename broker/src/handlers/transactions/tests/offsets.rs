@@ -1,4 +1,4 @@
-//! Offsets in transactions through the broker: what a group's readers see, and when.
+//! Tests for the visibility of transactional offset commits.
 
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::txn_offset_commit_request::{
@@ -15,7 +15,7 @@ fn with_groups() -> (TestBroker, Uuid) {
     add_groups(broker(1))
 }
 
-/// Broker 1 leads everything, the groups' topic too.
+/// Adds `__consumer_offsets`, led by broker 1, and initializes the producer.
 fn add_groups(broker: TestBroker) -> (TestBroker, Uuid) {
     let id = broker.add_topic(GROUP_TOPIC, 3, &[(1, &[1])]);
     broker.core.on_tick();
@@ -33,7 +33,7 @@ fn add_offsets(broker: &TestBroker) -> i16 {
         group_id: "g".into(),
         ..AddOffsetsToTxnRequest::default()
     };
-    broker.ask(3, request).error_code
+    broker.call(3, request).error_code
 }
 
 fn commit(offset: i64, epoch: i16) -> TxnOffsetCommitRequest {
@@ -57,11 +57,11 @@ fn commit(offset: i64, epoch: i16) -> TxnOffsetCommitRequest {
 
 /// The error of a commit.
 fn committed(broker: &TestBroker, version: i16, request: TxnOffsetCommitRequest) -> ErrorCode {
-    let response = broker.ask(version, request);
+    let response = broker.call(version, request);
     ErrorCode::from_code(response.topics[0].partitions[0].error_code)
 }
 
-/// The group's offset for those who want it stable.
+/// Fetches the group's offset with `require_stable`.
 fn stable(broker: &TestBroker) -> Result<i64, ErrorCode> {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
@@ -76,7 +76,7 @@ fn stable(broker: &TestBroker) -> Result<i64, ErrorCode> {
         require_stable: true,
         ..Default::default()
     };
-    let mut response = broker.ask(8, request);
+    let mut response = broker.call(8, request);
     let found = response.groups.remove(0).topics.remove(0).partitions.remove(0);
     match ErrorCode::from_code(found.error_code) {
         ErrorCode::None => Ok(found.committed_offset),
@@ -85,7 +85,7 @@ fn stable(broker: &TestBroker) -> Result<i64, ErrorCode> {
 }
 
 #[test]
-fn offsets_of_a_transaction_count_when_it_is_committed_and_not_before() {
+fn offsets_become_visible_on_commit() {
     let (broker, _) = with_groups();
     assert_eq!(committed(&broker, 3, commit(7, 0)), ErrorCode::InvalidTxnState);
     assert_eq!(committed(&broker, 4, commit(7, 0)), ErrorCode::TransactionAbortable);
@@ -95,35 +95,35 @@ fn offsets_of_a_transaction_count_when_it_is_committed_and_not_before() {
     assert_eq!(end(&broker, 3, 0, true).error_code, 0);
     assert_eq!(stable(&broker), Ok(7));
     assert_eq!((state(&broker).as_str(), log_end(&broker, GROUP_TOPIC, 0)), ("CompleteCommit", 2));
-    // What comes late of the transaction begins no other.
+    // A late offset commit must not start a new transaction.
     assert_eq!(committed(&broker, 3, commit(9, 0)), ErrorCode::InvalidTxnState);
 }
 
 /// KIP-890.
 #[test]
-fn from_version_5_on_a_commit_adds_the_partition_and_a_new_leader_knows_what_is_open() {
+fn v5_adds_partition_and_pending_offsets_survive_reload() {
     let (broker, id) = with_groups();
     assert_eq!(committed(&broker, 5, commit(7, 0)), ErrorCode::None);
-    let retire = |broker: &TestBroker| {
+    let reload = |broker: &TestBroker| {
         broker.elect(id, 0, 2);
         broker.elect(id, 0, 1);
         for _ in 0..3 {
             broker.core.on_tick();
         }
     };
-    retire(&broker);
+    reload(&broker);
     assert_eq!(stable(&broker), Err(ErrorCode::UnstableOffsetCommit));
     assert_eq!(end(&broker, 5, 0, false).producer_epoch, 1);
     assert_eq!(stable(&broker), Ok(-1));
     assert_eq!(committed(&broker, 5, commit(8, 1)), ErrorCode::None);
     assert_eq!(end(&broker, 5, 1, true).error_code, 0);
-    retire(&broker);
+    reload(&broker);
     assert_eq!(stable(&broker), Ok(8));
 }
 
 /// KIP-890.
 #[test]
-fn offsets_are_added_to_the_transaction_also_where_nothing_is_verified() {
+fn offsets_are_added_with_verification_disabled() {
     let (broker, _) = add_groups(with_topics(TestBroker::unverified(), 1));
     assert_eq!(committed(&broker, 5, commit(7, 0)), ErrorCode::None);
     assert_eq!(state(&broker), "Ongoing");

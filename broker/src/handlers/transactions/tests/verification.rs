@@ -1,34 +1,34 @@
-//! What a leader remembers of batches that wait for their transaction's coordinator (KIP-890), and which markers it
-//! takes (KIP-1228).
+//! Tests for a leader's pending verification state (KIP-890) and marker epoch validation
+//! (KIP-1228).
 
 use protocol::messages::{ProduceRequest, WriteTxnMarkersRequest};
 use protocol::{ErrorCode, TopicPartition, Uuid};
 
 use super::{
-    agree, batch, broker, end, markers, open_transactions, start, state, with_topics, write,
+    approve, batch, broker, end, markers, open_transactions, start, state, with_topics, write,
     written,
 };
 use crate::core::host::CallError;
-use crate::handlers::testing::{Inbox, TestBroker, answer_of, log_end};
+use crate::handlers::testing::{Inbox, TestBroker, log_end, response_of};
 
 fn error_of(inbox: &Inbox, version: i16) -> ErrorCode {
-    let response = answer_of::<ProduceRequest>(inbox, version);
+    let response = response_of::<ProduceRequest>(inbox, version);
     ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
 }
 
-/// The coordinator, broker 2, does not answer.
-fn be_silent(broker: &TestBroker) {
+/// Times out the pending request to the coordinator, broker 2.
+fn time_out(broker: &TestBroker) {
     broker.peer_calls().remove(0).1.fail(CallError::TimedOut);
 }
 
 #[test]
-fn a_batch_does_not_overtake_the_first_one_whose_coordinator_was_not_there() {
+fn later_batch_cannot_overtake_one_whose_verification_timed_out() {
     let broker = broker(2);
     let first = broker.send(9, write(9, 0, batch(0, 0)));
-    be_silent(&broker);
+    time_out(&broker);
     assert_eq!(error_of(&first, 9), ErrorCode::NotEnoughReplicas);
     let second = broker.send(9, write(9, 0, batch(0, 1)));
-    agree(&broker, true);
+    approve(&broker, true);
     assert_eq!(error_of(&second, 9), ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(written_again(&broker, batch(0, 0)), ErrorCode::None);
     assert_eq!(written(&broker, 9, 0, batch(0, 1)), ErrorCode::None);
@@ -36,23 +36,23 @@ fn a_batch_does_not_overtake_the_first_one_whose_coordinator_was_not_there() {
 
 fn written_again(broker: &TestBroker, bytes: bytes::Bytes) -> ErrorCode {
     let inbox = broker.send(9, write(9, 0, bytes));
-    agree(broker, true);
+    approve(broker, true);
     error_of(&inbox, 9)
 }
 
-/// Every transaction of version 2 has an epoch of its own, whose sequence begins at 0.
+/// In transaction version 2, each transaction has its own epoch and starts at sequence 0.
 #[test]
-fn in_a_partition_without_its_producer_a_transaction_of_version_2_begins_with_sequence_0() {
+fn tv2_requires_sequence_0_from_unknown_producer() {
     let broker = broker(2);
     for (sequence, error) in [(1, ErrorCode::OutOfOrderSequenceNumber), (0, ErrorCode::None)] {
         let inbox = broker.send(12, write(12, 0, batch(0, sequence)));
-        agree(&broker, false);
+        approve(&broker, false);
         assert_eq!(error_of(&inbox, 12), error);
     }
 }
 
 #[test]
-fn producers_that_no_coordinator_knows_leave_nothing_behind() {
+fn unknown_producer_leaves_no_verification_guard() {
     let broker = broker(1);
     assert_eq!(written(&broker, 9, 0, batch(0, 0)), ErrorCode::InvalidProducerIdMapping);
     let name = TopicPartition::new("t", 0);
@@ -60,13 +60,13 @@ fn producers_that_no_coordinator_knows_leave_nothing_behind() {
     assert_eq!(partition.lock().guards.len(), 0);
 }
 
-/// The error of a marker that ends a transaction of version 2.
-fn ended(broker: &TestBroker, epoch: i16) -> ErrorCode {
+/// Writes a transaction version 2 commit marker and returns the error code.
+fn write_marker(broker: &TestBroker, epoch: i16) -> ErrorCode {
     let mut request: WriteTxnMarkersRequest = markers(true, 7);
     request.markers[0].transaction_version = 2;
     request.markers[0].producer_epoch = epoch;
-    let told = broker.ask(2, request).markers.remove(0);
-    ErrorCode::from_code(told.topics[0].partitions[0].error_code)
+    let result = broker.call(2, request).markers.remove(0);
+    ErrorCode::from_code(result.topics[0].partitions[0].error_code)
 }
 
 /// KIP-1228.
@@ -75,26 +75,26 @@ fn a_late_marker_of_version_2_does_not_end_the_next_transaction() {
     let broker = broker(2);
     let begin = |epoch| {
         let inbox = broker.send(12, write(12, 0, batch(epoch, 0)));
-        agree(&broker, false);
+        approve(&broker, false);
         assert_eq!(error_of(&inbox, 12), ErrorCode::None);
     };
     begin(0);
-    assert_eq!(ended(&broker, 1), ErrorCode::None);
-    // Again, since its answer was lost: there is nothing left to end.
-    assert_eq!(ended(&broker, 1), ErrorCode::None);
+    assert_eq!(write_marker(&broker, 1), ErrorCode::None);
+    // A retry after a lost response succeeds because no transaction is open.
+    assert_eq!(write_marker(&broker, 1), ErrorCode::None);
     begin(1);
-    assert_eq!(ended(&broker, 1), ErrorCode::InvalidProducerEpoch);
+    assert_eq!(write_marker(&broker, 1), ErrorCode::InvalidProducerEpoch);
     assert_eq!(open_transactions(&broker, 0), 1);
-    assert_eq!(ended(&broker, 2), ErrorCode::None);
+    assert_eq!(write_marker(&broker, 2), ErrorCode::None);
     assert_eq!(open_transactions(&broker, 0), 0);
 }
 
-/// KIP-890: the coordinator knows a transaction only by its first batch in each partition.
+/// The coordinator learns of a partition only through its first batch (KIP-890).
 #[test]
-fn partitions_are_added_also_where_nothing_is_verified() {
+fn partitions_are_added_with_verification_disabled() {
     let broker = with_topics(TestBroker::unverified(), 1);
     start(&broker);
-    // Up to version 11 the producer has added it, and is believed.
+    // Up to v11, the producer is trusted to have added the partition.
     assert_eq!(written(&broker, 11, 0, batch(0, 0)), ErrorCode::None);
     assert_eq!(state(&broker), "Empty");
     assert_eq!(written(&broker, 12, 1, batch(0, 0)), ErrorCode::None);
@@ -103,43 +103,43 @@ fn partitions_are_added_also_where_nothing_is_verified() {
     assert_eq!(open_transactions(&broker, 1), 0);
 }
 
-/// The marker of a transaction of version 2 has the next one's epoch.
+/// In transaction version 2, a marker carries the next transaction's epoch.
 #[test]
-fn a_late_marker_of_version_2_leaves_the_next_transactions_first_batch_alone() {
+fn late_tv2_marker_keeps_next_transactions_verification() {
     let broker = broker(2);
     let first = broker.send(12, write(12, 0, batch(2, 0)));
     for late in [1, 2] {
-        assert_eq!(ended(&broker, late), ErrorCode::None);
+        assert_eq!(write_marker(&broker, late), ErrorCode::None);
     }
-    agree(&broker, false);
+    approve(&broker, false);
     assert_eq!(error_of(&first, 12), ErrorCode::None);
-    assert_eq!(ended(&broker, 3), ErrorCode::None);
-    // Its own marker does end what is on its way.
+    assert_eq!(write_marker(&broker, 3), ErrorCode::None);
+    // The transaction's own marker does invalidate its in-flight batch.
     let first = broker.send(12, write(12, 0, batch(3, 0)));
-    assert_eq!(ended(&broker, 4), ErrorCode::None);
-    agree(&broker, false);
+    assert_eq!(write_marker(&broker, 4), ErrorCode::None);
+    approve(&broker, false);
     assert_eq!(error_of(&first, 12), ErrorCode::InvalidTxnState);
 }
 
 #[test]
-fn a_batch_of_a_fenced_producer_does_not_keep_out_the_one_that_followed_it() {
+fn fenced_producer_does_not_block_its_successor() {
     let broker = broker(2);
     let live = broker.send(9, write(9, 0, batch(1, 0)));
     let _fenced = broker.send(9, write(9, 0, batch(0, 0)));
-    agree(&broker, true);
+    approve(&broker, true);
     assert_eq!(error_of(&live, 9), ErrorCode::None);
 }
 
 #[test]
-fn a_partition_that_a_marker_names_again_gets_one() {
+fn duplicate_partition_gets_one_marker() {
     let broker = broker(2);
     let mut request = markers(true, 7);
     request.markers[0].topics[0].partition_indexes = vec![0, 0, 1, 0];
     let again = request.markers[0].topics[0].clone();
     request.markers[0].topics.push(again);
-    let told = broker.ask(1, request).markers.remove(0);
-    let told = told.topics.iter().flat_map(|topic| &topic.partitions);
-    let told: Vec<_> = told.map(|of| (of.partition_index, of.error_code)).collect();
-    assert_eq!(told, [(0, 0), (1, 0)]);
+    let result = broker.call(1, request).markers.remove(0);
+    let result = result.topics.iter().flat_map(|topic| &topic.partitions);
+    let result: Vec<_> = result.map(|of| (of.partition_index, of.error_code)).collect();
+    assert_eq!(result, [(0, 0), (1, 0)]);
     assert_eq!((log_end(&broker, "t", 0), log_end(&broker, "t", 1)), (1, 1));
 }

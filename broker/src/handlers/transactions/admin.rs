@@ -15,18 +15,18 @@ use protocol::{ErrorCode, ProducerId};
 
 use crate::core::Broker;
 
-/// States that Kafka knows and no log ever holds: no transaction is in them.
-const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+/// Valid Kafka state names that are never persisted, so they match no transaction.
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(super) fn describe(
     core: &Broker,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    // Unlike Kafka, a transaction with partitions is told once however often it is named: its line may be
-    // thousands of times larger than its id.
-    let mut told = BTreeSet::new();
+    // Unlike Kafka, return a transaction that has partitions only once, to limit amplification: its
+    // entry can be thousands of times larger than its id.
+    let mut seen = BTreeSet::new();
     let described = request.transactional_ids.into_iter().filter_map(|id| {
-        if told.contains(&id) {
+        if seen.contains(&id) {
             return None;
         }
         let found = match core.transactions.describe(&id) {
@@ -35,15 +35,15 @@ pub(super) fn describe(
             Ok(None) => Err(ErrorCode::TransactionalIdNotFound),
             Err(error) => Err(error),
         };
-        let mut line = match found {
-            Ok(found) => line_of(&found),
+        let mut entry = match found {
+            Ok(found) => to_entry(&found),
             Err(error) => Described { error_code: error.code(), ..Described::default() },
         };
-        if !line.topics.is_empty() {
-            told.insert(id.clone());
+        if !entry.topics.is_empty() {
+            seen.insert(id.clone());
         }
-        line.transactional_id = id;
-        Some(line)
+        entry.transactional_id = id;
+        Some(entry)
     });
     DescribeTransactionsResponse {
         transaction_states: described.collect(),
@@ -51,7 +51,7 @@ pub(super) fn describe(
     }
 }
 
-fn line_of(found: &Transaction) -> Described {
+fn to_entry(found: &Transaction) -> Described {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, index) in &found.partitions {
         topics.entry(topic).or_default().push(*index);
@@ -77,7 +77,7 @@ pub(super) fn list(core: &Broker, request: ListTransactionsRequest) -> ListTrans
     let unknown = request
         .state_filters
         .iter()
-        .filter(|name| state(name).is_none() && !PASSING_STATES.contains(&name.as_str()));
+        .filter(|name| state(name).is_none() && !TRANSIENT_STATES.contains(&name.as_str()));
     let mut response = ListTransactionsResponse {
         unknown_state_filters: unknown.cloned().collect(),
         ..ListTransactionsResponse::default()
@@ -101,14 +101,14 @@ pub(super) fn list(core: &Broker, request: ListTransactionsRequest) -> ListTrans
         },
     };
     match core.transactions.list(&filter) {
-        Ok(lines) => {
-            let lines = lines.into_iter().map(|line| Listed {
-                transactional_id: line.id,
-                producer_id: line.producer_id.get(),
-                transaction_state: line.state.name().to_owned(),
+        Ok(entries) => {
+            let entries = entries.into_iter().map(|entry| Listed {
+                transactional_id: entry.id,
+                producer_id: entry.producer_id.get(),
+                transaction_state: entry.state.name().to_owned(),
                 ..Listed::default()
             });
-            response.transaction_states = lines.collect();
+            response.transaction_states = entries.collect();
         }
         Err(error) => response.error_code = error.code(),
     }

@@ -1,5 +1,6 @@
-//! A consumer that polls in vain again and again is told of every change nevertheless (S04, F04). In builds with
-//! debug assertions the broker itself compares each empty answer with a second look.
+//! Tests that the idle-consumer fast path still reports every change (S04) and wakes delayed
+//! fetches (F04). With debug assertions, the broker also checks each empty response against a full
+//! read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,38 +18,38 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use replication::time::{Instant, Now};
 
-use crate::handlers::testing::{Inbox, TestBroker, answer_of, batch, log_end, produce};
+use crate::handlers::testing::{Inbox, TestBroker, batch, log_end, produce, response_of};
 
 const VERSION: i16 = 17;
 const PARTITIONS: i32 = 4;
 
-/// What a reader is told of a partition: error, high watermark, log start.
-type Marks = (i16, i64, i64);
+/// A partition's error code, high watermark and log start offset.
+type Offsets = (i16, i64, i64);
 
 /// A consumer with a fetch session.
-struct Reader<'a> {
+struct Consumer<'a> {
     broker: &'a TestBroker,
     topic_id: Uuid,
     session: (i32, i32),
     /// The next offset of each partition.
     positions: BTreeMap<i32, i64>,
-    /// Partitions whose position the session does not know yet.
+    /// Partitions whose new position has not been sent to the session.
     moved: Vec<i32>,
-    told: BTreeMap<i32, Marks>,
+    reported: BTreeMap<i32, Offsets>,
     polls: u64,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> Consumer<'a> {
     fn new(broker: &'a TestBroker, topic_id: Uuid) -> Self {
         let positions = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
         let moved = (0..PARTITIONS).collect();
-        Reader {
+        Consumer {
             broker,
             topic_id,
             session: (0, 0),
             positions,
             moved,
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             polls: 0,
         }
     }
@@ -82,24 +83,26 @@ impl<'a> Reader<'a> {
         self.broker.send(VERSION, self.request(&moved, self.session, 500))
     }
 
-    /// Lets the wait end, if it has not, and takes the answer in.
+    /// Expires the fetch if it is still delayed, applies the response and returns its partition
+    /// count.
     fn receive(&mut self, inbox: &Inbox) -> usize {
         self.polls += 1;
         let monotonic = Instant(Duration::from_secs(10));
         self.broker.core.replicas.expire(Now { monotonic, wall_clock_ms: 0 });
-        let response: FetchResponse = answer_of::<FetchRequest>(inbox, VERSION);
+        let response: FetchResponse = response_of::<FetchRequest>(inbox, VERSION);
         assert_eq!(response.error_code, 0);
         self.session = (response.session_id, self.session.1 + 1);
-        let told: Vec<_> = response.responses.iter().flat_map(|topic| &topic.partitions).collect();
-        for told in &told {
-            self.told.insert(told.partition_index, marks(told));
-            let end = log_end_of(told);
-            if end > self.positions[&told.partition_index] {
-                self.positions.insert(told.partition_index, end);
-                self.moved.push(told.partition_index);
+        let reported: Vec<_> =
+            response.responses.iter().flat_map(|topic| &topic.partitions).collect();
+        for reported in &reported {
+            self.reported.insert(reported.partition_index, offsets(reported));
+            let end = log_end_of(reported);
+            if end > self.positions[&reported.partition_index] {
+                self.positions.insert(reported.partition_index, end);
+                self.moved.push(reported.partition_index);
             }
         }
-        told.len()
+        reported.len()
     }
 
     fn poll(&mut self) -> usize {
@@ -107,22 +110,22 @@ impl<'a> Reader<'a> {
         self.receive(&inbox)
     }
 
-    /// What a reader without a session is told now.
-    fn truth(&self) -> BTreeMap<i32, Marks> {
+    /// The current state according to a sessionless fetch.
+    fn sessionless_view(&self) -> BTreeMap<i32, Offsets> {
         let all: Vec<i32> = (0..PARTITIONS).collect();
         let request = self.request(&all, (0, -1), 0);
-        let response: FetchResponse = self.broker.ask(VERSION, request);
-        let told = response.responses.iter().flat_map(|topic| &topic.partitions);
-        told.map(|told| (told.partition_index, marks(told))).collect()
+        let response: FetchResponse = self.broker.call(VERSION, request);
+        let reported = response.responses.iter().flat_map(|topic| &topic.partitions);
+        reported.map(|reported| (reported.partition_index, offsets(reported))).collect()
     }
 }
 
-fn marks(told: &PartitionData) -> Marks {
-    (told.error_code, told.high_watermark, told.log_start_offset)
+fn offsets(reported: &PartitionData) -> Offsets {
+    (reported.error_code, reported.high_watermark, reported.log_start_offset)
 }
 
-fn log_end_of(told: &PartitionData) -> i64 {
-    let bytes = told.records.as_ref().map(|records| records.read().expect("in memory"));
+fn log_end_of(reported: &PartitionData) -> i64 {
+    let bytes = reported.records.as_ref().map(|records| records.read().expect("in memory"));
     let bytes = bytes.unwrap_or_default();
     let batches = protocol::records::Batches::new(bytes);
     batches
@@ -140,7 +143,7 @@ fn broker() -> (TestBroker, Uuid) {
 
 fn write(broker: &TestBroker, partition: i32) {
     let records = batch(&[1, 2], ProducerStamp::NONE);
-    let _answer = broker.send(9, produce(1, "t", &[(partition, records)]));
+    let _response = broker.send(9, produce(1, "t", &[(partition, records)]));
 }
 
 fn delete(broker: &TestBroker, partition: i32, offset: i64) {
@@ -148,10 +151,10 @@ fn delete(broker: &TestBroker, partition: i32, offset: i64) {
         vec![DeleteRecordsPartition { partition_index: partition, offset, ..Default::default() }];
     let topic = DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1, ..Default::default() };
-    let _answer = broker.send(2, request);
+    let _response = broker.send(2, request);
 }
 
-/// Broker 2 tells by a fetch that it has the whole log.
+/// Sends a follower fetch from broker 2 at the log end offset.
 fn follow(broker: &TestBroker, topic_id: Uuid, partition: i32) {
     let mut request = FetchRequest {
         max_bytes: 1000,
@@ -169,47 +172,47 @@ fn follow(broker: &TestBroker, topic_id: Uuid, partition: i32) {
     };
     request.replica_state.replica_id = 2;
     request.replica_state.replica_epoch = 0;
-    let _answer = broker.send(VERSION, request);
+    let _response = broker.send(VERSION, request);
 }
 
 #[test]
-fn polls_in_vain_leave_one_watch_in_the_purgatory_and_a_change_between_two_of_them_is_told() {
+fn empty_polls_reuse_watchers_and_report_changes() {
     let (broker, topic_id) = broker();
-    let mut reader = Reader::new(&broker, topic_id);
-    assert_eq!(reader.poll(), 4, "a full answer");
+    let mut consumer = Consumer::new(&broker, topic_id);
+    assert_eq!(consumer.poll(), 4, "full response");
     for _ in 0..50 {
-        assert_eq!(reader.poll(), 0);
+        assert_eq!(consumer.poll(), 0);
     }
     let fetches = broker.core.replicas.purgatories()[1].1;
-    assert_eq!((fetches.delayed, fetches.watched), (0, 8), "the places of the first two polls");
+    assert_eq!((fetches.delayed, fetches.watched), (0, 8), "watchers from the first two polls");
     write(&broker, 0);
-    assert_eq!(reader.poll(), 1, "records");
-    assert_eq!((reader.poll(), reader.poll()), (0, 0));
+    assert_eq!(consumer.poll(), 1, "records");
+    assert_eq!((consumer.poll(), consumer.poll()), (0, 0));
     delete(&broker, 0, 1);
-    assert_eq!(reader.poll(), 1, "another log start");
+    assert_eq!(consumer.poll(), 1, "log start offset changed");
     write(&broker, 2);
-    assert_eq!(reader.poll(), 0, "not committed");
+    assert_eq!(consumer.poll(), 0, "not committed");
     follow(&broker, topic_id, 2);
-    assert_eq!(reader.poll(), 1, "committed");
-    assert_eq!((reader.poll(), reader.poll()), (0, 0));
+    assert_eq!(consumer.poll(), 1, "committed");
+    assert_eq!((consumer.poll(), consumer.poll()), (0, 0));
     broker.elect(topic_id, 2, 2);
     broker.elect(topic_id, 1, -1);
-    while reader.poll() > 0 {}
-    assert_eq!(reader.told, reader.truth(), "who follows may be read from");
+    while consumer.poll() > 0 {}
+    assert_eq!(consumer.reported, consumer.sessionless_view(), "followers serve consumer fetches");
     broker.apply(&[RemoveTopic { topic_id: Some(topic_id.into()) }.into()]);
-    assert_eq!(reader.poll(), 4, "nobody knows them");
-    assert_eq!(reader.told[&0].0, 3);
+    assert_eq!(consumer.poll(), 4, "all partitions are unknown");
+    assert_eq!(consumer.reported[&0].0, 3);
 }
 
 #[test]
-fn a_poll_in_vain_that_waits_is_woken_by_a_change_of_any_partition() {
+fn change_to_any_partition_wakes_idle_fetch() {
     let (broker, topic_id) = broker();
-    let mut reader = Reader::new(&broker, topic_id);
+    let mut consumer = Consumer::new(&broker, topic_id);
     for partition in [3, 1, 0, 2, 0] {
         for _ in 0..3 {
-            reader.poll();
+            consumer.poll();
         }
-        let inbox = reader.send();
+        let inbox = consumer.send();
         follow(&broker, topic_id, partition);
         assert!(inbox.is_empty());
         write(&broker, partition);
@@ -218,29 +221,28 @@ fn a_poll_in_vain_that_waits_is_woken_by_a_change_of_any_partition() {
             follow(&broker, topic_id, partition);
         }
         assert!(!inbox.is_empty(), "woken by partition {partition}");
-        assert_eq!(reader.receive(&inbox), 1);
+        assert_eq!(consumer.receive(&inbox), 1);
     }
 }
 
 #[test]
-fn s04_whatever_changes_between_polls_in_vain_the_reader_knows_what_one_without_a_session_is_told()
-{
+fn s04_idle_session_matches_sessionless_fetch_after_random_changes() {
     for seed in 0..12 {
         let (broker, topic_id) = broker();
-        let mut reader = Reader::new(&broker, topic_id);
+        let mut consumer = Consumer::new(&broker, topic_id);
         let mut random = SmallRng::seed_from_u64(seed);
-        let mut vain = 0;
+        let mut empty_polls = 0;
         for step in 0..60 {
             for _ in 0..random.random_range(1..4) {
-                vain += usize::from(reader.poll() == 0);
+                empty_polls += usize::from(consumer.poll() == 0);
             }
-            let inbox = random.random_bool(0.5).then(|| reader.send());
+            let inbox = random.random_bool(0.5).then(|| consumer.send());
             let partition = random.random_range(0..PARTITIONS);
             match random.random_range(0..7) {
                 0 | 1 => write(&broker, partition),
                 2 | 3 => follow(&broker, topic_id, partition),
                 4 => {
-                    let committed = reader.truth()[&partition].1;
+                    let committed = consumer.sessionless_view()[&partition].1;
                     delete(&broker, partition, random.random_range(0..=committed.max(0)));
                 }
                 5 => broker.elect(
@@ -251,60 +253,64 @@ fn s04_whatever_changes_between_polls_in_vain_the_reader_knows_what_one_without_
                 _ => broker.set_config(2, "t", "retention.ms", &format!("{}", 100_000 + step)),
             }
             if let Some(inbox) = inbox {
-                reader.receive(&inbox);
+                consumer.receive(&inbox);
             }
-            // Records that were given move the position, and the next poll tells the marks.
-            reader.poll();
-            if reader.moved.is_empty() {
-                assert_eq!(reader.told, reader.truth(), "seed {seed}, step {step}");
+            // Returned records advance the position; the next poll reports the offsets.
+            consumer.poll();
+            if consumer.moved.is_empty() {
+                assert_eq!(
+                    consumer.reported,
+                    consumer.sessionless_view(),
+                    "seed {seed}, step {step}"
+                );
             }
         }
-        assert!(vain > 20, "seed {seed}: only {vain} polls were in vain");
+        assert!(empty_polls > 20, "seed {seed}: only {empty_polls} polls were empty");
     }
 }
 
 #[test]
-fn s06_a_session_that_is_changed_between_polls_in_vain_is_read_again() {
+fn s06_session_update_forces_a_read() {
     let (broker, topic_id) = broker();
     write(&broker, 0);
     write(&broker, 3);
-    let mut reader = Reader::new(&broker, topic_id);
-    reader.moved.retain(|partition| *partition != 3);
-    while reader.poll() > 0 {}
-    reader.poll();
-    reader.moved.push(3);
-    assert_eq!(reader.poll(), 1, "one partition more");
+    let mut consumer = Consumer::new(&broker, topic_id);
+    consumer.moved.retain(|partition| *partition != 3);
+    while consumer.poll() > 0 {}
+    consumer.poll();
+    consumer.moved.push(3);
+    assert_eq!(consumer.poll(), 1, "added partition");
     follow(&broker, topic_id, 3);
-    assert_eq!(reader.poll(), 1, "its records");
-    while reader.poll() > 0 {}
-    reader.poll();
-    reader.positions.insert(0, 0);
-    reader.moved.push(0);
-    assert_eq!(reader.poll(), 1, "records before the place it had");
+    assert_eq!(consumer.poll(), 1, "its records");
+    while consumer.poll() > 0 {}
+    consumer.poll();
+    consumer.positions.insert(0, 0);
+    consumer.moved.push(0);
+    assert_eq!(consumer.poll(), 1, "records after seeking back");
 }
 
 #[test]
-fn who_polled_in_vain_and_went_away_keeps_no_partition_that_is_gone() {
+fn abandoned_session_does_not_retain_deleted_partition() {
     let (broker, topic_id) = broker();
-    let mut reader = Reader::new(&broker, topic_id);
-    while reader.poll() > 0 {}
-    reader.poll();
-    reader.poll();
+    let mut consumer = Consumer::new(&broker, topic_id);
+    while consumer.poll() > 0 {}
+    consumer.poll();
+    consumer.poll();
     let partition = broker.core.replicas.partition(&TopicPartition::new("t", 1), topic_id);
     let partition = Arc::downgrade(&partition.expect("here"));
     assert!(partition.upgrade().is_some());
     broker.apply(&[RemoveTopic { topic_id: Some(topic_id.into()) }.into()]);
-    assert!(partition.upgrade().is_none(), "its files can go");
+    assert!(partition.upgrade().is_none(), "the partition's files are released");
 }
 
-/// Nothing of this may hold for followers: each fetch tells how far they are (H01).
+/// Every follower fetch reports replication progress (H01), so none may be skipped.
 #[test]
-fn a_followers_fetches_are_always_looked_at() {
+fn follower_fetches_bypass_idle_fast_path() {
     let (broker, topic_id) = broker();
     write(&broker, 2);
     for _ in 0..3 {
         follow(&broker, topic_id, 2);
     }
-    let reader = Reader::new(&broker, topic_id);
-    assert_eq!(reader.truth()[&2], (0, 2, 0));
+    let consumer = Consumer::new(&broker, topic_id);
+    assert_eq!(consumer.sessionless_view()[&2], (0, 2, 0));
 }

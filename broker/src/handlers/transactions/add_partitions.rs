@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn. A producer's request is refused whole when it names a partition that does not exist:
-//! those are UNKNOWN_TOPIC_OR_PARTITION, the others OPERATION_NOT_ATTEMPTED.
+//! AddPartitionsToTxn. If any partition does not exist, none is added: unknown partitions get
+//! `UNKNOWN_TOPIC_OR_PARTITION` and the rest `OPERATION_NOT_ATTEMPTED`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use protocol::messages::add_partitions_to_txn_response::{
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, ResponseBody};
 
-use super::{as_told, producer};
+use super::{error_for_version, producer};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, Outcome, Responder};
 
-/// The first version for leaders, with several transactions.
+/// The first inter-broker version, which batches transactions.
 const FIRST_BATCHED: i16 = 4;
 
 /// One transaction of a request.
@@ -28,7 +28,7 @@ struct Part {
     topics: Vec<AddPartitionsToTxnTopic>,
 }
 
-/// Gathers the answers.
+/// Collects the results of a batched request.
 struct Gather {
     results: Vec<AddPartitionsToTxnResult>,
     missing: usize,
@@ -53,7 +53,7 @@ pub(super) fn handle(
     let finish = move |mut results: Vec<AddPartitionsToTxnTopicResult>| {
         for result in results.iter_mut().flat_map(|topic| &mut topic.results_by_partition) {
             let error = ErrorCode::from_code(result.partition_error_code);
-            result.partition_error_code = as_told(version, error).code();
+            result.partition_error_code = error_for_version(version, error).code();
         }
         let response = AddPartitionsToTxnResponse {
             results_by_topic_v3_and_below: results,
@@ -61,7 +61,7 @@ pub(super) fn handle(
         };
         reply(Outcome::Answer(response.into()));
     };
-    ask(core, part, false, finish);
+    submit(core, part, false, finish);
 }
 
 fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Responder) {
@@ -85,7 +85,7 @@ fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Respon
             topics: transaction.topics,
         };
         let gather = gather.clone();
-        ask(core, part, true, move |results| {
+        submit(core, part, true, move |results| {
             let mut gathered = gather.lock();
             gathered.results[at].topic_results = results;
             gathered.missing -= 1;
@@ -105,7 +105,7 @@ fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Respon
     }
 }
 
-fn ask(
+fn submit(
     core: &Arc<Broker>,
     part: Part,
     raises_epoch: bool,
@@ -120,21 +120,21 @@ fn ask(
         true => TxnRequest::Verify { producer, partitions },
         false => TxnRequest::AddPartitions { producer, partitions, raises_epoch },
     };
-    let on_answer = Box::new(move |answer| match answer {
-        TxnAnswer::Partitions(verdicts) if verify_only => finish(by_topic(verdicts)),
-        // All have the same error, and are told as they were named.
-        TxnAnswer::Partitions(verdicts) => {
-            finish(same_for_all(topics, verdicts.first().map_or(ErrorCode::None, |first| first.1)));
+    let on_response = Box::new(move |result| match result {
+        TxnAnswer::Partitions(results) if verify_only => finish(by_topic(results)),
+        // All partitions share one error code and are returned as listed in the request.
+        TxnAnswer::Partitions(results) => {
+            finish(same_for_all(topics, results.first().map_or(ErrorCode::None, |first| first.1)));
         }
         TxnAnswer::Producer { .. } => finish(Vec::new()),
     });
-    core.transactions.request(&id, request, on_answer);
+    core.transactions.request(&id, request, on_response);
 }
 
-/// The partitions, each once and in their order; if one does not exist, the answer that refuses all.
+/// Returns the sorted, deduplicated partitions, or error results for all if any is unknown.
 ///
-/// Names are written out for each partition only when all exist: a long name costs its sender once, but would
-/// cost us as often as it has partitions.
+/// Topic names are copied per partition only after that check. Otherwise a long name, sent once,
+/// could be multiplied by an arbitrary partition count.
 fn existing(
     metadata: &MetadataCache,
     topics: &[AddPartitionsToTxnTopic],
@@ -187,10 +187,10 @@ fn same_for_all(
     results.collect()
 }
 
-/// Partitions of a topic stand together.
-fn by_topic(verdicts: Vec<(TxnPartition, ErrorCode)>) -> Vec<AddPartitionsToTxnTopicResult> {
+/// Groups consecutive partitions by topic.
+fn by_topic(results: Vec<(TxnPartition, ErrorCode)>) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut topics: Vec<AddPartitionsToTxnTopicResult> = Vec::new();
-    for ((name, index), error) in verdicts {
+    for ((name, index), error) in results {
         if topics.last().is_none_or(|topic| topic.name != name) {
             topics.push(AddPartitionsToTxnTopicResult { name, ..Default::default() });
         }

@@ -1,6 +1,5 @@
-//! The answers to forwarded requests that the controller did not answer: the shape of each API, with
-//! one error everywhere. Where an API has an error at its top, it is said there; where it has errors by
-//! item only, each item of the request says it.
+//! Error responses for requests that could not be forwarded to the controller. The error is set at
+//! the top level, on each item, or both, depending on the API.
 
 use protocol::messages::alter_client_quotas_response as quotas;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as AlterResult;
@@ -25,7 +24,7 @@ use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use crate::core::host::CallError;
 
-/// What a client is told of a call that failed.
+/// The client-facing error code for a failed controller call.
 pub(super) fn code_of(error: &CallError) -> ErrorCode {
     match error {
         CallError::TimedOut => ErrorCode::RequestTimedOut,
@@ -33,7 +32,7 @@ pub(super) fn code_of(error: &CallError) -> ErrorCode {
     }
 }
 
-/// The answer to `request` in `version` that says `error`.
+/// Builds a response that fails all of `request` with `error`.
 pub(super) fn response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
     match request {
         RequestBody::CreateTopics(request) => create_topics(request, error).into(),
@@ -74,7 +73,7 @@ pub(super) fn response(request: &RequestBody, version: i16, error: ErrorCode) ->
             ..Default::default()
         }
         .into(),
-        // What no listener serves; the network refuses it before it comes here.
+        // The network layer rejects unsupported APIs before they get here.
         _ => ApiVersionsResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
@@ -86,8 +85,8 @@ pub(super) fn response(request: &RequestBody, version: i16, error: ErrorCode) ->
 fn message(error: ErrorCode) -> Option<String> {
     Some(
         match error {
-            ErrorCode::RequestTimedOut => "no controller answered in time",
-            _ => "the controller could not be asked",
+            ErrorCode::RequestTimedOut => "timed out waiting for the controller",
+            _ => "failed to forward the request to the controller",
         }
         .to_owned(),
     )
@@ -139,7 +138,7 @@ fn create_partitions(
     CreatePartitionsResponse { results: results.collect(), ..Default::default() }
 }
 
-/// Version 0 has no error at the top; there the partitions say it.
+/// v0 has no top-level error, so only the partitions carry it.
 fn elect_leaders(
     request: &ElectLeadersRequest,
     version: i16,
@@ -314,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn every_forwarded_api_has_an_answer_that_fits_each_of_its_versions() {
+    fn error_response_encodes_for_every_forwarded_api_version() {
         for at in 0..requests(0).len() {
             let api_key = requests(0)[at].api_key();
             for version in api_key.served_versions() {
@@ -324,7 +323,7 @@ mod tests {
                 protocol::frame::encode_response(1, api_key, version, &response)
                     .unwrap_or_else(|error| panic!("{api_key:?} in version {version}: {error}"));
                 let text = format!("{response:?}");
-                assert!(text.contains("error_code: 7"), "{api_key:?} says nothing: {text}");
+                assert!(text.contains("error_code: 7"), "{api_key:?} has no error code: {text}");
             }
         }
     }
