@@ -1,4 +1,4 @@
-//! Runs a cluster until it is told to stop. This is the implementation of `highwater up`.
+//! Runs a cluster until a stop is requested. This is the implementation of `highwater up`.
 //!
 //! Nodes on a shared runtime cannot be restarted, so a fatal error there (a full disk, corrupt
 //! metadata) makes the run fail. The other nodes continue while a broker and a majority of the
@@ -34,7 +34,7 @@ pub trait Observer {
     fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()>;
     /// Every broker sees all brokers as live, so fully replicated topics can be created and written.
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()>;
-    /// A node exited without being told to. `error` is known only for in-process nodes.
+    /// A node exited unexpectedly. `error` is known only for in-process nodes.
     fn exited(&mut self, node: NodeId, error: Option<&str>);
 }
 
@@ -129,7 +129,7 @@ fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
     stop.recv_timeout(interval) != Err(RecvTimeoutError::Timeout)
 }
 
-/// Returns `false` if told to stop before the cluster is ready.
+/// Returns `false` if a stop is requested before the cluster is ready.
 fn wait_until_ready(cluster: &mut Cluster, stop: &Receiver<()>) -> Result<bool> {
     // Log recovery on a shared runtime does not count towards the timeout.
     while cluster.supervisor.is_starting() {
@@ -184,7 +184,7 @@ fn endpoints(plan: &Plan, control: Option<SocketAddr>) -> Ready<'_> {
     }
 }
 
-/// Reports nodes that exit, until told to stop or until the cluster cannot recover.
+/// Reports nodes that exit, until a stop is requested or the cluster cannot recover.
 fn supervise(
     cluster: &Mutex<Cluster>,
     stop: &Receiver<()>,

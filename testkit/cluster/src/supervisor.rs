@@ -49,7 +49,7 @@ pub enum NodeState {
     IsFrozen,
     /// Killed, stopped or never started.
     IsDown,
-    /// Exited without being told to.
+    /// Exited unexpectedly.
     HasFailed,
 }
 
@@ -105,7 +105,7 @@ pub struct Supervisor {
     cluster_id: Option<String>,
     specs: BTreeMap<NodeId, NodeSpec>,
     running: BTreeMap<NodeId, Running>,
-    /// Nodes that exited without being told to, with the error if they ran in this process.
+    /// Nodes that exited unexpectedly, with the error if they ran in this process.
     failed: BTreeMap<NodeId, Option<String>>,
     /// Failed nodes on the shared runtime that may still be closing their logs.
     draining: Vec<NodeTask>,

@@ -121,7 +121,7 @@ async fn run(
         phase: Phase::Running,
         failure: None,
         controller: node.controller_status(),
-        core: node.core().map(|core| Arc::downgrade(core.broker())).unwrap_or_default(),
+        core: node.broker().map(Arc::downgrade).unwrap_or_default(),
     };
     tokio::select! {
         failure = node.failed() => status.lock().failure = Some(failure.to_string()),

@@ -37,7 +37,7 @@ const JSON: &str = "application/json";
 pub(crate) fn bind(text: &str) -> Result<std::net::TcpListener> {
     let address = expand_address(text);
     std::net::TcpListener::bind(address.as_str()).with_context(|| {
-        format!("--control {text}: cannot listen on {address} (use a free HOST:PORT, such as {DEFAULT_ADDRESS})")
+        format!("--control {text}: cannot listen on {address} (example: {DEFAULT_ADDRESS})")
     })
 }
 
