@@ -5,6 +5,7 @@
 //! - [`online`] polls a running cluster through the Kafka protocol.
 //! - [`trace`] renders trace files as HTML or Mermaid diagrams.
 
+mod compat;
 pub mod history;
 pub mod invariants;
 pub mod online;

@@ -1,35 +1,38 @@
-//! What must be true of every history, without a look into any broker. The rules are those of a log: what is
-//! acknowledged to acks=-1 stays (H01 as clients see it), a place has one record, a record has one place, and who reads
-//! gets everything in its order (I15). Who reads committed records gets all of a transaction or nothing (X1, X2).
+//! Validates a client history without access to any broker.
 //!
-//! A send that failed, that nobody knows the end of, or that asked for less than acks=-1 may be read or not.
-//! A partition whose records are deleted, cleaned, or begun anew under the same name breaks these rules by
-//! right.
+//! Records acknowledged with acks=-1 are durable (the client's view of the high watermark rule,
+//! H01). Offsets and records map one to one, and consumers read every record in order (INV-I15).
+//! `read_committed` consumers see all of a transaction or none of it (INV-X1, INV-X2).
+//!
+//! A send that failed, has an unknown outcome or used weaker acks may or may not be read. These
+//! rules do not hold for partitions subject to record deletion, compaction or re-creation under the
+//! same name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::transactions::{Due, Transactions};
-use super::{Act, Operation, Phase, RecordName};
+use super::transactions::{Transactions, Visibility};
+use super::{Action, Operation, Phase, RecordName};
 
-/// What can be broken.
+/// A property that every history must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Rule {
-    /// A record that was acknowledged with acks=-1 is there at the end, and for who reads past it.
+    /// A record acknowledged with acks=-1 appears in the final read and in any read that passes its
+    /// offset.
     Lost,
-    /// An offset has one record.
+    /// Each offset holds at most one record.
     OneRecordPerOffset,
-    /// A record has one offset.
+    /// Each record appears at no more than one offset.
     OneOffsetPerRecord,
-    /// A consumer reads in the order of offsets.
+    /// A consumer reads in offset order.
     Order,
-    /// A consumer passes over nothing.
+    /// A consumer skips no record.
     Gap,
-    /// What is read was sent before.
+    /// Every record read was sent earlier.
     Unsent,
-    /// Who reads committed records gets nothing of a transaction that is open or aborted.
+    /// `read_committed` consumers see no record of an open or aborted transaction.
     Uncommitted,
-    /// Who reads committed records gets everything of a transaction that is committed.
+    /// `read_committed` consumers see every record of a committed transaction.
     Torn,
 }
 
@@ -48,37 +51,38 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Something that is broken.
+/// A violation of a [`Rule`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Broken {
-    /// The rule.
+pub struct Anomaly {
+    /// The violated rule.
     pub rule: Rule,
-    /// What is wrong.
+    /// Human-readable description.
     pub what: String,
-    /// The lines that show it, by their indexes.
+    /// Indexes of the operations that demonstrate the violation.
     pub lines: Vec<u64>,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Anomaly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.rule, self.what)
     }
 }
 
-/// What a history comes to.
+/// The result of checking a history.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Report {
-    /// What is broken.
-    pub broken: Vec<Broken>,
-    /// Records that were sent.
+    /// Anomalies found; empty if the history is valid.
+    pub broken: Vec<Anomaly>,
+    /// Number of records sent.
     pub sent: usize,
-    /// Those of them that were acknowledged with acks=-1.
+    /// Number of records acknowledged with acks=-1.
     pub acknowledged: usize,
-    /// Those of them that no poll shows. They need not be lost: perhaps nobody read so far.
+    /// Acknowledged records that no poll returned. They are not necessarily lost: consumers may not
+    /// have reached them.
     pub unseen: usize,
-    /// Polls that were answered.
+    /// Number of successful polls.
     pub polls: usize,
-    /// Records in them.
+    /// Number of records returned by polls.
     pub read: usize,
     /// Transactions whose commit was acknowledged.
     pub committed: usize,
@@ -86,44 +90,44 @@ pub struct Report {
     pub aborted: usize,
 }
 
-/// A record at its place, and the line that says so.
+/// A record observed at some offset, and the line that reported it.
 #[derive(Clone, Copy)]
-struct Told<'a> {
+struct Observation<'a> {
     name: &'a RecordName,
     line: u64,
 }
 
-/// A record of a send.
+/// A record in a send invocation.
 struct SentRecord<'a> {
     name: &'a RecordName,
-    begun: u64,
+    invoked: u64,
     may_repeat: bool,
 }
 
-/// A record that was promised to stay.
+/// A record that must not be lost, because it was acknowledged with acks=-1 or read.
 #[derive(Clone, Copy)]
-struct Promise<'a> {
+struct DurableRecord<'a> {
     name: &'a RecordName,
     offset: Option<i64>,
     line: u64,
 }
 
-/// An answered poll.
+/// A successful poll.
 struct Poll<'a> {
-    begun: u64,
+    invoked: u64,
     line: u64,
-    /// Nothing that is there from here up to its last record may be missing in it.
+    /// The poll must contain every record from this offset up to its last one.
     covers_from: i64,
-    /// What its process had read before, since it was assigned.
+    /// Offset and line of the last record that the process read since its assignment.
     after: Option<(i64, u64)>,
     records: &'a [(i64, RecordName)],
     read_committed: bool,
 }
 
-/// The last reading of a process.
+/// The combined final polls of one process.
 #[derive(Default)]
-struct Last<'a> {
-    begun: u64,
+struct FinalRead<'a> {
+    invoked: u64,
     from: i64,
     line: u64,
     records: BTreeMap<i64, &'a RecordName>,
@@ -136,74 +140,77 @@ struct Partition<'a> {
     name: &'a str,
     transactions: &'a Transactions<'a>,
     sent: Vec<SentRecord<'a>>,
-    promises: Vec<Promise<'a>>,
+    acked: Vec<DurableRecord<'a>>,
     polls: Vec<Poll<'a>>,
-    lasts: BTreeMap<u64, Last<'a>>,
+    final_reads: BTreeMap<u64, FinalRead<'a>>,
 }
 
-/// Where a process reads.
+/// A process's read position in one partition.
 #[derive(Clone, Copy)]
 struct Position {
     next: i64,
     last: Option<(i64, u64)>,
 }
 
-/// Judges a history.
+/// Checks a history against every [`Rule`].
 pub fn check(operations: &[Operation]) -> Report {
     let transactions = Transactions::of(operations);
     let (committed, aborted) = transactions.ended();
     let broken = transactions.ended_twice().collect();
     let mut report = Report { broken, committed, aborted, ..Report::default() };
-    for partition in gather(operations, &transactions).values() {
+    for partition in by_partition(operations, &transactions).values() {
         partition.check(&mut report);
     }
     report
 }
 
-fn gather<'a>(
+fn by_partition<'a>(
     operations: &'a [Operation],
     transactions: &'a Transactions<'a>,
 ) -> BTreeMap<&'a str, Partition<'a>> {
     let mut partitions: BTreeMap<&str, Partition<'_>> = BTreeMap::new();
     let mut open: BTreeMap<u64, &Operation> = BTreeMap::new();
     let mut positions: BTreeMap<(u64, &str), Position> = BTreeMap::new();
-    // Whether a write may be there twice is known at its end only.
-    let repeats: BTreeSet<u64> = repeating(operations);
+    // Only a send's completion shows whether it may be duplicated, so this needs its own pass.
+    let repeats: BTreeSet<u64> = retried_sends(operations);
     for operation in operations {
         let name = operation.partition.as_str();
         let partition =
             partitions.entry(name).or_insert_with(|| Partition::new(name, transactions));
         let process = operation.process;
-        let place = (process, name);
+        let key = (process, name);
         if operation.phase == Phase::Invoke {
             open.insert(process, operation);
-            if let Act::Send { records, .. } = &operation.act {
-                let (begun, may_repeat) = (operation.index, repeats.contains(&operation.index));
-                let sent = records.iter().map(|(_, name)| SentRecord { name, begun, may_repeat });
+            if let Action::Send { records, .. } = &operation.act {
+                let (invoked, may_repeat) = (operation.index, repeats.contains(&operation.index));
+                let sent = records.iter().map(|(_, name)| SentRecord { name, invoked, may_repeat });
                 partition.sent.extend(sent);
             }
             continue;
         }
-        let begun = open.remove(&process).map_or(operation.index, |begun| begun.index);
+        let invoked = open.remove(&process).map_or(operation.index, |invoked| invoked.index);
         match (&operation.act, operation.phase) {
-            (Act::Send { acks: -1, records, .. }, Phase::Ok) => {
+            (Action::Send { acks: -1, records, .. }, Phase::Ok) => {
                 let line = operation.index;
-                let kept =
-                    records.iter().map(|(offset, name)| Promise { name, offset: *offset, line });
-                partition.promises.extend(kept);
+                let kept = records.iter().map(|(offset, name)| DurableRecord {
+                    name,
+                    offset: *offset,
+                    line,
+                });
+                partition.acked.extend(kept);
             }
-            (Act::Assign { from }, Phase::Ok) => {
-                positions.insert(place, Position { next: *from, last: None });
+            (Action::Assign { from }, Phase::Ok) => {
+                positions.insert(key, Position { next: *from, last: None });
             }
-            (Act::Poll { from, records, is_final, read_committed }, phase) => {
+            (Action::Poll { from, records, is_final, read_committed }, phase) => {
                 if *is_final {
-                    partition.on_final(operation, begun, *from, records, *read_committed);
+                    partition.on_final(operation, invoked, *from, records, *read_committed);
                 }
                 if phase == Phase::Ok {
                     let first = Position { next: *from, last: None };
-                    let position = positions.entry(place).or_insert(first);
+                    let position = positions.entry(key).or_insert(first);
                     partition.polls.push(Poll {
-                        begun,
+                        invoked,
                         line: operation.index,
                         covers_from: position.next,
                         after: position.last,
@@ -222,15 +229,15 @@ fn gather<'a>(
     partitions
 }
 
-/// The beginnings of the sends that may be there twice.
-fn repeating(operations: &[Operation]) -> BTreeSet<u64> {
+/// Returns the invocation indexes of sends that may have been duplicated.
+fn retried_sends(operations: &[Operation]) -> BTreeSet<u64> {
     let mut open: BTreeMap<u64, u64> = BTreeMap::new();
     let mut repeats = BTreeSet::new();
     for operation in operations {
         if operation.phase == Phase::Invoke {
             open.insert(operation.process, operation.index);
         }
-        if let Act::Send { may_repeat: true, .. } = operation.act {
+        if let Action::Send { may_repeat: true, .. } = operation.act {
             repeats.extend(open.get(&operation.process));
         }
     }
@@ -239,24 +246,33 @@ fn repeating(operations: &[Operation]) -> BTreeSet<u64> {
 
 impl<'a> Partition<'a> {
     fn new(name: &'a str, transactions: &'a Transactions<'a>) -> Self {
-        let (sent, promises, polls, lasts) = Default::default();
-        Self { name, transactions, sent, promises, polls, lasts }
+        let (sent, acked, polls, final_reads) = Default::default();
+        Self { name, transactions, sent, acked, polls, final_reads }
     }
 
-    fn due(&self, offset: i64, name: &'a RecordName, read_committed: bool) -> Due<'a> {
-        if read_committed { self.transactions.due((self.name, offset, name)) } else { Due::Plainly }
+    fn visibility(
+        &self,
+        offset: i64,
+        name: &'a RecordName,
+        read_committed: bool,
+    ) -> Visibility<'a> {
+        if read_committed {
+            self.transactions.visibility((self.name, offset, name))
+        } else {
+            Visibility::NonTransactional
+        }
     }
 
     fn on_final(
         &mut self,
         operation: &Operation,
-        begun: u64,
+        invoked: u64,
         from: i64,
         records: &'a [(i64, RecordName)],
         read_committed: bool,
     ) {
-        let first = Last { begun, from, read_committed, ..Last::default() };
-        let last = self.lasts.entry(operation.process).or_insert(first);
+        let first = FinalRead { invoked, from, read_committed, ..FinalRead::default() };
+        let last = self.final_reads.entry(operation.process).or_insert(first);
         last.line = operation.index;
         last.has_failed |= operation.phase != Phase::Ok;
         last.records.extend(records.iter().map(|(offset, name)| (*offset, name)));
@@ -267,65 +283,69 @@ impl<'a> Partition<'a> {
         let mut found = Vec::new();
         let read = self.read();
         let known = self.known();
-        for (offset, told) in &known {
-            one_record(*offset, told, &mut found);
+        for (offset, observed) in &known {
+            check_single_record(*offset, observed, &mut found);
         }
-        self.check_places(&known, &mut found);
+        self.check_duplicates(&known, &mut found);
         self.check_sent(&mut found);
         let mut lost = BTreeSet::new();
-        self.check_ends(&mut lost, &mut found);
+        self.check_final_reads(&mut lost, &mut found);
         for poll in &self.polls {
             poll.check_order(&mut found);
             self.check_committed(poll, &mut found);
             self.check_gaps(poll, &known, &read, &mut lost, &mut found);
         }
-        let is_seen = |promise: &&Promise<'_>| match promise.offset {
-            Some(offset) => read.contains(&(offset, promise.name)),
-            None => read.iter().any(|(_, name)| *name == promise.name),
+        let is_seen = |record: &&DurableRecord<'_>| match record.offset {
+            Some(offset) => read.contains(&(offset, record.name)),
+            None => read.iter().any(|(_, name)| *name == record.name),
         };
         report.sent += self.sent.len();
-        report.acknowledged += self.promises.len();
-        report.unseen += self.promises.len() - self.promises.iter().filter(is_seen).count();
+        report.acknowledged += self.acked.len();
+        report.unseen += self.acked.len() - self.acked.iter().filter(is_seen).count();
         report.polls += self.polls.len();
         report.read += self.polls.iter().map(|poll| poll.records.len()).sum::<usize>();
         found.sort_by_key(|broken| broken.rule);
         report.broken.extend(
             found
                 .into_iter()
-                .map(|broken| Broken { what: format!("{name}: {}", broken.what), ..broken }),
+                .map(|broken| Anomaly { what: format!("{name}: {}", broken.what), ..broken }),
         );
     }
 
-    /// What was read by anybody.
+    /// Returns every record that any consumer read.
     fn read(&self) -> BTreeSet<(i64, &'a RecordName)> {
         let records = self.polls.iter().flat_map(|poll| poll.records);
         records.map(|(offset, name)| (*offset, name)).collect()
     }
 
-    /// Every offset with the different records that clients were told are there.
-    fn known(&self) -> BTreeMap<i64, Vec<Told<'a>>> {
-        let mut known: BTreeMap<i64, Vec<Told<'a>>> = BTreeMap::new();
-        let promised = self.promises.iter().filter_map(|promise| {
-            Some((promise.offset?, Told { name: promise.name, line: promise.line }))
+    /// Returns the distinct records that clients observed at each offset.
+    fn known(&self) -> BTreeMap<i64, Vec<Observation<'a>>> {
+        let mut known: BTreeMap<i64, Vec<Observation<'a>>> = BTreeMap::new();
+        let durable = self.acked.iter().filter_map(|record| {
+            Some((record.offset?, Observation { name: record.name, line: record.line }))
         });
         let read = self.polls.iter().flat_map(|poll| {
             let line = poll.line;
-            poll.records.iter().map(move |(offset, name)| (*offset, Told { name, line }))
+            poll.records.iter().map(move |(offset, name)| (*offset, Observation { name, line }))
         });
-        for (offset, told) in promised.chain(read) {
-            let there = known.entry(offset).or_default();
-            if there.iter().all(|other| other.name != told.name) {
-                there.push(told);
+        for (offset, observed) in durable.chain(read) {
+            let actual = known.entry(offset).or_default();
+            if actual.iter().all(|other| other.name != observed.name) {
+                actual.push(observed);
             }
         }
         known
     }
 
-    fn check_places(&self, known: &BTreeMap<i64, Vec<Told<'a>>>, found: &mut Vec<Broken>) {
-        let mut places: BTreeMap<&RecordName, Vec<(i64, u64)>> = BTreeMap::new();
-        for (offset, told) in known {
-            for told in told.iter().filter(|told| told.name.is_some()) {
-                places.entry(told.name).or_default().push((*offset, told.line));
+    fn check_duplicates(
+        &self,
+        known: &BTreeMap<i64, Vec<Observation<'a>>>,
+        found: &mut Vec<Anomaly>,
+    ) {
+        let mut locations: BTreeMap<&RecordName, Vec<(i64, u64)>> = BTreeMap::new();
+        for (offset, observed) in known {
+            for observed in observed.iter().filter(|observed| observed.name.is_some()) {
+                locations.entry(observed.name).or_default().push((*offset, observed.line));
             }
         }
         let mut sent: BTreeMap<&RecordName, (usize, bool)> = BTreeMap::new();
@@ -333,142 +353,156 @@ impl<'a> Partition<'a> {
             let times = sent.entry(record.name).or_default();
             *times = (times.0 + 1, times.1 || record.may_repeat);
         }
-        for (name, places) in places {
+        for (name, locations) in locations {
             let (times, may_repeat) = sent.get(name).copied().unwrap_or_default();
-            if places.len() > times.max(1) && !may_repeat {
-                let offsets: Vec<i64> = places.iter().map(|(offset, _)| *offset).collect();
-                found.push(Broken {
+            if locations.len() > times.max(1) && !may_repeat {
+                let offsets: Vec<i64> = locations.iter().map(|(offset, _)| *offset).collect();
+                found.push(Anomaly {
                     rule: Rule::OneOffsetPerRecord,
-                    what: format!("{} is at {offsets:?}, and was sent {times} times", shown(name)),
-                    lines: sorted(places.iter().map(|(_, line)| *line)),
+                    what: format!(
+                        "{} appears at offsets {offsets:?} but was sent {times} time(s)",
+                        describe(name)
+                    ),
+                    lines: sorted(locations.iter().map(|(_, line)| *line)),
                 });
             }
         }
     }
 
-    fn check_sent(&self, found: &mut Vec<Broken>) {
+    fn check_sent(&self, found: &mut Vec<Anomaly>) {
         let mut first: BTreeMap<&RecordName, u64> = BTreeMap::new();
         for record in &self.sent {
-            first.entry(record.name).or_insert(record.begun);
+            first.entry(record.name).or_insert(record.invoked);
         }
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         for poll in &self.polls {
             for (offset, name) in poll.records.iter().filter(|(_, name)| name.is_some()) {
-                let begun = first.get(name);
-                if begun.is_some_and(|begun| *begun < poll.line) || !told.insert(name) {
+                let invoked = first.get(name);
+                if invoked.is_some_and(|invoked| *invoked < poll.line) || !reported.insert(name) {
                     continue;
                 }
                 let when =
-                    if begun.is_some() { "before it was sent" } else { "and was never sent" };
-                found.push(Broken {
+                    if invoked.is_some() { "before it was sent" } else { "but was never sent" };
+                found.push(Anomaly {
                     rule: Rule::Unsent,
-                    what: format!("{} was read at {offset}, {when}", shown(name)),
-                    lines: sorted(begun.copied().into_iter().chain([poll.line])),
+                    what: format!("{} was read at offset {offset} {when}", describe(name)),
+                    lines: sorted(invoked.copied().into_iter().chain([poll.line])),
                 });
             }
         }
     }
 
-    fn check_committed(&self, poll: &Poll<'a>, found: &mut Vec<Broken>) {
+    fn check_committed(&self, poll: &Poll<'a>, found: &mut Vec<Anomaly>) {
         for (offset, name) in poll.records.iter().filter(|_| poll.read_committed) {
             if let Some((why, lines)) =
                 self.transactions.forbids((self.name, *offset, name), poll.line)
             {
-                found.push(Broken {
+                found.push(Anomaly {
                     rule: Rule::Uncommitted,
-                    what: format!("{} was read at {offset} as committed, but {why}", shown(name)),
+                    what: format!(
+                        "read_committed returned {} at offset {offset}, but {why}",
+                        describe(name)
+                    ),
                     lines: sorted(lines.into_iter().chain([poll.line])),
                 });
             }
         }
     }
 
-    /// What was acknowledged or read before the last reading began is in it.
-    fn check_ends(&self, lost: &mut BTreeSet<(i64, &'a RecordName)>, found: &mut Vec<Broken>) {
-        for last in self.lasts.values().filter(|last| !last.has_failed) {
+    /// Checks that each final read contains everything acknowledged or read before it started.
+    fn check_final_reads(
+        &self,
+        lost: &mut BTreeSet<(i64, &'a RecordName)>,
+        found: &mut Vec<Anomaly>,
+    ) {
+        for last in self.final_reads.values().filter(|last| !last.has_failed) {
             let read = self.polls.iter().flat_map(|poll| {
                 poll.records.iter().map(|(offset, name)| {
-                    (Promise { name, offset: Some(*offset), line: poll.line }, "read")
+                    (DurableRecord { name, offset: Some(*offset), line: poll.line }, "read")
                 })
             });
-            let promised =
-                self.promises.iter().map(|promise| (*promise, "acknowledged")).chain(read);
-            for (promise, how) in promised.filter(|(promise, _)| promise.line < last.begun) {
-                let (is_there, place) = match promise.offset {
+            let durable = self.acked.iter().map(|record| (*record, "acknowledged")).chain(read);
+            for (record, how) in durable.filter(|(record, _)| record.line < last.invoked) {
+                let (is_present, key) = match record.offset {
                     Some(offset) if offset < last.from => continue,
-                    Some(offset) => (last.records.get(&offset) == Some(&promise.name), offset),
+                    Some(offset) => (last.records.get(&offset) == Some(&record.name), offset),
                     None if last.from > 0 => continue,
-                    None => (last.records.values().any(|name| *name == promise.name), -1),
+                    None => (last.records.values().any(|name| *name == record.name), -1),
                 };
-                let is_due = self.due(place, promise.name, last.read_committed) != Due::Not;
-                if is_there || !is_due || !lost.insert((place, promise.name)) {
+                let is_required = self.visibility(key, record.name, last.read_committed)
+                    != Visibility::MaybeAborted;
+                if is_present || !is_required || !lost.insert((key, record.name)) {
                     continue;
                 }
-                let at = promise.offset.map_or(String::new(), |offset| format!(" at {offset}"));
-                let there = last.records.get(&place);
-                let there = there.map_or("nothing".to_owned(), |name| shown(name));
-                found.push(Broken {
+                let at =
+                    record.offset.map_or(String::new(), |offset| format!(" at offset {offset}"));
+                let actual = last.records.get(&key);
+                let actual = actual.map_or("nothing".to_owned(), |name| describe(name));
+                found.push(Anomaly {
                     rule: Rule::Lost,
                     what: format!(
-                        "{} was {how}{at}, and the last reading has {there} there",
-                        shown(promise.name)
+                        "{} was {how}{at}, but the final read found {actual}",
+                        describe(record.name)
                     ),
-                    lines: sorted([promise.line, last.line]),
+                    lines: sorted([record.line, last.line]),
                 });
             }
         }
     }
 
-    /// What is known to be there and was passed over: lost, if nobody ever read it.
+    /// Reports known records that the poll skipped. They count as lost if no consumer read them.
     fn check_gaps(
         &self,
         poll: &Poll<'a>,
-        known: &BTreeMap<i64, Vec<Told<'a>>>,
+        known: &BTreeMap<i64, Vec<Observation<'a>>>,
         read: &BTreeSet<(i64, &'a RecordName)>,
         lost: &mut BTreeSet<(i64, &'a RecordName)>,
-        found: &mut Vec<Broken>,
+        found: &mut Vec<Anomaly>,
     ) {
         let Some((end, _)) = poll.records.last().filter(|(end, _)| *end >= poll.covers_from) else {
             return;
         };
         let got: BTreeSet<i64> = poll.records.iter().map(|(offset, _)| *offset).collect();
         let missing = known.range(poll.covers_from..*end);
-        for (offset, told) in missing.filter(|(offset, _)| !got.contains(offset)) {
-            let Some(told) = told.first() else { continue };
+        for (offset, observed) in missing.filter(|(offset, _)| !got.contains(offset)) {
+            let Some(observed) = observed.first() else { continue };
             let before = poll.after.map(|(_, line)| line);
-            let (rule, there, line) = match self.due(*offset, told.name, poll.read_committed) {
-                Due::Committed { transaction, line } => {
-                    (Rule::Torn, format!("transaction {transaction} is committed"), Some(line))
-                }
-                Due::Plainly if read.contains(&(*offset, told.name)) => {
-                    (Rule::Gap, "others read it".into(), before)
-                }
-                Due::Plainly if lost.insert((*offset, told.name)) => {
-                    (Rule::Lost, "it was acknowledged, and nobody ever read it".into(), before)
-                }
-                Due::Plainly | Due::Not => continue,
-            };
-            let name = shown(told.name);
-            found.push(Broken {
+            let (rule, evidence, line) =
+                match self.visibility(*offset, observed.name, poll.read_committed) {
+                    Visibility::Committed { transaction, line } => {
+                        (Rule::Torn, format!("transaction {transaction} is committed"), Some(line))
+                    }
+                    Visibility::NonTransactional if read.contains(&(*offset, observed.name)) => {
+                        (Rule::Gap, "another poll returned it".into(), before)
+                    }
+                    Visibility::NonTransactional if lost.insert((*offset, observed.name)) => {
+                        (Rule::Lost, "it was acknowledged but never read".into(), before)
+                    }
+                    Visibility::NonTransactional | Visibility::MaybeAborted => continue,
+                };
+            let name = describe(observed.name);
+            found.push(Anomaly {
                 rule,
-                what: format!("a reader went on to {end} without {name} at {offset}; {there}"),
-                lines: sorted(line.into_iter().chain([told.line, poll.line])),
+                what: format!(
+                    "a consumer reached offset {end} but skipped {name} at {offset}; {evidence}"
+                ),
+                lines: sorted(line.into_iter().chain([observed.line, poll.line])),
             });
         }
     }
 }
 
 impl Poll<'_> {
-    fn check_order(&self, found: &mut Vec<Broken>) {
+    fn check_order(&self, found: &mut Vec<Anomaly>) {
         let mut before = self.after;
         for (offset, _) in self.records {
             if let Some((last, line)) = before
                 && last >= *offset
             {
-                found.push(Broken {
+                found.push(Anomaly {
                     rule: Rule::Order,
-                    what: format!("a reader got {offset} after {last}"),
-                    lines: sorted([line, self.begun, self.line]),
+                    what: format!("a consumer read offset {offset} after {last}"),
+                    lines: sorted([line, self.invoked, self.line]),
                 });
             }
             before = Some((*offset, self.line));
@@ -476,18 +510,18 @@ impl Poll<'_> {
     }
 }
 
-fn one_record(offset: i64, told: &[Told<'_>], found: &mut Vec<Broken>) {
-    if told.len() > 1 {
-        let names: Vec<String> = told.iter().map(|told| shown(told.name)).collect();
-        found.push(Broken {
+fn check_single_record(offset: i64, observed: &[Observation<'_>], found: &mut Vec<Anomaly>) {
+    if observed.len() > 1 {
+        let names: Vec<String> = observed.iter().map(|observed| describe(observed.name)).collect();
+        found.push(Anomaly {
             rule: Rule::OneRecordPerOffset,
-            what: format!("at {offset} there is {}", names.join(", and ")),
-            lines: sorted(told.iter().map(|told| told.line)),
+            what: format!("offset {offset} holds {}", names.join(" and ")),
+            lines: sorted(observed.iter().map(|observed| observed.line)),
         });
     }
 }
 
-fn shown(name: &RecordName) -> String {
+fn describe(name: &RecordName) -> String {
     name.as_deref().map_or("a tombstone".into(), |name| format!("{name:?}"))
 }
 

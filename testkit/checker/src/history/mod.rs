@@ -1,38 +1,44 @@
-//! What clients did, as a history for checkers outside: JSON Lines, one for each invocation and each
-//! completion, in the order in which they happened. Jepsen's Kafka workload and porcupine think in these terms.
+//! Records, serializes and checks histories of client operations.
 //!
-//! Every line is an object:
+//! A history is JSON Lines, with one line per invocation and one per completion, in chronological
+//! order. The model matches external checkers such as Jepsen's Kafka workload and Porcupine.
 //!
-//! | key | what | where |
+//! | key | meaning | present in |
 //! |---|---|---|
-//! | `index` | the line's number, from 0 | everywhere |
-//! | `time` | nanoseconds since the start, virtual ones of a simulation | everywhere |
-//! | `process` | who; it does one thing at a time, and nothing more after an `info` | everywhere |
-//! | `client` | whose process it is: after an `info` a client has another process, and this name | everywhere |
-//! | `type` | `invoke`, then `ok`, `fail` (it certainly did not happen) or `info` (nobody knows) | everywhere |
-//! | `f` | `send`, `poll`, `assign` (reading goes on elsewhere), `commit` or `abort` | everywhere |
+//! | `index` | zero-based line number | all |
+//! | `time` | nanoseconds since the start; virtual time in a simulation | all |
+//! | `process` | logical process; runs one operation at a time and retires after an `info` | all |
+//! | `client` | client name; stays the same when an `info` moves the client to a new process | all |
+//! | `type` | `invoke`, then `ok`, `fail` (definitely no effect) or `info` (unknown outcome) | all |
+//! | `f` | `send`, `poll`, `assign` (seek), `commit` or `abort` | all |
 //! | `partition` | `topic-index` | `send`, `poll`, `assign` |
-//! | `value` | what was done, see below | everywhere |
-//! | `acks` | -1, 0 or 1: only -1 makes a promise that survives a failover | `send` |
-//! | `may_repeat` | true when it was sent more than once without a sequence: it may be there twice | `send`, done |
-//! | `transaction` | a name of the transaction that no other one has | `send` within one, `commit`, `abort` |
-//! | `read_committed` | true when it reads what transactions have committed only | `poll` |
-//! | `from` | the offset from which on it reads | `poll`, `assign` |
-//! | `final` | true for what is read when everything is over, every transaction too: on to the partition's end | `poll` |
-//! | `error` | why not | `fail`, `info` |
+//! | `value` | micro-operations; see below | all |
+//! | `acks` | -1, 0 or 1; only -1 guarantees durability across a failover | `send` |
+//! | `may_repeat` | true if retried without a sequence number, so duplicates are possible | completed `send` |
+//! | `transaction` | unique transaction name | transactional `send`, `commit`, `abort` |
+//! | `read_committed` | true for the `read_committed` isolation level | `poll` |
+//! | `from` | first offset to read | `poll`, `assign` |
+//! | `final` | true for the read to the log end after all writes and transactions finish | `poll` |
+//! | `error` | failure reason | `fail`, `info` |
 //!
-//! `value` has the shape of Jepsen's micro-operations. A send of two records is
-//! `[["send","t-0","a"],["send","t-0","b"]]`, and acknowledged `[["send","t-0",[7,"a"]],["send","t-0",[8,"b"]]]`; a
-//! poll is `[["poll"]]`, and answered `[["poll",{"t-0":[[7,"a"],[8,"b"]]}]]`; an assignment is `["t-0"]`, and the
-//! end of a transaction `[]`. A record is named by its value: text, `0x` and hexadecimal digits when it is none,
-//! `null` for a tombstone; an offset that the broker did not tell is `null`. Keys that say nothing are left out, and
-//! readers pass over keys that they do not know. This shape is kept: a later version may have more keys and more
-//! kinds of `f`, nothing else.
+//! `value` uses Jepsen's micro-operation format:
 //!
-//! An operation without a completion was under way when the history ended; it counts as `info`.
+//! | operation | invocation | successful completion |
+//! |---|---|---|
+//! | `send` | `[["send","t-0","a"],["send","t-0","b"]]` | `[["send","t-0",[7,"a"]],["send","t-0",[8,"b"]]]` |
+//! | `poll` | `[["poll"]]` | `[["poll",{"t-0":[[7,"a"],[8,"b"]]}]]` |
+//! | `assign` | `["t-0"]` | `["t-0"]` |
+//! | `commit`, `abort` | `[]` | `[]` |
+//!
+//! A record is identified by its value: UTF-8 text, `0x` and hex digits for other bytes, or `null`
+//! for a tombstone. An offset that the broker did not return is `null`. Writers omit empty or false
+//! optional keys, and readers ignore unknown keys. The format is stable: later versions may only
+//! add keys and values of `f`.
+//!
+//! An operation without a completion was in flight when the history ended and counts as `info`.
 
 mod check;
-mod lines;
+mod jsonl;
 mod recorder;
 #[cfg(test)]
 mod tests;
@@ -40,63 +46,65 @@ mod transactions;
 
 use std::fmt;
 
-pub use check::{Broken, Report, Rule, check};
-pub use lines::{line, read_history, write_history};
+#[doc(hidden)]
+pub use crate::compat::history::*;
+pub use check::{Anomaly, Report, Rule, check};
+pub use jsonl::{line, read_history, write_history};
 pub use recorder::Recorder;
 
 use protocol::ErrorCode;
 
-/// A record's value as histories name it; `None` for a tombstone.
+/// A record's identity in a history, derived from its value; `None` for a tombstone.
 pub type RecordName = Option<String>;
 
-/// Whether something begins or how it ended.
+/// The invocation or outcome of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
-    /// It begins.
+    /// The operation started.
     Invoke,
-    /// It happened.
+    /// The operation succeeded.
     Ok,
-    /// It did not happen.
+    /// The operation definitely had no effect.
     Fail,
-    /// Nobody knows whether it happened.
+    /// The outcome is unknown.
     Info,
 }
 
-/// What a client does.
+/// The kind of a client operation, with its arguments and results.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Act {
-    /// Writes a batch.
+pub enum Action {
+    /// Produces a batch.
     Send {
-        /// The acks it asks for.
+        /// The requested `acks` level.
         acks: i16,
-        /// The records, with their offsets where they are acknowledged.
+        /// The records, with their offsets once acknowledged.
         records: Vec<(Option<i64>, RecordName)>,
-        /// Whether it may be there twice.
+        /// Whether a retry may have duplicated the batch.
         may_repeat: bool,
-        /// The transaction that it is part of.
+        /// The enclosing transaction, if any.
         transaction: Option<String>,
     },
-    /// Reads on.
+    /// Fetches records.
     Poll {
-        /// From this offset on.
+        /// The fetch offset.
         from: i64,
-        /// What it got; nothing in an invocation.
+        /// The records returned; empty in an invocation.
         records: Vec<(i64, RecordName)>,
-        /// Whether it is of the last reading, of everything from `from` to the end.
+        /// Whether this is part of the final read, which covers `from` to the log end.
         is_final: bool,
-        /// Whether it reads what transactions have committed only.
+        /// Whether the isolation level is `read_committed`.
         read_committed: bool,
     },
-    /// Takes up another place.
+    /// Seeks to an offset.
     Assign {
-        /// The next offset it reads.
+        /// The next offset to read.
         from: i64,
     },
     /// Ends a transaction, in all of its partitions.
     End {
-        /// Which.
+        /// The transaction name.
         transaction: String,
-        /// Commit rather than abort.
+        /// True to commit, false to abort.
         commit: bool,
     },
 }
@@ -104,54 +112,54 @@ pub enum Act {
 /// One line of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Operation {
-    /// Its place.
+    /// Zero-based position in the history.
     pub index: u64,
-    /// When, in nanoseconds since the start.
+    /// Nanoseconds since the start of the history.
     pub time: u64,
-    /// Who.
+    /// The logical process that ran the operation.
     pub process: u64,
-    /// Whose process that is; empty when nobody said.
+    /// The client that owns the process; empty if unknown.
     pub client: String,
-    /// Its beginning or its end.
+    /// Invocation or outcome.
     pub phase: Phase,
     /// The partition, `topic-index`; empty for the end of a transaction.
     pub partition: String,
-    /// What.
-    pub act: Act,
-    /// Why not.
+    /// The action performed.
+    pub act: Action,
+    /// The reason for a `fail` or `info` outcome.
     pub error: Option<String>,
 }
 
-impl Act {
-    /// A write that begins.
-    pub fn send<V: AsRef<[u8]>>(acks: i16, values: &[V]) -> Act {
+impl Action {
+    /// Creates a send invocation.
+    pub fn send<V: AsRef<[u8]>>(acks: i16, values: &[V]) -> Action {
         let records = values.iter().map(|value| (None, name_of(Some(value.as_ref()))));
-        Act::Send { acks, records: records.collect(), may_repeat: false, transaction: None }
+        Action::Send { acks, records: records.collect(), may_repeat: false, transaction: None }
     }
 
-    /// A read that begins.
-    pub fn poll(from: i64) -> Act {
-        Act::Poll { from, records: Vec::new(), is_final: false, read_committed: false }
+    /// Creates a `read_uncommitted` poll invocation.
+    pub fn poll(from: i64) -> Action {
+        Action::Poll { from, records: Vec::new(), is_final: false, read_committed: false }
     }
 
-    /// A read of what transactions have committed that begins.
-    pub fn poll_committed(from: i64) -> Act {
-        Act::Poll { from, records: Vec::new(), is_final: false, read_committed: true }
+    /// Creates a `read_committed` poll invocation.
+    pub fn poll_committed(from: i64) -> Action {
+        Action::Poll { from, records: Vec::new(), is_final: false, read_committed: true }
     }
 
-    /// The same write, as a part of this transaction.
+    /// Makes a send part of the named transaction.
     #[must_use]
-    pub fn within(mut self, name: impl Into<String>) -> Act {
-        if let Act::Send { transaction, .. } = &mut self {
+    pub fn within(mut self, name: impl Into<String>) -> Action {
+        if let Action::Send { transaction, .. } = &mut self {
             *transaction = Some(name.into());
         }
         self
     }
 
-    /// The same write, acknowledged at this offset; negative for one that was not told.
+    /// Sets a send's acknowledged offsets. A negative `base` means the broker returned none.
     #[must_use]
-    pub fn sent_at(mut self, base: i64) -> Act {
-        if let Act::Send { records, .. } = &mut self {
+    pub fn sent_at(mut self, base: i64) -> Action {
+        if let Action::Send { records, .. } = &mut self {
             for (at, (offset, _)) in (0..).zip(records) {
                 *offset = (base >= 0).then_some(base + at);
             }
@@ -159,39 +167,41 @@ impl Act {
         self
     }
 
-    /// The same read, with what it got.
+    /// Sets the records that a poll returned.
     #[must_use]
-    pub fn read(mut self, read: Vec<(i64, RecordName)>) -> Act {
-        if let Act::Poll { records, .. } = &mut self {
+    pub fn read(mut self, read: Vec<(i64, RecordName)>) -> Action {
+        if let Action::Poll { records, .. } = &mut self {
             *records = read;
         }
         self
     }
 }
 
-impl fmt::Display for Act {
+impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Act::Send { .. } => "send",
-            Act::Poll { .. } => "poll",
-            Act::Assign { .. } => "assign",
-            Act::End { commit: true, .. } => "commit",
-            Act::End { commit: false, .. } => "abort",
+            Action::Send { .. } => "send",
+            Action::Poll { .. } => "poll",
+            Action::Assign { .. } => "assign",
+            Action::End { commit: true, .. } => "commit",
+            Action::End { commit: false, .. } => "abort",
         })
     }
 }
 
-/// How histories name a value.
+/// Converts a record value to its [`RecordName`].
 pub fn name_of(value: Option<&[u8]>) -> RecordName {
     let value = value?;
     Some(match std::str::from_utf8(value) {
         Ok(text) => text.to_owned(),
-        Err(_) => value.iter().fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}")),
+        Err(_) => format!("0x{}", hex::encode(value)),
     })
 }
 
-/// How a write ended that was answered with this error: it is a failure only if a broker refuses it before
-/// anything is written. (A leader that lost its role may say so after the append.)
+/// Maps a produce error code to an outcome.
+///
+/// Only errors raised before the append are definite failures. A deposed leader, for example, may
+/// return its error after appending.
 pub fn phase_of(error: ErrorCode) -> Phase {
     match error {
         ErrorCode::None => Phase::Ok,

@@ -1,5 +1,4 @@
-//! Writes down what clients begin and how it ends. Clones write into the same history; one client does one
-//! thing at a time.
+//! Records the invocations and completions of client operations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{Act, Operation, Phase};
+use super::{Action, Operation, Phase};
 
-/// A history that is being written.
+/// Builds a history. Clones share it, and each client runs one operation at a time.
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    begun: Instant,
+    started: Instant,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -26,46 +25,46 @@ struct Inner {
 #[derive(Debug, Clone)]
 struct Process {
     number: u64,
-    /// What it does just now.
-    open: Option<(String, Act)>,
-    /// An operation of it ended nobody knows how: what the client does next, another process does.
-    is_over: bool,
+    /// Partition and action of the pending operation.
+    open: Option<(String, Action)>,
+    /// Set after an unknown outcome. The client's next operation uses a new process.
+    is_retired: bool,
 }
 
 impl Default for Recorder {
     fn default() -> Self {
-        Self { begun: Instant::now(), inner: Arc::default() }
+        Self { started: Instant::now(), inner: Arc::default() }
     }
 }
 
 impl Recorder {
-    /// An empty history.
+    /// Creates an empty history.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The real time since it was made.
+    /// Returns the real time elapsed since the recorder was created.
     pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
-    /// Whether this client did anything so far.
+    /// Returns whether `client` has invoked any operation.
     pub fn knows(&self, client: &str) -> bool {
         self.inner.lock().clients.contains_key(client)
     }
 
-    /// What this client does just now.
-    pub fn open(&self, client: &str) -> Option<Act> {
+    /// Returns the client's pending action.
+    pub fn open(&self, client: &str) -> Option<Action> {
         let inner = self.inner.lock();
         let open = inner.clients.get(client).and_then(|process| process.open.as_ref());
         open.map(|(_, act)| act.clone())
     }
 
-    /// Something begins. What the client did until then, and did not end, stays open for ever.
-    pub fn begin(&self, at: Duration, client: &str, partition: &str, act: Act) {
+    /// Records an invocation. If the client has a pending operation, that one never completes.
+    pub fn begin(&self, at: Duration, client: &str, partition: &str, act: Action) {
         let mut inner = self.inner.lock();
         let known =
-            inner.clients.get(client).filter(|known| !known.is_over && known.open.is_none());
+            inner.clients.get(client).filter(|known| !known.is_retired && known.open.is_none());
         let number = match known {
             Some(known) => known.number,
             None => {
@@ -74,13 +73,20 @@ impl Recorder {
             }
         };
         let open = Some((partition.to_owned(), act.clone()));
-        inner.clients.insert(client.to_owned(), Process { number, open, is_over: false });
+        inner.clients.insert(client.to_owned(), Process { number, open, is_retired: false });
         inner.write(at, client, number, Phase::Invoke, (partition.to_owned(), act), None);
     }
 
-    /// It ends in this way: `done` is what was begun, with what came of it. Nothing is written when nothing was
-    /// begun.
-    pub fn end(&self, at: Duration, client: &str, phase: Phase, done: Act, error: Option<String>) {
+    /// Completes the client's pending operation, if any. `done` is the invoked action with its
+    /// results filled in.
+    pub fn end(
+        &self,
+        at: Duration,
+        client: &str,
+        phase: Phase,
+        done: Action,
+        error: Option<String>,
+    ) {
         let mut inner = self.inner.lock();
         let Some(process) = inner.clients.get_mut(client) else {
             return;
@@ -88,26 +94,26 @@ impl Recorder {
         let Some((partition, _)) = process.open.take() else {
             return;
         };
-        process.is_over = phase == Phase::Info;
+        process.is_retired = phase == Phase::Info;
         let number = process.number;
         inner.write(at, client, number, phase, (partition, done), error);
     }
 
-    /// It ends without anything that came of it.
-    pub fn end_without(&self, at: Duration, client: &str, phase: Phase, error: impl ToString) {
+    /// Completes the client's pending operation with an error and no results.
+    pub fn end_with_error(&self, at: Duration, client: &str, phase: Phase, error: impl ToString) {
         if let Some(act) = self.open(client) {
             self.end(at, client, phase, act, Some(error.to_string()));
         }
     }
 
-    /// The client reads on from this offset.
+    /// Records a seek to offset `from`.
     pub fn assign(&self, at: Duration, client: &str, partition: &str, from: i64) {
-        let act = Act::Assign { from };
+        let act = Action::Assign { from };
         self.begin(at, client, partition, act.clone());
         self.end(at, client, Phase::Ok, act, None);
     }
 
-    /// All lines so far.
+    /// Returns a copy of the history so far.
     pub fn operations(&self) -> Vec<Operation> {
         self.inner.lock().operations.clone()
     }
@@ -120,7 +126,7 @@ impl Inner {
         client: &str,
         process: u64,
         phase: Phase,
-        (partition, act): (String, Act),
+        (partition, act): (String, Action),
         error: Option<String>,
     ) {
         self.operations.push(Operation {

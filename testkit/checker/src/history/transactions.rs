@@ -1,63 +1,65 @@
-//! What a history tells of its transactions, and so what readers of committed records may and must get (KIP-98).
+//! Infers transaction outcomes from a history, and from them which records `read_committed`
+//! consumers may and must see (KIP-98).
 //!
-//! A transaction may be committed from the moment that its commit is asked for, unless that certainly failed. It is
-//! committed once its producer is told so, or such a reader has got any record of it: then all of it must be there.
+//! A transaction may be visible once its commit is invoked, unless the commit definitely failed. It
+//! must be fully visible once the commit is acknowledged or a `read_committed` consumer has read
+//! any of its records.
 
 use std::collections::BTreeMap;
 
-use super::{Act, Broken, Operation, Phase, RecordName, Rule};
+use super::{Action, Anomaly, Operation, Phase, RecordName, Rule};
 
-/// What a reader of committed records who goes past a record must do with it.
+/// Whether a `read_committed` consumer that passes a record's offset must receive it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Due<'a> {
-    /// Get it: it is of no transaction.
-    Plainly,
-    /// Get it: this line shows that its transaction is committed.
+pub(super) enum Visibility<'a> {
+    /// Required: the record is not in a transaction.
+    NonTransactional,
+    /// Required: `line` proves that the transaction committed.
     Committed { transaction: &'a str, line: u64 },
-    /// Its transaction may be aborted.
-    Not,
+    /// Not required: the transaction may have aborted.
+    MaybeAborted,
 }
 
-/// Lines about the end of one transaction.
+/// The history lines that establish one transaction's outcome.
 #[derive(Default)]
-struct Fate {
-    /// Where its commit was asked for, by process, less the tries that failed.
-    asked: Vec<(u64, u64)>,
+struct Outcome {
+    /// Process and line of each commit invocation, excluding those that definitely failed.
+    commit_attempts: Vec<(u64, u64)>,
     committed: Option<u64>,
     aborted: Option<u64>,
-    /// Where a reader of committed records first got one of it.
+    /// The first `read_committed` poll that returned one of its records.
     read: Option<u64>,
 }
 
-/// A send: its transaction, if any, and a line of it.
+/// The transaction, if any, and line of a send.
 type Send<'a> = (Option<&'a str>, u64);
 
-/// A record where a client was told that it is: partition, offset, name.
-pub(super) type Placed<'a> = (&'a str, i64, &'a RecordName);
+/// Partition, offset and name of a record as reported to a client.
+pub(super) type LocatedRecord<'a> = (&'a str, i64, &'a RecordName);
 
 /// The transactions of a history.
 #[derive(Default)]
 pub(super) struct Transactions<'a> {
-    fates: BTreeMap<&'a str, Fate>,
-    /// By partition and record: what was aborted is often sent again.
+    outcomes: BTreeMap<&'a str, Outcome>,
+    /// Sends by partition and record. There can be several, since aborted records are often resent.
     sends: BTreeMap<(&'a str, &'a RecordName), Vec<Send<'a>>>,
-    /// Which of them it was, where that was acknowledged.
-    placed: BTreeMap<Placed<'a>, Send<'a>>,
+    /// The send that was acknowledged at each offset.
+    acked: BTreeMap<LocatedRecord<'a>, Send<'a>>,
 }
 
 impl<'a> Transactions<'a> {
     pub(super) fn of(operations: &'a [Operation]) -> Self {
         let mut all = Self::default();
         for operation in operations {
-            all.take(operation);
+            all.apply(operation);
         }
         all
     }
 
-    fn take(&mut self, operation: &'a Operation) {
+    fn apply(&mut self, operation: &'a Operation) {
         let (partition, line) = (operation.partition.as_str(), operation.index);
         match (&operation.act, operation.phase) {
-            (Act::Send { records, transaction, .. }, Phase::Invoke) => {
+            (Action::Send { records, transaction, .. }, Phase::Invoke) => {
                 for (_, name) in records {
                     self.sends
                         .entry((partition, name))
@@ -65,28 +67,33 @@ impl<'a> Transactions<'a> {
                         .push((transaction.as_deref(), line));
                 }
             }
-            (Act::Send { records, transaction, .. }, Phase::Ok) => {
-                let placed =
+            (Action::Send { records, transaction, .. }, Phase::Ok) => {
+                let acked =
                     records.iter().filter_map(|(offset, name)| Some((partition, (*offset)?, name)));
-                self.placed.extend(placed.map(|record| (record, (transaction.as_deref(), line))));
+                self.acked.extend(acked.map(|record| (record, (transaction.as_deref(), line))));
             }
-            (Act::End { transaction, commit }, phase) => {
-                let fate = self.fates.entry(transaction).or_default();
+            (Action::End { transaction, commit }, phase) => {
+                let outcome = self.outcomes.entry(transaction).or_default();
                 match (phase, commit) {
-                    (Phase::Invoke, true) => fate.asked.push((operation.process, line)),
-                    (Phase::Fail, true) => {
-                        let own = fate.asked.iter().rposition(|(by, _)| *by == operation.process);
-                        own.map(|at| fate.asked.remove(at));
+                    (Phase::Invoke, true) => {
+                        outcome.commit_attempts.push((operation.process, line))
                     }
-                    (Phase::Ok, true) => fate.committed = Some(line),
-                    (Phase::Ok, false) => fate.aborted = Some(line),
+                    (Phase::Fail, true) => {
+                        let own = outcome
+                            .commit_attempts
+                            .iter()
+                            .rposition(|(by, _)| *by == operation.process);
+                        own.map(|at| outcome.commit_attempts.remove(at));
+                    }
+                    (Phase::Ok, true) => outcome.committed = Some(line),
+                    (Phase::Ok, false) => outcome.aborted = Some(line),
                     _ => {}
                 }
             }
-            (Act::Poll { records, read_committed: true, .. }, Phase::Ok) => {
+            (Action::Poll { records, read_committed: true, .. }, Phase::Ok) => {
                 for (offset, name) in records {
                     if let Some(transaction) = self.only_transaction((partition, *offset, name)) {
-                        self.fates.entry(transaction).or_default().read.get_or_insert(line);
+                        self.outcomes.entry(transaction).or_default().read.get_or_insert(line);
                     }
                 }
             }
@@ -94,56 +101,65 @@ impl<'a> Transactions<'a> {
         }
     }
 
-    /// The sends that it may come from.
-    fn sends(&self, record @ (partition, _, name): Placed<'a>) -> &[Send<'a>] {
-        match self.placed.get(&record) {
+    /// Returns the sends that may have written the record.
+    fn sends(&self, record @ (partition, _, name): LocatedRecord<'a>) -> &[Send<'a>] {
+        match self.acked.get(&record) {
             Some(send) => std::slice::from_ref(send),
             None => self.sends.get(&(partition, name)).map_or(&[], Vec::as_slice),
         }
     }
 
-    fn only_transaction(&self, record: Placed<'a>) -> Option<&'a str> {
+    fn only_transaction(&self, record: LocatedRecord<'a>) -> Option<&'a str> {
         let ((first, _), others) = self.sends(record).split_first()?;
         first.filter(|_| others.iter().all(|(other, _)| other == first))
     }
 
-    /// How many producers were told that theirs is committed, and that it is aborted.
+    /// Returns the numbers of acknowledged commits and aborts.
     pub(super) fn ended(&self) -> (usize, usize) {
-        let count = |end: fn(&Fate) -> Option<u64>| self.fates.values().filter_map(end).count();
-        (count(|fate| fate.committed), count(|fate| fate.aborted))
+        let count =
+            |end: fn(&Outcome) -> Option<u64>| self.outcomes.values().filter_map(end).count();
+        (count(|outcome| outcome.committed), count(|outcome| outcome.aborted))
     }
 
-    /// Those whose producers were told both.
-    pub(super) fn ended_twice(&self) -> impl Iterator<Item = Broken> {
-        self.fates.iter().filter_map(|(name, fate)| {
-            let (one, other) = fate.committed.zip(fate.aborted)?;
-            let what = format!("transaction {name} is committed and aborted");
-            Some(Broken { rule: Rule::Torn, what, lines: vec![one.min(other), one.max(other)] })
+    /// Reports transactions for which both a commit and an abort were acknowledged.
+    pub(super) fn ended_twice(&self) -> impl Iterator<Item = Anomaly> {
+        self.outcomes.iter().filter_map(|(name, outcome)| {
+            let (one, other) = outcome.committed.zip(outcome.aborted)?;
+            let what = format!("transaction {name} was both committed and aborted");
+            Some(Anomaly { rule: Rule::Torn, what, lines: vec![one.min(other), one.max(other)] })
         })
     }
 
-    pub(super) fn due(&self, record: Placed<'a>) -> Due<'a> {
+    pub(super) fn visibility(&self, record: LocatedRecord<'a>) -> Visibility<'a> {
         if self.sends(record).iter().all(|(transaction, _)| transaction.is_none()) {
-            return Due::Plainly;
+            return Visibility::NonTransactional;
         }
         let committed = self.only_transaction(record).and_then(|transaction| {
-            let fate = self.fates.get(transaction).filter(|fate| fate.aborted.is_none())?;
-            Some(Due::Committed { transaction, line: fate.committed.or(fate.read)? })
+            let outcome =
+                self.outcomes.get(transaction).filter(|outcome| outcome.aborted.is_none())?;
+            Some(Visibility::Committed { transaction, line: outcome.committed.or(outcome.read)? })
         });
-        committed.unwrap_or(Due::Not)
+        committed.unwrap_or(Visibility::MaybeAborted)
     }
 
-    /// Why a poll of committed records that ended at `line` must not have this record, and the lines that show it.
-    pub(super) fn forbids(&self, record: Placed<'a>, line: u64) -> Option<(String, Vec<u64>)> {
+    /// If a `read_committed` poll completing at `line` must not return `record`, returns the reason
+    /// and the lines that prove it.
+    pub(super) fn forbids(
+        &self,
+        record: LocatedRecord<'a>,
+        line: u64,
+    ) -> Option<(String, Vec<u64>)> {
         let mut reason = None;
         for (transaction, sent) in self.sends(record) {
             let transaction = (*transaction)?;
-            reason = Some(match self.fates.get(transaction) {
-                Some(Fate { aborted: Some(aborted), .. }) => {
+            reason = Some(match self.outcomes.get(transaction) {
+                Some(Outcome { aborted: Some(aborted), .. }) => {
                     (format!("transaction {transaction} was aborted"), vec![*sent, *aborted])
                 }
-                Some(fate) if fate.asked.iter().any(|(_, asked)| *asked < line) => return None,
-                _ => (format!("nobody had committed transaction {transaction}"), vec![*sent]),
+                Some(outcome) if outcome.commit_attempts.iter().any(|(_, at)| *at < line) => {
+                    return None;
+                }
+                _ => (format!("transaction {transaction} was not committed"), vec![*sent]),
             });
         }
         reason

@@ -1,83 +1,79 @@
-//! What clients may see: nothing beyond the watermark (I7), latest offsets that do not go back (I8),
-//! and one history (I15).
+//! Client-visible invariants: no reads beyond the high watermark (INV-I7), monotonic latest offsets
+//! (INV-I8), and one consistent history (INV-I15).
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, TopicIdPartition};
 
-use super::{FaultModel, Violation};
+use super::{FaultModel, Violation, violation};
 
-/// One answer to a consumer.
+/// One fetch response received by a consumer.
 #[derive(Clone, Debug)]
 pub struct ReadCheck<'a> {
-    /// The consumer and its assignment: offsets of one assignment must grow.
+    /// Consumer and assignment ids. Offsets must increase within an assignment.
     pub consumer: (u32, u32),
-    /// The high watermark in the answer; the last stable offset for who reads committed transactions only.
+    /// The response's high watermark, or its last stable offset under `read_committed`.
     pub high_watermark: Offset,
-    /// For such a reader: from where on it asked, and where it goes on.
+    /// Under `read_committed`, the fetch offset and the consumer's next position.
     pub committed_within: Option<(Offset, Offset)>,
-    /// First offsets of the batches in it.
+    /// Base offsets of the returned batches.
     pub batch_bases: &'a [Offset],
-    /// The records, from the offset asked for on.
+    /// The returned records, starting at the fetch offset.
     pub records: &'a [(Offset, Bytes)],
 }
 
-/// How a write ended, as its producer knows it.
+/// The outcome of a send, as seen by the producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SendOutcome {
     /// Acknowledged at this offset.
     Acked(Offset),
-    /// Certainly not written.
+    /// Definitely not written.
     Failed,
-    /// Perhaps written.
+    /// Possibly written.
     Unknown,
 }
 
-/// A write as its producer knows it.
+/// A completed send, as seen by the producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SendRecord {
     /// The producer.
     pub producer: u32,
-    /// Where to.
+    /// The target partition.
     pub partition: TopicIdPartition,
-    /// The acks it asked for.
+    /// The requested `acks` level.
     pub acks: i16,
     /// The records' values, each unique in the run; empty for a tombstone.
     pub values: Vec<Bytes>,
-    /// How it ended.
+    /// The outcome.
     pub outcome: SendOutcome,
-    /// Whether it was sent more than once without a sequence: it may be there twice.
+    /// Whether it was retried without a sequence number and so may be duplicated.
     pub may_repeat: bool,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ClientMemory {
+pub(super) struct ClientTracker {
     /// The last offset each assignment has read.
     positions: BTreeMap<(u32, u32, TopicIdPartition), Offset>,
-    /// The last answer each client got to "latest".
+    /// Each client's most recent ListOffsets result for the latest offset.
     latest: BTreeMap<(u32, TopicIdPartition), (LeaderEpoch, Offset)>,
     sends: Vec<SendRecord>,
-    /// The last offset acknowledged to each producer, with acks other than 1 and 0.
+    /// The last offset acknowledged to each producer with acks=all.
     acked: BTreeMap<(u32, TopicIdPartition), Offset>,
 }
 
-fn broken(invariant: &'static str, what: String) -> Violation {
-    Violation { invariant, what }
-}
-
-/// I7: no batch that begins at or beyond the watermark told with it.
+/// No batch starts at or beyond the response's high watermark (INV-I7).
 pub(super) fn check_visibility(read: &ReadCheck<'_>, found: &mut Vec<Violation>) {
     let beyond = read.batch_bases.iter().find(|base| **base >= read.high_watermark);
     if let Some(base) = beyond {
-        found.push(broken(
+        found.push(violation(
             "I7",
-            format!("an answer with high watermark {} has a batch at {base}", read.high_watermark),
+            format!("fetch with high watermark {} returned a batch at {base}", read.high_watermark),
         ));
     }
 }
 
-impl ClientMemory {
+impl ClientTracker {
     pub(super) fn on_read(
         &mut self,
         partition: &TopicIdPartition,
@@ -88,9 +84,9 @@ impl ClientMemory {
         for (offset, _) in read.records {
             let before = self.positions.insert(key.clone(), *offset);
             if before.is_some_and(|before| before >= *offset) {
-                found.push(broken(
+                found.push(violation(
                     "I15",
-                    format!("consumer {:?} read {offset} after {before:?}", read.consumer),
+                    format!("consumer {:?} read offset {offset} after {before:?}", read.consumer),
                 ));
             }
         }
@@ -107,15 +103,15 @@ impl ClientMemory {
         let key = (client, partition.clone());
         let before = self.latest.get(&key).copied();
         if let Some((known_epoch, known)) = before {
-            // An answer of a leader that was deposed meanwhile says nothing about now.
+            // A deposed leader may return a stale offset.
             if epoch < known_epoch {
                 return;
             }
             if offset < known {
-                found.push(broken(
+                found.push(violation(
                     "I8",
                     format!(
-                        "the latest offset went back from {known} (epoch {known_epoch}) to {offset} \
+                        "latest offset regressed from {known} (epoch {known_epoch}) to {offset} \
                          (epoch {epoch})"
                     ),
                 ));
@@ -137,10 +133,10 @@ impl ClientMemory {
             let key = (send.producer, send.partition.clone());
             let before = self.acked.insert(key, offset);
             if before.is_some_and(|before| before >= offset) && !send.may_repeat {
-                found.push(broken(
+                found.push(violation(
                     "I15",
                     format!(
-                        "producer {} was acknowledged at {offset} after {before:?}",
+                        "producer {} received an ack for offset {offset} after {before:?}",
                         send.producer
                     ),
                 ));
@@ -149,7 +145,7 @@ impl ClientMemory {
         self.sends.push(send);
     }
 
-    /// I15 over the whole run, against what a reader finds at its end.
+    /// Checks every send of the run against the final read (INV-I15).
     pub(super) fn check_final(
         &self,
         model: FaultModel,
@@ -158,17 +154,17 @@ impl ClientMemory {
         is_replaced: &dyn Fn(Offset) -> bool,
         found: &mut Vec<Violation>,
     ) {
-        let mut places: BTreeMap<&Bytes, Vec<Offset>> = BTreeMap::new();
+        let mut offsets: BTreeMap<&Bytes, Vec<Offset>> = BTreeMap::new();
         for (offset, value) in records {
-            places.entry(value).or_default().push(*offset);
+            offsets.entry(value).or_default().push(*offset);
         }
         let at_offset: BTreeMap<Offset, &Bytes> =
             records.iter().map(|(offset, value)| (*offset, value)).collect();
         if at_offset.len() != records.len() {
-            found.push(broken("I15", "an offset was read twice in one reading".into()));
+            found.push(violation("I15", "the final read returned an offset twice".into()));
         }
         for send in self.sends.iter().filter(|send| send.partition == *partition) {
-            check_send(model, send, &places, &at_offset, is_replaced, found);
+            check_send(model, send, &offsets, &at_offset, is_replaced, found);
         }
     }
 }
@@ -176,36 +172,35 @@ impl ClientMemory {
 fn check_send(
     model: FaultModel,
     send: &SendRecord,
-    places: &BTreeMap<&Bytes, Vec<Offset>>,
+    offsets: &BTreeMap<&Bytes, Vec<Offset>>,
     at_offset: &BTreeMap<Offset, &Bytes>,
     is_replaced: &dyn Fn(Offset) -> bool,
     found: &mut Vec<Violation>,
 ) {
     for (at, value) in send.values.iter().enumerate() {
-        // Tombstones are all alike.
-        let times = places.get(value).filter(|_| !value.is_empty()).map_or(0, Vec::len);
+        // Tombstones have no unique value, so they cannot be counted.
+        let times = offsets.get(value).filter(|_| !value.is_empty()).map_or(0, Vec::len);
         if times > 1 && !send.may_repeat {
-            found.push(broken(
+            found.push(violation(
                 "I15",
-                format!("{value:?} is there {times} times: {:?}", places[value]),
+                format!("{value:?} appears {times} times, at {:?}", offsets[value]),
             ));
         }
         match send.outcome {
             SendOutcome::Failed if times > 0 => {
-                let what =
-                    format!("{value:?} certainly failed, and is there at {:?}", places[value]);
-                found.push(broken("I15", what));
+                let what = format!("{value:?} was rejected but appears at {:?}", offsets[value]);
+                found.push(violation("I15", what));
             }
             SendOutcome::Acked(base) if send.acks == -1 && !model.unclean_elections => {
                 let offset = Offset(base.get() + at as i64);
-                let is_there = at_offset.get(&offset) == Some(&value);
-                // What replaced it may be a late copy of itself.
+                let is_present = at_offset.get(&offset) == Some(&value);
+                // A delayed duplicate of the record may itself have superseded it.
                 let was_cleaned = (times == 0 || send.may_repeat) && is_replaced(offset);
-                if !is_there && !was_cleaned {
-                    found.push(broken(
+                if !is_present && !was_cleaned {
+                    found.push(violation(
                         "I15",
                         format!(
-                            "{value:?} was acknowledged at {offset}; there is {:?}",
+                            "{value:?} was acknowledged at {offset}, but the final read found {:?}",
                             at_offset.get(&offset)
                         ),
                     ));

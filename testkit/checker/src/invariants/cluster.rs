@@ -1,13 +1,13 @@
-//! The committed metadata over a run: epochs that only grow, one leader per epoch (I10), nobody in an
-//! ISR who may not be (I11), and one committed log (I13).
+//! Invariants of committed metadata: monotonic epochs with one leader each (INV-I10), valid ISR and
+//! ELR membership (INV-I11), and a single metadata log (INV-I13).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicIdPartition};
 
-use super::Violation;
+use super::{Violation, violation};
 
-/// A broker as the metadata has it.
+/// A broker's state in committed metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerFacts {
     /// The epoch of its registration.
@@ -18,7 +18,7 @@ pub struct BrokerFacts {
     pub in_controlled_shutdown: bool,
 }
 
-/// A partition as the metadata has it.
+/// A partition's state in committed metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionFacts {
     /// The leader; -1 for none.
@@ -31,13 +31,13 @@ pub struct PartitionFacts {
     pub replicas: BTreeSet<NodeId>,
     /// The ISR.
     pub isr: BTreeSet<NodeId>,
-    /// Replicas outside the ISR that the controller would elect without one (C06).
+    /// Eligible leader replicas (ELR): outside the ISR, but electable when it is empty (C06).
     pub eligible: BTreeSet<NodeId>,
-    /// min.insync.replicas by the metadata, as far as the number of replicas lets it.
+    /// `min.insync.replicas` from the metadata, capped at the replication factor.
     pub min_isr: usize,
 }
 
-/// The cluster as the controllers have committed it.
+/// A snapshot of committed cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterFacts {
     /// The brokers.
@@ -47,17 +47,13 @@ pub struct ClusterFacts {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ClusterMemory {
+pub(super) struct ClusterTracker {
     facts: ClusterFacts,
     leaders: BTreeMap<(TopicIdPartition, LeaderEpoch), NodeId>,
     committed: BTreeMap<Offset, u64>,
 }
 
-fn broken(invariant: &'static str, what: String) -> Violation {
-    Violation { invariant, what }
-}
-
-impl ClusterMemory {
+impl ClusterTracker {
     pub(super) fn partition(&self, partition: &TopicIdPartition) -> Option<&PartitionFacts> {
         self.facts.partitions.get(partition)
     }
@@ -66,7 +62,7 @@ impl ClusterMemory {
         &self.facts.brokers
     }
 
-    /// Takes the next committed state; gives the partitions that changed.
+    /// Checks and stores the next committed state. Returns the affected partitions.
     pub(super) fn on_cluster(
         &mut self,
         facts: ClusterFacts,
@@ -86,10 +82,10 @@ impl ClusterMemory {
                 let key = (id.clone(), now.leader_epoch);
                 let known = *self.leaders.entry(key).or_insert(now.leader);
                 if known != now.leader {
-                    found.push(broken(
+                    found.push(violation(
                         "I10",
                         format!(
-                            "{known} and {} lead {id:?} in epoch {}",
+                            "brokers {known} and {} both lead {id:?} in epoch {}",
                             now.leader, now.leader_epoch
                         ),
                     ));
@@ -104,7 +100,7 @@ impl ClusterMemory {
         changed
     }
 
-    /// I13: what one controller applies at an offset, all do.
+    /// All controllers apply the same metadata at each offset (INV-I13).
     pub(super) fn on_committed_metadata(
         &mut self,
         node: NodeId,
@@ -114,13 +110,13 @@ impl ClusterMemory {
     ) {
         let known = *self.committed.entry(offset).or_insert(content);
         if known != content {
-            let what = format!("{node} applied other metadata at {offset} than others did");
-            found.push(broken("I13", what));
+            let what = format!("controller {node} applied conflicting metadata at offset {offset}");
+            found.push(violation("I13", what));
         }
     }
 }
 
-/// I10.
+/// Epochs never decrease, and every change bumps the partition epoch (INV-I10).
 fn check_epochs(
     id: &TopicIdPartition,
     before: &PartitionFacts,
@@ -132,34 +128,36 @@ fn check_epochs(
         (epochs(before), epochs(now));
     let name = &id.topic_partition;
     if leader_now < leader_before || partition_now < partition_before {
-        found.push(broken(
+        found.push(violation(
             "I10",
             format!(
-                "{name} went back from epochs ({leader_before}, {partition_before}) to \
-                 ({leader_now}, {partition_now})"
+                "{name}: leader and partition epochs regressed from ({leader_before}, \
+                 {partition_before}) to ({leader_now}, {partition_now})"
             ),
         ));
     }
     if partition_now == partition_before {
-        found.push(broken(
+        found.push(violation(
             "I10",
             format!("{name} changed within partition epoch {partition_now}: {before:?}, {now:?}"),
         ));
     }
 }
 
-/// I11. Without eligible leader replicas the last member stays in the ISR of a partition that has no
-/// leader (C03), fenced as it is. With them, they are outside the ISR, and none when that is large enough.
+/// Checks ISR and ELR membership (INV-I11).
+///
+/// Without ELR, a leaderless partition keeps its last ISR member even if fenced (C03). The ELR is
+/// disjoint from the ISR, and empty when the ISR meets `min.insync.replicas`.
 fn check_members(facts: &ClusterFacts, found: &mut Vec<Violation>) {
     for (id, partition) in &facts.partitions {
         let (isr, eligible) = (&partition.isr, &partition.eligible);
         if !eligible.is_empty() && (isr.len() >= partition.min_isr || !isr.is_disjoint(eligible)) {
             let name = &id.topic_partition;
             let what = format!(
-                "{eligible:?} are eligible for {name} beside the ISR {isr:?}, min.insync.replicas is {}",
+                "{name} has ELR {eligible:?} despite ISR {isr:?} and min.insync.replicas {}",
                 partition.min_isr
             );
-            found.push(broken("I11", what));
+            found.push(violation("I11", what));
         }
         if partition.leader == NodeId::NONE && partition.isr.len() == 1 {
             continue;
@@ -170,10 +168,10 @@ fn check_members(facts: &ClusterFacts, found: &mut Vec<Violation>) {
                 .get(member)
                 .is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown);
             if !is_live {
-                found.push(broken(
+                found.push(violation(
                     "I11",
                     format!(
-                        "{member} is in the ISR {:?} of {} and is {:?}",
+                        "inactive broker {member} is in ISR {:?} of {}: {:?}",
                         partition.isr,
                         id.topic_partition,
                         facts.brokers.get(member)
@@ -183,9 +181,8 @@ fn check_members(facts: &ClusterFacts, found: &mut Vec<Violation>) {
         }
         let is_member = partition.isr.contains(&partition.leader);
         if partition.leader != NodeId::NONE && !is_member {
-            let what =
-                format!("the leader {} is not in the ISR {:?}", partition.leader, partition.isr);
-            found.push(broken("I11", what));
+            let what = format!("leader {} is not in ISR {:?}", partition.leader, partition.isr);
+            found.push(violation("I11", what));
         }
     }
 }

@@ -1,37 +1,36 @@
-//! What the log cleaner may take (K1 to K4).
+//! Log compaction invariants (INV-K1 to INV-K4).
 //!
-//! The committed log as the checker keeps it is never cleaned: it knows of every key at which offsets it
-//! was written. A record may be missing from a replica when a later one of its key is committed, when it
-//! was a tombstone that somebody has rightly removed, or when it has no key. What one replica's cleaner did
-//! is measured more strictly: what it took must have been replaced below that replica's own high watermark,
-//! and a tombstone must have lain in a batch with a delete horizon that its clock has passed (KIP-534).
+//! The checker never compacts its copy of the committed log, so it knows every offset of every key.
+//! A replica may lack a record that is superseded by a later committed one, is a tombstone that
+//! some replica validly expired, or has no key.
 //!
-//! A crash must not take a record without the one that replaced it: a log that is opened again is compared
-//! with what it was, as a cleaning is, up to its new end.
+//! A single compaction pass is checked more strictly. A removed record must be superseded below
+//! that replica's own high watermark, and a removed tombstone must be in a batch whose delete
+//! horizon has passed on that replica's clock (KIP-534).
+//!
+//! A crash must not lose the successor of a record that was compacted away. A reopened log is
+//! therefore compared with its earlier contents in the same way, up to its new end offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use protocol::{BrokerEpoch, NodeId, Offset};
 
-use super::partition::{PartitionMemory, record_at};
+use super::partition::{PartitionTracker, record_at};
 use super::{
     BatchEntry, BrokerFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts, Violation,
+    violation,
 };
 
-/// What is known of a compacted partition.
+/// Checker state for a compacted partition.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
-    /// Where each key was committed, ascending.
+    /// Committed offsets of each key, ascending.
     offsets: BTreeMap<Bytes, Vec<Offset>>,
-    /// Tombstones that somebody has rightly removed.
+    /// Tombstones that some replica has validly removed.
     expired: BTreeSet<Offset>,
     /// The logs of replicas that are down, as last seen.
     down: BTreeMap<NodeId, Vec<BatchEntry>>,
-}
-
-fn broken(invariant: &'static str, what: String) -> Violation {
-    Violation { invariant, what }
 }
 
 impl Compaction {
@@ -41,7 +40,7 @@ impl Compaction {
         new
     }
 
-    /// Takes what was committed next.
+    /// Indexes newly committed batches.
     pub(super) fn on_committed(&mut self, batches: &[BatchEntry]) {
         for record in batches.iter().flat_map(|batch| &batch.records) {
             if let Some(key) = &record.key {
@@ -54,12 +53,13 @@ impl Compaction {
         self.down.insert(node, batches);
     }
 
-    /// Whether a log may lack this record of the committed one.
+    /// Returns whether compaction may have removed this committed record.
     pub(super) fn may_lack(&self, record: &RecordEntry) -> bool {
         self.is_replaced_below(record, Offset(i64::MAX)) || self.expired.contains(&record.offset)
     }
 
-    /// Whether a later record of its key is committed below `end`. What has no key goes as well.
+    /// Returns whether a later record with the same key is committed below `end`. Records without a
+    /// key are always removable.
     fn is_replaced_below(&self, record: &RecordEntry, end: Offset) -> bool {
         let Some(key) = &record.key else {
             return true;
@@ -71,8 +71,8 @@ impl Compaction {
         later.first().is_some_and(|offset| *offset < end)
     }
 
-    /// Whether `here` is what cleaning may leave of the committed batch.
-    pub(super) fn is_what_stays(&self, here: &BatchEntry, committed: &BatchEntry) -> bool {
+    /// Returns whether `here` is a valid result of compacting the committed batch.
+    pub(super) fn is_compacted_form(&self, here: &BatchEntry, committed: &BatchEntry) -> bool {
         here == committed
             || (is_same_batch(here, committed)
                 && here.records.iter().all(|record| committed.records.contains(record))
@@ -82,8 +82,7 @@ impl Compaction {
                     .all(|record| here.records.contains(record) || self.may_lack(record)))
     }
 
-    /// Takes what happened to a replica's log: a cleaning, or a start after which it is as a cleaning or
-    /// a crash has left it.
+    /// Checks a replica's log after a compaction pass or a restart.
     pub(super) fn on_change(
         &mut self,
         node: NodeId,
@@ -102,16 +101,16 @@ impl Compaction {
             self.check_cleaned(node, before, &change.appended, (end, change), found);
             if let Some(changed) = first_change_from(end, before, &change.appended) {
                 let what = format!(
-                    "{node} cleaned its log with the high watermark {end}, and at {changed} it is \
-                     not what it was"
+                    "compaction on broker {node} changed offset {changed}, which is not below high \
+                     watermark {end}"
                 );
-                found.push(broken("K2", what));
+                found.push(violation("K2", what));
             }
-            check_what_is_left(node, before, &change.appended, found);
+            check_retained(node, before, &change.appended, found);
         }
     }
 
-    /// K1: what was there below `end` and is not.
+    /// Every record removed below `end` was superseded or an expired tombstone (INV-K1).
     fn check_cleaned(
         &mut self,
         node: NodeId,
@@ -124,31 +123,32 @@ impl Compaction {
             after.iter().flat_map(|batch| &batch.records).map(|record| record.offset).collect();
         for batch in before {
             for record in &batch.records {
-                let is_there = kept.contains(&record.offset);
-                if is_there || record.offset >= end || self.is_replaced_below(record, end) {
+                let is_present = kept.contains(&record.offset);
+                if is_present || record.offset >= end || self.is_replaced_below(record, end) {
                     continue;
                 }
-                let time_is_up = record.value.is_none()
+                let is_expired = record.value.is_none()
                     && batch.delete_horizon.is_some_and(|at| at <= change.wall_clock_ms);
-                if time_is_up || self.expired.contains(&record.offset) {
+                if is_expired || self.expired.contains(&record.offset) {
                     self.expired.insert(record.offset);
                     continue;
                 }
                 let what = format!(
-                    "{node} lost the record at {} of key {:?}: nothing later of the key is committed \
-                     below {end}; tombstone {}, delete horizon {:?} at {}",
+                    "broker {node} lost the record at {} with key {:?}, which is not superseded \
+                     below {end} (tombstone {}, delete horizon {:?}, wall clock {})",
                     record.offset,
                     record.key,
                     record.value.is_none(),
                     batch.delete_horizon,
                     change.wall_clock_ms
                 );
-                found.push(broken("K1", what));
+                found.push(violation("K1", what));
             }
         }
     }
 
-    /// Where two logs differ in what cleaning may not change, up to where both end with the same batch.
+    /// Describes the first difference that compaction cannot explain between two logs that end with
+    /// the same batch.
     pub(super) fn difference(&self, one: &[BatchEntry], other: &[BatchEntry]) -> Option<String> {
         for (here, there) in [(one, other), (other, one)] {
             for batch in here {
@@ -170,7 +170,7 @@ impl Compaction {
     }
 }
 
-/// Whether two batches are one but for what was cleaned from them.
+/// Returns whether two batches match, ignoring records removed by compaction.
 fn is_same_batch(one: &BatchEntry, other: &BatchEntry) -> bool {
     let facts = |batch: &BatchEntry| {
         (batch.base, batch.next, batch.epoch, batch.producer, batch.base_sequence)
@@ -182,18 +182,18 @@ fn is_same_batch(one: &BatchEntry, other: &BatchEntry) -> bool {
         })
 }
 
-/// K2: the first offset from `end` on at which the log is not what it was.
+/// Returns the base offset of the first changed batch that extends past `end` (INV-K2).
 fn first_change_from(end: Offset, before: &[BatchEntry], after: &[BatchEntry]) -> Option<Offset> {
     let from = |batches: &[BatchEntry]| batches.partition_point(|batch| batch.next <= end);
     let (old, new) = (&before[from(before)..], &after[from(after)..]);
-    // What was appended since is there, too.
+    // `new` may be longer, since it includes later appends.
     let differing = old.iter().zip(new).find(|(old, new)| old != new);
     let lacking = old.get(new.len());
     differing.map(|(old, _)| old.base).or(lacking.map(|batch| batch.base))
 }
 
-/// K3: all that is left was there.
-fn check_what_is_left(
+/// Every retained record existed unchanged before compaction (INV-K3).
+fn check_retained(
     node: NodeId,
     before: &[BatchEntry],
     after: &[BatchEntry],
@@ -202,21 +202,20 @@ fn check_what_is_left(
     let end = before.last().map_or(Offset::ZERO, |last| last.next);
     for batch in after.iter().filter(|batch| batch.next <= end) {
         let at = before.partition_point(|candidate| candidate.base < batch.base);
-        let was = before.get(at).filter(|was| {
-            is_same_batch(was, batch)
-                && batch.records.iter().all(|record| was.records.contains(record))
+        let original = before.get(at).filter(|original| {
+            is_same_batch(original, batch)
+                && batch.records.iter().all(|record| original.records.contains(record))
         });
-        if was.is_none() {
-            let what = format!("{node} has {batch:?} after a cleaning, which was not there before");
-            found.push(broken("K3", what));
+        if original.is_none() {
+            let what = format!("compaction on broker {node} introduced {batch:?}");
+            found.push(violation("K3", what));
         }
     }
 }
 
-impl PartitionMemory {
-    /// K4: every member of the controller's ISR that has all that is committed has the last record of
-    /// every key.
-    pub(super) fn check_last_of_keys(
+impl PartitionTracker {
+    /// Every running, registered ISR member has the latest committed record of each key (INV-K4).
+    pub(super) fn check_latest_per_key(
         &self,
         controller: &PartitionFacts,
         brokers: &BTreeMap<NodeId, BrokerFacts>,
@@ -236,12 +235,12 @@ impl PartitionMemory {
             for (key, offsets) in &compaction.offsets {
                 let Some(last) = offsets.last().copied() else { continue };
                 let is_gone = compaction.expired.contains(&last) || last < replica.facts.log_start;
-                let wanted = record_at(self.committed(), last);
-                if !is_gone && record_at(&replica.batches, last) != wanted {
+                let expected = record_at(self.committed(), last);
+                if !is_gone && record_at(&replica.batches, last) != expected {
                     let what = format!(
-                        "ISR member {member} lacks the last record of key {key:?}, at {last}: {wanted:?}"
+                        "ISR member {member} lacks the latest record for {key:?} at {last}: {expected:?}"
                     );
-                    found.push(broken("K4", what));
+                    found.push(violation("K4", what));
                 }
             }
         }

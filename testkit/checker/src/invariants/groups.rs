@@ -1,16 +1,17 @@
-//! What members of a consumer group may see: one owner of a partition in a generation (G1), generations
-//! that do not go back for a member (G2), and committed offsets that do not go back once they were
-//! acknowledged (G3).
+//! Consumer group invariants: one owner per partition and generation (INV-G1), monotonic
+//! generations and member epochs (INV-G2), durable offset commits (INV-G3), and no overlapping
+//! ownership (INV-G4).
 //!
-//! Nor does anybody read what another one reads (G4), whatever the protocol: a member may read on for its
-//! session's time (or the time for giving partitions up, if that is shorter) after it last asked something
-//! that the true coordinator has answered; then it must suppose that others read.
+//! INV-G2 applies only once a generation has an assignment. As in Kafka, a generation that is still
+//! forming is not persisted, so its number may be reused after a failover.
 //!
-//! G2 holds from a generation with an assignment on. One that is still being formed is in nobody's log, as
-//! in Kafka; a failover forgets it, and the next one may have its number.
+//! INV-G3 assumes that members commit increasing offsets and rejoin with a new member id when a
+//! commit's outcome is unknown. A delayed commit then cannot be accepted.
 //!
-//! G3 supposes members that commit growing offsets, and that begin anew under another member id when they
-//! do not know how a commit ended: then no commit of theirs can arrive late and be taken.
+//! INV-G4 treats ownership as a lease under both group protocols. The lease starts when the member
+//! sent its last request that the current coordinator responded to, and lasts for the shorter of
+//! the session and rebalance timeouts. After that the member must assume that its partitions are
+//! reassigned.
 
 use std::collections::BTreeMap;
 
@@ -18,43 +19,44 @@ use replication::time::Instant;
 
 use super::Violation;
 
-/// What a member of a group learned or did.
+/// An event observed by a group member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GroupEvent {
-    /// It joined a generation.
+    /// The member joined a generation.
     Joined {
-        /// The member.
+        /// The member id.
         member: String,
         /// The generation.
         generation: i32,
     },
-    /// It was given partitions.
+    /// The member received an assignment.
     Assigned {
-        /// The member.
+        /// The member id.
         member: String,
-        /// In this generation.
+        /// The generation of the assignment.
         generation: i32,
-        /// Its partitions.
+        /// The assigned partitions.
         partitions: Vec<i32>,
     },
-    /// It came to an epoch of the new protocol (KIP-848).
+    /// The member received a member epoch (KIP-848).
     Epoch {
-        /// The member.
+        /// The member id.
         member: String,
-        /// Its epoch.
+        /// The member epoch.
         epoch: i32,
-        /// It has joined with that: the group may be another one of the same name.
+        /// Whether the epoch came from a join. It may then be lower, since the group may have been
+        /// re-created.
         joins: bool,
     },
-    /// What it reads, from now on.
+    /// The client changed or renewed the set of partitions it consumes.
     Holds {
-        /// The client, whatever member ids it had.
+        /// The client, identified independently of its member ids.
         owner: u32,
         /// The partitions.
         partitions: Vec<i32>,
-        /// Now.
+        /// The time of the event.
         now: Instant,
-        /// Until when it may read them without another word from the coordinator, if that is new.
+        /// The new lease expiry, if the lease was renewed.
         until: Option<Instant>,
     },
     /// A commit was acknowledged.
@@ -64,43 +66,46 @@ pub enum GroupEvent {
         /// The offset.
         offset: i64,
     },
-    /// An offset was read, that was asked for when `at_least` was acknowledged.
+    /// An OffsetFetch request returned a committed offset.
     Fetched {
         /// The partition.
         partition: i32,
         /// The offset; -1 for none.
         offset: i64,
-        /// What had been acknowledged before the question was asked.
+        /// The highest commit acknowledged before the request was sent.
         at_least: i64,
     },
 }
 
-/// The memory of one group.
+/// Checker state for one group.
 #[derive(Debug, Default)]
-pub(super) struct GroupMemory {
-    /// The last generation in which each member was given partitions, or none.
+pub(super) struct GroupTracker {
+    /// The last generation in which each member received an assignment, even an empty one.
     generations: BTreeMap<String, i32>,
     owners: BTreeMap<(i32, i32), String>,
     committed: BTreeMap<i32, i64>,
-    /// The last epoch of each member of the new protocol.
+    /// The last epoch of each KIP-848 member.
     epochs: BTreeMap<String, i32>,
-    /// What each client reads, and until when it may.
-    held: BTreeMap<u32, (Vec<i32>, Instant)>,
+    /// Each client's partitions and lease expiry.
+    leases: BTreeMap<u32, (Vec<i32>, Instant)>,
 }
 
-impl GroupMemory {
+impl GroupTracker {
     /// The newest acknowledged offset of a partition; -1 for none.
     pub(super) fn committed(&self, partition: i32) -> i64 {
         self.committed.get(&partition).copied().unwrap_or(-1)
     }
 
     pub(super) fn on_event(&mut self, event: GroupEvent, found: &mut Vec<Violation>) {
-        let mut broken = |invariant, what| found.push(Violation { invariant, what });
+        let mut report = |invariant, what| found.push(Violation { invariant, what });
         match event {
             GroupEvent::Joined { member, generation } => {
                 let before = self.generations.get(&member);
                 if let Some(before) = before.filter(|before| **before > generation) {
-                    broken("G2", format!("{member} went from generation {before} to {generation}"));
+                    report(
+                        "G2",
+                        format!("{member} regressed from generation {before} to {generation}"),
+                    );
                 }
             }
             GroupEvent::Assigned { member, generation, partitions } => {
@@ -110,35 +115,35 @@ impl GroupMemory {
                     let owner = self.owners.entry(key).or_insert_with(|| member.clone());
                     if *owner != member {
                         let what = format!(
-                            "partition {partition} belongs to {owner} and {member} in generation \
-                             {generation}"
+                            "partition {partition} is assigned to both {owner} and {member} in \
+                             generation {generation}"
                         );
-                        broken("G1", what);
+                        report("G1", what);
                     }
                 }
             }
             GroupEvent::Epoch { member, epoch, joins } => {
                 let before = self.epochs.insert(member.clone(), epoch);
                 if let Some(before) = before.filter(|before| !joins && *before > epoch) {
-                    broken("G2", format!("{member} went from epoch {before} to {epoch}"));
+                    report("G2", format!("{member} regressed from epoch {before} to {epoch}"));
                 }
             }
             GroupEvent::Holds { owner, partitions, now, until } => {
-                let held = self.held.entry(owner).or_insert((Vec::new(), Instant::ZERO));
-                held.0.clone_from(&partitions);
-                held.1 = until.unwrap_or(held.1).max(held.1);
-                if held.1 <= now {
+                let lease = self.leases.entry(owner).or_insert((Vec::new(), Instant::ZERO));
+                lease.0.clone_from(&partitions);
+                lease.1 = until.unwrap_or(lease.1).max(lease.1);
+                if lease.1 <= now {
                     return;
                 }
-                for (other, (theirs, until)) in &self.held {
+                for (other, (theirs, until)) in &self.leases {
                     let both = partitions.iter().find(|partition| theirs.contains(partition));
                     if let Some(both) = both.filter(|_| *other != owner && *until > now) {
                         let what = format!(
-                            "partition {both} is read by client {owner}, and by client {other} who \
-                             may do so until {:?}",
+                            "client {owner} consumes partition {both}, which client {other} owns \
+                             until {:?}",
                             until.0
                         );
-                        broken("G4", what);
+                        report("G4", what);
                     }
                 }
             }
@@ -149,10 +154,10 @@ impl GroupMemory {
             GroupEvent::Fetched { partition, offset, at_least } => {
                 if offset < at_least {
                     let what = format!(
-                        "offset {offset} of partition {partition} was read after {at_least} had \
-                         been acknowledged"
+                        "OffsetFetch returned {offset} for partition {partition} after a commit of \
+                         {at_least} was acknowledged"
                     );
-                    broken("G3", what);
+                    report("G3", what);
                 }
             }
         }
@@ -164,28 +169,28 @@ mod tests {
     use super::*;
 
     fn found(events: &[GroupEvent]) -> Vec<&'static str> {
-        let mut memory = GroupMemory::default();
+        let mut tracker = GroupTracker::default();
         let mut found = Vec::new();
         for event in events {
-            memory.on_event(event.clone(), &mut found);
+            tracker.on_event(event.clone(), &mut found);
         }
         found.into_iter().map(|violation| violation.invariant).collect()
     }
 
     #[test]
-    fn g1_a_partition_has_one_owner_in_a_generation_and_may_have_another_in_the_next() {
+    fn g1_partition_has_one_owner_per_generation() {
         let assigned = |member: &str, generation, partitions: &[i32]| GroupEvent::Assigned {
             member: member.into(),
             generation,
             partitions: partitions.to_vec(),
         };
-        let fine = [assigned("a", 1, &[0, 1]), assigned("a", 1, &[0, 1]), assigned("b", 2, &[1])];
-        assert!(found(&fine).is_empty());
+        let valid = [assigned("a", 1, &[0, 1]), assigned("a", 1, &[0, 1]), assigned("b", 2, &[1])];
+        assert!(found(&valid).is_empty());
         assert_eq!(found(&[assigned("a", 1, &[0, 1]), assigned("b", 1, &[1])]), ["G1"]);
     }
 
     #[test]
-    fn g2_a_members_generation_does_not_go_back_once_it_had_an_assignment() {
+    fn g2_generation_is_monotonic_after_assignment() {
         let joined =
             |member: &str, generation| GroupEvent::Joined { member: member.into(), generation };
         let assigned = |member: &str, generation| GroupEvent::Assigned {
@@ -193,14 +198,14 @@ mod tests {
             generation,
             partitions: Vec::new(),
         };
-        let fine = [joined("a", 3), assigned("a", 3), joined("a", 3), joined("b", 1)];
-        assert!(found(&fine).is_empty());
-        assert!(found(&[joined("a", 3), joined("a", 2)]).is_empty(), "forgotten by a failover");
+        let valid = [joined("a", 3), assigned("a", 3), joined("a", 3), joined("b", 1)];
+        assert!(found(&valid).is_empty());
+        assert!(found(&[joined("a", 3), joined("a", 2)]).is_empty(), "lost in a failover");
         assert_eq!(found(&[joined("a", 3), assigned("a", 3), joined("a", 2)]), ["G2"]);
     }
 
     #[test]
-    fn g2_a_members_epoch_does_not_go_back_until_it_joins_anew() {
+    fn g2_member_epoch_is_monotonic_until_rejoin() {
         let at =
             |member: &str, epoch, joins| GroupEvent::Epoch { member: member.into(), epoch, joins };
         let [first, later] = [at("a", 3, true), at("a", 5, false)];
@@ -210,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn g4_nobody_reads_what_another_one_may_still_read() {
+    fn g4_ownership_does_not_overlap() {
         let second = |seconds| Instant(std::time::Duration::from_secs(seconds));
         let holds = |owner, partitions: &[i32], now, until: Option<u64>| GroupEvent::Holds {
             owner,
@@ -219,18 +224,18 @@ mod tests {
             until: until.map(second),
         };
         let first = holds(1, &[0, 1], 1, Some(5));
-        let given_up = holds(1, &[0], 2, None);
-        let fine = [first.clone(), given_up, holds(2, &[1], 3, Some(9))];
-        assert!(found(&fine).is_empty());
+        let revoked = holds(1, &[0], 2, None);
+        let valid = [first.clone(), revoked, holds(2, &[1], 3, Some(9))];
+        assert!(found(&valid).is_empty());
         let late = [first.clone(), holds(2, &[1], 5, Some(9))];
-        assert!(found(&late).is_empty(), "the first one's time is up");
+        assert!(found(&late).is_empty(), "the first lease has expired");
         assert_eq!(found(&[first.clone(), holds(2, &[1], 4, Some(9))]), ["G4"]);
         let not_renewed = [first.clone(), holds(2, &[2], 4, Some(9)), holds(2, &[0], 4, None)];
         assert_eq!(found(&not_renewed), ["G4"]);
     }
 
     #[test]
-    fn g3_an_acknowledged_offset_is_not_taken_back() {
+    fn g3_acknowledged_commit_is_durable() {
         let fetched = |offset, at_least| GroupEvent::Fetched { partition: 0, offset, at_least };
         assert!(found(&[fetched(5, 5), fetched(7, 5), fetched(-1, -1)]).is_empty());
         assert_eq!(found(&[fetched(4, 5)]), ["G3"]);

@@ -1,24 +1,24 @@
-//! Whole logs compared, each with each: the same offset in the same epoch means the same record and
-//! the same prefix (the strong form of I1).
+//! Pairwise comparison of full logs: the same offset and epoch imply the same record and the same
+//! prefix (the strong form of INV-I1).
 
 use super::compaction::Compaction;
-use super::partition::PartitionMemory;
+use super::partition::PartitionTracker;
 use super::{BatchEntry, Violation};
 use protocol::{NodeId, Offset};
 
-pub(super) fn check_pairs(memory: &PartitionMemory, found: &mut Vec<Violation>) {
-    let replicas: Vec<_> = memory.replicas().iter().collect();
+pub(super) fn check_pairs(tracker: &PartitionTracker, found: &mut Vec<Violation>) {
+    let replicas: Vec<_> = tracker.replicas().iter().collect();
     for (at, (first, one)) in replicas.iter().enumerate() {
         for (second, other) in &replicas[at + 1..] {
             let start = one.facts.log_start.max(other.facts.log_start);
             let pair = [(**first, &*one.batches), (**second, &*other.batches)];
-            check_pair(pair, start, memory.compaction(), found);
+            check_pair(pair, start, tracker.compaction(), found);
         }
     }
 }
 
-/// From the last batch that both logs have at the same offset in the same epoch downwards, all must be
-/// the same, but for what cleaning may take from either.
+/// Finds the last batch with the same offset and epoch in both logs, and checks that they match up
+/// to it, apart from records removed by compaction.
 fn check_pair(
     [one, other]: [(NodeId, &[BatchEntry]); 2],
     start: Offset,
@@ -51,7 +51,7 @@ fn check_pair(
         found.push(Violation {
             invariant: "I1",
             what: format!(
-                "{} and {} share offset {} of epoch {}, and differ below it: {differing}",
+                "brokers {} and {} share offset {} in epoch {} but diverge below it: {differing}",
                 one.0, other.0, first[at].base, first[at].epoch
             ),
         });

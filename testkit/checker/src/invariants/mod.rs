@@ -1,47 +1,46 @@
-//! What must hold after every step of every run, stated once: the invariants I1 to I15 that head the
-//! list of replication rules, as far as replicas, the cluster image, clients and the trace show them,
-//! and some of our own.
+//! Invariants checked after every simulation step, from replica state, cluster metadata, client
+//! results and the trace. `docs/replication-rules.md` defines them in full.
 //!
-//! | id | says | where |
+//! | id | invariant | module |
 //! |---|---|---|
-//! | I1 | below two replicas' high watermarks the logs are the same | `partition.rs`, whole logs in `logs.rs` |
-//! | I2 | the leader has everything that was ever committed | `partition.rs` |
-//! | I3 | so has every running member of the ISR, and every eligible leader replica | `partition.rs` |
-//! | I4 | the leader's maximal ISR contains the controller's, and the eligible if it is large enough | `partition.rs` |
-//! | I5 | what is committed is the same on the whole ISR | `partition.rs` |
-//! | I6 | what was read once is there for every later reader | `clients.rs` |
-//! | I7 | nobody reads beyond the high watermark; start <= stable <= high watermark <= end | both |
-//! | I8 | a leader's high watermark grows; nobody's passes its log's end; latest offsets grow | both |
-//! | I9 | the epoch cache grows in both columns and has the leader's epoch | `partition.rs` |
-//! | I10 | epochs never decrease; one leader per epoch | `cluster.rs` |
-//! | I11 | no fenced or stopping broker is in an ISR; who is eligible is outside it, and nobody is when it is large enough | `cluster.rs` |
-//! | I12 | a follower is fetched by one fetcher, a leader by none | `partition.rs` |
-//! | I14 | sequences are contiguous in the committed log | `partition.rs` |
-//! | I15 | clients see one history | `clients.rs` |
-//! | I16 | no leader's high watermark moves under min.insync.replicas (H06) | `partition.rs` |
-//! | I17 | a confirmed ISR commits at once what all of it has (H04) | here |
-//! | G1 | a partition has one owner in a generation of a group | `groups.rs` |
-//! | G2 | a member's epoch does not go back, nor its generation, once it had an assignment | `groups.rs` |
-//! | G3 | a committed offset does not go back once it was acknowledged | `groups.rs` |
-//! | G4 | nobody reads a partition that another one may still read | `groups.rs` |
-//! | K1 | cleaning takes what a later committed record of the key replaces, or a tombstone whose time is up | `compaction.rs` |
-//! | K2 | cleaning changes nothing from the high watermark on | `compaction.rs` |
-//! | K3 | what cleaning leaves is what was there, at its offset | `compaction.rs` |
-//! | K4 | the last committed record of every key is on the whole ISR | `compaction.rs` |
-//! | L1 | once everything is healed, what is waited for comes: leaders, whole ISRs, answers, every record read | `sim/run.rs` |
-//! | X1 | readers of committed transactions get all their records, and none of others | `transactions.rs` |
-//! | X2 | a transaction ends alike everywhere, as its producer asked and was told | `transactions.rs` |
-//! | X3 | the last stable offset is where the first transaction begins whose marker is not committed, if that is below the high watermark | `transactions.rs` |
-//! | X4 | a leader's last stable offset grows | `transactions.rs` |
+//! | INV-I1 | logs match below their high watermarks | `partition`, `logs` |
+//! | INV-I2 | the leader has every committed record | `partition` |
+//! | INV-I3 | running ISR members and eligible leader replicas (ELR) have every committed record | `partition` |
+//! | INV-I4 | a leader that meets the minimum ISR has a maximal ISR covering the controller's ISR and ELR | `partition` |
+//! | INV-I5 | the ISR agrees on committed records | `partition` |
+//! | INV-I6 | reads are repeatable | `partition` |
+//! | INV-I7 | no read passes the high watermark; log start <= last stable <= high watermark <= log end | `clients`, `partition` |
+//! | INV-I8 | a leader's high watermark and latest offsets are monotonic; no high watermark passes its log end | `clients`, `partition` |
+//! | INV-I9 | the epoch cache increases in epoch and offset, and contains the leader's epoch | `partition` |
+//! | INV-I10 | epochs never decrease; one leader per epoch | `cluster` |
+//! | INV-I11 | no fenced or stopping broker is in an ISR; the ELR is disjoint from it, and empty if the minimum ISR is met | `cluster` |
+//! | INV-I12 | a follower has one fetcher, a leader none | `partition` |
+//! | INV-I13 | there is one committed metadata log ([`Checker::on_committed_metadata`]) | `cluster` |
+//! | INV-I14 | producer sequences are contiguous in the committed log | `partition` |
+//! | INV-I15 | clients observe one history | `clients` |
+//! | INV-I16 | the high watermark does not advance below `min.insync.replicas` (H06) | `partition` |
+//! | INV-I17 | a confirmed ISR immediately commits what all its members have (H04) | this module |
+//! | INV-G1 | a partition has one owner per group generation | `groups` |
+//! | INV-G2 | member epochs, and generations with an assignment, are monotonic | `groups` |
+//! | INV-G3 | acknowledged offset commits are durable | `groups` |
+//! | INV-G4 | partition ownership does not overlap | `groups` |
+//! | INV-K1 | compaction removes only expired tombstones and records superseded by committed ones | `compaction` |
+//! | INV-K2 | compaction changes nothing at or above the high watermark | `compaction` |
+//! | INV-K3 | retained records keep their contents and offsets | `compaction` |
+//! | INV-K4 | the whole ISR has the latest committed record of each key | `compaction` |
+//! | INV-L1 | after faults heal, leaders are elected, ISRs recover, requests complete and all records are read | the simulator |
+//! | INV-X1 | `read_committed` returns all records of committed transactions and none of other transactions | `transactions` |
+//! | INV-X2 | a transaction has one outcome, consistent with its producer's request and response | `transactions` |
+//! | INV-X3 | the last stable offset is the start of the first transaction without a committed marker, capped at the high watermark | `transactions` |
+//! | INV-X4 | a leader's last stable offset is monotonic | `transactions` |
 //!
-//! A log that is compacted still has the committed log in the sense of I1, I2, I3 and I5 when it lacks only
-//! what K1 lets go; replicas may differ in how much of that they have cleaned already.
+//! A compacted log satisfies INV-I1, INV-I2, INV-I3 and INV-I5 if it lacks only records that INV-K1
+//! allows it to remove. Replicas may compact at different times.
 //!
-//! I13 is checked where the quorum's messages are: one committed metadata log ([`Checker::on_committed_metadata`]).
-//!
-//! The fault model decides which of them can hold: an unclean election gives up committed records by
-//! intention, so with it I1 (below the watermark), I2, I3, I5, I6 and the lost part of I15 are not
-//! claimed, nor that offsets acknowledged to a producer grow. Everything else always is.
+//! Unclean elections deliberately give up committed records. A [`FaultModel`] that allows them
+//! disables the checks that depend on those records: INV-I1 (below the high watermark), INV-I2,
+//! INV-I3, INV-I5, INV-I6, INV-I8 (latest offsets), INV-I14, INV-I15 (durability and producer
+//! offset order), INV-K1 to INV-K4, INV-X1 and INV-X2.
 
 mod clients;
 mod cluster;
@@ -62,44 +61,51 @@ use protocol::{
     TopicIdPartition,
 };
 
-use clients::ClientMemory;
+use clients::ClientTracker;
 pub use clients::{ReadCheck, SendOutcome, SendRecord};
-use cluster::ClusterMemory;
+use cluster::ClusterTracker;
 pub use cluster::{BrokerFacts, ClusterFacts, PartitionFacts};
 pub use groups::GroupEvent;
-use groups::GroupMemory;
-use partition::PartitionMemory;
-use transactions::TransactionMemory;
+use groups::GroupTracker;
+use partition::PartitionTracker;
+use transactions::TransactionTracker;
 pub use transactions::{TxnEvent, TxnName, TxnPart};
 
-/// What a run may do to the cluster; the invariants that can hold follow from it.
+/// The faults that a run may inject, which determine the invariants that apply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FaultModel {
-    /// `unclean.leader.election.enable`, or an election of that kind by request.
+    /// Whether unclean elections may occur, by `unclean.leader.election.enable` or on request.
     pub unclean_elections: bool,
-    /// Crashes that lose what was not synced. Claimed is what one such crash at a time may do, while
-    /// every partition has another ISR member, or eligible leader replica, that keeps everything.
+    /// Whether crashes may lose unsynced data. The invariants assume one such crash at a time,
+    /// while every partition has another ISR or ELR member with a complete log.
     pub lossy_crashes: bool,
 }
 
-/// A broken invariant.
+/// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Its id.
+    /// The invariant id, such as `"I1"`. `Display` adds the `INV-` prefix.
     pub invariant: &'static str,
-    /// What was seen.
+    /// Human-readable description.
     pub what: String,
+}
+
+fn violation(invariant: &'static str, what: String) -> Violation {
+    Violation { invariant, what }
 }
 
 impl std::error::Error for Violation {}
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.invariant, self.what)
+        // Callers may use a plain word as the id of a failure that is not a numbered invariant.
+        let is_numbered = self.invariant.ends_with(|c: char| c.is_ascii_digit());
+        let prefix = if is_numbered { "INV-" } else { "" };
+        write!(f, "{prefix}{}: {}", self.invariant, self.what)
     }
 }
 
-/// A batch as it lies in a log.
+/// A record batch stored in a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BatchEntry {
     /// Offset of its first record.
@@ -110,126 +116,129 @@ pub struct BatchEntry {
     pub epoch: LeaderEpoch,
     /// The checksum of everything but base offset and epoch.
     pub crc: u32,
-    /// Who produced it; [`ProducerId::NONE`] for nobody in particular.
+    /// Producer id and epoch; [`ProducerId::NONE`] for a non-idempotent producer.
     pub producer: (ProducerId, ProducerEpoch),
-    /// Its first sequence.
+    /// Sequence number of its first record.
     pub base_sequence: i32,
-    /// When its tombstones may go, in milliseconds since 1970, once a cleaning has said so.
+    /// Unix time in milliseconds at which its tombstones expire, once set by the log cleaner.
     pub delete_horizon: Option<i64>,
-    /// What it is to transactions.
+    /// Its role in a transaction.
     pub part: TxnPart,
     /// Its records.
     pub records: Vec<RecordEntry>,
 }
 
-/// A record as it lies in a log.
+/// A record stored in a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordEntry {
     /// Its offset.
     pub offset: Offset,
-    /// Milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub timestamp_ms: i64,
-    /// Its key; none in a control batch.
+    /// The key; `None` in a control batch.
     pub key: Option<Bytes>,
-    /// Its value; none is a tombstone.
+    /// The value; `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
 impl RecordEntry {
-    /// Its offset and value, empty for a tombstone.
+    /// Returns the offset and value. A tombstone's value is empty.
     pub fn value(&self) -> (Offset, Bytes) {
         (self.offset, self.value.clone().unwrap_or_default())
     }
 }
 
-/// A replica's state at one moment.
+/// A snapshot of a replica's state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaFacts {
-    /// Whether it believes that it leads.
+    /// Whether the replica considers itself the leader.
     pub is_leader: bool,
-    /// Whom it believes to lead.
+    /// The leader according to this replica.
     pub leader: NodeId,
-    /// The leader epoch it is in.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch it is in.
+    /// The current partition epoch.
     pub partition_epoch: PartitionEpoch,
-    /// Its high watermark.
+    /// The high watermark.
     pub high_watermark: Offset,
-    /// Its last stable offset.
+    /// The last stable offset.
     pub last_stable: Offset,
-    /// Its log's start.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Its log's end.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Where its own epoch began, if it leads.
+    /// Start offset of the current leader epoch. Leader only.
     pub epoch_start: Option<Offset>,
-    /// The ISR it has from the controller, if it leads.
+    /// The ISR confirmed by the controller. Leader only.
     pub effective_isr: BTreeSet<NodeId>,
-    /// All who may be in the controller's ISR, if it leads.
+    /// Every replica that may be in the controller's ISR. Leader only.
     pub maximal_isr: BTreeSet<NodeId>,
-    /// Whether an AlterPartition is on its way, if it leads.
+    /// Whether an AlterPartition request is in flight. Leader only.
     pub alter_in_flight: bool,
-    /// min.insync.replicas as far as the number of replicas lets it.
+    /// `min.insync.replicas`, capped at the replication factor.
     pub min_isr: usize,
     /// The epoch cache.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// Whom its fetchers pull it from.
+    /// The source broker of each fetcher assigned to this replica.
     pub sources: Vec<NodeId>,
     /// Whether its log is compacted.
     pub compacts: bool,
-    /// The epoch of the registration that its process has; [`BrokerEpoch::NONE`] before it has one.
+    /// The broker epoch of the running process; [`BrokerEpoch::NONE`] until it registers.
     pub broker_epoch: BrokerEpoch,
 }
 
-/// What happened to a replica's log since it was last looked at.
+/// Changes to a replica's log since the previous snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogChange {
-    /// It was opened anew: forget what was known.
+    /// The log was reopened, which invalidates its tracked state.
     pub reopened: bool,
-    /// It was cut to here.
+    /// The offset to which the log was truncated.
     pub cut_to: Option<Offset>,
-    /// The cleaner was at it, or may have been before it was opened: `appended` is all of it.
+    /// The log was compacted, or may have been before it was opened. `appended` holds the whole
+    /// log.
     pub cleaned: bool,
-    /// It got these at its end.
+    /// The appended batches.
     pub appended: Vec<BatchEntry>,
-    /// The latest that its node's wall clock has shown, in milliseconds since 1970.
+    /// The highest wall clock reading on the node, as Unix time in milliseconds.
     pub wall_clock_ms: i64,
-    /// The replica is gone, and this is from its trace, which does not tell its last stable offset.
+    /// The replica has stopped and this snapshot comes from its trace, which lacks the last stable
+    /// offset.
     pub is_last_word: bool,
 }
 
-/// The memory behind the invariants, over one run.
+/// Tracks one run and collects invariant violations.
 #[derive(Debug)]
 pub struct Checker {
     model: FaultModel,
-    partitions: BTreeMap<TopicIdPartition, PartitionMemory>,
-    cluster: ClusterMemory,
-    clients: ClientMemory,
-    groups: BTreeMap<String, GroupMemory>,
-    transactions: TransactionMemory,
+    partitions: BTreeMap<TopicIdPartition, PartitionTracker>,
+    cluster: ClusterTracker,
+    clients: ClientTracker,
+    groups: BTreeMap<String, GroupTracker>,
+    transactions: TransactionTracker,
     violations: Vec<Violation>,
 }
 
 impl Checker {
-    /// Nothing seen yet.
+    /// Creates a checker for a run under the given fault model.
     pub fn new(model: FaultModel) -> Self {
         Self {
             model,
             partitions: BTreeMap::new(),
-            cluster: ClusterMemory::default(),
-            clients: ClientMemory::default(),
+            cluster: ClusterTracker::default(),
+            clients: ClientTracker::default(),
             groups: BTreeMap::new(),
-            transactions: TransactionMemory::default(),
+            transactions: TransactionTracker::default(),
             violations: Vec::new(),
         }
     }
 
-    /// What was found broken so far.
+    /// Returns the violations found so far.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }
 
-    /// Takes a replica's state after a step (I1 to I5, I7 to I9, I12, I14).
+    /// Checks a replica's state after a step (INV-I1 to INV-I5, INV-I7 to INV-I9, INV-I12,
+    /// INV-I14).
     pub fn on_replica(
         &mut self,
         node: NodeId,
@@ -237,13 +246,13 @@ impl Checker {
         facts: ReplicaFacts,
         change: LogChange,
     ) {
-        let memory = self.partitions.entry(partition.clone()).or_default();
+        let tracker = self.partitions.entry(partition.clone()).or_default();
         let mut found = Vec::new();
-        memory.on_replica(node, facts, change, self.model, &mut found);
+        tracker.on_replica(node, facts, change, self.model, &mut found);
         let controller = self.cluster.partition(partition);
         let brokers = self.cluster.brokers();
-        memory.check(self.model, controller, brokers, &mut found);
-        for decided in memory.take_decided() {
+        tracker.check(self.model, controller, brokers, &mut found);
+        for decided in tracker.take_decided() {
             if !self.model.unclean_elections {
                 self.transactions.on_decided(&decided, &mut found);
             }
@@ -251,7 +260,7 @@ impl Checker {
         self.add(&partition.topic_partition.to_string(), found);
     }
 
-    /// Takes what a producer of transactions did or learned (X2).
+    /// Checks an event from a transactional producer (INV-X2).
     pub fn on_transaction(&mut self, name: TxnName, event: TxnEvent) {
         let mut found = Vec::new();
         self.transactions.on_event(name, event, &mut found);
@@ -260,48 +269,47 @@ impl Checker {
         }
     }
 
-    /// The committed records of a partition that belong to no transaction or to one that is committed.
+    /// Returns the records of a partition that are visible under `read_committed`.
     ///
     /// # Errors
-    /// When a transaction is open.
+    /// Fails if a transaction is still open.
     pub fn committed_records(
         &self,
         partition: &TopicIdPartition,
     ) -> Result<Vec<(Offset, Bytes)>, Violation> {
-        self.partitions.get(partition).map_or(Ok(Vec::new()), PartitionMemory::committed_records)
+        self.partitions.get(partition).map_or(Ok(Vec::new()), PartitionTracker::committed_records)
     }
 
-    /// Takes what a member of a group learned or did (G1 to G4).
+    /// Checks an event from a group member (INV-G1 to INV-G4).
     pub fn on_group(&mut self, group: &str, event: GroupEvent) {
         let mut found = Vec::new();
         self.groups.entry(group.to_owned()).or_default().on_event(event, &mut found);
         self.add(group, found);
     }
 
-    /// The newest offset of a partition whose commit the group's members know to be acknowledged.
+    /// Returns the group's highest acknowledged offset commit for a partition, or -1.
     pub fn committed(&self, group: &str, partition: i32) -> i64 {
-        self.groups.get(group).map_or(-1, |memory| memory.committed(partition))
+        self.groups.get(group).map_or(-1, |tracker| tracker.committed(partition))
     }
 
-    /// A replica is gone with its process; its log may be back later.
+    /// Records that a replica's process stopped. Its log may be reopened later.
     pub fn on_replica_down(&mut self, node: NodeId, partition: &TopicIdPartition) {
-        if let Some(memory) = self.partitions.get_mut(partition) {
-            memory.on_down(node);
+        if let Some(tracker) = self.partitions.get_mut(partition) {
+            tracker.on_down(node);
         }
     }
 
-    /// Takes the cluster as the controllers have committed it (I10, I11), and looks again at the
-    /// partitions that changed.
+    /// Checks committed metadata (INV-I10, INV-I11) and rechecks the affected partitions.
     pub fn on_cluster(&mut self, facts: ClusterFacts) {
         let mut found = Vec::new();
         let changed = self.cluster.on_cluster(facts, &mut found);
         self.add("cluster", found);
         for partition in changed {
-            let Some(memory) = self.partitions.get_mut(&partition) else {
+            let Some(tracker) = self.partitions.get_mut(&partition) else {
                 continue;
             };
             let mut found = Vec::new();
-            memory.check(
+            tracker.check(
                 self.model,
                 self.cluster.partition(&partition),
                 self.cluster.brokers(),
@@ -311,34 +319,34 @@ impl Checker {
         }
     }
 
-    /// A controller applied this batch of metadata (I13: one committed log). `content` is a hash.
+    /// Checks a metadata batch applied by a controller (INV-I13). `content` is its hash.
     pub fn on_committed_metadata(&mut self, node: NodeId, offset: Offset, content: u64) {
         let mut found = Vec::new();
         self.cluster.on_committed_metadata(node, offset, content, &mut found);
         self.add("metadata", found);
     }
 
-    /// An acks=all write was acknowledged at `base` (I2).
+    /// Checks that an acks=all write acknowledged at `base` is committed (INV-I2).
     pub fn on_acked(&mut self, partition: &TopicIdPartition, base: Offset, values: &[Bytes]) {
-        let memory = self.partitions.entry(partition.clone()).or_default();
+        let tracker = self.partitions.entry(partition.clone()).or_default();
         let mut found = Vec::new();
-        memory.on_acked(self.model, base, values, &mut found);
+        tracker.on_acked(self.model, base, values, &mut found);
         self.add(&partition.topic_partition.to_string(), found);
     }
 
-    /// A consumer got records in one answer that told it `high_watermark` (I6, I7, I15).
+    /// Checks a fetch response received by a consumer (INV-I6, INV-I7, INV-I15).
     pub fn on_read(&mut self, partition: &TopicIdPartition, read: &ReadCheck<'_>) {
         let mut found = Vec::new();
         clients::check_visibility(read, &mut found);
         if !self.model.unclean_elections {
-            let memory = self.partitions.entry(partition.clone()).or_default();
-            memory.on_read(read, &mut found);
+            let tracker = self.partitions.entry(partition.clone()).or_default();
+            tracker.on_read(read, &mut found);
         }
         self.clients.on_read(partition, read, &mut found);
         self.add(&partition.topic_partition.to_string(), found);
     }
 
-    /// A client got the latest offset from a leader of that epoch (I8, KIP-207).
+    /// Checks a latest offset returned by the leader of `epoch` (INV-I8, KIP-207).
     pub fn on_latest_offset(
         &mut self,
         client: u32,
@@ -353,17 +361,17 @@ impl Checker {
         self.add(&partition.topic_partition.to_string(), found);
     }
 
-    /// A consumer whose offset came from reading was told that it is out of range: in a log from which
-    /// nothing is deleted that is a lost record (I6, H02).
+    /// Reports `OFFSET_OUT_OF_RANGE` for a position that a consumer reached by reading. In a log
+    /// without deletion, this means that a record was lost (INV-I6; see rule H02).
     pub fn on_out_of_range(&mut self, partition: &TopicIdPartition, offset: Offset) {
         if !self.model.unclean_elections {
-            let what = format!("a reader at {offset} was told that this is out of range");
+            let what = format!("a consumer at offset {offset} received OFFSET_OUT_OF_RANGE");
             let found = vec![Violation { invariant: "I6", what }];
             self.add(&partition.topic_partition.to_string(), found);
         }
     }
 
-    /// A leader learned that its ISR is confirmed, which lets it commit this much (I17).
+    /// Checks that the high watermark reached `attainable` when the ISR was confirmed (INV-I17).
     pub fn on_isr_confirmed(
         &mut self,
         node: NodeId,
@@ -373,7 +381,7 @@ impl Checker {
     ) {
         if high_watermark < attainable {
             let what = format!(
-                "the ISR of leader {node} is confirmed and has everything below {attainable}, but its \
+                "the confirmed ISR of leader {node} has replicated up to {attainable}, but the \
                  high watermark is {high_watermark}"
             );
             let found = vec![Violation { invariant: "I17", what }];
@@ -381,35 +389,35 @@ impl Checker {
         }
     }
 
-    /// A write of a producer came to its end (I15).
+    /// Records and checks a completed send (INV-I15).
     pub fn on_send(&mut self, send: SendRecord) {
         let mut found = Vec::new();
         self.clients.on_send(self.model, send, &mut found);
         self.add("client", found);
     }
 
-    /// Compares all known logs of running replicas whole, each with each (I1), and looks for the last
-    /// record of every key (K4).
+    /// Compares the full logs of running replicas pairwise (INV-I1), and checks that the latest
+    /// record of each key survives (INV-K4).
     pub fn check_logs(&mut self) {
         let mut found = Vec::new();
-        for (partition, memory) in &self.partitions {
+        for (partition, tracker) in &self.partitions {
             let mut here = Vec::new();
-            logs::check_pairs(memory, &mut here);
+            logs::check_pairs(tracker, &mut here);
             if let Some(controller) = self.cluster.partition(partition)
                 && !self.model.unclean_elections
             {
-                memory.check_last_of_keys(controller, self.cluster.brokers(), &mut here);
+                tracker.check_latest_per_key(controller, self.cluster.brokers(), &mut here);
             }
             found.push((partition.topic_partition.to_string(), here));
         }
-        for (place, found) in found {
-            self.add(&place, found);
+        for (scope, found) in found {
+            self.add(&scope, found);
         }
     }
 
-    /// The end of a run in which everything was healed and the partition read to its end: every
-    /// acknowledged write is there, once, unless a compacted log has a later one of its key, and nothing
-    /// that certainly failed (I15).
+    /// Checks a full read of the partition after all faults have healed (INV-I15). Each
+    /// acknowledged record must appear once unless compaction superseded it, and no rejected record
+    /// may appear.
     pub fn check_final_reading(
         &mut self,
         partition: &TopicIdPartition,
@@ -417,27 +425,27 @@ impl Checker {
     ) {
         let mut found = Vec::new();
         let replaced = |offset: Offset| {
-            self.partitions.get(partition).is_some_and(|memory| memory.is_replaced(offset))
+            self.partitions.get(partition).is_some_and(|tracker| tracker.is_replaced(offset))
         };
         self.clients.check_final(self.model, partition, records, &replaced, &mut found);
         self.add(&partition.topic_partition.to_string(), found);
     }
 
-    /// How far anybody ever committed a partition.
+    /// Returns the highest high watermark that any leader of the partition has reached.
     pub fn true_high_watermark(&self, partition: &TopicIdPartition) -> Offset {
-        self.partitions.get(partition).map_or(Offset::ZERO, PartitionMemory::true_high_watermark)
+        self.partitions.get(partition).map_or(Offset::ZERO, PartitionTracker::true_high_watermark)
     }
 
     /// The batches of a replica as last seen.
     pub fn batches(&self, node: NodeId, partition: &TopicIdPartition) -> &[BatchEntry] {
-        self.partitions.get(partition).map_or(&[], |memory| memory.batches(node))
+        self.partitions.get(partition).map_or(&[], |tracker| tracker.batches(node))
     }
 
-    fn add(&mut self, place: &str, found: Vec<Violation>) {
+    fn add(&mut self, scope: &str, found: Vec<Violation>) {
         for violation in found {
-            let what = format!("{place}: {}", violation.what);
+            let what = format!("{scope}: {}", violation.what);
             let violation = Violation { what, ..violation };
-            // One line per breakage is enough, however long it lasts.
+            // Report a persistent violation only once.
             if !self.violations.contains(&violation) {
                 self.violations.push(violation);
             }

@@ -1,8 +1,10 @@
-//! One partition over a run: what was committed, and the replicas measured against it.
+//! Tracks a partition's committed log and checks each replica against it.
 //!
-//! The committed log is kept apart from every replica: it grows when a leader's high watermark does,
-//! by what that leader has below it, and is never changed afterwards. A replica's `matched` is the
-//! offset up to which its log equals the committed one; most invariants compare that with a watermark.
+//! The checker keeps its own append-only copy of the committed log, and extends it from a leader's
+//! log whenever that leader's high watermark advances. A replica's `matched` is the offset up to
+//! which it agrees with that copy. Most invariants compare `matched` with a high watermark.
+
+mod replica;
 
 use std::collections::BTreeMap;
 
@@ -11,54 +13,50 @@ use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerEpoch, Producer
 
 use super::clients::ReadCheck;
 use super::compaction::Compaction;
-use super::transactions::{Decided, LogTransactions, Verdicts};
+use super::transactions::{Decided, LogTransactions, TxnOutcomes};
 use super::{
     BatchEntry, BrokerFacts, FaultModel, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
-    Violation,
+    Violation, violation,
 };
 
-/// A replica as it was last seen.
+/// The last observed state of a replica.
 #[derive(Clone, Debug)]
-pub(super) struct ReplicaMemory {
+pub(super) struct ReplicaTracker {
     pub(super) facts: ReplicaFacts,
     pub(super) batches: Vec<BatchEntry>,
     matched: Offset,
-    /// The highest watermark it had as leader of this epoch.
-    led: Option<(LeaderEpoch, Offset)>,
-    /// The last stable offset it had as leader of this epoch.
-    led_stable: Option<(LeaderEpoch, Offset)>,
-    /// The watermark it had as leader under min.insync.replicas, since it is under it.
+    /// Leader epoch and high watermark at the previous check, while leader.
+    leader_watermark: Option<(LeaderEpoch, Offset)>,
+    /// Leader epoch and last stable offset at the previous check, while leader.
+    leader_stable: Option<(LeaderEpoch, Offset)>,
+    /// Leader epoch and high watermark at the previous check, while under `min.insync.replicas`.
     under_min_isr: Option<(LeaderEpoch, Offset)>,
     transactions: LogTransactions,
 }
 
-/// A partition over a run.
+/// Checker state for one partition.
 #[derive(Debug, Default)]
-pub(super) struct PartitionMemory {
+pub(super) struct PartitionTracker {
     committed: Vec<BatchEntry>,
     high_watermark: Offset,
-    replicas: BTreeMap<NodeId, ReplicaMemory>,
-    /// What may be missing, once a replica was seen to compact its log.
+    replicas: BTreeMap<NodeId, ReplicaTracker>,
+    /// Set once any replica reports that its log is compacted.
     compaction: Option<Compaction>,
     sequences: BTreeMap<(ProducerId, ProducerEpoch), i64>,
-    /// Sequences that were found out of place, to be told at the next check.
-    sequence_faults: Vec<Violation>,
-    /// What became of its transactions.
-    verdicts: Verdicts,
-    /// What markers decided on since that was asked.
+    /// Sequence violations to report at the next check.
+    sequence_violations: Vec<Violation>,
+    /// Transaction outcomes in the committed log.
+    outcomes: TxnOutcomes,
+    /// Transactions decided since the last `take_decided`.
     decided: Vec<Decided>,
 }
 
-fn broken(invariant: &'static str, what: String) -> Violation {
-    Violation { invariant, what }
-}
-
-impl PartitionMemory {
+impl PartitionTracker {
     pub(super) fn true_high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    pub(super) fn replicas(&self) -> &BTreeMap<NodeId, ReplicaMemory> {
+    pub(super) fn replicas(&self) -> &BTreeMap<NodeId, ReplicaTracker> {
         &self.replicas
     }
 
@@ -96,19 +94,19 @@ impl PartitionMemory {
         if facts.compacts && self.compaction.is_none() {
             self.compaction = Some(Compaction::new(&self.committed));
         }
-        let replica = self.replicas.entry(node).or_insert_with(|| ReplicaMemory {
+        let replica = self.replicas.entry(node).or_insert_with(|| ReplicaTracker {
             matched: facts.log_start,
             facts: facts.clone(),
             batches: Vec::new(),
-            led: None,
-            led_stable: None,
+            leader_watermark: None,
+            leader_stable: None,
             under_min_isr: None,
             transactions: LogTransactions::default(),
         });
-        if let Some(cut) = change.cut_to {
-            replica.batches.retain(|batch| batch.next <= cut);
+        if let Some(end) = change.cut_to {
+            replica.batches.retain(|batch| batch.next <= end);
             replica.transactions = LogTransactions::of(&replica.batches);
-            replica.matched = replica.matched.min(cut);
+            replica.matched = replica.matched.min(end);
         }
         if let Some(compaction) = &mut self.compaction {
             let mut here = Vec::new();
@@ -135,17 +133,17 @@ impl PartitionMemory {
             let (stable, _) = replica.transactions.last_stable(replica.facts.high_watermark);
             replica.facts.last_stable = stable.max(replica.facts.log_start);
         }
-        replica.follow(&self.committed, self.compaction.as_ref());
+        replica.advance_matched(&self.committed, self.compaction.as_ref());
     }
 
-    /// Whether a compacted log may lack what was committed here.
+    /// Returns whether compaction may have removed the committed record at `offset`.
     pub(super) fn is_replaced(&self, offset: Offset) -> bool {
         let record = self.committed_record(offset);
         let compaction = self.compaction.as_ref();
         record.is_some_and(|record| compaction.is_some_and(|known| known.may_lack(record)))
     }
 
-    /// Takes a leader's high watermark over into what is committed.
+    /// Extends the committed log to the leader's high watermark.
     fn commit(&mut self, model: FaultModel, found: &mut Vec<Violation>) {
         for (node, replica) in &self.replicas {
             let facts = &replica.facts;
@@ -154,11 +152,11 @@ impl PartitionMemory {
             }
             if replica.matched < self.high_watermark {
                 if !model.unclean_elections {
-                    found.push(broken(
+                    found.push(violation(
                         "I2",
                         format!(
-                            "{node} leads at epoch {} and commits up to {}, but its log equals the \
-                             committed one only up to {} of {}",
+                            "leader {node} in epoch {} commits up to {}, but matches the committed \
+                             log only up to {} of {}",
                             facts.leader_epoch,
                             facts.high_watermark,
                             replica.matched,
@@ -172,9 +170,9 @@ impl PartitionMemory {
                 if let Some(compaction) = &mut self.compaction {
                     *compaction = Compaction::new(&self.committed);
                 }
-                self.verdicts = Verdicts::default();
+                self.outcomes = TxnOutcomes::default();
                 for batch in &self.committed {
-                    self.verdicts.on_committed(batch, &self.committed);
+                    self.outcomes.on_committed(batch, &self.committed);
                 }
             }
             let from = self.committed.last().map_or(Offset::ZERO, |last| last.next);
@@ -185,7 +183,7 @@ impl PartitionMemory {
                 .cloned()
                 .collect();
             for batch in &added {
-                check_sequence(&mut self.sequences, batch, &mut self.sequence_faults);
+                check_sequence(&mut self.sequences, batch, &mut self.sequence_violations);
             }
             if let Some(compaction) = &mut self.compaction {
                 compaction.on_committed(&added);
@@ -193,12 +191,12 @@ impl PartitionMemory {
             let from = self.committed.len();
             self.committed.extend(added);
             for batch in &self.committed[from..] {
-                self.decided.extend(self.verdicts.on_committed(batch, &self.committed));
+                self.decided.extend(self.outcomes.on_committed(batch, &self.committed));
             }
             self.high_watermark = facts.high_watermark;
         }
         for replica in self.replicas.values_mut() {
-            replica.follow(&self.committed, self.compaction.as_ref());
+            replica.advance_matched(&self.committed, self.compaction.as_ref());
         }
     }
 
@@ -211,19 +209,19 @@ impl PartitionMemory {
     ) {
         self.commit(model, found);
         if !model.unclean_elections {
-            found.append(&mut self.sequence_faults);
+            found.append(&mut self.sequence_violations);
         }
-        self.sequence_faults.clear();
+        self.sequence_violations.clear();
         for (node, replica) in &mut self.replicas {
-            check_order(*node, &replica.facts, found);
-            check_epochs(*node, &replica.facts, found);
-            check_sources(*node, &replica.facts, found);
-            check_leader_watermark(*node, replica, found);
-            check_min_isr(*node, replica, found);
-            replica.led_stable = replica.transactions.check_last_stable(
+            replica::check_order(*node, &replica.facts, found);
+            replica::check_epochs(*node, &replica.facts, found);
+            replica::check_sources(*node, &replica.facts, found);
+            replica::check_leader_watermark(*node, replica, found);
+            replica::check_min_isr(*node, replica, found);
+            replica.leader_stable = replica.transactions.check_last_stable(
                 *node,
                 &replica.facts,
-                replica.led_stable,
+                replica.leader_stable,
                 found,
             );
         }
@@ -241,24 +239,24 @@ impl PartitionMemory {
         }
     }
 
-    /// I1: below its high watermark every replica has the committed log.
+    /// Every replica matches the committed log below its high watermark (INV-I1).
     fn check_matching(&self, found: &mut Vec<Violation>) {
         for (node, replica) in &self.replicas {
             let facts = &replica.facts;
             if facts.high_watermark > self.high_watermark {
-                found.push(broken(
+                found.push(violation(
                     "I1",
                     format!(
-                        "{node} has the high watermark {}, and no leader ever had more than {}",
+                        "broker {node} has high watermark {}, but no leader has exceeded {}",
                         facts.high_watermark, self.high_watermark
                     ),
                 ));
             } else if facts.high_watermark > replica.matched {
-                found.push(broken(
+                found.push(violation(
                     "I1",
                     format!(
-                        "{node} has the high watermark {}, and its log differs from the committed \
-                         one at {}",
+                        "broker {node} has high watermark {}, but diverges from the committed log \
+                         at {}",
                         facts.high_watermark, replica.matched
                     ),
                 ));
@@ -266,7 +264,7 @@ impl PartitionMemory {
         }
     }
 
-    /// I2: the controller's leader, once it knows that it leads, has everything committed.
+    /// The elected leader has every committed record once it assumes leadership (INV-I2).
     fn check_leader_complete(&self, controller: &PartitionFacts, found: &mut Vec<Violation>) {
         let Some(replica) = self.replicas.get(&controller.leader) else {
             return;
@@ -276,18 +274,18 @@ impl PartitionMemory {
             && facts.leader_epoch == controller.leader_epoch
             && replica.matched < self.high_watermark
         {
-            found.push(broken(
+            found.push(violation(
                 "I2",
                 format!(
-                    "leader {} of epoch {} has the committed log up to {} only, {} was committed",
+                    "leader {} in epoch {} matches the committed log only up to {} of {}",
                     controller.leader, facts.leader_epoch, replica.matched, self.high_watermark
                 ),
             ));
         }
     }
 
-    /// I3 and I5: so has every running member of the controller's ISR, and every eligible leader replica,
-    /// whose registration is the one the controller knows.
+    /// Every running ISR or ELR member whose broker epoch matches its registration has every
+    /// committed record (INV-I3, INV-I5).
     fn check_members_complete(
         &self,
         controller: &PartitionFacts,
@@ -304,18 +302,18 @@ impl PartitionMemory {
                 continue;
             }
             if facts.log_end < self.high_watermark {
-                found.push(broken(
+                found.push(violation(
                     "I3",
                     format!(
-                        "{member} is in the ISR or eligible and ends at {}, {} was committed",
+                        "ISR or ELR member {member} has log end offset {}, below committed offset {}",
                         facts.log_end, self.high_watermark
                     ),
                 ));
             } else if replica.matched < self.high_watermark {
-                found.push(broken(
+                found.push(violation(
                     "I5",
                     format!(
-                        "{member} is in the ISR or eligible and differs from the committed log at {}, below {}",
+                        "ISR or ELR member {member} diverges at {}, below committed offset {}",
                         replica.matched, self.high_watermark
                     ),
                 ));
@@ -323,7 +321,7 @@ impl PartitionMemory {
         }
     }
 
-    /// I4: the leader waits for everybody whom the controller may elect.
+    /// The maximal ISR covers every replica that the controller may elect (INV-I4).
     fn check_maximal_isr(&self, controller: &PartitionFacts, found: &mut Vec<Violation>) {
         let Some(replica) = self.replicas.get(&controller.leader) else {
             return;
@@ -335,11 +333,10 @@ impl PartitionMemory {
         if facts.effective_isr.len() >= facts.min_isr
             && !controller.isr.union(&controller.eligible).all(|id| facts.maximal_isr.contains(id))
         {
-            found.push(broken(
+            found.push(violation(
                 "I4",
                 format!(
-                    "leader {} waits for {:?}, the controller's ISR is {:?}, \
-                     eligible are {:?}",
+                    "leader {} has maximal ISR {:?}, but the controller has ISR {:?} and ELR {:?}",
                     controller.leader,
                     ids(facts.maximal_isr.iter()),
                     ids(controller.isr.iter()),
@@ -348,10 +345,10 @@ impl PartitionMemory {
             ));
         }
         if !facts.alter_in_flight && facts.maximal_isr != facts.effective_isr {
-            found.push(broken(
+            found.push(violation(
                 "I4",
                 format!(
-                    "leader {} has nothing in flight, but waits for {:?} with the ISR {:?}",
+                    "leader {} has maximal ISR {:?} and ISR {:?} with no AlterPartition in flight",
                     controller.leader,
                     ids(facts.maximal_isr.iter()),
                     ids(facts.effective_isr.iter())
@@ -360,7 +357,7 @@ impl PartitionMemory {
         }
     }
 
-    /// I10, as the replicas see it.
+    /// No two replicas act as leader in the same epoch (INV-I10).
     fn check_one_leader_per_epoch(&self, found: &mut Vec<Violation>) {
         let mut leaders: BTreeMap<LeaderEpoch, NodeId> = BTreeMap::new();
         for (node, replica) in &self.replicas {
@@ -369,7 +366,10 @@ impl PartitionMemory {
             }
             let epoch = replica.facts.leader_epoch;
             if let Some(other) = leaders.insert(epoch, *node) {
-                found.push(broken("I10", format!("{other} and {node} lead in epoch {epoch}")));
+                found.push(violation(
+                    "I10",
+                    format!("brokers {other} and {node} both lead in epoch {epoch}"),
+                ));
             }
         }
     }
@@ -387,11 +387,11 @@ impl PartitionMemory {
         for (at, value) in values.iter().enumerate() {
             let offset = Offset(base.get() + at as i64);
             if self.committed_value(offset).as_ref() != Some(value) {
-                found.push(broken(
+                found.push(violation(
                     "I2",
                     format!(
-                        "{value:?} was acknowledged with acks=all at {offset}; committed there is \
-                         {:?}, up to {}",
+                        "{value:?} was acknowledged with acks=all at {offset}, but the committed \
+                         log has {:?} there and ends at {}",
                         self.committed_value(offset),
                         self.high_watermark
                     ),
@@ -404,9 +404,11 @@ impl PartitionMemory {
         for (offset, value) in read.records {
             let committed = self.committed_value(*offset);
             if committed.as_ref() != Some(value) {
-                found.push(broken(
+                found.push(violation(
                     "I6",
-                    format!("a consumer read {value:?} at {offset}; committed is {committed:?}"),
+                    format!(
+                        "a consumer read {value:?} at {offset}, but {committed:?} is committed"
+                    ),
                 ));
             }
         }
@@ -415,16 +417,16 @@ impl PartitionMemory {
             let record = record_at(committed, offset);
             record.is_some_and(|record| compaction.as_ref().is_some_and(|it| it.may_lack(record)))
         };
-        self.verdicts.check_read(committed, read, &may_lack, found);
+        self.outcomes.check_read(committed, read, &may_lack, found);
     }
 
-    /// What markers decided on since this was called last.
+    /// Returns the transactions decided since the previous call.
     pub(super) fn take_decided(&mut self) -> Vec<Decided> {
         std::mem::take(&mut self.decided)
     }
 
     pub(super) fn committed_records(&self) -> Result<Vec<(Offset, Bytes)>, Violation> {
-        self.verdicts.readable(&self.committed)
+        self.outcomes.readable(&self.committed)
     }
 
     fn committed_value(&self, offset: Offset) -> Option<Bytes> {
@@ -446,148 +448,46 @@ fn ids<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> Vec<i32> {
     nodes.map(|node| node.get()).collect()
 }
 
-impl ReplicaMemory {
-    /// Moves `matched` on as far as the logs agree.
-    fn follow(&mut self, committed: &[BatchEntry], compaction: Option<&Compaction>) {
+impl ReplicaTracker {
+    /// Advances `matched` as far as the logs agree.
+    fn advance_matched(&mut self, committed: &[BatchEntry], compaction: Option<&Compaction>) {
         let mut at = committed.partition_point(|batch| batch.next <= self.matched);
         let mut own = self.batches.partition_point(|batch| batch.next <= self.matched);
-        while let Some(wanted) = committed.get(at) {
-            let here = self.batches.get(own).filter(|batch| batch.base < wanted.next);
+        while let Some(expected) = committed.get(at) {
+            let here = self.batches.get(own).filter(|batch| batch.base < expected.next);
             let agrees = match (here, compaction) {
-                (Some(here), None) => here == wanted,
-                (Some(here), Some(compaction)) => compaction.is_what_stays(here, wanted),
-                // A hole, and no end.
-                (None, Some(compaction)) if self.facts.log_end >= wanted.next => {
-                    wanted.records.iter().all(|record| compaction.may_lack(record))
+                (Some(here), None) => here == expected,
+                (Some(here), Some(compaction)) => compaction.is_compacted_form(here, expected),
+                // The batch is missing below the log end, so compaction must account for it.
+                (None, Some(compaction)) if self.facts.log_end >= expected.next => {
+                    expected.records.iter().all(|record| compaction.may_lack(record))
                 }
                 (None, _) => false,
             };
             if !agrees {
                 return;
             }
-            self.matched = wanted.next;
+            self.matched = expected.next;
             at += 1;
             own += usize::from(here.is_some());
         }
     }
 }
 
-/// I7 and I8: the marks of one log are in order.
-fn check_order(node: NodeId, facts: &ReplicaFacts, found: &mut Vec<Violation>) {
-    let marks = [facts.log_start, facts.last_stable, facts.high_watermark, facts.log_end];
-    if marks.windows(2).any(|pair| pair[0] > pair[1]) {
-        found.push(broken(
-            "I7",
-            format!("{node}: start, stable, high watermark and end are {marks:?}"),
-        ));
-    }
-}
-
-/// I9.
-fn check_epochs(node: NodeId, facts: &ReplicaFacts, found: &mut Vec<Violation>) {
-    let grows = |pair: &[(LeaderEpoch, Offset)]| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1;
-    if !facts.epochs.windows(2).all(grows) {
-        found.push(broken("I9", format!("{node}: the epochs are {:?}", facts.epochs)));
-    }
-    if facts.epochs.last().is_some_and(|(_, start)| *start > facts.log_end) {
-        found.push(broken(
-            "I9",
-            format!("{node}: the epochs are {:?}, the log ends at {}", facts.epochs, facts.log_end),
-        ));
-    }
-    if !facts.is_leader {
-        return;
-    }
-    // A leader that was restarted within its epoch begins again at its log's end; the entry stays.
-    // Deleting records moves the first entry up to the log's start.
-    let is_own = |entry: &(LeaderEpoch, Offset)| {
-        entry.0 == facts.leader_epoch
-            && facts.epoch_start.is_some_and(|start| entry.1 <= start.max(facts.log_start))
-    };
-    if !facts.epochs.last().is_some_and(is_own) {
-        found.push(broken(
-            "I9",
-            format!(
-                "{node} leads epoch {} since {:?}, but its last epoch is {:?}",
-                facts.leader_epoch,
-                facts.epoch_start,
-                facts.epochs.last()
-            ),
-        ));
-    }
-}
-
-/// I12.
-fn check_sources(node: NodeId, facts: &ReplicaFacts, found: &mut Vec<Violation>) {
-    let wanted: &[NodeId] =
-        if facts.is_leader || facts.leader == NodeId::NONE { &[] } else { &[facts.leader] };
-    if facts.sources != wanted {
-        found.push(broken(
-            "I12",
-            format!(
-                "{node} (leader {}, epoch {}) is fetched from {:?}",
-                facts.leader, facts.leader_epoch, facts.sources
-            ),
-        ));
-    }
-}
-
-/// I8, at the leader.
-fn check_leader_watermark(node: NodeId, replica: &mut ReplicaMemory, found: &mut Vec<Violation>) {
-    if !replica.facts.is_leader {
-        replica.led = None;
-        return;
-    }
-    let now = (replica.facts.leader_epoch, replica.facts.high_watermark);
-    if let Some((epoch, before)) = replica.led
-        && epoch == now.0
-        && now.1 < before
-    {
-        found.push(broken(
-            "I8",
-            format!("leader {node} went back from {before} to {} in epoch {epoch}", now.1),
-        ));
-    }
-    replica.led = Some(now);
-}
-
-/// I16. A watermark may still move in the step in which the ISR falls under min.insync.replicas.
-fn check_min_isr(node: NodeId, replica: &mut ReplicaMemory, found: &mut Vec<Violation>) {
-    let facts = &replica.facts;
-    let is_under = facts.is_leader && facts.effective_isr.len() < facts.min_isr;
-    let now = is_under.then_some((facts.leader_epoch, facts.high_watermark));
-    if let (Some((epoch, before)), Some(now)) = (replica.under_min_isr, now)
-        && epoch == now.0
-        && now.1 > before
-    {
-        found.push(broken(
-            "I16",
-            format!(
-                "leader {node} moved its watermark from {before} to {} in epoch {epoch}, with the ISR {:?} \
-                 and min.insync.replicas {}",
-                now.1,
-                ids(facts.effective_isr.iter()),
-                facts.min_isr
-            ),
-        ));
-    }
-    replica.under_min_isr = now;
-}
-
-/// I14: the next batch of a producer continues its sequence.
+/// Each batch continues its producer's sequence (INV-I14).
 fn check_sequence(
     sequences: &mut BTreeMap<(ProducerId, ProducerEpoch), i64>,
     batch: &BatchEntry,
     found: &mut Vec<Violation>,
 ) {
-    // Markers, and what coordinators write for producers, have none.
+    // Markers, and batches that coordinators write for producers, have no sequence.
     if batch.producer.0 == ProducerId::NONE || batch.base_sequence < 0 {
         return;
     }
     let expected = sequences.get(&batch.producer).copied().unwrap_or(0);
     let first = i64::from(batch.base_sequence);
     if first != expected {
-        found.push(broken(
+        found.push(violation(
             "I14",
             format!(
                 "producer {} epoch {} continues with {first} at {}, expected {expected}",

@@ -1,6 +1,6 @@
-//! Each invariant can fail: states made by hand, right but for one rule each.
+//! Tests that each invariant detects a state constructed to violate it.
 
-mod cleaning;
+mod compaction;
 mod transactions;
 
 use std::collections::BTreeSet;
@@ -107,7 +107,7 @@ fn cluster(
     }
 }
 
-/// Two replicas with `m0` and `m1` committed, and nothing wrong.
+/// Two healthy replicas with `m0` and `m1` committed.
 fn healthy() -> Checker {
     let mut checker = Checker::new(FaultModel::default());
     checker.on_cluster(cluster(LEADER, 1, 1, &[LEADER, FOLLOWER]));
@@ -123,48 +123,48 @@ fn healthy() -> Checker {
 }
 
 #[track_caller]
-fn assert_broken(checker: &Checker, invariant: &str) {
+fn assert_violated(checker: &Checker, invariant: &str) {
     let found: Vec<_> = checker.violations().iter().map(|found| found.invariant).collect();
-    assert!(found.contains(&invariant), "{invariant} was not found broken, but {found:?}");
+    assert!(found.contains(&invariant), "expected a violation of INV-{invariant}, found {found:?}");
 }
 
 #[test]
-fn i1_a_watermark_over_another_record_is_found() {
+fn i1_detects_divergence_below_high_watermark() {
     let mut checker = healthy();
-    let cut = LogChange {
+    let truncation = LogChange {
         cut_to: Some(Offset(1)),
         appended: vec![batch(1, 1, "other")],
         ..LogChange::default()
     };
-    checker.on_replica(FOLLOWER, &partition(), follower(2, 2), cut);
-    assert_broken(&checker, "I1");
-    assert_broken(&checker, "I5");
+    checker.on_replica(FOLLOWER, &partition(), follower(2, 2), truncation);
+    assert_violated(&checker, "I1");
+    assert_violated(&checker, "I5");
 }
 
 #[test]
-fn i1_the_same_offset_and_epoch_over_another_prefix_is_found() {
+fn i1_detects_different_prefix_at_same_offset_and_epoch() {
     let mut checker = Checker::new(FaultModel::default());
     let one = [batch(0, 1, "m0"), batch(1, 2, "m1")];
     let other = [batch(0, 1, "x"), batch(1, 2, "m1")];
     checker.on_replica(LEADER, &partition(), leader(0, 2), appended(&one));
     checker.on_replica(FOLLOWER, &partition(), follower(0, 2), appended(&other));
     checker.check_logs();
-    assert_broken(&checker, "I1");
+    assert_violated(&checker, "I1");
 }
 
 #[test]
-fn i1_a_follower_with_a_watermark_no_leader_had_is_found() {
+fn i1_detects_follower_watermark_ahead_of_all_leaders() {
     let mut checker = healthy();
     checker.on_replica(LEADER, &partition(), leader(2, 3), appended(&[batch(2, 1, "m2")]));
     checker.on_replica(FOLLOWER, &partition(), follower(3, 3), appended(&[batch(2, 1, "m2")]));
-    assert_broken(&checker, "I1");
+    assert_violated(&checker, "I1");
 }
 
 #[test]
-fn i2_a_leader_without_a_committed_record_is_found() {
+fn i2_detects_leader_missing_committed_record() {
     let mut checker = healthy();
     checker.on_replica_down(LEADER, &partition());
-    let cut = LogChange { cut_to: Some(Offset(1)), ..LogChange::default() };
+    let truncation = LogChange { cut_to: Some(Offset(1)), ..LogChange::default() };
     let new = ReplicaFacts {
         leader: FOLLOWER,
         leader_epoch: LeaderEpoch(2),
@@ -173,29 +173,29 @@ fn i2_a_leader_without_a_committed_record_is_found() {
         broker_epoch: BrokerEpoch(2),
         ..leader(1, 1)
     };
-    checker.on_replica(FOLLOWER, &partition(), new, cut);
+    checker.on_replica(FOLLOWER, &partition(), new, truncation);
     assert_eq!(checker.violations().iter().find(|found| found.invariant == "I2"), None);
     checker.on_cluster(cluster(FOLLOWER, 2, 2, &[FOLLOWER]));
-    assert_broken(&checker, "I2");
+    assert_violated(&checker, "I2");
 }
 
 #[test]
-fn i2_an_acknowledged_record_that_is_not_committed_is_found() {
+fn i2_detects_ack_of_uncommitted_record() {
     let mut checker = healthy();
     checker.on_acked(&partition(), Offset(2), &[Bytes::from_static(b"m2")]);
-    assert_broken(&checker, "I2");
+    assert_violated(&checker, "I2");
 }
 
 #[test]
-fn i3_a_running_isr_member_that_lacks_a_committed_record_is_found() {
+fn i3_detects_isr_member_missing_committed_record() {
     let mut checker = healthy();
     let log = [batch(2, 1, "m2")];
     checker.on_replica(LEADER, &partition(), leader(3, 3), appended(&log));
-    assert_broken(&checker, "I3");
+    assert_violated(&checker, "I3");
 }
 
 #[test]
-fn i3_says_nothing_of_a_process_that_the_controller_does_not_know_yet() {
+fn i3_ignores_unregistered_broker() {
     let mut checker = healthy();
     let unregistered = ReplicaFacts { broker_epoch: BrokerEpoch::NONE, ..follower(0, 0) };
     let reopened = LogChange { reopened: true, ..LogChange::default() };
@@ -204,7 +204,7 @@ fn i3_says_nothing_of_a_process_that_the_controller_does_not_know_yet() {
 }
 
 #[test]
-fn i4_a_leader_that_does_not_wait_for_an_isr_member_is_found() {
+fn i4_detects_isr_member_outside_maximal_isr() {
     let mut checker = healthy();
     let alone = ReplicaFacts {
         effective_isr: [LEADER].into(),
@@ -212,19 +212,19 @@ fn i4_a_leader_that_does_not_wait_for_an_isr_member_is_found() {
         ..leader(2, 2)
     };
     checker.on_replica(LEADER, &partition(), alone, LogChange::default());
-    assert_broken(&checker, "I4");
+    assert_violated(&checker, "I4");
 }
 
 #[test]
-fn i4_a_pending_change_without_a_request_is_found() {
+fn i4_detects_pending_change_without_request() {
     let mut checker = healthy();
     let pending = ReplicaFacts { effective_isr: [LEADER].into(), ..leader(2, 2) };
     checker.on_replica(LEADER, &partition(), pending, LogChange::default());
-    assert_broken(&checker, "I4");
+    assert_violated(&checker, "I4");
 }
 
 #[test]
-fn i6_a_reader_that_sees_another_record_is_found() {
+fn i6_detects_read_of_different_record() {
     let mut checker = healthy();
     let records = [(Offset(1), Bytes::from_static(b"other"))];
     checker.on_read(
@@ -237,18 +237,18 @@ fn i6_a_reader_that_sees_another_record_is_found() {
             records: &records,
         },
     );
-    assert_broken(&checker, "I6");
+    assert_violated(&checker, "I6");
 }
 
 #[test]
-fn i6_a_reader_that_is_suddenly_out_of_range_is_found() {
+fn i6_detects_consumer_out_of_range() {
     let mut checker = healthy();
     checker.on_out_of_range(&partition(), Offset(2));
-    assert_broken(&checker, "I6");
+    assert_violated(&checker, "I6");
 }
 
 #[test]
-fn i7_a_batch_beyond_the_watermark_is_found() {
+fn i7_detects_batch_beyond_high_watermark() {
     let mut checker = healthy();
     let records = [(Offset(1), Bytes::from_static(b"m1"))];
     checker.on_read(
@@ -261,44 +261,44 @@ fn i7_a_batch_beyond_the_watermark_is_found() {
             records: &records,
         },
     );
-    assert_broken(&checker, "I7");
+    assert_violated(&checker, "I7");
 }
 
 #[test]
-fn i7_and_i8_marks_out_of_order_are_found() {
-    for broken in [
+fn i7_and_i8_detect_unordered_offsets() {
+    for invalid in [
         ReplicaFacts { last_stable: Offset(3), ..leader(2, 2) },
         ReplicaFacts { log_start: Offset(3), ..leader(2, 2) },
         ReplicaFacts { high_watermark: Offset(3), last_stable: Offset(2), ..leader(2, 2) },
     ] {
         let mut checker = healthy();
-        checker.on_replica(LEADER, &partition(), broken, LogChange::default());
-        assert_broken(&checker, "I7");
+        checker.on_replica(LEADER, &partition(), invalid, LogChange::default());
+        assert_violated(&checker, "I7");
     }
 }
 
 #[test]
-fn i8_a_leader_that_goes_back_within_its_epoch_is_found() {
+fn i8_detects_watermark_regression_within_epoch() {
     let mut checker = healthy();
     checker.on_replica(LEADER, &partition(), leader(1, 2), LogChange::default());
-    assert_broken(&checker, "I8");
+    assert_violated(&checker, "I8");
 }
 
 #[test]
-fn i8_a_latest_offset_that_goes_back_is_found_but_not_from_a_deposed_leader() {
+fn i8_detects_latest_offset_regression_except_from_deposed_leader() {
     let mut checker = healthy();
-    let mut answer = |epoch, offset| {
+    let mut respond = |epoch, offset| {
         checker.on_latest_offset(1, &partition(), LeaderEpoch(epoch), Offset(offset));
         checker.violations().len()
     };
-    assert_eq!(answer(2, 10), 0);
-    assert_eq!(answer(1, 8), 0, "an older epoch's answer");
-    assert_eq!(answer(3, 7), 1);
-    assert_broken(&checker, "I8");
+    assert_eq!(respond(2, 10), 0);
+    assert_eq!(respond(1, 8), 0, "responses from older epochs are ignored");
+    assert_eq!(respond(3, 7), 1);
+    assert_violated(&checker, "I8");
 }
 
 #[test]
-fn i9_an_epoch_cache_out_of_order_beyond_the_end_or_without_the_leader_is_found() {
+fn i9_detects_invalid_epoch_cache() {
     let entry = |epoch, start| (LeaderEpoch(epoch), Offset(start));
     for epochs in [
         vec![entry(1, 0), entry(1, 1)],
@@ -309,43 +309,43 @@ fn i9_an_epoch_cache_out_of_order_beyond_the_end_or_without_the_leader_is_found(
         vec![],
     ] {
         let mut checker = healthy();
-        let broken = ReplicaFacts { epochs, ..leader(2, 2) };
-        checker.on_replica(LEADER, &partition(), broken, LogChange::default());
-        assert_broken(&checker, "I9");
+        let invalid = ReplicaFacts { epochs, ..leader(2, 2) };
+        checker.on_replica(LEADER, &partition(), invalid, LogChange::default());
+        assert_violated(&checker, "I9");
     }
 }
 
 #[test]
-fn i10_epochs_that_go_back_or_stand_still_over_a_change_are_found() {
+fn i10_detects_regressed_or_unbumped_epochs() {
     for (leader_epoch, partition_epoch) in [(0, 2), (1, 0), (1, 1)] {
         let mut checker = healthy();
         checker.on_cluster(cluster(LEADER, leader_epoch, partition_epoch, &[LEADER]));
-        assert_broken(&checker, "I10");
+        assert_violated(&checker, "I10");
     }
 }
 
 #[test]
-fn i10_two_leaders_of_one_epoch_are_found_in_the_metadata_and_on_the_brokers() {
+fn i10_detects_two_leaders_in_metadata_and_on_brokers() {
     let mut checker = healthy();
     checker.on_cluster(cluster(FOLLOWER, 1, 2, &[LEADER, FOLLOWER]));
-    assert_broken(&checker, "I10");
+    assert_violated(&checker, "I10");
     let mut checker = healthy();
     let second = ReplicaFacts { leader: FOLLOWER, broker_epoch: BrokerEpoch(2), ..leader(2, 2) };
     checker.on_replica(FOLLOWER, &partition(), second, LogChange::default());
-    assert_broken(&checker, "I10");
+    assert_violated(&checker, "I10");
 }
 
 #[test]
-fn i11_a_fenced_or_stopping_member_is_found_but_not_the_last_one_of_a_leaderless_partition() {
+fn i11_detects_fenced_member_unless_last_of_leaderless_partition() {
     let fence = |facts: &mut ClusterFacts| {
-        let broker = facts.brokers.get_mut(&FOLLOWER).expect("a broker");
+        let broker = facts.brokers.get_mut(&FOLLOWER).expect("registered broker");
         broker.fenced = true;
     };
     let mut checker = healthy();
     let mut facts = cluster(LEADER, 1, 2, &[LEADER, FOLLOWER]);
     fence(&mut facts);
     checker.on_cluster(facts);
-    assert_broken(&checker, "I11");
+    assert_violated(&checker, "I11");
     let mut checker = healthy();
     let mut facts = cluster(NodeId::NONE, 2, 2, &[FOLLOWER]);
     fence(&mut facts);
@@ -354,31 +354,31 @@ fn i11_a_fenced_or_stopping_member_is_found_but_not_the_last_one_of_a_leaderless
 }
 
 #[test]
-fn i12_two_fetchers_none_and_one_at_a_leader_are_found() {
+fn i12_detects_duplicate_missing_and_misplaced_fetchers() {
     for sources in [vec![], vec![LEADER, LEADER], vec![FOLLOWER]] {
         let mut checker = healthy();
-        let broken = ReplicaFacts { sources, ..follower(2, 2) };
-        checker.on_replica(FOLLOWER, &partition(), broken, LogChange::default());
-        assert_broken(&checker, "I12");
+        let invalid = ReplicaFacts { sources, ..follower(2, 2) };
+        checker.on_replica(FOLLOWER, &partition(), invalid, LogChange::default());
+        assert_violated(&checker, "I12");
     }
     let mut checker = healthy();
-    let broken = ReplicaFacts { sources: vec![FOLLOWER], ..leader(2, 2) };
-    checker.on_replica(LEADER, &partition(), broken, LogChange::default());
-    assert_broken(&checker, "I12");
+    let invalid = ReplicaFacts { sources: vec![FOLLOWER], ..leader(2, 2) };
+    checker.on_replica(LEADER, &partition(), invalid, LogChange::default());
+    assert_violated(&checker, "I12");
 }
 
 #[test]
-fn i13_two_controllers_that_apply_different_metadata_are_found() {
+fn i13_detects_conflicting_metadata() {
     let mut checker = healthy();
     checker.on_committed_metadata(LEADER, Offset(5), 1);
     checker.on_committed_metadata(FOLLOWER, Offset(5), 1);
     assert_eq!(checker.violations(), []);
     checker.on_committed_metadata(NodeId(3), Offset(5), 2);
-    assert_broken(&checker, "I13");
+    assert_violated(&checker, "I13");
 }
 
 #[test]
-fn i14_a_sequence_that_leaves_a_gap_or_comes_twice_is_found() {
+fn i14_detects_sequence_gap_or_duplicate() {
     let numbered = |offset, sequence, value| BatchEntry {
         producer: (ProducerId(9), ProducerEpoch(0)),
         base_sequence: sequence,
@@ -388,7 +388,7 @@ fn i14_a_sequence_that_leaves_a_gap_or_comes_twice_is_found() {
         let mut checker = Checker::new(FaultModel::default());
         let log = [numbered(0, 0, "m0"), numbered(1, second, "m1")];
         checker.on_replica(LEADER, &partition(), leader(2, 2), appended(&log));
-        assert_broken(&checker, "I14");
+        assert_violated(&checker, "I14");
     }
     let mut checker = Checker::new(FaultModel::default());
     let log = [numbered(0, 0, "m0"), numbered(1, 1, "m1")];
@@ -412,32 +412,32 @@ fn read_at(offset: i64, value: &'static str) -> (Offset, Bytes) {
 }
 
 #[test]
-fn i15_what_was_acknowledged_and_is_gone_elsewhere_or_twice_is_found() {
-    for reading in [
+fn i15_detects_lost_moved_or_duplicated_record() {
+    for records in [
         vec![read_at(0, "m0")],
         vec![read_at(0, "m1"), read_at(1, "m0")],
         vec![read_at(0, "m0"), read_at(1, "m1"), read_at(2, "m1")],
     ] {
         let mut checker = Checker::new(FaultModel::default());
         checker.on_send(send("m1", SendOutcome::Acked(Offset(1))));
-        checker.check_final_reading(&partition(), &reading);
-        assert_broken(&checker, "I15");
+        checker.check_final_reading(&partition(), &records);
+        assert_violated(&checker, "I15");
     }
 }
 
 #[test]
-fn i15_a_record_that_certainly_failed_and_is_there_is_found() {
+fn i15_detects_rejected_record_in_log() {
     let mut checker = Checker::new(FaultModel::default());
     checker.on_send(send("m0", SendOutcome::Failed));
     checker.on_send(send("m1", SendOutcome::Unknown));
     checker.check_final_reading(&partition(), &[read_at(0, "m1")]);
     assert_eq!(checker.violations(), []);
     checker.check_final_reading(&partition(), &[read_at(0, "m0")]);
-    assert_broken(&checker, "I15");
+    assert_violated(&checker, "I15");
 }
 
 #[test]
-fn i15_a_consumer_or_a_producer_that_goes_back_is_found() {
+fn i15_detects_consumer_or_producer_offset_regression() {
     let mut checker = healthy();
     for _ in 0..2 {
         checker.on_read(
@@ -451,15 +451,15 @@ fn i15_a_consumer_or_a_producer_that_goes_back_is_found() {
             },
         );
     }
-    assert_broken(&checker, "I15");
+    assert_violated(&checker, "I15");
     let mut checker = Checker::new(FaultModel::default());
     checker.on_send(send("m1", SendOutcome::Acked(Offset(1))));
     checker.on_send(send("m2", SendOutcome::Acked(Offset(0))));
-    assert_broken(&checker, "I15");
+    assert_violated(&checker, "I15");
 }
 
 #[test]
-fn an_unclean_election_may_give_committed_records_up_and_nothing_else() {
+fn unclean_election_relaxes_only_durability() {
     let mut checker = Checker::new(FaultModel { unclean_elections: true, ..FaultModel::default() });
     checker.on_cluster(cluster(LEADER, 1, 1, &[LEADER]));
     let log = [batch(0, 1, "m0"), batch(1, 1, "m1")];
@@ -482,11 +482,11 @@ fn an_unclean_election_may_give_committed_records_up_and_nothing_else() {
         ReplicaFacts { high_watermark: Offset(5), ..follower(0, 1) },
         LogChange::default(),
     );
-    assert_broken(&checker, "I7");
+    assert_violated(&checker, "I7");
 }
 
 #[test]
-fn i16_a_watermark_that_moves_under_min_isr_is_seen() {
+fn i16_detects_watermark_advance_under_min_isr() {
     let mut checker = Checker::new(FaultModel::default());
     let alone = |high_watermark| ReplicaFacts {
         effective_isr: [LEADER].into(),
@@ -503,15 +503,15 @@ fn i16_a_watermark_that_moves_under_min_isr_is_seen() {
 }
 
 #[test]
-fn i17_a_confirmed_isr_that_commits_less_than_it_has_is_seen() {
+fn i17_detects_watermark_behind_confirmed_isr() {
     let mut checker = Checker::new(FaultModel::default());
     checker.on_isr_confirmed(LEADER, &partition(), Offset(2), Offset(2));
     assert_eq!(checker.violations(), []);
     checker.on_isr_confirmed(LEADER, &partition(), Offset(1), Offset(2));
-    assert_broken(&checker, "I17");
+    assert_violated(&checker, "I17");
 }
 
-/// The follower left an ISR that is too small, and is eligible (C06).
+/// The follower has moved from the ISR to the eligible leader replicas (C06).
 fn with_eligible(min_isr: usize) -> Checker {
     let mut checker = healthy();
     let mut facts = cluster(LEADER, 1, 2, &[LEADER]);
@@ -524,15 +524,21 @@ fn with_eligible(min_isr: usize) -> Checker {
 }
 
 #[test]
-fn i3_an_eligible_leader_replica_without_a_committed_record_is_found() {
+fn i3_detects_elr_member_missing_committed_record() {
     let mut checker = with_eligible(2);
     assert_eq!(checker.violations(), []);
-    let cut = LogChange { cut_to: Some(Offset(1)), ..LogChange::default() };
-    checker.on_replica(FOLLOWER, &partition(), follower(1, 1), cut);
-    assert_broken(&checker, "I3");
+    let truncation = LogChange { cut_to: Some(Offset(1)), ..LogChange::default() };
+    checker.on_replica(FOLLOWER, &partition(), follower(1, 1), truncation);
+    assert_violated(&checker, "I3");
 }
 
 #[test]
-fn i11_an_eligible_leader_replica_beside_an_isr_that_is_large_enough_is_found() {
-    assert_broken(&with_eligible(1), "I11");
+fn i11_detects_elr_when_min_isr_is_met() {
+    assert_violated(&with_eligible(1), "I11");
+}
+
+#[test]
+fn display_prefixes_only_numbered_invariants() {
+    assert_eq!(violation("I1", "diverged".into()).to_string(), "INV-I1: diverged");
+    assert_eq!(violation("panic", "overflow".into()).to_string(), "panic: overflow");
 }

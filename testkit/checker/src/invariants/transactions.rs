@@ -1,9 +1,11 @@
-//! What must hold of transactions (X1 to X4). What a transaction came to is read from the committed log, where
-//! markers end it; that is compared with what readers of committed transactions get, with what the producer asked
-//! for and was told, and with every replica's last stable offset, by the definition of rule X03.
+//! Transaction invariants (INV-X1 to INV-X4).
 //!
-//! An unclean election may take back markers and decisions alike: under it only the marks of single logs are
-//! claimed (X3, X4).
+//! Markers in the committed log determine each transaction's outcome. It is compared with
+//! `read_committed` reads, with the producer's request and response, and with every replica's last
+//! stable offset (defined by rule X03).
+//!
+//! An unclean election can lose both markers and decisions, so runs that allow one check only
+//! per-replica offsets (INV-X3, INV-X4).
 
 use std::collections::BTreeMap;
 
@@ -11,134 +13,135 @@ use bytes::Bytes;
 use protocol::{LeaderEpoch, NodeId, Offset, ProducerId};
 
 use super::clients::ReadCheck;
-use super::{BatchEntry, ReplicaFacts, Violation};
+use super::{BatchEntry, ReplicaFacts, Violation, violation};
 
-/// What a batch is to the transactions of its producer.
+/// A batch's role in its producer's transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TxnPart {
-    /// Nothing.
+    /// Not transactional.
     #[default]
     None,
-    /// Records of one.
+    /// Transactional records.
     Records,
-    /// The end of one.
+    /// A control batch that ends the transaction.
     Marker {
-        /// Commit rather than abort.
+        /// True to commit, false to abort.
         commits: bool,
     },
 }
 
-/// A transaction of a run: its client, and its number there.
+/// Identifies a transaction within a run: client id and per-client transaction number.
 pub type TxnName = (u32, u64);
 
-/// What a transaction's producer did or learned.
+/// An event observed by a transactional producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TxnEvent {
-    /// It is about to write these records, each unique in the run.
+    /// The producer is about to write these values, each unique in the run.
     Writes(Vec<Bytes>),
-    /// It is about to ask for this end, and never asks for the other.
+    /// The producer is about to request this outcome, and never requests the opposite.
     Asks {
-        /// Commit rather than abort.
+        /// True to commit, false to abort.
         commit: bool,
     },
-    /// It was told that this is the end.
+    /// The coordinator acknowledged this outcome.
     Told {
-        /// Committed rather than aborted.
+        /// True if committed, false if aborted.
         commit: bool,
     },
 }
 
-/// What is known of one transaction.
+/// The requested, acknowledged and logged outcomes of a transaction; true means commit.
 #[derive(Debug, Default)]
-struct Known {
-    asked: Option<bool>,
-    told: Option<bool>,
-    /// By the first marker behind one of its records.
+struct TxnState {
+    requested: Option<bool>,
+    reported: Option<bool>,
+    /// The outcome in the first marker that follows any of its records.
     found: Option<bool>,
 }
 
 /// All transactions of a run.
 #[derive(Debug, Default)]
-pub(super) struct TransactionMemory {
+pub(super) struct TransactionTracker {
     names: BTreeMap<Bytes, TxnName>,
-    known: BTreeMap<TxnName, Known>,
-}
-
-fn broken(invariant: &'static str, what: String) -> Violation {
-    Violation { invariant, what }
+    known: BTreeMap<TxnName, TxnState>,
 }
 
 fn end(commits: bool) -> &'static str {
     if commits { "committed" } else { "aborted" }
 }
 
-impl TransactionMemory {
+impl TransactionTracker {
     pub(super) fn on_event(&mut self, name: TxnName, event: TxnEvent, found: &mut Vec<Violation>) {
         let known = self.known.entry(name).or_default();
         match event {
             TxnEvent::Writes(values) => {
                 self.names.extend(values.into_iter().map(|value| (value, name)));
             }
-            TxnEvent::Asks { commit } => known.asked = Some(commit),
+            TxnEvent::Asks { commit } => known.requested = Some(commit),
             TxnEvent::Told { commit } => {
-                known.told = Some(commit);
+                known.reported = Some(commit);
                 if let Some(other) = known.found.filter(|found| *found != commit) {
-                    let what = format!("{name:?} was told {}, and is {}", end(commit), end(other));
-                    found.push(broken("X2", what));
+                    let what = format!(
+                        "transaction {name:?} was acknowledged as {} but is {}",
+                        end(commit),
+                        end(other)
+                    );
+                    found.push(violation("X2", what));
                 }
             }
         }
     }
 
-    /// X2: a marker behind these records is committed. X1: who read on before took its word for it.
+    /// Checks a committed marker against the producer's view (INV-X2) and earlier reads (INV-X1).
     pub(super) fn on_decided(&mut self, decided: &Decided, found: &mut Vec<Violation>) {
         let (values, commits) = (&decided.values, decided.commits);
         if let Some(base) = decided.misread {
-            let what = format!("the batch at {base} is {}, and was read otherwise", end(commits));
-            found.push(broken("X1", what));
+            let what =
+                format!("the batch at {base} is {}, contradicting an earlier read", end(commits));
+            found.push(violation("X1", what));
         }
         for (value, name) in values.iter().filter_map(|value| Some((value, self.names.get(value)?)))
         {
             let known = self.known.entry(*name).or_default();
-            let why = if commits && known.asked != Some(true) {
-                "nobody asked for that".to_owned()
-            } else if let Some(told) = known.told.filter(|told| *told != commits) {
-                format!("its producer was told {}", end(told))
+            let why = if commits && known.requested != Some(true) {
+                "no commit was requested".to_owned()
+            } else if let Some(reported) = known.reported.filter(|reported| *reported != commits) {
+                format!("it was acknowledged as {}", end(reported))
             } else if let Some(other) = known.found.filter(|other| *other != commits) {
-                format!("other records of it are {}", end(other))
+                format!("its other records are {}", end(other))
             } else {
                 known.found = Some(commits);
                 continue;
             };
-            let what = format!("{value:?} of {name:?} is {}, but {why}", end(commits));
-            found.push(broken("X2", what));
+            let what = format!("{value:?} of transaction {name:?} is {}, but {why}", end(commits));
+            found.push(violation("X2", what));
         }
     }
 }
 
-/// Records that a marker has decided on.
+/// Records whose outcome a committed marker has decided.
 #[derive(Debug)]
 pub(super) struct Decided {
     values: Vec<Bytes>,
     commits: bool,
-    /// A batch that readers took for something else.
+    /// Base offset of a batch for which an earlier read implied the opposite outcome.
     misread: Option<Offset>,
 }
 
-/// What became of the transactions in a partition's committed log.
+/// Transaction outcomes in a partition's committed log.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts {
-    /// The batches of transactions that are open, by their first offsets.
+pub(super) struct TxnOutcomes {
+    /// Base offsets of the batches in each producer's open transaction.
     open: BTreeMap<ProducerId, Vec<Offset>>,
-    /// Whether a batch of a transaction is committed, by its first offset.
-    of_batches: BTreeMap<Offset, bool>,
-    /// What readers were told of batches before a marker was committed, by a follower for example whose high watermark
-    /// went back. It must be right in the end.
-    told: BTreeMap<Offset, bool>,
+    /// Whether each decided batch was committed, by base offset.
+    by_batch: BTreeMap<Offset, bool>,
+    /// Outcomes implied by reads before the marker was committed, for example from a follower whose
+    /// high watermark regressed. They must match the eventual marker.
+    reported: BTreeMap<Offset, bool>,
 }
 
-impl Verdicts {
-    /// Takes the next batch of the committed log, the whole of which is `log`.
+impl TxnOutcomes {
+    /// Applies the next committed batch. `log` is the whole committed log.
     pub(super) fn on_committed(
         &mut self,
         batch: &BatchEntry,
@@ -155,8 +158,8 @@ impl Verdicts {
                 let mut values = Vec::new();
                 let mut misread = None;
                 for base in bases {
-                    self.of_batches.insert(base, commits);
-                    if self.told.remove(&base).is_some_and(|told| told != commits) {
+                    self.by_batch.insert(base, commits);
+                    if self.reported.remove(&base).is_some_and(|reported| reported != commits) {
                         misread = Some(base);
                     }
                     let at = log.partition_point(|known| known.base < base);
@@ -168,23 +171,24 @@ impl Verdicts {
         }
     }
 
-    /// The records of the committed log that readers of committed transactions get.
+    /// Returns the committed records visible under `read_committed`.
     ///
     /// # Errors
-    /// X1: a transaction is open.
+    /// Fails with INV-X1 if a transaction is still open.
     pub(super) fn readable(&self, log: &[BatchEntry]) -> Result<Vec<(Offset, Bytes)>, Violation> {
         let end = log.last().map_or(Offset::ZERO, |last| last.next);
         let mut open = None;
         let records = readable(log, (Offset::ZERO, end), |batch| {
-            let verdict = self.of_batches.get(&batch.base).copied();
-            open = open.or(verdict.is_none().then_some(batch.base));
-            verdict.unwrap_or_default()
+            let outcome = self.by_batch.get(&batch.base).copied();
+            open = open.or(outcome.is_none().then_some(batch.base));
+            outcome.unwrap_or_default()
         });
-        let what = |base| format!("the transaction of the batch at {base} is open");
-        open.map_or(Ok(records), |base| Err(broken("X1", what(base))))
+        let what = |base| format!("the batch at {base} belongs to an open transaction");
+        open.map_or(Ok(records), |base| Err(violation("X1", what(base))))
     }
 
-    /// X1: the reader got exactly what it should; `may_lack` says what a compacted log need not have.
+    /// Checks that a read returned exactly the visible records (INV-X1). `may_lack` identifies
+    /// records that compaction may have removed.
     pub(super) fn check_read(
         &mut self,
         log: &[BatchEntry],
@@ -194,29 +198,29 @@ impl Verdicts {
     ) {
         let Some(span) = read.committed_within else { return };
         let expected = readable(log, span, |batch| {
-            self.of_batches.get(&batch.base).copied().unwrap_or_else(|| {
+            self.by_batch.get(&batch.base).copied().unwrap_or_else(|| {
                 let own = |offset: Offset| (batch.base..batch.next).contains(&offset);
                 let is_read = read.records.iter().any(|(offset, _)| own(*offset));
-                *self.told.entry(batch.base).or_insert(is_read)
+                *self.reported.entry(batch.base).or_insert(is_read)
             })
         });
         let is_read = |record: &&(Offset, Bytes)| read.records.contains(record);
         let missing = expected.iter().find(|record| !is_read(record) && !may_lack(record.0));
         let surplus = read.records.iter().find(|record| !expected.contains(record));
-        for (what, record) in [("did not get", missing), ("got", surplus)] {
+        for (what, record) in [("missed", missing), ("unexpectedly received", surplus)] {
             if let Some((offset, value)) = record {
                 let (consumer, (from, to)) = (read.consumer, span);
                 let what = format!(
-                    "consumer {consumer:?} of committed transactions, reading {from} to {to}, {what} \
+                    "read_committed consumer {consumer:?}, reading {from} to {to}, {what} \
                      {value:?} at {offset}"
                 );
-                found.push(broken("X1", what));
+                found.push(violation("X1", what));
             }
         }
     }
 }
 
-/// The records of a log within these offsets that are of no transaction, or of one that is committed.
+/// Returns the non-transactional and committed records in an offset range.
 fn readable(
     log: &[BatchEntry],
     (from, to): (Offset, Offset),
@@ -239,11 +243,12 @@ fn readable(
 /// The transactions of one replica's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogTransactions {
-    /// Where those without a marker begin.
+    /// First offset of each open transaction.
     open: BTreeMap<ProducerId, Offset>,
-    /// The others: where they begin, and their markers, which ascend.
+    /// First offset and marker offset of each completed transaction, in marker order.
     ended: Vec<(Offset, Offset)>,
-    /// Markers below this count as committed: they were below a high watermark that another leader told.
+    /// Markers below this offset count as committed, because an earlier leader's high watermark
+    /// covered them.
     committed_below: Offset,
 }
 
@@ -254,7 +259,7 @@ impl LogTransactions {
         transactions
     }
 
-    /// The high watermark went back from here, as a follower's may.
+    /// Records that the high watermark regressed from `offset`, which is valid on a follower.
     pub(super) fn were_committed_below(&mut self, offset: Offset) {
         self.committed_below = self.committed_below.max(offset);
     }
@@ -273,8 +278,9 @@ impl LogTransactions {
         }
     }
 
-    /// The last stable offset by its definition: where the first transaction begins whose marker is not below the
-    /// high watermark; and the most that it may be, by what else counts as committed.
+    /// Returns the lowest and highest valid last stable offset. The lowest is the start of the
+    /// first transaction whose marker is not below the high watermark. The highest also treats
+    /// markers below `committed_below` as committed.
     pub(super) fn last_stable(&self, high_watermark: Offset) -> (Offset, Offset) {
         let before = |limit: Offset| {
             let replicated = self.ended.partition_point(|(_, marker)| *marker < limit);
@@ -285,29 +291,31 @@ impl LogTransactions {
         (before(high_watermark), before(high_watermark.max(self.committed_below)))
     }
 
-    /// X3 and X4, with what the replica had as the leader of an epoch; gives what it has so now.
+    /// Checks INV-X3 and INV-X4. On a leader, returns the epoch and last stable offset to pass as
+    /// `previous` next time.
     pub(super) fn check_last_stable(
         &self,
         node: NodeId,
         facts: &ReplicaFacts,
-        led: Option<(LeaderEpoch, Offset)>,
+        previous: Option<(LeaderEpoch, Offset)>,
         found: &mut Vec<Violation>,
     ) -> Option<(LeaderEpoch, Offset)> {
         let stable = facts.last_stable;
-        let (least, most) = self.last_stable(facts.high_watermark);
-        let allowed = least.max(facts.log_start)..=most.max(facts.log_start);
+        let (min, max) = self.last_stable(facts.high_watermark);
+        let allowed = min.max(facts.log_start)..=max.max(facts.log_start);
         if !allowed.contains(&stable) {
-            let (least, most) = (allowed.start(), allowed.end());
+            let (min, max) = (allowed.start(), allowed.end());
             let what =
-                format!("{node}: the last stable offset is {stable}, by its log {least} to {most}");
-            found.push(broken("X3", what));
+                format!("broker {node}: last stable offset is {stable}, expected {min} to {max}");
+            found.push(violation("X3", what));
         }
         let now = facts.is_leader.then_some((facts.leader_epoch, stable));
-        let before = led.filter(|(epoch, before)| *epoch == facts.leader_epoch && *before > stable);
+        let before =
+            previous.filter(|(epoch, before)| *epoch == facts.leader_epoch && *before > stable);
         if let (Some((_, before)), Some(_)) = (before, now) {
             let what =
-                format!("leader {node}: the last stable offset went from {before} to {stable}");
-            found.push(broken("X4", what));
+                format!("leader {node}: last stable offset regressed from {before} to {stable}");
+            found.push(violation("X4", what));
         }
         now
     }

@@ -1,20 +1,22 @@
-//! The invariants of a cluster that runs, watched from outside by what any client can see; Apache Kafka's
-//! clusters can be watched in the same way.
+//! Checks a running Highwater or Apache Kafka cluster using only client requests.
 //!
-//! | id | what is looked at |
+//! | id | data compared |
 //! |---|---|
-//! | I1 | committed batches of all replicas, by base offset, epoch and checksum |
-//! | I6 | committed batches that were given once, given again after every election |
-//! | I8 | the latest offset that leaders tell (KIP-207) |
-//! | I10 | the leader of each epoch, as every broker tells it |
+//! | INV-I1 | committed batches of all replicas, by base offset, epoch and checksum |
+//! | INV-I6 | committed batches, reread after every election |
+//! | INV-I8 | latest offsets returned by leaders (KIP-207) |
+//! | INV-I10 | the leader of each epoch, as reported by every broker |
 //!
-//! A look reads a bounded piece of every replica, from the log's start on, so that a large log is compared over
-//! many looks. Compacted topics, and those with unclean elections, promise less and are judged by that.
+//! Each poll reads a bounded chunk of every replica, beginning at the log start offset, so a large
+//! log takes many polls to compare. Compacted topics and topics that allow unclean elections are
+//! checked against their weaker guarantees.
 
+mod checker;
 #[cfg(feature = "host")]
-mod look;
-mod memory;
+mod watcher;
 
+#[doc(hidden)]
+pub use crate::compat::online::*;
+pub use checker::{OnlineChecker, SeenBatch, SeenRead, TopicPolicy, WatchedPartition};
 #[cfg(feature = "host")]
-pub use look::{LookReport, Watcher};
-pub use memory::{OnlineChecker, Promises, SeenBatch, SeenRead, WatchedPartition};
+pub use watcher::{PollReport, Watcher};

@@ -1,5 +1,5 @@
-//! A trace as one page that needs nothing else: a row for each event, a column for each node, a field that keeps
-//! the rows with some words, and the reason behind each event when it is pointed at.
+//! Renders a trace as a self-contained HTML page, with a row per event, a column per node, a text
+//! filter, and each event's cause as a tooltip.
 
 use std::fmt::Write;
 
@@ -35,18 +35,18 @@ field.addEventListener("input", () => {
 </html>
 "#;
 
-/// The page.
+/// Renders the events as an HTML page.
 pub fn html(lines: &[TraceLine], title: &str) -> String {
     let nodes: Vec<i32> = nodes(lines).into_iter().collect();
     let mut text = String::from(HEAD);
     let title = escaped(title);
     let _ = write!(
         text,
-        "<title>{title}</title>\n<h1>{title}</h1>\n<p>{} events of {} nodes. Point at one for the rule behind it.</p>\n",
+        "<title>{title}</title>\n<h1>{title}</h1>\n<p>{} events on {} nodes. Hover over an event to see the rule that caused it.</p>\n",
         lines.len(),
         nodes.len()
     );
-    text.push_str("<input type=\"search\" placeholder=\"words to keep, as: truncated t-0\" aria-label=\"filter\">\n<table>\n<thead><tr><th>seconds</th>");
+    text.push_str("<input type=\"search\" placeholder=\"Filter events, e.g. truncated t-0\" aria-label=\"filter\">\n<table>\n<thead><tr><th>seconds</th>");
     for node in &nodes {
         let _ = write!(text, "<th>node {node}</th>");
     }
@@ -58,8 +58,8 @@ pub fn html(lines: &[TraceLine], title: &str) -> String {
         for node in &nodes {
             if *node == line.node {
                 let partition = line.partition().map_or(String::new(), |name| escaped(&name) + " ");
-                let (what, rule) = (escaped(&line.what()), why.rule());
-                let _ = write!(text, "<td>{partition}{what} <small>{rule}</small></td>");
+                let (summary, rule) = (escaped(&line.summary()), why.rule());
+                let _ = write!(text, "<td>{partition}{summary} <small>{rule}</small></td>");
             } else {
                 text.push_str("<td></td>");
             }
@@ -80,15 +80,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_a_row_for_each_event_in_its_nodes_column_and_no_markup_of_others() {
-        let page = html(&trace(), "a <story>");
+    fn page_is_self_contained_and_has_one_escaped_row_per_event() {
+        let page = html(&trace(), "a <scenario>");
         assert_eq!(page.matches("<tr title=").count(), 5);
-        assert!(page.contains("<title>a &lt;story&gt;</title>") && !page.contains("a<b"));
+        assert!(page.contains("<title>a &lt;scenario&gt;</title>") && !page.contains("a<b"));
         let row = page.lines().find(|line| line.contains("follower appended")).expect("a row");
-        let cell = "<td>0.061500</td><td></td><td>a&lt;b;c-0 follower appended [0, 1) under epoch 0 <small>C04</small></td><td></td></tr>";
+        let cell = "<td>0.061500</td><td></td><td>a&lt;b;c-0 follower appended [0, 1) at epoch 0 <small>C04</small></td><td></td></tr>";
         assert!(row.ends_with(cell), "{row}");
         for outside in ["http:", "https:", "src=", "@import"] {
-            assert!(!page.contains(outside), "{outside} would need something else");
+            assert!(!page.contains(outside), "external reference: {outside}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A trace as a Mermaid sequence diagram: what one node gives or answers to another is an arrow, what it decides
-//! for itself a note.
+//! Renders a trace as a Mermaid sequence diagram. Messages between nodes become arrows, and local
+//! decisions become notes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,43 +9,43 @@ use replication::trace::Event;
 
 use super::{TraceLine, nodes};
 
-/// Draws the first `most` events. What is left out is counted in a last note, so that nobody takes a part for the
-/// whole.
-pub fn mermaid(lines: &[TraceLine], most: usize) -> String {
+/// Renders the first `max_events` events. A final note counts any omitted events, so that a
+/// truncated diagram is not mistaken for the full trace.
+pub fn mermaid(lines: &[TraceLine], max_events: usize) -> String {
     let mut text = String::from("sequenceDiagram\n");
     let nodes = nodes(lines);
     for node in &nodes {
         let _ = writeln!(text, "    participant n{node} as node {node}");
     }
-    let mut parties = Parties::default();
-    for line in lines.iter().take(most) {
-        let said = plain(&match line.partition() {
-            Some(partition) => format!("{} {partition}: {}", line.seconds(), line.what()),
-            None => format!("{} {}", line.seconds(), line.what()),
+    let mut peers = Peers::default();
+    for line in lines.iter().take(max_events) {
+        let label = sanitize(&match line.partition() {
+            Some(partition) => format!("{} {partition}: {}", line.seconds(), line.summary()),
+            None => format!("{} {}", line.seconds(), line.summary()),
         });
-        let _ = match parties.arrow(line) {
+        let _ = match peers.arrow(line) {
             Some((from, to)) if from != to && nodes.contains(&from) && nodes.contains(&to) => {
-                writeln!(text, "    n{from}->>n{to}: {said}")
+                writeln!(text, "    n{from}->>n{to}: {label}")
             }
-            _ => writeln!(text, "    Note over n{}: {said}", line.node),
+            _ => writeln!(text, "    Note over n{}: {label}", line.node),
         };
     }
-    if let (left_out @ 1.., Some(last)) = (lines.len().saturating_sub(most), nodes.last()) {
-        let _ = writeln!(text, "    Note over n{last}: {left_out} events are not shown");
+    if let (omitted @ 1.., Some(last)) = (lines.len().saturating_sub(max_events), nodes.last()) {
+        let _ = writeln!(text, "    Note over n{last}: {omitted} events are not shown");
     }
     text
 }
 
-/// Whom nodes talk to, by the events so far.
+/// The controller and partition leaders, inferred from the events so far.
 #[derive(Default)]
-struct Parties<'a> {
+struct Peers<'a> {
     controller: Option<i32>,
-    /// By follower and partition.
+    /// Leader by follower and partition.
     leaders: BTreeMap<(i32, &'a TopicPartition), i32>,
 }
 
-impl<'a> Parties<'a> {
-    /// Takes the next line; gives sender and receiver of the message behind it.
+impl<'a> Peers<'a> {
+    /// Applies the next event. Returns the sender and receiver if it represents a message.
     fn arrow(&mut self, line: &'a TraceLine) -> Option<(i32, i32)> {
         let node = line.node;
         match &line.event {
@@ -71,8 +71,8 @@ impl<'a> Parties<'a> {
     }
 }
 
-/// Without what ends a statement of a diagram, or begins a comment.
-fn plain(text: &str) -> String {
+/// Replaces characters that end a Mermaid statement or start a comment.
+fn sanitize(text: &str) -> String {
     text.replace([';', '#', '\n'], ",")
 }
 
@@ -82,18 +82,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arrows_go_to_who_hears_of_it_and_the_rest_is_counted() {
-        let whole = "sequenceDiagram
+    fn draws_arrows_to_receivers_and_counts_omitted_events() {
+        let expected = "sequenceDiagram
     participant n1 as node 1
     participant n2 as node 2
     participant n3 as node 3
     Note over n1: 0.000001 node 1 started
     n3->>n1: 0.052000 a<b,c-0: leader -1 -> 1 at epoch 0, partition epoch 0, ISR [1,2], clean true
     Note over n2: 0.060000 a<b,c-0: follows 1 at epoch 0
-    n1->>n2: 0.061500 a<b,c-0: follower appended [0, 1) under epoch 0
-    n2->>n1: 1.100000 a<b,c-0: follower 2 at 0 -> 1
+    n1->>n2: 0.061500 a<b,c-0: follower appended [0, 1) at epoch 0
+    n2->>n1: 1.100000 a<b,c-0: follower 2 log end 0 -> 1
 ";
-        assert_eq!(mermaid(&trace(), 100), whole);
+        assert_eq!(mermaid(&trace(), 100), expected);
         let two = mermaid(&trace(), 2);
         assert!(two.ends_with("clean true\n    Note over n3: 3 events are not shown\n"), "{two}");
         assert_eq!(mermaid(&[], 5), "sequenceDiagram\n");

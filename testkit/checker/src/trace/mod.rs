@@ -1,7 +1,7 @@
-//! Traces as people and other tools read them: JSON Lines as they are written, a sequence diagram, a page, a history.
+//! Reads JSON Lines traces and converts them to sequence diagrams, HTML pages or client histories.
 //!
-//! Where the clients were ours, the events are followed by what those did: `{"operation":...}` around each line of
-//! their history ([`crate::history`]).
+//! If testkit clients took part, their [`crate::history`] follows the events, with each line
+//! wrapped as `{"operation":...}`.
 
 mod html;
 mod mermaid;
@@ -19,17 +19,17 @@ use crate::history::{self, Operation};
 pub use html::html;
 pub use mermaid::mermaid;
 
-/// The key of a line that tells what a client did.
+/// The JSON key that marks a line as a client operation.
 const OPERATION: &str = "operation";
 
-/// One line of a trace: what a node decided, and when.
+/// A timestamped trace event from one node.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 pub struct TraceLine {
-    /// Since the start, in microseconds.
+    /// Microseconds since the start of the trace.
     pub at_us: u64,
-    /// The node.
+    /// The node that emitted the event.
     pub node: i32,
-    /// What it decided, and why.
+    /// The event and its cause.
     #[serde(flatten)]
     pub event: Event,
 }
@@ -39,33 +39,33 @@ impl TraceLine {
         format!("{}.{:06}", self.at_us / 1_000_000, self.at_us % 1_000_000)
     }
 
-    /// What was decided, without the partition and the reason.
-    fn what(&self) -> String {
+    /// Returns the event text without its partition and cause.
+    fn summary(&self) -> String {
         let text = self.event.to_string();
-        let what = text.split_once("; ").map_or(text.as_str(), |(what, _)| what);
+        let summary = text.split_once("; ").map_or(text.as_str(), |(summary, _)| summary);
         let name = self.event.partition().map(|partition| format!("{partition}: "));
         let name = name.unwrap_or_default();
-        what.strip_prefix(name.as_str()).unwrap_or(what).to_owned()
+        summary.strip_prefix(name.as_str()).unwrap_or(summary).to_owned()
     }
 
-    /// The partition it is about, as `topic-index`.
+    /// Returns the event's partition as `topic-index`.
     pub fn partition(&self) -> Option<String> {
         let partition = self.event.partition()?;
         Some(format!("{}-{}", partition.topic, partition.partition))
     }
 }
 
-/// Reads a trace of JSON Lines, in the order of time and counted from its first event: real nodes that share a
-/// file write to it in turns.
+/// Reads a JSON Lines trace and makes timestamps relative to the first event. Events are sorted by
+/// time, because nodes that share a file interleave their writes.
 ///
 /// # Errors
-/// The first line that is none, by its number.
+/// Reports the number of the first invalid line.
 pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
     let mut lines: Vec<TraceLine> = Vec::new();
     for object in objects(from) {
         let (number, object) = object?;
         if object.get(OPERATION).is_none() {
-            lines.push(serde_json::from_value(object).with_context(|| no_event(number))?);
+            lines.push(serde_json::from_value(object).with_context(|| invalid_event(number))?);
         }
     }
     lines.sort_by_key(|line| line.at_us);
@@ -74,10 +74,10 @@ pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
     Ok(lines)
 }
 
-/// Adds to a trace what its clients did.
+/// Appends client operations to a trace.
 ///
 /// # Errors
-/// When `to` takes no more.
+/// Returns any I/O error from `to`.
 pub fn write_operations(operations: &[Operation], to: &mut dyn Write) -> io::Result<()> {
     for operation in operations {
         writeln!(to, r#"{{"{OPERATION}":{}}}"#, history::line(operation))?;
@@ -85,10 +85,10 @@ pub fn write_operations(operations: &[Operation], to: &mut dyn Write) -> io::Res
     to.flush()
 }
 
-/// Reads what a trace's clients did; nothing, of a trace that nodes alone have written.
+/// Reads the client operations in a trace. The result is empty if it holds only node events.
 ///
 /// # Errors
-/// The first line that is no JSON, or not of a history.
+/// Fails on the first line that is invalid JSON or an invalid operation.
 pub fn read_operations(from: impl BufRead) -> Result<Vec<Operation>> {
     let mut text = String::new();
     for object in objects(from) {
@@ -96,21 +96,21 @@ pub fn read_operations(from: impl BufRead) -> Result<Vec<Operation>> {
             text += &format!("{operation}\n");
         }
     }
-    history::read_history(text.as_bytes()).context("among the operations")
+    history::read_history(text.as_bytes()).context("invalid client history in trace")
 }
 
-/// The lines that are not empty, with their numbers.
+/// Parses the non-empty lines as JSON, paired with their line numbers.
 fn objects(from: impl BufRead) -> impl Iterator<Item = Result<(u64, Value)>> {
     let lines = (1..).zip(from.lines());
     lines.filter(|(_, line)| !line.as_ref().is_ok_and(|line| line.trim().is_empty())).map(
         |(number, line)| {
-            Ok((number, serde_json::from_str(&line?).with_context(|| no_event(number))?))
+            Ok((number, serde_json::from_str(&line?).with_context(|| invalid_event(number))?))
         },
     )
 }
 
-fn no_event(number: u64) -> String {
-    format!("line {number} is no event")
+fn invalid_event(number: u64) -> String {
+    format!("line {number}: invalid trace event")
 }
 
 fn nodes(lines: &[TraceLine]) -> BTreeSet<i32> {
@@ -128,7 +128,7 @@ mod testing {
         TraceLine { at_us, node, event }
     }
 
-    /// Broker 1 is made the leader by controller 3, gives broker 2 a batch, and hears that it has it.
+    /// Controller 3 elects broker 1, which replicates a batch to broker 2 and sees it catch up.
     pub fn trace() -> Vec<TraceLine> {
         let partition = TopicPartition::new("a<b;c", 0);
         let why = Why::LeaderChosenByController;
@@ -173,7 +173,7 @@ mod testing {
     }
 
     #[test]
-    fn a_line_of_json_is_read_and_one_that_is_none_is_told_by_its_number() {
+    fn parses_json_lines_and_reports_invalid_line_number() {
         let mut lines = trace();
         lines[0].at_us = 0;
         let mut text = String::new();
@@ -185,6 +185,6 @@ mod testing {
         }
         assert_eq!(read_trace(text.as_bytes()).expect("a trace"), lines);
         let error = read_trace(format!("{text}{{}}").as_bytes()).expect_err("not an event");
-        assert_eq!(error.to_string(), "line 11 is no event");
+        assert_eq!(error.to_string(), "line 11: invalid trace event");
     }
 }

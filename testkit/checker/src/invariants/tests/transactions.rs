@@ -1,14 +1,14 @@
-//! X1 to X4 can fail.
+//! Tests the transaction invariants (INV-X1 to INV-X4).
 
 use super::*;
 
-const WRITER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
+const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 const TRANSACTION: TxnName = (5, 1);
 
-/// A record of the writer's transaction.
+/// A transactional batch from `PRODUCER`.
 fn written(offset: i64, value: &str) -> BatchEntry {
     BatchEntry {
-        producer: WRITER,
+        producer: PRODUCER,
         base_sequence: offset as i32,
         part: TxnPart::Records,
         ..batch(offset, 1, value)
@@ -17,7 +17,7 @@ fn written(offset: i64, value: &str) -> BatchEntry {
 
 fn marker(offset: i64, commits: bool) -> BatchEntry {
     let part = TxnPart::Marker { commits };
-    BatchEntry { producer: WRITER, part, ..batch(offset, 1, "marker") }
+    BatchEntry { producer: PRODUCER, part, ..batch(offset, 1, "marker") }
 }
 
 fn value(text: &'static str) -> Bytes {
@@ -28,7 +28,8 @@ fn stable(last_stable: i64, end: i64) -> ReplicaFacts {
     ReplicaFacts { last_stable: Offset(last_stable), ..leader(end, end) }
 }
 
-/// A leader alone, whose transaction of `a` at 0 the producer asked to commit; `b` at 1 is of no transaction.
+/// A single leader with `a` at offset 0, in a transaction whose commit is requested, and
+/// non-transactional `b` at offset 1.
 fn open() -> Checker {
     let mut checker = Checker::new(FaultModel::default());
     checker.on_transaction(TRANSACTION, TxnEvent::Writes(vec![value("a")]));
@@ -58,7 +59,7 @@ fn read(checker: &mut Checker, records: &[(Offset, Bytes)], to: i64) {
 }
 
 #[test]
-fn x1_a_reader_of_committed_transactions_gets_all_of_them_and_nothing_of_others() {
+fn x1_read_committed_returns_exactly_the_committed_records() {
     let [a, b] = [(Offset(0), value("a")), (Offset(1), value("b"))];
     for (commits, right, wrong) in [
         (true, vec![a.clone(), b.clone()], vec![b.clone()]),
@@ -68,66 +69,66 @@ fn x1_a_reader_of_committed_transactions_gets_all_of_them_and_nothing_of_others(
         read(&mut checker, &right, 3);
         assert_eq!(checker.violations(), []);
         read(&mut checker, &wrong, 3);
-        assert_broken(&checker, "X1");
+        assert_violated(&checker, "X1");
     }
-    // Who was told the end before it was committed was told right.
+    // A read that precedes the marker must agree with the eventual outcome.
     let mut checker = open();
     read(&mut checker, &[b], 2);
     assert_eq!(checker.violations(), []);
     checker.on_replica(LEADER, &partition(), stable(3, 3), appended(&[marker(2, true)]));
-    assert_broken(&checker, "X1");
+    assert_violated(&checker, "X1");
 }
 
 #[test]
-fn x2_a_transaction_ends_as_its_producer_was_told_before_and_after() {
-    let told = |commit| TxnEvent::Told { commit };
+fn x2_outcome_matches_ack_before_or_after_marker() {
+    let acked = |commit| TxnEvent::Told { commit };
     let mut checker = ended(false);
-    assert_eq!(checker.violations(), [], "it took too long, perhaps");
-    checker.on_transaction(TRANSACTION, told(true));
-    assert_broken(&checker, "X2");
+    assert_eq!(checker.violations(), [], "the transaction may have timed out");
+    checker.on_transaction(TRANSACTION, acked(true));
+    assert_violated(&checker, "X2");
     let mut checker = open();
-    checker.on_transaction(TRANSACTION, told(true));
+    checker.on_transaction(TRANSACTION, acked(true));
     checker.on_replica(LEADER, &partition(), stable(3, 3), appended(&[marker(2, false)]));
-    assert_broken(&checker, "X2");
+    assert_violated(&checker, "X2");
 }
 
 #[test]
-fn x2_a_transaction_that_nobody_asked_to_commit_is_not_committed() {
+fn x2_commit_requires_a_request() {
     let mut checker = open();
     checker.on_transaction((5, 2), TxnEvent::Writes(vec![value("late")]));
     checker.on_transaction((5, 2), TxnEvent::Asks { commit: false });
     let change = appended(&[written(2, "late"), marker(3, true)]);
     checker.on_replica(LEADER, &partition(), stable(4, 4), change);
-    assert_broken(&checker, "X2");
+    assert_violated(&checker, "X2");
 }
 
 #[test]
-fn x2_a_transaction_ends_alike_in_all_its_partitions() {
+fn x2_outcome_is_the_same_in_all_partitions() {
     let mut checker = ended(true);
     checker.on_transaction(TRANSACTION, TxnEvent::Writes(vec![value("c")]));
     let other = TopicIdPartition { topic_id: Uuid([8; 16]), ..partition() };
     let log = [written(0, "c"), marker(1, false)];
     checker.on_replica(LEADER, &other, stable(2, 2), appended(&log));
-    assert_broken(&checker, "X2");
+    assert_violated(&checker, "X2");
 }
 
 #[test]
-fn x3_the_last_stable_offset_is_where_the_first_open_transaction_begins() {
+fn x3_last_stable_offset_is_start_of_first_open_transaction() {
     for wrong in [1, 2] {
         let mut checker = open();
         checker.on_replica(LEADER, &partition(), stable(wrong, 2), LogChange::default());
-        assert_broken(&checker, "X3");
+        assert_violated(&checker, "X3");
     }
-    // The marker is there, and not committed.
+    // The marker is appended but not committed.
     let mut checker = open();
     let facts = ReplicaFacts { last_stable: Offset(2), ..leader(2, 3) };
     checker.on_replica(LEADER, &partition(), facts, appended(&[marker(2, true)]));
-    assert_broken(&checker, "X3");
+    assert_violated(&checker, "X3");
 }
 
 #[test]
-fn x4_a_leaders_last_stable_offset_does_not_go_back() {
+fn x4_leader_last_stable_offset_is_monotonic() {
     let mut checker = ended(true);
     checker.on_replica(LEADER, &partition(), stable(2, 3), LogChange::default());
-    assert_broken(&checker, "X4");
+    assert_violated(&checker, "X4");
 }

@@ -1,4 +1,4 @@
-//! A history as JSON Lines, there and back; the shape is told at the head of the module.
+//! Reads and writes histories as JSON Lines. The parent module documents the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, Write};
@@ -7,11 +7,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Act, Operation, Phase, RecordName};
+use super::{Action, Operation, Phase, RecordName};
 
-/// A line's keys, in the order in which they are written.
+/// One line of a history. Field order determines key order in the output.
 #[derive(Default, Serialize, Deserialize)]
-struct Keys {
+struct JsonLine {
     index: u64,
     time: u64,
     process: u64,
@@ -38,7 +38,7 @@ struct Keys {
     error: Option<String>,
 }
 
-/// What a poll got, by partition.
+/// Records returned by a poll, by partition.
 type Polled = BTreeMap<String, Vec<(i64, RecordName)>>;
 
 fn is_false(flag: &bool) -> bool {
@@ -48,12 +48,12 @@ fn is_false(flag: &bool) -> bool {
 const PHASES: [(Phase, &str); 4] =
     [(Phase::Invoke, "invoke"), (Phase::Ok, "ok"), (Phase::Fail, "fail"), (Phase::Info, "info")];
 
-/// An operation as one line, without its end.
+/// Serializes an operation as one line, without the trailing newline.
 pub fn line(operation: &Operation) -> String {
     let partition = &operation.partition;
     let phase = operation.phase;
     let found = PHASES.iter().find(|(known, _)| *known == phase);
-    let mut keys = Keys {
+    let mut fields = JsonLine {
         index: operation.index,
         time: operation.time,
         process: operation.process,
@@ -62,43 +62,43 @@ pub fn line(operation: &Operation) -> String {
         f: operation.act.to_string(),
         partition: partition.clone(),
         error: operation.error.clone(),
-        ..Keys::default()
+        ..JsonLine::default()
     };
-    keys.value = match &operation.act {
-        Act::Send { acks, records, may_repeat, transaction } => {
-            (keys.acks, keys.may_repeat) = (Some(*acks), *may_repeat);
-            keys.transaction.clone_from(transaction);
+    fields.value = match &operation.act {
+        Action::Send { acks, records, may_repeat, transaction } => {
+            (fields.acks, fields.may_repeat) = (Some(*acks), *may_repeat);
+            fields.transaction.clone_from(transaction);
             let sent = records.iter().map(|(offset, name)| match phase {
                 Phase::Ok => json!(["send", partition, [offset, name]]),
                 _ => json!(["send", partition, name]),
             });
             Value::Array(sent.collect())
         }
-        Act::Poll { from, records, is_final, read_committed } => {
-            (keys.from, keys.is_final, keys.read_committed) =
+        Action::Poll { from, records, is_final, read_committed } => {
+            (fields.from, fields.is_final, fields.read_committed) =
                 (Some(*from), *is_final, *read_committed);
             match phase {
                 Phase::Ok => json!([["poll", { partition: records }]]),
                 _ => json!([["poll"]]),
             }
         }
-        Act::Assign { from } => {
-            keys.from = Some(*from);
+        Action::Assign { from } => {
+            fields.from = Some(*from);
             json!([partition])
         }
-        Act::End { transaction, .. } => {
-            keys.transaction = Some(transaction.clone());
+        Action::End { transaction, .. } => {
+            fields.transaction = Some(transaction.clone());
             json!([])
         }
     };
-    // Strings and numbers only: there is nothing that JSON could not say.
-    serde_json::to_string(&keys).unwrap_or_default()
+    // Serializing plain strings and numbers cannot fail.
+    serde_json::to_string(&fields).unwrap_or_default()
 }
 
-/// Writes a history.
+/// Writes a history as JSON Lines.
 ///
 /// # Errors
-/// When it cannot be written.
+/// Returns any I/O error from `to`.
 pub fn write_history(operations: &[Operation], to: &mut dyn Write) -> io::Result<()> {
     for operation in operations {
         writeln!(to, "{}", line(operation))?;
@@ -106,86 +106,105 @@ pub fn write_history(operations: &[Operation], to: &mut dyn Write) -> io::Result
     to.flush()
 }
 
-/// Reads a history. Lines of an `f` that is not known here are passed over.
+/// Reads a history, skipping lines with an unknown `f`.
 ///
 /// # Errors
-/// The first line that is none, or that no process could have done, by its number.
+/// Reports the number of the first line that is malformed or out of sequence.
 pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
     let mut operations = Vec::new();
     let mut open: BTreeMap<u64, String> = BTreeMap::new();
-    let mut over = BTreeSet::new();
+    let mut retired = BTreeSet::new();
     for (number, text) in (1..).zip(from.lines()) {
         let text = text?;
         if text.trim().is_empty() {
             continue;
         }
-        let read =
-            parse(&text).with_context(|| format!("line {number} is no line of a history"))?;
+        let read = parse(&text).with_context(|| format!("line {number}: invalid history entry"))?;
         let Some(operation) = read else {
             continue;
         };
         let process = operation.process;
         let what = operation.act.to_string();
         if operation.phase == Phase::Invoke {
-            ensure!(!over.contains(&process), "line {number}: process {process} ended in an info");
+            ensure!(
+                !retired.contains(&process),
+                "line {number}: process {process} is reused after an info result"
+            );
             let before = open.insert(process, what);
-            ensure!(before.is_none(), "line {number}: process {process} does something else still");
+            ensure!(
+                before.is_none(),
+                "line {number}: process {process} already has a pending operation"
+            );
         } else {
-            let begun = open.remove(&process);
-            ensure!(begun == Some(what), "line {number}: process {process} did not begin that");
+            let invoked = open.remove(&process);
+            ensure!(
+                invoked == Some(what),
+                "line {number}: process {process} has no matching invocation"
+            );
             if operation.phase == Phase::Info {
-                over.insert(process);
+                retired.insert(process);
             }
         }
         let last = operations.last().map(|last: &Operation| last.index);
-        ensure!(last < Some(operation.index), "line {number}: index {} again", operation.index);
+        ensure!(
+            last < Some(operation.index),
+            "line {number}: index {} does not increase",
+            operation.index
+        );
         operations.push(operation);
     }
     Ok(operations)
 }
 
 fn parse(text: &str) -> Result<Option<Operation>> {
-    let keys: Keys = serde_json::from_str(text)?;
-    let found = PHASES.iter().find(|(_, name)| *name == keys.r#type);
-    let (phase, _) = *found.with_context(|| format!("there is no type {}", keys.r#type))?;
-    let act = match keys.f.as_str() {
-        "send" => Act::Send {
-            acks: keys.acks.unwrap_or(-1),
-            records: sent(&keys.partition, &keys.value, phase)?,
-            may_repeat: keys.may_repeat,
-            transaction: keys.transaction,
+    let fields: JsonLine = serde_json::from_str(text)?;
+    let found = PHASES.iter().find(|(_, name)| *name == fields.r#type);
+    let (phase, _) = *found.with_context(|| {
+        format!("unknown type {}; expected invoke, ok, fail or info", fields.r#type)
+    })?;
+    let act = match fields.f.as_str() {
+        "send" => Action::Send {
+            acks: fields.acks.unwrap_or(-1),
+            records: sent(&fields.partition, &fields.value, phase)?,
+            may_repeat: fields.may_repeat,
+            transaction: fields.transaction,
         },
-        "poll" => Act::Poll {
-            from: keys.from.context("a poll from where?")?,
-            records: polled(&keys.partition, &keys.value, phase)?,
-            is_final: keys.is_final,
-            read_committed: keys.read_committed,
+        "poll" => Action::Poll {
+            from: fields.from.context("poll is missing field `from`")?,
+            records: polled(&fields.partition, &fields.value, phase)?,
+            is_final: fields.is_final,
+            read_committed: fields.read_committed,
         },
-        "assign" => Act::Assign { from: keys.from.context("an assignment to where?")? },
-        "commit" | "abort" => Act::End {
-            transaction: keys.transaction.context("the end of which transaction?")?,
-            commit: keys.f == "commit",
+        "assign" => Action::Assign { from: fields.from.context("assign is missing field `from`")? },
+        "commit" | "abort" => Action::End {
+            transaction: fields
+                .transaction
+                .context("commit or abort is missing field `transaction`")?,
+            commit: fields.f == "commit",
         },
         _ => return Ok(None),
     };
-    ensure!(matches!(act, Act::End { .. }) || !keys.partition.is_empty(), "of which partition?");
+    ensure!(
+        matches!(act, Action::End { .. }) || !fields.partition.is_empty(),
+        "missing field `partition`"
+    );
     Ok(Some(Operation {
-        index: keys.index,
-        time: keys.time,
-        process: keys.process,
-        client: keys.client,
+        index: fields.index,
+        time: fields.time,
+        process: fields.process,
+        client: fields.client,
         phase,
-        partition: keys.partition,
+        partition: fields.partition,
         act,
-        error: keys.error,
+        error: fields.error,
     }))
 }
 
 fn sent(partition: &str, value: &Value, phase: Phase) -> Result<Vec<(Option<i64>, RecordName)>> {
     let mut records = Vec::new();
-    for micro in value.as_array().context("a send has a list")? {
+    for micro in value.as_array().context("the `value` of a send must be an array")? {
         let (verb, to, what): (String, String, Value) = serde_json::from_value(micro.clone())?;
-        ensure!(verb == "send" && to == partition, "not a send to {partition}: {micro}");
+        ensure!(verb == "send" && to == partition, "expected a send to {partition}, found {micro}");
         records.push(match phase {
             Phase::Ok => serde_json::from_value(what)?,
             _ => (None, serde_json::from_value(what)?),
@@ -201,10 +220,10 @@ fn polled(partition: &str, value: &Value, phase: Phase) -> Result<Vec<(i64, Reco
     let micros: Vec<(String, Polled)> = serde_json::from_value(value.clone())?;
     let mut records = Vec::new();
     for (verb, read) in micros {
-        ensure!(verb == "poll", "not a poll: {value}");
+        ensure!(verb == "poll", "expected a poll, found {value}");
         for (of, read) in read {
             if of != partition {
-                bail!("a poll of {partition} has records of {of}");
+                bail!("a poll of {partition} contains records from {of}");
             }
             records.extend(read);
         }

@@ -1,5 +1,4 @@
-//! What was seen of a running cluster so far, and what must not be seen any more. Nothing in here asks a
-//! broker: the looks come in, the broken invariants go out.
+//! Checks observations of a running cluster against earlier ones. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +6,10 @@ use protocol::Uuid;
 
 use crate::invariants::Violation;
 
-/// Batches that are remembered of one partition; the oldest are forgotten first.
-const BATCHES: usize = 4096;
+/// Maximum batches retained per partition. The oldest are evicted first.
+const MAX_BATCHES: usize = 4096;
 
-/// A partition of a topic, which may be deleted and made anew under its name.
+/// Identifies a partition. The topic id distinguishes topics re-created under the same name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WatchedPartition {
     /// The topic's id.
@@ -27,21 +26,21 @@ impl WatchedPartition {
     }
 }
 
-/// What may happen to the records of a topic by intention.
+/// Topic settings that allow committed records to change or disappear.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Promises {
-    /// It is compacted: batches may change and go.
+pub struct TopicPolicy {
+    /// Whether compaction may rewrite or remove batches.
     pub is_compacted: bool,
-    /// A leader may be elected that lacks committed records.
+    /// Whether a replica that lacks committed records may be elected.
     pub unclean_elections: bool,
 }
 
-/// A batch as a reader can tell it from another.
+/// The fingerprint of a fetched batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SeenBatch {
     /// Offset of its first record.
     pub base: i64,
-    /// Offset behind its last record.
+    /// Offset after its last record.
     pub next: i64,
     /// The leader epoch it was written in.
     pub epoch: i32,
@@ -49,36 +48,36 @@ pub struct SeenBatch {
     pub crc: u32,
 }
 
-/// One answer of one replica: the batches from an offset on, all of them below its high watermark.
+/// The batches below the high watermark in one replica's fetch response.
 #[derive(Clone, Debug)]
 pub struct SeenRead<'a> {
-    /// The broker that answered.
+    /// The responding broker.
     pub node: i32,
-    /// Its log start.
+    /// The replica's log start offset.
     pub log_start: i64,
-    /// What it gave, in order and without holes in between.
+    /// The returned batches, in order and with none omitted.
     pub batches: &'a [SeenBatch],
 }
 
 #[derive(Debug, Default)]
-struct Memory {
-    /// Who led in each epoch, and who said so first.
+struct Observed {
+    /// The leader of each epoch, and the broker that first reported it.
     leaders: BTreeMap<i32, (i32, i32)>,
-    /// The highest latest offset, the epoch of the leader that told it, and its id.
+    /// The highest latest offset, with the epoch and id of the leader that returned it.
     latest: Option<(i64, i32, i32)>,
-    /// Batches by base offset, and the broker that gave each first.
+    /// Batches by base offset, each with the broker that first returned it.
     batches: BTreeMap<i64, (SeenBatch, i32)>,
 }
 
-/// Watches what clients can see of a cluster: I1, I6, I8 and I10 of the list of rules.
+/// Checks the invariants visible to clients: INV-I1, INV-I6, INV-I8 and INV-I10.
 #[derive(Debug, Default)]
 pub struct OnlineChecker {
-    partitions: BTreeMap<WatchedPartition, Memory>,
+    partitions: BTreeMap<WatchedPartition, Observed>,
     batches_compared: u64,
 }
 
 impl OnlineChecker {
-    /// How many batches were compared with what another replica, or the same one earlier, gave.
+    /// Returns how many batches matched an earlier read from any replica.
     pub fn batches_compared(&self) -> u64 {
         self.batches_compared
     }
@@ -88,17 +87,17 @@ impl OnlineChecker {
         Some(*self.partitions.get(partition)?.batches.first_key_value()?.0)
     }
 
-    /// Forgets partitions that are not there any more.
-    pub fn keep_only(&mut self, mut is_there: impl FnMut(&WatchedPartition) -> bool) {
-        self.partitions.retain(|partition, _| is_there(partition));
+    /// Drops the state of partitions that no longer exist.
+    pub fn keep_only(&mut self, mut exists: impl FnMut(&WatchedPartition) -> bool) {
+        self.partitions.retain(|partition, _| exists(partition));
     }
 
-    /// Broker `asked` says that `leader` leads in `epoch` (I10: one leader in each epoch). Gives whether
-    /// the epoch is new.
+    /// Checks the leader that broker `reporter` names for `epoch`: each epoch has one leader
+    /// (INV-I10). Returns whether the epoch is newer than all seen before.
     pub fn on_leader(
         &mut self,
         partition: &WatchedPartition,
-        asked: i32,
+        reporter: i32,
         leader: i32,
         epoch: i32,
         found: &mut Vec<Violation>,
@@ -106,102 +105,109 @@ impl OnlineChecker {
         if leader < 0 || epoch < 0 {
             return false;
         }
-        let memory = self.partitions.entry(partition.clone()).or_default();
-        let newest = memory.leaders.last_key_value().map(|(epoch, _)| *epoch);
-        let (known, teller) = *memory.leaders.entry(epoch).or_insert((leader, asked));
+        let observed = self.partitions.entry(partition.clone()).or_default();
+        let newest = observed.leaders.last_key_value().map(|(epoch, _)| *epoch);
+        let (known, source) = *observed.leaders.entry(epoch).or_insert((leader, reporter));
         if known != leader {
             found.push(violation(
                 "I10",
                 partition,
-                format!("in leader epoch {epoch} broker {known} leads as broker {teller} says, and broker {leader} as broker {asked} says"),
+                format!(
+                    "conflicting leaders in epoch {epoch}: broker {source} reported {known}, \
+                     broker {reporter} reports {leader}"
+                ),
             ));
         }
         newest.is_none_or(|newest| epoch > newest)
     }
 
-    /// The leader of `epoch` says what the latest offset is (I8, KIP-207: it does not go back).
+    /// Checks that the latest offset returned by the leader of `epoch` has not regressed (INV-I8,
+    /// KIP-207).
     pub fn on_latest(
         &mut self,
         partition: &WatchedPartition,
-        promises: Promises,
+        policy: TopicPolicy,
         (offset, epoch, node): (i64, i32, i32),
         found: &mut Vec<Violation>,
     ) {
-        let memory = self.partitions.entry(partition.clone()).or_default();
-        if let Some((highest, then, teller)) = memory.latest
+        let observed = self.partitions.entry(partition.clone()).or_default();
+        if let Some((highest, known_epoch, source)) = observed.latest
             && offset < highest
         {
-            if epoch >= then && !promises.unclean_elections {
+            if epoch >= known_epoch && !policy.unclean_elections {
                 found.push(violation(
                     "I8",
                     partition,
-                    format!("the latest offset was {highest} (broker {teller}, leader epoch {then}) and is {offset} now (broker {node}, leader epoch {epoch})"),
+                    format!(
+                        "latest offset regressed from {highest} (broker {source}, leader epoch \
+                         {known_epoch}) to {offset} (broker {node}, leader epoch {epoch})"
+                    ),
                 ));
             }
-            if epoch < then {
+            if epoch < known_epoch {
                 return;
             }
         }
-        memory.latest = Some((offset, epoch, node));
+        observed.latest = Some((offset, epoch, node));
     }
 
-    /// A replica gave committed batches. They are those that others gave (I1), and those that were there
-    /// before (I6).
+    /// Checks a replica's committed batches against other replicas (INV-I1) and earlier reads
+    /// (INV-I6).
     pub fn on_read(
         &mut self,
         partition: &WatchedPartition,
-        promises: Promises,
+        policy: TopicPolicy,
         read: &SeenRead<'_>,
         found: &mut Vec<Violation>,
     ) {
         let (Some(first), Some(last)) = (read.batches.first(), read.batches.last()) else {
             return;
         };
-        if promises.is_compacted || promises.unclean_elections {
+        if policy.is_compacted || policy.unclean_elections {
             return;
         }
-        let memory = self.partitions.entry(partition.clone()).or_default();
+        let observed = self.partitions.entry(partition.clone()).or_default();
         let node = read.node;
         for batch in read.batches {
-            match memory.batches.get(&batch.base) {
+            match observed.batches.get(&batch.base) {
                 None => {}
                 Some((known, _)) if known == batch => self.batches_compared += 1,
-                Some((known, teller)) => found.push(violation(
-                    if *teller == node { "I6" } else { "I1" },
+                Some((known, source)) => found.push(violation(
+                    if *source == node { "I6" } else { "I1" },
                     partition,
                     format!(
-                        "broker {teller} gave {} and broker {node} gives {}",
-                        told(known),
-                        told(batch)
+                        "broker {source} returned {}, but broker {node} returned {}",
+                        describe(known),
+                        describe(batch)
                     ),
                 )),
             }
         }
-        let given =
+        let returned =
             |base: &i64| read.batches.binary_search_by_key(base, |batch| batch.base).is_ok();
-        let lost = memory.batches.range(first.base.max(read.log_start)..last.next);
-        for (base, (known, teller)) in lost.filter(|(base, _)| !given(base)) {
+        let lost = observed.batches.range(first.base.max(read.log_start)..last.next);
+        for (base, (known, source)) in lost.filter(|(base, _)| !returned(base)) {
             found.push(violation(
                 "I6",
                 partition,
                 format!(
-                    "broker {teller} gave {}, and broker {node} has nothing that begins at {base}",
-                    told(known)
+                    "broker {source} returned {}, but broker {node} has no batch starting at {base}",
+                    describe(known)
                 ),
             ));
         }
         for batch in read.batches {
-            memory.batches.entry(batch.base).or_insert((*batch, node));
+            observed.batches.entry(batch.base).or_insert((*batch, node));
         }
-        while memory.batches.len() > BATCHES {
-            memory.batches.pop_first();
+        while observed.batches.len() > MAX_BATCHES {
+            observed.batches.pop_first();
         }
     }
 }
 
-fn told(batch: &SeenBatch) -> String {
+fn describe(batch: &SeenBatch) -> String {
     let SeenBatch { base, next, epoch, crc } = batch;
-    format!("the batch [{base},{next}) of epoch {epoch} with checksum {crc:08x}")
+    format!("batch [{base},{next}) of epoch {epoch} with checksum {crc:08x}")
 }
 
 fn violation(invariant: &'static str, partition: &WatchedPartition, what: String) -> Violation {
@@ -212,7 +218,7 @@ fn violation(invariant: &'static str, partition: &WatchedPartition, what: String
 mod tests {
     use super::*;
 
-    const PLAIN: Promises = Promises { is_compacted: false, unclean_elections: false };
+    const PLAIN: TopicPolicy = TopicPolicy { is_compacted: false, unclean_elections: false };
 
     fn partition() -> WatchedPartition {
         WatchedPartition { topic_id: Uuid([1; 16]), topic: "t".into(), index: 0 }
@@ -227,25 +233,25 @@ mod tests {
     }
 
     #[test]
-    fn i10_an_epoch_has_one_leader_whoever_is_asked() {
+    fn i10_brokers_agree_on_the_leader_of_each_epoch() {
         let (mut checker, mut found) = (OnlineChecker::default(), Vec::new());
         assert!(checker.on_leader(&partition(), 1, 1, 4, &mut found));
         assert!(!checker.on_leader(&partition(), 2, 1, 4, &mut found));
         assert!(checker.on_leader(&partition(), 2, 2, 5, &mut found));
-        // Nobody leads, or a broker that lags behind: no news.
+        // Neither a leaderless partition nor stale metadata counts as a new epoch.
         assert!(!checker.on_leader(&partition(), 3, -1, 6, &mut found));
         assert!(!checker.on_leader(&partition(), 3, 1, 4, &mut found));
         assert!(found.is_empty(), "{found:?}");
         checker.on_leader(&partition(), 3, 3, 5, &mut found);
         assert_eq!(ids(&found), ["I10"]);
-        // A topic made anew begins anew.
-        let anew = WatchedPartition { topic_id: Uuid([2; 16]), ..partition() };
-        checker.on_leader(&anew, 3, 3, 5, &mut found);
+        // A re-created topic has its own epochs.
+        let recreated = WatchedPartition { topic_id: Uuid([2; 16]), ..partition() };
+        checker.on_leader(&recreated, 3, 3, 5, &mut found);
         assert_eq!(found.len(), 1);
     }
 
     #[test]
-    fn i8_latest_offsets_do_not_go_back_but_for_deposed_leaders_and_unclean_elections() {
+    fn i8_latest_offset_is_monotonic_except_for_deposed_or_unclean_leaders() {
         let (mut checker, mut found) = (OnlineChecker::default(), Vec::new());
         for latest in [(10, 1, 1), (10, 2, 2), (12, 2, 2), (11, 1, 1)] {
             checker.on_latest(&partition(), PLAIN, latest, &mut found);
@@ -253,16 +259,16 @@ mod tests {
         assert!(found.is_empty(), "{found:?}");
         checker.on_latest(&partition(), PLAIN, (11, 3, 1), &mut found);
         assert_eq!(ids(&found), ["I8"]);
-        // Told once; from there it counts on.
+        // The regression is reported once and becomes the new baseline.
         checker.on_latest(&partition(), PLAIN, (11, 3, 1), &mut found);
         assert_eq!(found.len(), 1);
-        let unclean = Promises { unclean_elections: true, ..PLAIN };
+        let unclean = TopicPolicy { unclean_elections: true, ..PLAIN };
         checker.on_latest(&partition(), unclean, (3, 4, 1), &mut found);
         assert_eq!(found.len(), 1);
     }
 
     #[test]
-    fn i1_i6_batches_are_the_same_on_every_replica_and_stay() {
+    fn i1_i6_batches_match_across_replicas_and_over_time() {
         let (mut checker, mut found) = (OnlineChecker::default(), Vec::new());
         let mut read = |checker: &mut OnlineChecker, node, log_start, batches: &[SeenBatch]| {
             found.clear();
@@ -274,12 +280,12 @@ mod tests {
         assert_eq!(read(&mut checker, 1, 0, &all), "");
         assert_eq!(read(&mut checker, 2, 0, &all[..2]), "");
         assert_eq!(checker.batches_compared(), 2);
-        assert_eq!(read(&mut checker, 2, 0, &[batch(0, 5, 1, 6)]), "I1", "another checksum");
-        assert_eq!(read(&mut checker, 2, 0, &[batch(0, 5, 2, 7)]), "I1", "another epoch");
-        assert_eq!(read(&mut checker, 1, 0, &[batch(0, 5, 1, 6)]), "I6", "it was another before");
-        assert_eq!(read(&mut checker, 1, 0, &[all[0], all[2]]), "I6", "the one between is gone");
+        assert_eq!(read(&mut checker, 2, 0, &[batch(0, 5, 1, 6)]), "I1", "different checksum");
+        assert_eq!(read(&mut checker, 2, 0, &[batch(0, 5, 2, 7)]), "I1", "different epoch");
+        assert_eq!(read(&mut checker, 1, 0, &[batch(0, 5, 1, 6)]), "I6", "batch changed");
+        assert_eq!(read(&mut checker, 1, 0, &[all[0], all[2]]), "I6", "middle batch lost");
         assert_eq!(read(&mut checker, 2, 0, &[batch(0, 9, 1, 7)]), "I1 I6 I6");
-        assert_eq!(read(&mut checker, 1, 5, &all[1..]), "", "retention took the first");
+        assert_eq!(read(&mut checker, 1, 5, &all[1..]), "", "retention deleted the first batch");
         assert_eq!(read(&mut checker, 2, 6, &[batch(6, 9, 2, 9)]), "");
     }
 }
