@@ -80,12 +80,12 @@ fn a_modified_replica_is_reported() {
     let mut checker = check(&cluster, "3");
     let (status, printed) = (checker.wait(), checker.output());
     assert!(!status.success(), "{printed}");
-    assert!(printed.contains("VIOLATION I1: checked-0:"), "{printed}");
+    assert!(printed.contains("VIOLATION INV-I1: checked-0:"), "{printed}");
     assert!(printed.contains(&format!("broker {follower} ")), "{printed}");
     let broken = RealBackend::on(cluster)
         .check_snapshot(&[1, 2, 3])
         .expect_err("the scenario backend detects it too");
-    assert!(broken.to_string().starts_with("I1: checked-0:"), "{broken}");
+    assert!(broken.to_string().starts_with("INV-I1: checked-0:"), "{broken}");
 }
 
 #[test]
@@ -125,8 +125,8 @@ fn an_unreachable_cluster_or_unknown_topic_is_reported() {
     let cluster = start();
     let unused = format!("127.0.0.1:{}", free_port_range(1).expect("a port"));
     for (bootstrap, topic, reason) in [
-        (&*unused, TOPIC, "no bootstrap broker answers"),
-        (&*cluster.bootstrap(), "nosuch", "there is no topic nosuch"),
+        (&*unused, TOPIC, "no bootstrap broker is reachable"),
+        (&*cluster.bootstrap(), "nosuch", "topic nosuch does not exist"),
     ] {
         let arguments = ["check", "--bootstrap", bootstrap, "--topic", topic, "--seconds", "1"];
         let output = highwater(&arguments);
@@ -158,7 +158,7 @@ fn up_with_check_reports_violations_on_stderr() {
     let stderr = child.stderr();
     let printed = stderr.lines().find(|line| line.contains("VIOLATION")).expect(&stderr);
     assert!(
-        printed.contains("VIOLATION I1: checked-0:") && printed.contains("broker 2 "),
+        printed.contains("VIOLATION INV-I1: checked-0:") && printed.contains("broker 2 "),
         "{printed}"
     );
     child.interrupt();

@@ -215,7 +215,7 @@ fn malformed_histories_and_invalid_history_options_are_rejected() {
     let output = highwater(&["check", "--history", file.to_str().expect("a path")]);
     assert_eq!(output.status.code(), Some(1));
     let printed = text(&output.stderr);
-    assert!(printed.contains("line 1 is no line of a history"), "{printed}");
+    assert!(printed.contains("line 1: invalid history entry"), "{printed}");
     let output = highwater(&["sim", "--seeds", "2", "--history", "x"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stderr).contains("select one with --seed"));
