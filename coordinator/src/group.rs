@@ -1,4 +1,4 @@
-//! A group of either kind, and what both answer to.
+//! Operations common to classic and consumer groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,22 +12,21 @@ use crate::record::Record;
 /// The groups of a shard by id.
 pub(crate) type Groups = BTreeMap<Arc<str>, Group>;
 
-/// A group. That it is here says that its records, or offsets committed under its name, are in the
-/// log, or that a member is about to join it.
+/// A group. It exists if the log holds its metadata or offsets, or if a member is about to join.
 #[derive(Debug)]
 pub(crate) struct Group {
     /// The offset of the last record written or replayed for the group, its offsets included.
     pub written: Option<Offset>,
-    /// Which protocol it runs.
+    /// Protocol-specific state.
     pub kind: GroupKind,
 }
 
 /// The protocol of a group, with its state.
 #[derive(Debug)]
 pub(crate) enum GroupKind {
-    /// The protocol of JoinGroup and SyncGroup, or no protocol at all (offsets alone).
+    /// Uses JoinGroup and SyncGroup, or only stores offsets.
     Classic(ClassicGroup),
-    /// The protocol of ConsumerGroupHeartbeat (KIP-848).
+    /// Uses ConsumerGroupHeartbeat (KIP-848).
     Consumer(ConsumerGroup),
 }
 
@@ -68,7 +67,7 @@ impl Group {
         }
     }
 
-    /// The name that ListGroups gives the kind.
+    /// The group type reported by ListGroups.
     pub(crate) fn type_name(&self) -> &'static str {
         match &self.kind {
             GroupKind::Classic(_) => "classic",
@@ -76,7 +75,7 @@ impl Group {
         }
     }
 
-    /// The name of the state as ListGroups shows it.
+    /// The group state reported by ListGroups.
     pub(crate) fn state_name(&self) -> &'static str {
         match &self.kind {
             GroupKind::Classic(group) => group.state_name(),
@@ -84,7 +83,7 @@ impl Group {
         }
     }
 
-    /// The protocol type: "consumer" for all groups of consumers; empty for offsets alone.
+    /// The protocol type: "consumer" for consumers, empty for a group that only stores offsets.
     pub(crate) fn protocol_type(&self) -> &str {
         match &self.kind {
             GroupKind::Classic(group) => group.protocol_type(),
@@ -100,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Whether a member reads this topic; unknown subscriptions count as reading it.
+    /// Whether any member subscribes to the topic. An undecodable subscription matches all topics.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.kind {
             GroupKind::Classic(group) => group.is_subscribed_to(topic),
@@ -108,7 +107,7 @@ impl Group {
         }
     }
 
-    /// The tombstones that delete the group, its offsets not included.
+    /// Tombstones for the group's metadata, excluding its offsets.
     pub(crate) fn tombstones(&self, id: &str) -> Vec<Record> {
         match &self.kind {
             GroupKind::Classic(group) => group.tombstones(id),

@@ -1,32 +1,33 @@
-//! The group coordinator: groups, their members and their committed offsets as a replayed state
-//! machine. Pure: values and time in, records and answers out.
+//! The group and transaction coordinators, as state machines rebuilt by replaying a log. The crate
+//! does no I/O: it takes requests and the current time, and returns records and responses.
 //!
-//! One [`Shard`] is the whole state of one partition of `__consumer_offsets` on the broker that leads
-//! it. Of `replication` this crate uses the time types alone.
+//! A [`Shard`] holds the groups and committed offsets of one `__consumer_offsets` partition on its
+//! leader. [`transactions`] does the same for `__transaction_state`. The dependency on
+//! `replication` is only for its time types.
 //!
-//! # The contract with the host
+//! # Host contract
 //!
-//! The host keeps one lock per shard. Under it, and in this order:
+//! The host holds one lock per shard and makes these calls under it:
 //!
-//! 1. **Loading.** Every record of the partition goes through [`Shard::replay`], then
-//!    [`Shard::on_loaded`] starts the sessions of the members that were found.
-//! 2. **An input** ([`Shard::on_request`], [`Shard::on_tick`], [`Shard::on_topics_changed`]) gives an
-//!    [`Output`]. Each [`Write`] in it is appended as one batch, in order, before anything else is
-//!    asked of the shard. Then [`Shard::on_written`] says at which offset, or
-//!    [`Shard::on_write_failed`] says why not; both give an [`Output`] of their own, treated alike,
-//!    its writes after those that are still to be done.
-//! 3. **An answer** is sent once the high watermark is beyond [`Answer::seen`]; at once without one.
-//!    So nobody learns of a commit, or of a generation, that a failover takes back.
-//! 4. **Time.** [`Shard::on_tick`] is called when [`Shard::next_deadline`] has come.
-//! 5. **Leadership lost.** [`Shard::on_unloaded`] answers the requests still waiting inside the shard;
-//!    [`fail_response`] turns the answers that wait for the high watermark into NOT_COORDINATOR.
+//! 1. **Loading.** Pass every record of the partition to [`Shard::replay`], then call
+//!    [`Shard::on_loaded`] to start the members' session timers.
+//! 2. **Inputs.** [`Shard::on_request`], [`Shard::on_tick`] and [`Shard::on_topics_changed`] return
+//!    an [`Output`]. Append each [`Write`] as one batch, in order, before the next input. Report
+//!    the result with [`Shard::on_written`] or [`Shard::on_write_failed`]. Both return another
+//!    [`Output`], whose writes queue behind the outstanding ones.
+//! 3. **Responses.** Send a response once the high watermark passes [`Response::seen`], or
+//!    immediately if that is `None`. Clients therefore never observe an offset commit or a
+//!    generation that a failover could roll back.
+//! 4. **Timers.** Call [`Shard::on_tick`] at [`Shard::next_deadline`].
+//! 5. **Leadership loss.** [`Shard::on_unloaded`] fails the requests pending inside the shard. Use
+//!    [`fail_response`] to turn responses awaiting the high watermark into `NOT_COORDINATOR`.
 //!
-//! What the log holds changes in `replay` and `on_written` only. What the log does not hold (timers,
-//! waiting joins, the generation being formed) may change with any input, and a new leader does
-//! without it.
+//! Persisted state changes only in `replay` and `on_written`. Soft state (timers, pending joins,
+//! the generation being formed) can change on any input and is lost on failover.
 
 mod assignor;
 mod classic;
+mod compat;
 mod consumer;
 mod group;
 mod offsets;
@@ -36,8 +37,10 @@ pub mod record;
 mod shard;
 pub mod transactions;
 
+#[doc(hidden)]
+pub use compat::root::*;
 pub use record::{Record, RecordError};
 pub use shard::{
-    Answer, Caller, MigrationPolicy, Output, Shard, ShardConfig, Token, Topics, Write,
-    append_error, fail_response, refuse_request,
+    Caller, MigrationPolicy, Output, Response, Shard, ShardConfig, Token, Topics, Write,
+    append_error, fail_response, reject_request,
 };

@@ -1,33 +1,35 @@
-//! Regular expressions as subscriptions and ListTransactions carry them: RE2's syntax (Kafka runs RE2/J),
-//! matched against whole names.
+//! Regular expressions for subscriptions and ListTransactions. They use RE2 syntax (Kafka uses
+//! RE2/J) and must match the whole name.
 //!
-//! The crate `regex` reads nearly that syntax. What means something else to it inside brackets (`[`,
-//! `&&`, `--`, `~~`) and what it lacks (`\Q...\E`, `\C`) is rewritten first. Both match in linear time.
-//! Compiling is bounded here: the crate builds classes of Unicode before it looks at its limit of size.
+//! The `regex` crate accepts nearly the same syntax and also matches in linear time. Constructs
+//! that it interprets differently inside a class (`[`, `&&`, `--`, `~~`) or lacks (`\Q...\E`, `\C`)
+//! are translated first. This module also bounds compilation cost, because `regex` builds Unicode
+//! classes before it checks its size limit.
 
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags};
 
-/// Memory that one compiled pattern may take, in bytes.
-const MOST_BYTES: usize = 1 << 20;
-/// Classes that reach beyond ASCII, each a table of up to some kilobytes.
-const MOST_WIDE_CLASSES: usize = 256;
-/// Those of them whose other case is looked up sign by sign, which takes milliseconds for each.
-const MOST_FOLDED_CLASSES: usize = 8;
+/// Memory limit for one compiled pattern.
+const MAX_COMPILED_BYTES: usize = 1 << 20;
+/// Limit on non-ASCII character classes, each of which needs a table of up to several kilobytes.
+const MAX_WIDE_CLASSES: usize = 256;
+/// Limit on non-ASCII classes that need case folding, which takes milliseconds per class.
+const MAX_FOLDED_CLASSES: usize = 8;
 
 /// A compiled regular expression.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
 
 impl Pattern {
-    /// Compiles it; the error is one line that says what is wrong.
+    /// Compiles a pattern. The error is a one-line description.
     pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
         let translated = translated(text);
-        // Alone first: `a)(b` is only valid once it is put in brackets.
+        // Parse before anchoring: the enclosing group would make `a)(b` valid.
         let parsed = ast::parse::Parser::new().parse(&translated);
         ast::visit(&parsed.map_err(|error| error.kind().to_string())?, Cost::default())?;
-        let whole =
-            RegexBuilder::new(&format!("^(?:{translated})$")).size_limit(MOST_BYTES).build();
+        let whole = RegexBuilder::new(&format!("^(?:{translated})$"))
+            .size_limit(MAX_COMPILED_BYTES)
+            .build();
         whole.map(Pattern).map_err(|error| reason(&error))
     }
 
@@ -37,13 +39,13 @@ impl Pattern {
     }
 }
 
-/// Counts what is dear to compile.
+/// Counts the constructs that are expensive to compile.
 #[derive(Default)]
 struct Cost {
     ignores_case: bool,
-    /// Wide classes that have both cases already, as `\w` outside of brackets.
+    /// Non-ASCII classes that need no case folding, such as `\w` outside brackets.
     caseless: usize,
-    /// The other wide ones.
+    /// All other non-ASCII classes.
     foldable: usize,
 }
 
@@ -79,10 +81,11 @@ impl ast::Visitor for Cost {
     }
 
     fn finish(self) -> Result<(), String> {
-        if self.caseless + self.foldable > MOST_WIDE_CLASSES
-            || self.ignores_case && self.foldable > MOST_FOLDED_CLASSES
+        if self.caseless + self.foldable > MAX_WIDE_CLASSES
+            || self.ignores_case && self.foldable > MAX_FOLDED_CLASSES
         {
-            return Err("too many classes beyond ASCII; write them as [a-z0-9]".to_owned());
+            return Err("too many non-ASCII character classes; use ASCII ranges such as [a-z0-9]"
+                .to_owned());
         }
         Ok(())
     }
@@ -97,7 +100,7 @@ fn reason(error: &regex::Error) -> String {
 fn translated(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
-    // Inside brackets, and whether a `]` right here would be an ordinary character.
+    // `Some` inside a character class; `true` if a `]` at this position is a literal.
     let mut class: Option<bool> = None;
     while let Some(next) = rest.chars().next() {
         if let Some(quoted) = rest.strip_prefix("\\Q").filter(|_| class.is_none()) {
@@ -160,7 +163,7 @@ fn translated(text: &str) -> String {
     out
 }
 
-/// Copies an escape sequence; says how many bytes it took.
+/// Translates an escape sequence and returns the number of bytes consumed.
 fn escape(rest: &str, out: &mut String) -> usize {
     let taken: usize = rest.chars().take(2).map(char::len_utf8).sum();
     match &rest[..taken] {
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_re2_reads_otherwise_is_rewritten() {
+    fn re2_specific_syntax_is_translated() {
         assert!(matches(r"\Qa.b\E.*", "a.bc") && !matches(r"\Qa.b\E.*", "axbc"));
         assert!(matches("[[a]+", "[a") && matches("[]a]+", "]a") && matches("[^]a]", "b"));
         assert!(matches("[a&&b]", "&") && matches("[[:alpha:]-]+", "a-b"));
@@ -200,24 +203,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dear_to_compile_is_refused_before() {
+    fn expensive_patterns_are_rejected_before_compilation() {
         for class in [r"\p{Any}", r"[\s\S]", r"[a-\x{10FFFF}]", "[[:^digit:]]"] {
             assert!(
                 matches(&format!("(?i){class}"), "A") && matches(&class.repeat(9), "abcdefghi")
             );
-            for dear in [
+            for expensive in [
                 format!("(?i){}", class.repeat(9)),
                 format!("(?i:{})", class.repeat(9)),
                 class.repeat(257),
             ] {
-                let reason = Pattern::compile(&dear).expect_err(&dear);
-                assert!(reason.starts_with("too many classes"), "{reason}");
+                let reason = Pattern::compile(&expensive).expect_err(&expensive);
+                assert!(reason.starts_with("too many non-ASCII character classes"), "{reason}");
             }
         }
     }
 
     #[test]
-    fn an_invalid_pattern_says_why_in_one_line() {
+    fn invalid_pattern_has_a_one_line_error() {
         for wrong in ["(foo", "foo)", "a)(b", "[a", "*", r"\", "(?=a)", r"(a)\1", "a{1,100000}"] {
             let reason = Pattern::compile(wrong).expect_err(wrong);
             assert!(!reason.is_empty() && !reason.contains('\n'), "{wrong}: {reason}");

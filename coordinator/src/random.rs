@@ -1,45 +1,32 @@
-//! Member ids: random, from a seed that the host hands in, so that a simulated run repeats itself.
+//! Member id generation, seeded by the host so that simulations are reproducible.
 
 use protocol::Uuid;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
-/// A small generator of random bits (splitmix64). Not for secrets.
+/// A deterministic UUID generator. Not cryptographically secure.
 #[derive(Clone, Debug)]
-pub(crate) struct Random(u64);
+pub(crate) struct Random(SplitMix64);
 
 impl Random {
-    /// A generator that gives the same bits for the same seed.
+    /// Equal seeds produce equal sequences.
     pub(crate) fn new(seed: u64) -> Random {
-        Random(seed)
+        Random(SplitMix64::seed_from_u64(seed))
     }
 
-    /// The next 64 bits.
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^ (bits >> 31)
-    }
-
-    /// A random (version 4) id.
+    /// Generates a version 4 UUID.
     pub(crate) fn uuid(&mut self) -> Uuid {
-        let bits = u128::from(self.next()) << 64 | u128::from(self.next());
+        let bits = u128::from(self.0.next_u64()) << 64 | u128::from(self.0.next_u64());
         let mut bytes = bits.to_be_bytes();
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         Uuid(bytes)
     }
 
-    /// A random id as 36 characters of dashed hexadecimal, the form in classic member ids.
+    /// Generates a UUID in the 36-character hyphenated format of classic member ids.
     pub(crate) fn dashed_uuid(&mut self) -> String {
-        let mut text = String::with_capacity(36);
-        for (at, byte) in self.uuid().0.iter().enumerate() {
-            if matches!(at, 4 | 6 | 8 | 10) {
-                text.push('-');
-            }
-            text.push_str(&format!("{byte:02x}"));
-        }
-        text
+        let text = hex::encode(self.uuid().0);
+        [&text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..]].join("-")
     }
 }
 
@@ -48,9 +35,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_have_the_form_of_random_uuids_and_repeat_with_the_seed() {
+    fn ids_are_v4_uuids_determined_by_the_seed() {
         let (mut one, mut other) = (Random::new(7), Random::new(7));
         let id = one.dashed_uuid();
+        assert_eq!(id, "63cbe1e4-5932-4dd7-844c-3cd7f43c661c");
         assert_eq!(id, other.dashed_uuid());
         assert_ne!(id, one.dashed_uuid());
         assert_eq!(id.len(), 36);

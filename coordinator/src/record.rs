@@ -1,8 +1,8 @@
-//! The records of `__consumer_offsets`: typed on this side, bytes on the other.
+//! Encoding and decoding of `__consumer_offsets` records.
 //!
-//! A key is an int16, its number, and the key's fields; a value is an int16, its version, and the
-//! value's fields; a value that is null (a tombstone) takes back what the key had. Numbers that are not
-//! known here (share and streams groups, and what newer releases add) are skipped, tombstones too.
+//! A key starts with an int16 record type and a value with an int16 version. A null value
+//! (tombstone) deletes the key. Unknown record types, such as those of share and streams groups,
+//! are skipped along with their tombstones.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::messages::{
@@ -17,41 +17,41 @@ use protocol::messages::{
 };
 use protocol::{DecodeError, EncodeError, Message};
 
-/// Why bytes are not a record of this topic, or a record cannot be written.
+/// A failure to decode or encode a coordinator record.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
-    /// A record without a key.
-    #[error("a record without a key")]
+    /// The key is missing, or the key or value is shorter than its int16 prefix.
+    #[error("record has no key or a truncated prefix")]
     NoKey,
-    /// A value in a version that is not known here.
-    #[error("version {version} of {name} is not known")]
+    /// The value has an unsupported version.
+    #[error("unsupported version {version} of {name}")]
     UnknownVersion {
-        /// The name of the value.
+        /// The value's schema name.
         name: &'static str,
-        /// Its version.
+        /// The version found in the record.
         version: i16,
     },
-    /// Bytes that do not hold what they should.
-    #[error("unreadable record: {0}")]
+    /// The key or value is malformed.
+    #[error("cannot decode record: {0}")]
     Decode(#[from] DecodeError),
-    /// A transaction in a state that is not known here.
-    #[error("transaction state {0} is not known")]
+    /// The transaction state id is unknown.
+    #[error("unknown transaction state {0}")]
     UnknownState(i8),
-    /// A value that has no bytes.
-    #[error("unwritable record: {0}")]
+    /// The key or value cannot be serialized.
+    #[error("cannot encode record: {0}")]
     Encode(#[from] EncodeError),
 }
 
 macro_rules! records {
     ($($(#[$doc:meta])* $variant:ident($key:ident . $group:ident, $value:ident) = $number:literal;)*) => {
-        /// A record: its key, and the value or the tombstone.
+        /// A record's key and value. A `None` value is a tombstone.
         #[derive(Clone, PartialEq, Debug)]
         pub enum Record {
             $($(#[$doc])* $variant($key, Option<$value>),)*
         }
 
         impl Record {
-            /// Reads a record. `None` for a kind of record that is not known here.
+            /// Decodes a record. Returns `None` for an unknown record type.
             pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, RecordError> {
                 let (number, key) = split(key)?;
                 Ok(Some(match number {
@@ -63,7 +63,7 @@ macro_rules! records {
                 }))
             }
 
-            /// The bytes of key and value, as Kafka writes them.
+            /// Encodes the key and value in Kafka's format.
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), RecordError> {
                 match self {
                     $(Record::$variant(key, value) => {
@@ -96,21 +96,21 @@ macro_rules! records {
     };
 }
 
-/// A key, every one of which names a group.
+/// A record key. Every key contains a group id.
 trait Key {
     fn group_id(&self) -> &str;
 }
 
 records! {
-    /// An offset as releases before 0.9 wrote it.
+    /// A committed offset in the format used before Kafka 0.9.
     LegacyOffsetCommit(LegacyOffsetCommitKey.group, LegacyOffsetCommitValue) = 0;
     /// A committed offset.
     OffsetCommit(OffsetCommitKey.group, OffsetCommitValue) = 1;
-    /// A whole classic group.
+    /// The complete metadata of a classic group.
     GroupMetadata(GroupMetadataKey.group, GroupMetadataValue) = 2;
     /// The epoch of a consumer group.
     ConsumerGroupMetadata(ConsumerGroupMetadataKey.group_id, ConsumerGroupMetadataValue) = 3;
-    /// What a consumer group knew of its topics; not written since the metadata hash replaced it.
+    /// A consumer group's topic metadata. Superseded by the metadata hash.
     ConsumerGroupPartitionMetadata(ConsumerGroupPartitionMetadataKey.group_id, ConsumerGroupPartitionMetadataValue) = 4;
     /// A member of a consumer group and its subscription.
     ConsumerGroupMemberMetadata(ConsumerGroupMemberMetadataKey.group_id, ConsumerGroupMemberMetadataValue) = 5;
@@ -118,13 +118,13 @@ records! {
     ConsumerGroupTargetAssignmentMetadata(ConsumerGroupTargetAssignmentMetadataKey.group_id, ConsumerGroupTargetAssignmentMetadataValue) = 6;
     /// The target assignment of one member.
     ConsumerGroupTargetAssignmentMember(ConsumerGroupTargetAssignmentMemberKey.group_id, ConsumerGroupTargetAssignmentMemberValue) = 7;
-    /// What one member owns now.
+    /// The current assignment of one member.
     ConsumerGroupCurrentMemberAssignment(ConsumerGroupCurrentMemberAssignmentKey.group_id, ConsumerGroupCurrentMemberAssignmentValue) = 8;
-    /// A regular expression that members subscribe with, resolved.
+    /// The topics matched by a subscribed regular expression.
     ConsumerGroupRegularExpression(ConsumerGroupRegularExpressionKey.group_id, ConsumerGroupRegularExpressionValue) = 16;
 }
 
-/// A value that knows the version Kafka 4.4 writes it in.
+/// A record value and the version in which Kafka 4.4 writes it.
 trait Value: Message {
     fn written_version(&self) -> i16 {
         *Self::VERSIONS.end()
@@ -181,7 +181,7 @@ pub(crate) fn prefixed<M: Message>(
     Ok(bytes.freeze())
 }
 
-/// A commit of the oldest kind as one of today.
+/// Converts a legacy offset commit to the current record type.
 pub(crate) fn modern_commit(
     key: &LegacyOffsetCommitKey,
     value: Option<&LegacyOffsetCommitValue>,

@@ -1,10 +1,9 @@
-//! `uniform` for a group whose members subscribe to different topics.
+//! The `uniform` assignor for groups with differing subscriptions.
 //!
-//! First what nobody has is given out, the topics with the most partitions for each subscriber first,
-//! always to the subscriber with the fewest partitions. Then, topic by topic, partitions move from the
-//! subscriber with the most to the one with the fewest while they differ by two or more. Every such
-//! move lowers the sum of the squares of the members' sizes, so the moving ends; at the end no single
-//! move can even the group out further.
+//! Each unassigned partition goes to its least loaded subscriber, starting with the topics that
+//! have the most partitions per subscriber. Then, topic by topic, partitions move from the most to
+//! the least loaded subscriber while their loads differ by at least two. Each move reduces the sum
+//! of squared loads, so the process terminates, and no single move can then improve the balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,15 +12,15 @@ use protocol::Uuid;
 
 use super::{Assignment, GroupSpec, Partitions, size};
 
-/// A group being balanced. Members are numbered in the order of their ids.
+/// An assignment being balanced. Members are indexed in member id order.
 struct Balance<'a> {
     ids: Vec<&'a Arc<str>>,
-    has: Vec<Partitions>,
+    owned: Vec<Partitions>,
     sizes: Vec<usize>,
     subscribers: BTreeMap<Uuid, Vec<usize>>,
 }
 
-/// Loads evened out as far as moves of single partitions can.
+/// Computes an assignment that no single partition move can improve.
 pub(super) fn assign(group: &GroupSpec) -> Assignment {
     let (kept, taken) = group.kept();
     let mut balance = Balance::new(group, kept);
@@ -30,12 +29,12 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
         let free: Vec<i32> = (0..group.partition_count(topic))
             .filter(|at| !taken.contains(&(*topic, *at)))
             .collect();
-        balance.give_out(topic, free);
+        balance.assign_unowned(topic, free);
     }
-    let mut quiet = 0;
+    let mut unchanged = 0;
     for topic in topics.iter().cycle() {
-        quiet = if balance.even_out(topic) { 0 } else { quiet + 1 };
-        if quiet >= topics.len() {
+        unchanged = if balance.balance_topic(topic) { 0 } else { unchanged + 1 };
+        if unchanged >= topics.len() {
             break;
         }
     }
@@ -45,7 +44,7 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
 impl<'a> Balance<'a> {
     fn new(group: &'a GroupSpec, mut kept: Assignment) -> Balance<'a> {
         let ids: Vec<&Arc<str>> = group.members.keys().collect();
-        let has: Vec<Partitions> =
+        let owned: Vec<Partitions> =
             ids.iter().map(|id| kept.remove(*id).unwrap_or_default()).collect();
         let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (number, member) in group.members.values().enumerate() {
@@ -53,11 +52,12 @@ impl<'a> Balance<'a> {
                 subscribers.entry(*topic).or_default().push(number);
             }
         }
-        let sizes = has.iter().map(size).collect();
-        Balance { ids, has, sizes, subscribers }
+        let sizes = owned.iter().map(size).collect();
+        Balance { ids, owned, sizes, subscribers }
     }
 
-    /// The hardest to even out first: many partitions for each subscriber, then few subscribers.
+    /// Orders topics by most partitions per subscriber, then fewest subscribers. These are the
+    /// hardest to balance.
     fn topics_by_partitions_per_subscriber(&self, group: &GroupSpec) -> Vec<Uuid> {
         let mut topics: Vec<(Uuid, i64, i64)> = self
             .subscribers
@@ -72,52 +72,52 @@ impl<'a> Balance<'a> {
         topics.into_iter().map(|(topic, _, _)| topic).collect()
     }
 
-    /// The topic's subscribers by how many partitions they have.
+    /// The topic's subscribers, ordered by load.
     fn by_size(&self, topic: &Uuid) -> BTreeSet<(usize, usize)> {
         self.subscribers[topic].iter().map(|member| (self.sizes[*member], *member)).collect()
     }
 
-    fn give_out(&mut self, topic: &Uuid, free: Vec<i32>) {
+    fn assign_unowned(&mut self, topic: &Uuid, free: Vec<i32>) {
         if free.is_empty() {
             return;
         }
         let mut by_size = self.by_size(topic);
         for partition in free {
-            let Some((has, member)) = by_size.pop_first() else { return };
-            by_size.insert((has + 1, member));
-            self.has[member].entry(*topic).or_default().insert(partition);
+            let Some((owned, member)) = by_size.pop_first() else { return };
+            by_size.insert((owned + 1, member));
+            self.owned[member].entry(*topic).or_default().insert(partition);
             self.sizes[member] += 1;
         }
     }
 
-    /// Moves partitions of the topic from those with the most to those with the fewest; says whether
+    /// Moves the topic's partitions from the most to the least loaded subscribers. Returns whether
     /// any moved.
-    fn even_out(&mut self, topic: &Uuid) -> bool {
+    fn balance_topic(&mut self, topic: &Uuid) -> bool {
         let mut by_size = self.by_size(topic);
-        let mut givers: BTreeSet<(usize, usize)> =
-            by_size.iter().filter(|(_, m)| self.has[*m].contains_key(topic)).copied().collect();
+        let mut donors: BTreeSet<(usize, usize)> =
+            by_size.iter().filter(|(_, m)| self.owned[*m].contains_key(topic)).copied().collect();
         let mut moved = false;
-        while let (Some(most), Some(fewest)) = (givers.last().copied(), by_size.first().copied()) {
-            if most.0 < fewest.0 + 2 {
+        while let (Some(max), Some(min)) = (donors.last().copied(), by_size.first().copied()) {
+            if max.0 < min.0 + 2 {
                 break;
             }
-            let (giver, taker) = (most.1, fewest.1);
-            let Some(partition) = self.take_last(giver, topic) else {
-                givers.remove(&most);
+            let (donor, recipient) = (max.1, min.1);
+            let Some(partition) = self.take_last(donor, topic) else {
+                donors.remove(&max);
                 continue;
             };
-            self.has[taker].entry(*topic).or_default().insert(partition);
-            by_size.remove(&most);
-            by_size.remove(&fewest);
-            givers.remove(&most);
-            givers.remove(&fewest);
-            self.sizes[giver] -= 1;
-            self.sizes[taker] += 1;
-            by_size.insert((self.sizes[giver], giver));
-            by_size.insert((self.sizes[taker], taker));
-            givers.insert((self.sizes[taker], taker));
-            if self.has[giver].contains_key(topic) {
-                givers.insert((self.sizes[giver], giver));
+            self.owned[recipient].entry(*topic).or_default().insert(partition);
+            by_size.remove(&max);
+            by_size.remove(&min);
+            donors.remove(&max);
+            donors.remove(&min);
+            self.sizes[donor] -= 1;
+            self.sizes[recipient] += 1;
+            by_size.insert((self.sizes[donor], donor));
+            by_size.insert((self.sizes[recipient], recipient));
+            donors.insert((self.sizes[recipient], recipient));
+            if self.owned[donor].contains_key(topic) {
+                donors.insert((self.sizes[donor], donor));
             }
             moved = true;
         }
@@ -125,15 +125,15 @@ impl<'a> Balance<'a> {
     }
 
     fn take_last(&mut self, member: usize, topic: &Uuid) -> Option<i32> {
-        let of_topic = self.has[member].get_mut(topic)?;
+        let of_topic = self.owned[member].get_mut(topic)?;
         let partition = of_topic.pop_last();
         if of_topic.is_empty() {
-            self.has[member].remove(topic);
+            self.owned[member].remove(topic);
         }
         partition
     }
 
     fn into_assignment(self) -> Assignment {
-        self.ids.into_iter().cloned().zip(self.has).collect()
+        self.ids.into_iter().cloned().zip(self.owned).collect()
     }
 }

@@ -1,8 +1,7 @@
-//! `uniform` for a group whose members all subscribe to the same topics.
+//! The `uniform` assignor for groups with identical subscriptions.
 //!
-//! Every member is due the same number of partitions, and some are due one more. Those that already
-//! have more come first when the odd ones are given out, so that a partition only moves when its
-//! member has more than anybody may have.
+//! All members get the same base quota. The remainder goes to those that already own the most,
+//! which minimizes partition movement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use protocol::Uuid;
 
 use super::{Assignment, GroupSpec, Partitions, size};
 
-/// Partitions and members differ by at most one in what each member gets.
+/// Computes an assignment in which partition counts differ by at most one.
 pub(super) fn assign(group: &GroupSpec) -> Assignment {
     let (mut assignment, taken) = group.kept();
     let Some(first) = group.members.values().next() else { return assignment };
@@ -26,7 +25,7 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
 
     let quotas = quotas(&assignment, total);
     for (id, partitions) in &mut assignment {
-        free.extend(cut_down_to(partitions, quotas[id]));
+        free.extend(trim_to_quota(partitions, quotas[id]));
     }
     let mut free = free.into_iter();
     for (id, partitions) in &mut assignment {
@@ -35,35 +34,35 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
             partitions.entry(topic).or_default().insert(partition);
         }
     }
-    assert!(free.next().is_none(), "the quotas of all members are all partitions");
+    assert!(free.next().is_none(), "member quotas must cover all partitions");
     assignment
 }
 
-/// How many partitions each member is to have. The odd ones go to those that have the most.
+/// Each member's partition quota. The remainder goes to the members that own the most.
 fn quotas(kept: &Assignment, total: usize) -> BTreeMap<Arc<str>, usize> {
-    let least = total / kept.len();
-    let odd = total % kept.len();
+    let base_quota = total / kept.len();
+    let extra = total % kept.len();
     let mut members: Vec<(usize, &Arc<str>)> =
         kept.iter().map(|(id, partitions)| (size(partitions), id)).collect();
-    // Stable, so members with equally many stay in the order of their ids.
-    members.sort_by_key(|(has, _)| std::cmp::Reverse(*has));
+    // The sort is stable, so ties stay in member id order.
+    members.sort_by_key(|(owned, _)| std::cmp::Reverse(*owned));
     members
         .into_iter()
         .enumerate()
-        .map(|(rank, (_, id))| (id.clone(), least + usize::from(rank < odd)))
+        .map(|(rank, (_, id))| (id.clone(), base_quota + usize::from(rank < extra)))
         .collect()
 }
 
-/// Takes the last partitions of the last topics away until `quota` are left, and returns them.
-fn cut_down_to(partitions: &mut Partitions, quota: usize) -> Vec<(Uuid, i32)> {
+/// Removes and returns the partitions in excess of `quota`, highest topic id and index first.
+fn trim_to_quota(partitions: &mut Partitions, quota: usize) -> Vec<(Uuid, i32)> {
     let mut excess = size(partitions).saturating_sub(quota);
-    let mut given_up = Vec::with_capacity(excess);
+    let mut revoked = Vec::with_capacity(excess);
     while excess > 0 {
         let Some(mut last) = partitions.last_entry() else { break };
         let topic = *last.key();
         match last.get_mut().pop_last() {
             Some(partition) => {
-                given_up.push((topic, partition));
+                revoked.push((topic, partition));
                 excess -= 1;
             }
             None => {
@@ -72,6 +71,6 @@ fn cut_down_to(partitions: &mut Partitions, quota: usize) -> Vec<(Uuid, i32)> {
         }
     }
     partitions.retain(|_, of_topic| !of_topic.is_empty());
-    given_up.sort_unstable();
-    given_up
+    revoked.sort_unstable();
+    revoked
 }

@@ -1,13 +1,10 @@
-//! The assignors of the consumer protocol that run here (KIP-848): `uniform` and `range`.
+//! The server-side assignors of KIP-848: `uniform` and `range`.
 //!
-//! Both are functions of a [`GroupSpec`] alone. What they promise, and the tests hold them to:
-//! every partition of every subscribed topic goes to exactly one member that subscribes to it;
-//! `uniform` evens out how many partitions the members have and moves no partition without need;
-//! `range` gives each member one run of neighbouring partitions in every topic, the same run in topics
-//! of equal size.
+//! Both are pure functions of a [`GroupSpec`] and assign every subscribed partition to exactly one
+//! subscriber. `uniform` balances partition counts and avoids unnecessary movement. `range` assigns
+//! each member one contiguous range per topic and co-partitions topics of equal size.
 //!
-//! Where Kafka follows the order of its hash tables (who gets the odd partition) these follow the
-//! order of member ids.
+//! Where Kafka breaks ties by hash table order, these assignors use member id order.
 
 mod heterogeneous;
 mod homogeneous;
@@ -20,33 +17,33 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
-/// Partitions by topic. Holds no topic without partitions.
+/// Partitions by topic id. The sets are never empty.
 pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// What an assignor knows of a member.
+/// The assignor's input for one member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberSpec {
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The topics it subscribes to, of those that exist.
+    /// The subscribed topics that exist.
     pub topics: Arc<BTreeSet<Uuid>>,
-    /// Its present target assignment.
+    /// The current target assignment.
     pub assigned: Partitions,
 }
 
-/// A group as an assignor sees it.
+/// The assignor's input for a group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupSpec {
     /// The members by id.
     pub members: BTreeMap<Arc<str>, MemberSpec>,
-    /// How many partitions each subscribed topic has. A topic that is not here is not assigned.
+    /// Partition counts of the subscribed topics. Absent topics are not assigned.
     pub partition_counts: BTreeMap<Uuid, i32>,
 }
 
-/// The new target assignment of every member of the spec; empty where a member gets nothing.
+/// The new target assignment, with a possibly empty entry for every member.
 pub(crate) type Assignment = BTreeMap<Arc<str>, Partitions>;
 
-/// An assignor by its name.
+/// A built-in assignor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Assignor {
     /// `uniform`
@@ -56,7 +53,7 @@ pub(crate) enum Assignor {
 }
 
 impl Assignor {
-    /// The assignor of that name.
+    /// Looks up an assignor by name.
     pub(crate) fn named(name: &str) -> Option<Assignor> {
         match name {
             "uniform" => Some(Assignor::Uniform),
@@ -65,7 +62,7 @@ impl Assignor {
         }
     }
 
-    /// Shares the partitions of the subscribed topics out among the members.
+    /// Assigns the subscribed partitions to the members.
     pub(crate) fn assign(self, group: &GroupSpec) -> Assignment {
         match self {
             Assignor::Uniform if group.is_homogeneous() => homogeneous::assign(group),
@@ -85,13 +82,13 @@ impl GroupSpec {
         })
     }
 
-    /// How many partitions the topic has; zero for one that does not exist.
+    /// The topic's partition count, or zero if it does not exist.
     fn partition_count(&self, topic: &Uuid) -> i32 {
         self.partition_counts.get(topic).copied().unwrap_or(0)
     }
 
-    /// What each member may keep of what it has: partitions that exist, of topics it subscribes to,
-    /// each with its first holder only.
+    /// Restricts the current assignment to existing, subscribed partitions, resolving duplicates in
+    /// favor of the first member. Also returns the set of retained partitions.
     fn kept(&self) -> (Assignment, BTreeSet<(Uuid, i32)>) {
         let mut taken = BTreeSet::new();
         let mut kept = Assignment::new();
@@ -118,7 +115,7 @@ impl GroupSpec {
     }
 }
 
-/// How many partitions these are.
+/// The total number of partitions.
 fn size(partitions: &Partitions) -> usize {
     partitions.values().map(BTreeSet::len).sum()
 }

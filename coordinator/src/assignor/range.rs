@@ -1,8 +1,9 @@
-//! `range`: in every topic the subscribers get one run of partitions each, in one order for all
-//! topics, so that topics of equal size are shared out alike.
+//! The `range` assignor. Each subscriber gets one contiguous range per topic. The member order is
+//! the same for all topics, so topics of equal size are co-partitioned.
 //!
-//! Static members come first, by instance id: a restart under a new member id keeps its place. The
-//! present assignment plays no part; members keep their runs as long as the members before them stay.
+//! Static members sort first, by instance id, so that a restart under a new member id keeps its
+//! position. The current assignment is ignored; ranges depend only on the subscribers and their
+//! order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,14 +12,14 @@ use protocol::Uuid;
 
 use super::{Assignment, GroupSpec, MemberSpec, Partitions};
 
-/// What of a topic is still to be given out.
-struct Rest {
+/// Tracks the unassigned partitions of a topic.
+struct RangeCursor {
     next: i32,
-    least: i32,
-    odd: i32,
+    base_quota: i32,
+    extra: i32,
 }
 
-/// One run of neighbouring partitions for each subscriber of each topic.
+/// Assigns a contiguous range of each topic to each of its subscribers.
 pub(super) fn assign(group: &GroupSpec) -> Assignment {
     let mut subscribers: BTreeMap<Uuid, i32> = BTreeMap::new();
     for member in group.members.values() {
@@ -26,11 +27,11 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
             *subscribers.entry(*topic).or_default() += 1;
         }
     }
-    let mut rests: BTreeMap<Uuid, Rest> = subscribers
+    let mut cursors: BTreeMap<Uuid, RangeCursor> = subscribers
         .into_iter()
         .map(|(topic, members)| {
             let count = group.partition_count(&topic);
-            (topic, Rest { next: 0, least: count / members, odd: count % members })
+            (topic, RangeCursor { next: 0, base_quota: count / members, extra: count % members })
         })
         .collect();
 
@@ -38,8 +39,8 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
     for (id, member) in in_order(group) {
         let mut partitions = Partitions::new();
         for topic in member.topics.iter() {
-            let Some(rest) = rests.get_mut(topic) else { continue };
-            let run = rest.take();
+            let Some(cursor) = cursors.get_mut(topic) else { continue };
+            let run = cursor.take();
             if !run.is_empty() {
                 partitions.insert(*topic, run.collect());
             }
@@ -49,11 +50,11 @@ pub(super) fn assign(group: &GroupSpec) -> Assignment {
     assignment
 }
 
-impl Rest {
+impl RangeCursor {
     fn take(&mut self) -> std::ops::Range<i32> {
         let start = self.next;
-        self.next += self.least + i32::from(self.odd > 0);
-        self.odd = (self.odd - 1).max(0);
+        self.next += self.base_quota + i32::from(self.extra > 0);
+        self.extra = (self.extra - 1).max(0);
         start..self.next
     }
 }

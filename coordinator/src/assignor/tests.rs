@@ -1,4 +1,4 @@
-//! The assignors held to their promises on thousands of random groups (KIP-848).
+//! Property and example tests of the assignors' guarantees (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ fn group(counts: &[i32], members: &[(&str, &[u8])]) -> GroupSpec {
     }
 }
 
-/// The group after its members took what they were assigned.
+/// The group after applying `assignment`.
 fn settled(mut group: GroupSpec, assignment: &Assignment) -> GroupSpec {
     for (id, member) in &mut group.members {
         member.assigned = assignment.get(id).cloned().unwrap_or_default();
@@ -40,7 +40,7 @@ fn owned(partitions: &Partitions) -> BTreeSet<(Uuid, i32)> {
     partitions.iter().flat_map(|(topic, of_topic)| of_topic.iter().map(|p| (*topic, *p))).collect()
 }
 
-/// Partitions that a member had, that still exist and are subscribed to, and that it lost.
+/// Counts the existing, subscribed partitions that changed owner.
 fn moved(group: &GroupSpec, assignment: &Assignment) -> usize {
     let (kept, _) = group.kept();
     kept.iter().map(|(id, had)| owned(had).difference(&owned(&assignment[id])).count()).sum()
@@ -55,7 +55,7 @@ fn assert_complete(group: &GroupSpec, assignment: &Assignment) {
             assert!(group.members[id].topics.contains(topic), "{id} does not subscribe");
         }
         for partition in owned(partitions) {
-            assert!(given.insert(partition), "{partition:?} is given twice");
+            assert!(given.insert(partition), "{partition:?} is assigned twice");
         }
     }
     let wanted: BTreeSet<Uuid> =
@@ -67,7 +67,7 @@ fn assert_complete(group: &GroupSpec, assignment: &Assignment) {
     assert_eq!(given, all);
 }
 
-/// A random group; its members have what other assignors and other times left them.
+/// A random group with an arbitrary previous assignment.
 fn random_group(homogeneous: bool) -> impl Strategy<Value = GroupSpec> {
     let counts = prop::collection::vec(0..12i32, 1..5);
     let members = prop::collection::btree_map(
@@ -91,7 +91,7 @@ fn random_group(homogeneous: bool) -> impl Strategy<Value = GroupSpec> {
             let Some(owner) = owner else { continue };
             let (topic, partition) = (topic((at / 12) as u8), (at % 12) as i32);
             let owner = &ids[owner.index(ids.len())];
-            let spec = group.members.get_mut(owner).expect("an id of the group");
+            let spec = group.members.get_mut(owner).expect("a known member id");
             spec.assigned.entry(topic).or_default().insert(partition);
         }
         group
@@ -107,12 +107,12 @@ fn unavoidable_moves(group: &GroupSpec) -> usize {
         .next()
         .map(|m| m.topics.iter().map(|t| group.partition_count(t) as usize).sum())
         .unwrap_or(0);
-    let (least, mut odd) = (total / kept.len(), total % kept.len());
+    let (base_quota, mut extra) = (total / kept.len(), total % kept.len());
     let mut moves = 0;
-    for has in kept.values().map(size).filter(|has| *has > least) {
-        let quota = least + usize::from(odd > 0);
-        odd = odd.saturating_sub(1);
-        moves += has - quota;
+    for owned in kept.values().map(size).filter(|owned| *owned > base_quota) {
+        let quota = base_quota + usize::from(extra > 0);
+        extra = extra.saturating_sub(1);
+        moves += owned - quota;
     }
     moves
 }
@@ -121,7 +121,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn uniform_with_equal_subscriptions_is_complete_even_and_moves_only_what_it_must(
+    fn homogeneous_uniform_is_complete_balanced_and_sticky(
         group in random_group(true),
     ) {
         let assignment = Assignor::Uniform.assign(&group);
@@ -133,18 +133,18 @@ proptest! {
     }
 
     #[test]
-    fn uniform_with_unlike_subscriptions_is_complete_and_no_single_move_evens_it_further(
+    fn heterogeneous_uniform_is_complete_and_locally_optimal(
         group in random_group(false),
     ) {
         let assignment = Assignor::Uniform.assign(&group);
         assert_complete(&group, &assignment);
-        for (giver, partitions) in &assignment {
+        for (donor, partitions) in &assignment {
             for topic in partitions.keys() {
-                for (taker, spec) in &group.members {
+                for (recipient, spec) in &group.members {
                     prop_assert!(
                         !spec.topics.contains(topic)
-                            || size(partitions) <= size(&assignment[taker]) + 1,
-                        "{} should give one of {:?} to {}", giver, topic, taker
+                            || size(partitions) <= size(&assignment[recipient]) + 1,
+                        "{} should move a partition of {:?} to {}", donor, topic, recipient
                     );
                 }
             }
@@ -153,12 +153,12 @@ proptest! {
     }
 
     #[test]
-    fn uniform_leaves_everything_where_it_is_when_that_is_even_already(
+    fn uniform_preserves_a_balanced_assignment(
         group in random_group(false),
     ) {
         let before = settled(group.clone(), &Assignor::Uniform.assign(&group));
         let mut shrunk = before.clone();
-        // A member that had nothing goes: nobody else need notice.
+        // Removing members without partitions must not affect the others.
         shrunk.members.retain(|_, member| !member.assigned.is_empty());
         if !shrunk.members.is_empty() {
             let after = Assignor::Uniform.assign(&shrunk);
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn range_is_complete_and_gives_runs_that_are_alike_in_topics_of_equal_size(
+    fn range_is_complete_and_contiguous(
         group in random_group(false),
     ) {
         let assignment = Assignor::Range.assign(&group);
@@ -181,7 +181,7 @@ proptest! {
     }
 
     #[test]
-    fn range_with_equal_subscriptions_shares_topics_of_equal_size_out_alike(
+    fn range_copartitions_topics_of_equal_size(
         group in random_group(true),
     ) {
         let assignment = Assignor::Range.assign(&group);
@@ -220,8 +220,8 @@ fn range_puts_static_members_first_by_instance_id() {
 }
 
 #[test]
-fn a_topic_that_nobody_can_have_more_of_does_not_hold_up_the_others() {
-    // One member has a big topic alone; the small topic goes to the others.
+fn exclusive_topic_does_not_prevent_balancing_others() {
+    // Only one member subscribes to the large topic, so the small topic goes to the others.
     let group = group(&[9, 4], &[("a", &[0, 1]), ("b", &[1]), ("c", &[1])]);
     let assignment = Assignor::Uniform.assign(&group);
     assert_eq!(size(&assignment["a"]), 9);
@@ -229,13 +229,13 @@ fn a_topic_that_nobody_can_have_more_of_does_not_hold_up_the_others() {
 }
 
 #[test]
-fn topics_that_do_not_exist_and_empty_groups_are_nothing_to_share_out() {
+fn missing_topics_and_empty_groups_yield_empty_assignments() {
     let empty = GroupSpec::default();
     assert!(Assignor::Uniform.assign(&empty).is_empty());
     assert!(Assignor::Range.assign(&empty).is_empty());
-    let lonely = group(&[], &[("a", &[0]), ("b", &[])]);
+    let without_topics = group(&[], &[("a", &[0]), ("b", &[])]);
     for assignor in [Assignor::Uniform, Assignor::Range] {
-        assert!(assignor.assign(&lonely).values().all(Partitions::is_empty));
+        assert!(assignor.assign(&without_topics).values().all(Partitions::is_empty));
     }
     assert_eq!(Assignor::named("range"), Some(Assignor::Range));
     assert_eq!(Assignor::named("Range"), None);

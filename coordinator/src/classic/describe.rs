@@ -1,4 +1,5 @@
-//! DescribeGroups: classic groups only. Others are "dead" to it; since version 6 with an error besides.
+//! DescribeGroups handling. Anything but a classic group is reported as `Dead`, with
+//! `GROUP_ID_NOT_FOUND` from version 6.
 
 use protocol::ErrorCode;
 use protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -6,15 +7,15 @@ use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use super::state::{ClassicGroup, Member, State};
 use crate::group::Groups;
-use crate::shard::{Call, Scope};
+use crate::shard::{Call, Context};
 
-/// The first version that tells a missing group from an empty one.
+/// The first version that can return `GROUP_ID_NOT_FOUND`.
 const NOT_FOUND: i16 = 6;
 
-/// DescribeGroups. Authorized operations are the host's to fill in.
+/// Handles DescribeGroups. The host fills in the authorized operations.
 pub(crate) fn describe(
     groups: &Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: DescribeGroupsRequest,
 ) {
@@ -23,27 +24,27 @@ pub(crate) fn describe(
         match found.and_then(|group| group.as_classic()) {
             Some(group) => describe_one(id, group),
             None => {
-                let why = if found.is_none() { "not found" } else { "is not a classic group" };
-                missing(id, call.version, why)
+                let reason = if found.is_none() { "not found" } else { "is not a classic group" };
+                missing(id, call.version, reason)
             }
         }
     });
     let groups = described.collect();
     let response = DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() };
-    scope.output.answer_seen(call.token, response, scope.written);
+    context.output.respond_after_commit(call.token, response, context.written);
 }
 
-fn missing(id: String, version: i16, why: &str) -> DescribedGroup {
+fn missing(id: String, version: i16, reason: &str) -> DescribedGroup {
     let mut group = DescribedGroup { group_state: "Dead".to_owned(), ..Default::default() };
     if version >= NOT_FOUND {
         group.error_code = ErrorCode::GroupIdNotFound.code();
-        group.error_message = Some(format!("Group {id} {why}."));
+        group.error_message = Some(format!("Group {id} {reason}."));
     }
     DescribedGroup { group_id: id, ..group }
 }
 
 fn describe_one(id: String, group: &ClassicGroup) -> DescribedGroup {
-    // What members subscribe to is only told while the protocol it is written for is in use.
+    // Member metadata is protocol-specific, so it is returned only while the group is stable.
     let protocol = group.protocol.as_deref().filter(|_| group.state == State::Stable);
     DescribedGroup {
         group_id: id,

@@ -1,14 +1,15 @@
-//! JoinGroup to a classic group.
+//! JoinGroup handling for classic groups.
 //!
-//! - Without a member id: a dynamic member gets an id first and joins with it (79, KIP-394; before
-//!   version 4 it joins at once). A static member (KIP-345) takes the place of its former self, or a
-//!   new one; in a stable group whose protocol stays the same that needs no rebalance.
-//! - With one: by the state. A member that has changed nothing is told the present generation again;
-//!   the leader of a stable group always begins a rebalance.
-//! - Version 9 tells a leader that has come back not to assign anew (KIP-814).
+//! - A dynamic member without an id gets one with `MEMBER_ID_REQUIRED` and must retry (KIP-394).
+//!   Before version 4 it joins directly.
+//! - A static member without an id replaces its previous incarnation, if any (KIP-345). A stable
+//!   group then rebalances only if the selected protocol changes.
+//! - A known member with unchanged metadata gets the current generation again, except that the
+//!   leader of a stable group always triggers a rebalance.
+//! - From version 9, a returning static leader is instructed to skip assignment (KIP-814).
 //!
-//! A second JoinGroup of a member takes the place of the one that waits; that one is answered
-//! REBALANCE_IN_PROGRESS, where Kafka leaves it without an answer.
+//! A second JoinGroup from a member replaces the pending one, which fails with
+//! `REBALANCE_IN_PROGRESS`. Kafka never responds to the replaced request.
 
 use std::sync::Arc;
 
@@ -16,64 +17,64 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::rebalance::{Room, join_error, sync_error};
+use super::rebalance::{GroupContext, join_error, sync_error};
 use super::record;
-use super::state::{NewMember, Offer, State, WaitingJoin};
-use super::{Replaced, Then};
-use crate::shard::{Call, Then as After};
+use super::state::{NewMember, State, SupportedProtocol, WaitingJoin};
+use super::{Continuation, Replaced};
+use crate::shard::{Call, Continuation as ShardContinuation};
 
-/// The first version whose dynamic members must come back with the id they were given.
+/// The first version in which a new dynamic member must retry with its assigned id.
 const MEMBER_ID_REQUIRED: i16 = 4;
 /// The first version whose leaders can skip the assignment.
 const SKIP_ASSIGNMENT: i16 = 9;
 
-impl Room<'_, '_> {
-    /// A JoinGroup whose group exists, be it only since now.
+impl GroupContext<'_, '_> {
+    /// Handles JoinGroup for an existing or newly created group.
     pub(super) fn join(&mut self, call: Call<'_>, request: JoinGroupRequest) {
         let join = WaitingJoin { token: call.token, version: call.version };
         let id = request.member_id.as_str();
         let names = request.protocols.iter().map(|protocol| protocol.name.as_str());
-        if !self.has_room_for(id) {
+        if !self.has_capacity_for(id) {
             let id: Arc<str> = id.into();
             self.remove_member(&id);
-            self.refuse_join(join, "", ErrorCode::GroupMaxSizeReached);
+            self.reject_join(join, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.group.supports(&request.protocol_type, names) {
-            self.refuse_join(join, id, ErrorCode::InconsistentGroupProtocol);
+            self.reject_join(join, id, ErrorCode::InconsistentGroupProtocol);
         } else if id.is_empty() {
             self.join_without_id(call, join, request);
         } else if self.group.is_pending(id) {
             if request.group_instance_id.is_some() {
-                // Ids are only handed out to dynamic members.
-                self.refuse_join(join, "", ErrorCode::UnknownServerError);
+                // Only dynamic members can be pending.
+                self.reject_join(join, "", ErrorCode::UnknownServerError);
             } else {
                 let id = id.into();
                 self.add_member(call, join, request, id);
             }
         } else {
-            self.join_again(join, request);
+            self.rejoin(join, request);
         }
     }
 
-    /// `group.max.size`: while members are joining those that wait count, for the others may not
-    /// come back.
-    fn has_room_for(&self, id: &str) -> bool {
-        let most = self.scope.config.max_size;
+    /// Enforces `group.max.size`. During the join phase only members that have rejoined count,
+    /// because the others may never return.
+    fn has_capacity_for(&self, id: &str) -> bool {
+        let max = self.context.config.max_size;
         let member = self.group.member(id);
         match self.group.state {
             State::Empty => true,
             State::PreparingRebalance => {
                 member.is_some_and(|member| member.is_waiting_to_join())
-                    || self.group.waiting_joins() < most
+                    || self.group.waiting_joins() < max
             }
             State::CompletingRebalance | State::Stable => {
-                member.is_some() || self.group.size() < most
+                member.is_some() || self.group.size() < max
             }
         }
     }
 
     fn join_without_id(&mut self, call: Call<'_>, join: WaitingJoin, request: JoinGroupRequest) {
         let prefix = request.group_instance_id.as_deref().unwrap_or(&call.caller.client_id);
-        let new_id: Arc<str> = format!("{prefix}-{}", self.scope.random.dashed_uuid()).into();
+        let new_id: Arc<str> = format!("{prefix}-{}", self.context.random.dashed_uuid()).into();
         match &request.group_instance_id {
             Some(instance_id) if self.group.static_member(instance_id).is_some() => {
                 self.replace_static_member(join, request, new_id);
@@ -81,7 +82,7 @@ impl Room<'_, '_> {
             None if call.version >= MEMBER_ID_REQUIRED => {
                 self.group.add_pending(new_id.clone());
                 self.set_session(&new_id, i64::from(request.session_timeout_ms));
-                self.refuse_join(join, &new_id, ErrorCode::MemberIdRequired);
+                self.reject_join(join, &new_id, ErrorCode::MemberIdRequired);
             }
             _ => self.add_member(call, join, request, new_id),
         }
@@ -106,24 +107,24 @@ impl Room<'_, '_> {
             client_host: call.caller.client_host.clone(),
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             session_timeout_ms: request.session_timeout_ms,
-            protocols: request.protocols.into_iter().map(Offer::from).collect(),
+            protocols: request.protocols.into_iter().map(SupportedProtocol::from).collect(),
             assignment: Bytes::new(),
         };
         self.group.add(new, &request.protocol_type, Some(join));
         if let Some(member) = self.group.member_mut(&id) {
             member.is_new = true;
         }
-        // Its heartbeats begin with the answer. A client that has gone away meanwhile is found out
-        // by this time, and one that has not may try again.
-        let most = i64::try_from(self.scope.config.new_member_timeout.as_millis());
-        self.set_session(&id, most.unwrap_or(i64::MAX));
+        // A new member sends no heartbeats until it gets a response. This timeout removes it if its
+        // client has disappeared; a live client can retry.
+        let max = i64::try_from(self.context.config.new_member_timeout.as_millis());
+        self.set_session(&id, max.unwrap_or(i64::MAX));
         self.rebalance();
     }
 
-    fn join_again(&mut self, join: WaitingJoin, request: JoinGroupRequest) {
+    fn rejoin(&mut self, join: WaitingJoin, request: JoinGroupRequest) {
         let id = request.member_id.as_str();
         if let Err(error) = self.group.check_member(id, request.group_instance_id.as_deref()) {
-            return self.refuse_join(join, id, error);
+            return self.reject_join(join, id, error);
         }
         let Some(member) = self.group.member(id) else { return };
         let same = member.protocols.len() == request.protocols.len()
@@ -132,16 +133,16 @@ impl Room<'_, '_> {
                 .iter()
                 .zip(&request.protocols)
                 .all(|(own, new)| own.name == new.name && own.metadata == new.metadata);
-        let is_told_again = match self.group.state {
+        let repeats_generation = match self.group.state {
             State::CompletingRebalance => same,
             State::Stable => same && !self.group.is_leader(id),
             State::PreparingRebalance | State::Empty => false,
         };
-        if is_told_again {
+        if repeats_generation {
             let response = self.joined(id, join.version);
-            self.scope.output.answer(join.token, response);
+            self.context.output.respond(join.token, response);
         } else if self.group.is_empty() {
-            self.refuse_join(join, id, ErrorCode::UnknownMemberId);
+            self.reject_join(join, id, ErrorCode::UnknownMemberId);
         } else {
             let id = member.id.clone();
             self.update_and_wait(&id, join, request);
@@ -150,7 +151,7 @@ impl Room<'_, '_> {
     }
 
     fn update_and_wait(&mut self, id: &Arc<str>, join: WaitingJoin, request: JoinGroupRequest) {
-        let protocols = request.protocols.into_iter().map(Offer::from).collect();
+        let protocols = request.protocols.into_iter().map(SupportedProtocol::from).collect();
         self.group.update_member(
             id,
             protocols,
@@ -158,11 +159,11 @@ impl Room<'_, '_> {
             request.session_timeout_ms,
         );
         if let Some(earlier) = self.group.wait_to_join(id, join) {
-            self.refuse_join(earlier, id, ErrorCode::RebalanceInProgress);
+            self.reject_join(earlier, id, ErrorCode::RebalanceInProgress);
         }
     }
 
-    /// A static member has been started again.
+    /// Replaces the member id of a restarted static member.
     fn replace_static_member(
         &mut self,
         join: WaitingJoin,
@@ -178,10 +179,10 @@ impl Room<'_, '_> {
         if let Some((waiting_join, waiting_sync)) = self.group.replace_static(&instance_id, &new_id)
         {
             if let Some(waiting) = waiting_join {
-                self.refuse_join(waiting, &old_id, ErrorCode::FencedInstanceId);
+                self.reject_join(waiting, &old_id, ErrorCode::FencedInstanceId);
             }
             if let Some(token) = waiting_sync {
-                self.scope.output.answer(token, sync_error(ErrorCode::FencedInstanceId));
+                self.context.output.respond(token, sync_error(ErrorCode::FencedInstanceId));
             }
         }
         self.end_session(&old_id);
@@ -191,7 +192,7 @@ impl Room<'_, '_> {
             State::Stable if self.group.protocol == self.group.select_protocol() => {
                 let record = record::of_group(self.id, self.group);
                 let (protocols, rebalance_timeout_ms, session_timeout_ms) = before;
-                let then = Then::StaticReplaced(Box::new(Replaced {
+                let then = Continuation::StaticReplaced(Box::new(Replaced {
                     group: self.id.clone(),
                     instance_id,
                     old_id,
@@ -201,7 +202,7 @@ impl Room<'_, '_> {
                     rebalance_timeout_ms,
                     session_timeout_ms,
                 }));
-                self.scope.output.write_unasked(vec![record], After::Classic(then));
+                self.context.output.write_then(vec![record], ShardContinuation::Classic(then));
             }
             State::Stable | State::CompletingRebalance => self.prepare_rebalance(),
             State::PreparingRebalance => self.complete_join_if_all_joined(),
@@ -209,7 +210,7 @@ impl Room<'_, '_> {
         }
     }
 
-    /// The new id of a static member is in the log.
+    /// Completes the join once the static member's new id is written.
     pub(super) fn on_static_replaced(&mut self, replaced: &Replaced) {
         let id = &replaced.new_id;
         let Some(join) = self.group.take_join(id) else { return };
@@ -217,14 +218,14 @@ impl Room<'_, '_> {
         let response = if join.version >= SKIP_ASSIGNMENT {
             JoinGroupResponse { skip_assignment: is_leader, ..self.joined(id, join.version) }
         } else {
-            // An older leader would assign anew if it were told that it leads.
+            // An older client would recompute the assignment if it saw itself as leader.
             let leader = replaced.leader_before.as_deref().unwrap_or("").to_owned();
             JoinGroupResponse { leader, members: Vec::new(), ..self.joined(id, join.version) }
         };
-        self.scope.output.answer_seen(join.token, response, self.written);
+        self.context.output.respond_after_commit(join.token, response, self.written);
     }
 
-    /// The new id of a static member is not in the log: the old one has its place again.
+    /// Restores the static member's old id after a failed write.
     pub(super) fn on_static_replacement_failed(&mut self, replaced: Replaced, error: ErrorCode) {
         let join = self.group.take_join(&replaced.new_id);
         self.group.update_member(
@@ -246,7 +247,7 @@ impl Room<'_, '_> {
             };
             let protocol_name = self.group.protocol.clone();
             let response = JoinGroupResponse { protocol_name, ..response };
-            self.scope.output.answer(join.token, response);
+            self.context.output.respond(join.token, response);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! LeaveGroup and Heartbeat to a classic group.
+//! LeaveGroup and Heartbeat handling for classic groups.
 //!
-//! LeaveGroup names members in a batch since version 3; an administrator may name a static member by
-//! its instance id alone. The reasons (KIP-800) are for people who read logs, and decide nothing.
+//! From version 3, LeaveGroup takes a batch of members, and an administrator can identify a static
+//! member by instance id alone. Leave reasons (KIP-800) are informational and have no effect.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use protocol::messages::{
     HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, LeaveGroupResponse,
 };
 
-use super::rebalance::Room;
+use super::rebalance::GroupContext;
 use super::state::State;
 use crate::shard::Call;
 
-/// The first version that names several members.
+/// The first version that accepts multiple members.
 const BATCHES: i16 = 3;
 
-/// The members that a request names, in any version.
+/// Normalizes a request of any version to a list of members.
 pub(crate) fn leaving_members(version: i16, request: LeaveGroupRequest) -> Vec<MemberIdentity> {
     if version >= BATCHES {
         return request.members;
@@ -27,7 +27,7 @@ pub(crate) fn leaving_members(version: i16, request: LeaveGroupRequest) -> Vec<M
     vec![MemberIdentity { member_id: request.member_id, ..MemberIdentity::default() }]
 }
 
-/// The answer with one error for each member, in the order of the request.
+/// Builds the response from per-member results, in request order.
 pub(crate) fn leave_response(
     version: i16,
     results: Vec<(MemberIdentity, Result<(), ErrorCode>)>,
@@ -46,9 +46,9 @@ pub(crate) fn leave_response(
     LeaveGroupResponse { members: members.collect(), ..LeaveGroupResponse::default() }
 }
 
-impl Room<'_, '_> {
-    /// A LeaveGroup whose group exists. It is answered when an empty group is in the log, if it
-    /// leaves one.
+impl GroupContext<'_, '_> {
+    /// Handles LeaveGroup. If the group becomes empty, the response waits for that state to be
+    /// written.
     pub(super) fn leave(&mut self, call: Call<'_>, request: LeaveGroupRequest) {
         let members = leaving_members(call.version, request);
         let results: Vec<_> = members
@@ -58,7 +58,7 @@ impl Room<'_, '_> {
                 (member, result)
             })
             .collect();
-        let writes = self.scope.output.writes.len();
+        let writes = self.context.output.writes.len();
         if results.iter().any(|(_, result)| result.is_ok()) {
             match self.group.state {
                 State::Stable | State::CompletingRebalance => self.prepare_rebalance(),
@@ -67,9 +67,9 @@ impl Room<'_, '_> {
             }
         }
         let response = leave_response(call.version, results);
-        match self.scope.output.writes.get_mut(writes) {
-            Some(write) => write.answers.push((call.token, response.into())),
-            None => self.scope.output.answer(call.token, response),
+        match self.context.output.writes.get_mut(writes) {
+            Some(write) => write.responses.push((call.token, response.into())),
+            None => self.context.output.respond(call.token, response),
         }
     }
 
@@ -88,7 +88,7 @@ impl Room<'_, '_> {
         Ok(())
     }
 
-    /// A Heartbeat whose group exists.
+    /// Handles Heartbeat.
     pub(super) fn heartbeat(&mut self, call: Call<'_>, request: &HeartbeatRequest) {
         let error = match self.check_heartbeat(request) {
             Err(error) => error,
@@ -101,7 +101,7 @@ impl Room<'_, '_> {
             }
         };
         let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-        self.scope.output.answer(call.token, response);
+        self.context.output.respond(call.token, response);
     }
 
     fn check_heartbeat(&self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {

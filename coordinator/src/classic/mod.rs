@@ -1,12 +1,13 @@
-//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, as Kafka's coordinator runs
-//! it. Here the requests find their group; `state` is the group as a value, `rebalance` its turns,
-//! `join`, `sync` and `leave` the requests.
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. This module routes
+//! requests to groups. `state` holds the data, `rebalance` the state machine, and `join`, `sync`
+//! and `leave` the handlers.
 //!
-//! Invariants: a generation's assignment is in the log before anybody learns of it (`sync`); generations
-//! do not go back (`state`); every request is answered exactly once.
+//! Invariants: an assignment is written before any member receives it (`sync`), generations never
+//! decrease (`state`), and every request gets exactly one response.
 //!
-//! What the log holds of a group is its last assignment. A group that is loaded is stable with that one;
-//! its members find out by their next heartbeat or JoinGroup whether it still holds.
+//! The log stores only a group's latest assignment, so a loaded group with members starts as
+//! stable. Members learn whether their assignment is still valid from their next Heartbeat or
+//! JoinGroup.
 
 mod describe;
 mod join;
@@ -28,31 +29,31 @@ use protocol::{ErrorCode, ResponseBody};
 
 pub(crate) use describe::describe;
 pub(crate) use leave::{leave_response, leaving_members};
-use rebalance::Room;
+use rebalance::GroupContext;
 pub(crate) use rebalance::{join_error, sync_error};
 pub(crate) use record::{of_group, tombstone};
-pub(crate) use state::{CONSUMER, ClassicGroup, Member, NewMember, Offer, State};
+pub(crate) use state::{CONSUMER, ClassicGroup, Member, NewMember, State, SupportedProtocol};
 
 use crate::consumer::{self, ConsumerGroup};
 use crate::group::{Group, GroupKind, Groups};
-use crate::shard::{Answer, Call, Scope, Then as After, TimerKey};
+use crate::shard::{Call, Context, Continuation as ShardContinuation, Response, TimerKey};
 
-/// What follows a write of a classic group.
+/// The action to run after a classic group's write.
 #[derive(Debug)]
-pub(crate) enum Then {
-    /// The group is new; if it cannot be written there is none.
+pub(crate) enum Continuation {
+    /// The group was created. A failed write removes it.
     Created {
         group: Arc<str>,
-        /// The empty consumer group whose place it took.
+        /// The empty consumer group to restore on failure.
         replaced: Option<Box<ConsumerGroup>>,
     },
-    /// The leader's assignment of the generation.
+    /// The leader submitted the assignment for this generation.
     Assigned { group: Arc<str>, generation: i32 },
     /// A static member has a new id.
     StaticReplaced(Box<Replaced>),
 }
 
-/// A static member with a new id, and how it was before.
+/// A static member replacement and the state needed to roll it back.
 #[derive(Debug)]
 pub(crate) struct Replaced {
     pub group: Arc<str>,
@@ -60,103 +61,102 @@ pub(crate) struct Replaced {
     pub old_id: Arc<str>,
     pub new_id: Arc<str>,
     pub leader_before: Option<Arc<str>>,
-    pub protocols: Vec<Offer>,
+    pub protocols: Vec<SupportedProtocol>,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
 }
 
 impl ClassicGroup {
-    /// The tombstones that delete the group, its offsets not included.
+    /// Tombstones for the group's metadata, excluding its offsets.
     pub(crate) fn tombstones(&self, id: &str) -> Vec<crate::record::Record> {
         vec![tombstone(id)]
     }
 
-    /// Answers everything that waits in the group with an error: it is about to go, or to become a
-    /// group of the other kind.
-    pub(crate) fn refuse_all_waiting(&mut self, scope: &mut Scope<'_>, error: ErrorCode) {
+    /// Fails all pending requests before the group is removed or converted.
+    pub(crate) fn reject_all_waiting(&mut self, context: &mut Context<'_>, error: ErrorCode) {
         let (joins, syncs) = self.take_waiting();
         for (id, join) in joins {
-            scope.output.answer(join.token, join_error(join.version, &id, error));
+            context.output.respond(join.token, join_error(join.version, &id, error));
         }
         for token in syncs {
-            scope.output.answer(token, sync_error(error));
+            context.output.respond(token, sync_error(error));
         }
     }
 }
 
-/// Works in a classic group; `None` when there is no such group, or it is of the other kind.
-fn with_room<T>(
+/// Runs `work` on a classic group. Returns `None` if there is no classic group with this id.
+fn with_group<T>(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group: &str,
-    work: impl FnOnce(&mut Room<'_, '_>) -> T,
+    work: impl FnOnce(&mut GroupContext<'_, '_>) -> T,
 ) -> Option<T> {
     let id = groups.get_key_value(group)?.0.clone();
     let found = groups.get_mut(group)?;
     let written = found.written;
     let group = found.as_classic_mut()?;
-    Some(work(&mut Room { id: &id, group, written, scope }))
+    Some(work(&mut GroupContext { id: &id, group, written, context }))
 }
 
-/// Begins a rebalance of a group that has just become classic (KIP-848's downgrade).
-pub(crate) fn rebalance(groups: &mut Groups, scope: &mut Scope<'_>, group: &str) {
-    with_room(groups, scope, group, |room| room.rebalance());
+/// Starts a rebalance after a downgrade (KIP-848).
+pub(crate) fn rebalance(groups: &mut Groups, context: &mut Context<'_>, group: &str) {
+    with_group(groups, context, group, |classic| classic.rebalance());
 }
 
-/// Starts the sessions of all members of a group that has just become classic.
-pub(crate) fn start_sessions(groups: &mut Groups, scope: &mut Scope<'_>, group: &str) {
-    with_room(groups, scope, group, |room| {
-        for id in room.group.member_ids() {
-            room.renew_session(&id);
+/// Starts all member sessions after a downgrade.
+pub(crate) fn start_sessions(groups: &mut Groups, context: &mut Context<'_>, group: &str) {
+    with_group(groups, context, group, |classic| {
+        for id in classic.group.member_ids() {
+            classic.renew_session(&id);
         }
     });
 }
 
-/// JoinGroup.
+/// Routes JoinGroup by group type, creating the group if necessary.
 pub(crate) fn join(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     mut request: JoinGroupRequest,
 ) {
     if call.version == 0 {
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
-    if let Err(error) = check_join(scope, &request) {
-        return scope
+    if let Err(error) = check_join(context, &request) {
+        return context
             .output
-            .answer(call.token, join_error(call.version, &request.member_id, error));
+            .respond(call.token, join_error(call.version, &request.member_id, error));
     }
     let id = request.group_id.clone();
     let replaced = match groups.get(&*id).map(|group| &group.kind) {
         Some(GroupKind::Consumer(group)) if !group.is_empty() => {
-            return consumer::join(groups, scope, call, request);
+            return consumer::join(groups, context, call, request);
         }
         Some(GroupKind::Classic(_)) => {
-            with_room(groups, scope, &id, |room| room.join(call, request));
+            with_group(groups, context, &id, |classic| classic.join(call, request));
             return;
         }
         Some(GroupKind::Consumer(_)) | None if !request.member_id.is_empty() => {
             let error = ErrorCode::UnknownMemberId;
             let response = join_error(call.version, &request.member_id, error);
-            return scope.output.answer(call.token, response);
+            return context.output.respond(call.token, response);
         }
         Some(GroupKind::Consumer(_)) => groups.remove(&*id),
         None => None,
     };
-    create_and_join(groups, scope, call, request, replaced);
+    create_and_join(groups, context, call, request, replaced);
 }
 
-/// The group is created by its first member, and written before that member has joined.
+/// Creates the group for its first member. The initial record contains no members.
 fn create_and_join(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: JoinGroupRequest,
     replaced: Option<Group>,
 ) {
     let id: Arc<str> = request.group_id.as_str().into();
-    let group = ClassicGroup::empty(scope.now.wall_clock_ms);
+    let group = ClassicGroup::empty(context.now.wall_clock_ms);
     let mut records = Vec::new();
     let written = replaced.as_ref().and_then(|group| group.written);
     let replaced = match replaced.map(|group| group.kind) {
@@ -168,28 +168,28 @@ fn create_and_join(
     };
     records.push(record::of_new_group(&id, &group));
     groups.insert(id.clone(), Group { written, kind: GroupKind::Classic(group) });
-    let then = After::Classic(Then::Created { group: id.clone(), replaced });
-    scope.output.write_unasked(records, then);
-    with_room(groups, scope, &id, |room| room.join(call, request));
+    let then = ShardContinuation::Classic(Continuation::Created { group: id.clone(), replaced });
+    context.output.write_then(records, then);
+    with_group(groups, context, &id, |classic| classic.join(call, request));
 }
 
-fn check_join(scope: &Scope<'_>, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+fn check_join(context: &Context<'_>, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
     let timeout = i64::from(request.session_timeout_ms);
     let ms = |limit: std::time::Duration| i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
-    let (least, most) = (scope.config.min_session_timeout, scope.config.max_session_timeout);
-    if timeout < ms(least) || timeout > ms(most) {
+    let (min, max) = (context.config.min_session_timeout, context.config.max_session_timeout);
+    if timeout < ms(min) || timeout > ms(max) {
         return Err(ErrorCode::InvalidSessionTimeout);
     }
     Ok(())
 }
 
-/// SyncGroup.
+/// Routes SyncGroup by group type.
 pub(crate) fn sync(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: SyncGroupRequest,
 ) {
@@ -201,23 +201,23 @@ pub(crate) fn sync(
     } else {
         match groups.get(&*request.group_id).map(|group| (group.is_empty(), &group.kind)) {
             Some((false, GroupKind::Consumer(_))) => {
-                return consumer::sync(groups, scope, call, request);
+                return consumer::sync(groups, context, call, request);
             }
             Some((false, GroupKind::Classic(_))) => {
                 let id = request.group_id.clone();
-                with_room(groups, scope, &id, |room| room.sync(call, request));
+                with_group(groups, context, &id, |classic| classic.sync(call, request));
                 return;
             }
             Some((true, _)) | None => ErrorCode::UnknownMemberId,
         }
     };
-    scope.output.answer(call.token, sync_error(error));
+    context.output.respond(call.token, sync_error(error));
 }
 
-/// Heartbeat.
+/// Routes Heartbeat by group type.
 pub(crate) fn heartbeat(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: HeartbeatRequest,
 ) {
@@ -226,11 +226,11 @@ pub(crate) fn heartbeat(
     } else {
         match groups.get(&*request.group_id).map(|group| &group.kind) {
             Some(GroupKind::Consumer(_)) => {
-                return consumer::classic_heartbeat(groups, scope, call, request);
+                return consumer::classic_heartbeat(groups, context, call, request);
             }
             Some(GroupKind::Classic(_)) => {
-                with_room(groups, scope, &request.group_id, |room| {
-                    room.heartbeat(call, &request);
+                with_group(groups, context, &request.group_id, |classic| {
+                    classic.heartbeat(call, &request);
                 });
                 return;
             }
@@ -238,13 +238,13 @@ pub(crate) fn heartbeat(
         }
     };
     let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-    scope.output.answer(call.token, response);
+    context.output.respond(call.token, response);
 }
 
-/// LeaveGroup.
+/// Routes LeaveGroup by group type.
 pub(crate) fn leave(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: LeaveGroupRequest,
 ) {
@@ -254,11 +254,11 @@ pub(crate) fn leave(
     } else {
         match groups.get(&*request.group_id).map(|group| &group.kind) {
             Some(GroupKind::Consumer(_)) => {
-                return consumer::leave(groups, scope, call, request);
+                return consumer::leave(groups, context, call, request);
             }
             Some(GroupKind::Classic(_)) => {
                 let id = request.group_id.clone();
-                with_room(groups, scope, &id, |room| room.leave(call, request));
+                with_group(groups, context, &id, |classic| classic.leave(call, request));
                 return;
             }
             None => {
@@ -268,11 +268,11 @@ pub(crate) fn leave(
             }
         }
     };
-    scope.output.answer(call.token, response);
+    context.output.respond(call.token, response);
 }
 
-/// Takes in the record of a classic group. While loading it is what the group is. Of a live group it
-/// tells nothing new, but when it puts a classic group in place of one of the other kind.
+/// Applies a classic group record. After loading, a live classic group is already up to date, so a
+/// value matters only if it replaces a consumer group.
 pub(crate) fn replay(
     groups: &mut Groups,
     key: &GroupMetadataKey,
@@ -295,100 +295,104 @@ pub(crate) fn replay(
     }
 }
 
-/// The partition is loaded: sessions begin anew. A group beyond `group.max.size` is rebalanced, to drop
-/// those that are too many; and so are those that became classic and have not rebalanced since.
+/// Restarts all sessions after loading. Rebalances groups that exceed `group.max.size`, to evict
+/// the excess, and downgraded groups that have not rebalanced yet.
 pub(crate) fn on_loaded(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     not_rebalanced: &BTreeSet<String>,
 ) {
     let ids: Vec<Arc<str>> = groups.keys().cloned().collect();
     for id in ids {
-        with_room(groups, scope, &id, |room| {
-            for member in room.group.member_ids() {
-                room.renew_session(&member);
+        with_group(groups, context, &id, |classic| {
+            for member in classic.group.member_ids() {
+                classic.renew_session(&member);
             }
-            let is_too_large = room.group.size() > room.scope.config.max_size;
-            let is_unfinished = not_rebalanced.contains(&**room.id) && room.group.size() > 0;
+            let is_too_large = classic.group.size() > classic.context.config.max_size;
+            let is_unfinished = not_rebalanced.contains(&**classic.id) && classic.group.size() > 0;
             if is_too_large || is_unfinished {
-                room.prepare_rebalance();
+                classic.prepare_rebalance();
             }
         });
     }
 }
 
-/// A timer of a classic group is due.
-pub(crate) fn on_timer(groups: &mut Groups, scope: &mut Scope<'_>, key: &TimerKey) {
+/// Handles an expired classic group timer.
+pub(crate) fn on_timer(groups: &mut Groups, context: &mut Context<'_>, key: &TimerKey) {
     match key {
         TimerKey::ClassicJoin { group } => {
-            with_room(groups, scope, group, |room| room.on_join_timer());
+            with_group(groups, context, group, |classic| classic.on_join_timer());
         }
         TimerKey::ClassicSync { group } => {
-            with_room(groups, scope, group, |room| room.on_sync_timer());
+            with_group(groups, context, group, |classic| classic.on_sync_timer());
         }
         TimerKey::ClassicMember { group, member } => {
-            with_room(groups, scope, group, |room| room.on_member_timer(member));
+            with_group(groups, context, group, |classic| classic.on_member_timer(member));
         }
         _ => {}
     }
 }
 
-/// A write is done.
-pub(crate) fn on_written(groups: &mut Groups, scope: &mut Scope<'_>, then: Then) {
+/// Runs the continuation of a successful write.
+pub(crate) fn on_written(groups: &mut Groups, context: &mut Context<'_>, then: Continuation) {
     match then {
-        Then::Created { .. } => {}
-        Then::Assigned { group, generation } => {
-            with_room(groups, scope, &group, |room| room.on_assigned(generation));
+        Continuation::Created { .. } => {}
+        Continuation::Assigned { group, generation } => {
+            with_group(groups, context, &group, |classic| classic.on_assigned(generation));
         }
-        Then::StaticReplaced(replaced) => {
-            with_room(groups, scope, &replaced.group, |room| room.on_static_replaced(&replaced));
-        }
-    }
-}
-
-/// A write has failed with `error`, as clients are to see it.
-pub(crate) fn on_write_failed(
-    groups: &mut Groups,
-    scope: &mut Scope<'_>,
-    then: Then,
-    error: ErrorCode,
-) {
-    match then {
-        Then::Created { group: id, replaced } => {
-            with_room(groups, scope, &id, |room| room.refuse_all_waiting(error));
-            groups.remove(&*id);
-            if let Some(before) = replaced {
-                groups.insert(id, Group::consumer(*before));
-            }
-        }
-        Then::Assigned { group, generation } => {
-            with_room(groups, scope, &group, |room| room.on_assignment_failed(generation, error));
-        }
-        Then::StaticReplaced(replaced) => {
-            let group = replaced.group.clone();
-            with_room(groups, scope, &group, |room| {
-                room.on_static_replacement_failed(*replaced, error);
+        Continuation::StaticReplaced(replaced) => {
+            with_group(groups, context, &replaced.group, |classic| {
+                classic.on_static_replaced(&replaced)
             });
         }
     }
 }
 
-/// Leadership is lost: the answers to everything that waits.
-pub(crate) fn on_unloaded(groups: &mut Groups) -> Vec<Answer> {
+/// Rolls back a failed write. `error` is the code to return to clients.
+pub(crate) fn on_write_failed(
+    groups: &mut Groups,
+    context: &mut Context<'_>,
+    then: Continuation,
+    error: ErrorCode,
+) {
+    match then {
+        Continuation::Created { group: id, replaced } => {
+            with_group(groups, context, &id, |classic| classic.reject_all_waiting(error));
+            groups.remove(&*id);
+            if let Some(before) = replaced {
+                groups.insert(id, Group::consumer(*before));
+            }
+        }
+        Continuation::Assigned { group, generation } => {
+            with_group(groups, context, &group, |classic| {
+                classic.on_assignment_failed(generation, error)
+            });
+        }
+        Continuation::StaticReplaced(replaced) => {
+            let group = replaced.group.clone();
+            with_group(groups, context, &group, |classic| {
+                classic.on_static_replacement_failed(*replaced, error);
+            });
+        }
+    }
+}
+
+/// Fails all pending requests with `NOT_COORDINATOR` on leadership loss.
+pub(crate) fn on_unloaded(groups: &mut Groups) -> Vec<Response> {
     let error = ErrorCode::NotCoordinator;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for group in groups.values_mut().filter_map(Group::as_classic_mut) {
         let (joins, syncs) = group.take_waiting();
-        answers.extend(joins.into_iter().map(|(id, join)| Answer {
+        responses.extend(joins.into_iter().map(|(id, join)| Response {
             token: join.token,
             response: ResponseBody::from(join_error(join.version, &id, error)),
             seen: None,
         }));
-        answers.extend(syncs.into_iter().map(|token| Answer {
+        responses.extend(syncs.into_iter().map(|token| Response {
             token,
             response: ResponseBody::from(sync_error(error)),
             seen: None,
         }));
     }
-    answers
+    responses
 }

@@ -1,15 +1,14 @@
-//! The turns of a classic group: prepare a rebalance, wait for the members, begin the next generation,
-//! and drop who does not come.
+//! The rebalance state machine of a classic group.
 //!
-//! | from | to | when |
+//! | From | To | Trigger |
 //! |---|---|---|
-//! | Empty | PreparingRebalance | the first member joins; more are waited for (`group.initial.rebalance.delay.ms`) |
-//! | Stable, CompletingRebalance | PreparingRebalance | a member joins, leaves, is lost or changes what it offers |
-//! | PreparingRebalance | CompletingRebalance | all members have joined again, or the rebalance timeout drops those that have not |
-//! | PreparingRebalance | Empty | nobody is left; the generation counts all the same, and is written |
-//! | CompletingRebalance | Stable | the leader's assignment is in the log |
+//! | Empty | PreparingRebalance | The first member joins; `group.initial.rebalance.delay.ms` starts |
+//! | Stable, CompletingRebalance | PreparingRebalance | A member joins, leaves, times out or changes its protocols |
+//! | PreparingRebalance | CompletingRebalance | All members rejoin, or the rebalance timeout removes the rest |
+//! | PreparingRebalance | Empty | No members remain; the generation is still bumped and written |
+//! | CompletingRebalance | Stable | The leader's assignment is written |
 //!
-//! A static member (KIP-345) that does not join again keeps its place until its session ends.
+//! A static member (KIP-345) that does not rejoin stays in the group until its session expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,24 +20,24 @@ use replication::time::Instant;
 
 use super::record;
 use super::state::{ClassicGroup, State, WaitingJoin};
-use crate::shard::{Scope, Then, TimerKey};
+use crate::shard::{Context, Continuation, TimerKey};
 
-/// A rebalance that nobody came to is looked at again after the rebalance timeout, but not sooner than
-/// this: clients may ask for a timeout of nothing.
-const LOOKS_AGAIN_AFTER_MS: i64 = 1000;
+/// Minimum delay before rechecking a rebalance that no member joined. Without it, a rebalance
+/// timeout of zero would cause a busy loop.
+const MIN_JOIN_RETRY_MS: i64 = 1000;
 
-/// One classic group with the surroundings of the input that it is given.
-pub(crate) struct Room<'r, 's> {
+/// A classic group together with the context of the current input.
+pub(crate) struct GroupContext<'r, 's> {
     pub id: &'r Arc<str>,
     pub group: &'r mut ClassicGroup,
     /// The last offset written for the group.
     pub written: Option<Offset>,
-    pub scope: &'r mut Scope<'s>,
+    pub context: &'r mut Context<'s>,
 }
 
-impl Room<'_, '_> {
+impl GroupContext<'_, '_> {
     fn after_ms(&self, ms: i64) -> Instant {
-        self.scope.now.monotonic + Duration::from_millis(ms.max(0).unsigned_abs())
+        self.context.now.monotonic + Duration::from_millis(ms.max(0).unsigned_abs())
     }
 
     fn join_timer(&self) -> TimerKey {
@@ -53,13 +52,13 @@ impl Room<'_, '_> {
         TimerKey::ClassicMember { group: self.id.clone(), member: member.clone() }
     }
 
-    /// The member may be silent for this long from now on.
+    /// Sets the member's session to expire after `timeout_ms`.
     pub(super) fn set_session(&mut self, member: &Arc<str>, timeout_ms: i64) {
         let (key, at) = (self.member_timer(member), self.after_ms(timeout_ms));
-        self.scope.timers.set(key, at);
+        self.context.timers.set(key, at);
     }
 
-    /// The member was heard.
+    /// Restarts the member's session timeout.
     pub(super) fn renew_session(&mut self, member: &str) {
         if let Some(member) = self.group.member(member) {
             let (id, timeout_ms) = (member.id.clone(), member.session_timeout_ms);
@@ -69,11 +68,10 @@ impl Room<'_, '_> {
 
     pub(super) fn end_session(&mut self, member: &Arc<str>) {
         let key = self.member_timer(member);
-        self.scope.timers.cancel(&key);
+        self.context.timers.cancel(&key);
     }
 
-    /// Begins a rebalance where that is possible; where one is being prepared, looks whether all
-    /// are there.
+    /// Starts a rebalance, or tries to complete the join phase of the current one.
     pub(super) fn rebalance(&mut self) {
         if self.group.state == State::PreparingRebalance {
             self.complete_join_if_all_joined();
@@ -82,16 +80,16 @@ impl Room<'_, '_> {
         }
     }
 
-    /// Has all members join again.
+    /// Starts the join phase, in which all members must rejoin.
     pub(super) fn prepare_rebalance(&mut self) {
         if self.group.state == State::CompletingRebalance {
             self.drop_assignments(ErrorCode::RebalanceInProgress);
         }
         self.group.pending_sync.clear();
         let sync_timer = self.sync_timer();
-        self.scope.timers.cancel(&sync_timer);
+        self.context.timers.cancel(&sync_timer);
         let is_first = self.group.is_empty();
-        self.group.move_to(State::PreparingRebalance, self.scope.now.wall_clock_ms);
+        self.group.move_to(State::PreparingRebalance, self.context.now.wall_clock_ms);
         if is_first {
             let delay = self.initial_delay_ms();
             let left = (self.group.rebalance_timeout_ms() - delay).max(0);
@@ -104,22 +102,23 @@ impl Room<'_, '_> {
     }
 
     fn initial_delay_ms(&self) -> i64 {
-        i64::try_from(self.scope.config.initial_rebalance_delay.as_millis()).unwrap_or(i64::MAX)
+        i64::try_from(self.context.config.initial_rebalance_delay.as_millis()).unwrap_or(i64::MAX)
     }
 
     fn wait_for_first_members(&mut self, delay_ms: i64, left_ms: i64) {
         self.group.initial_delay_ms = Some((delay_ms, left_ms));
         let (key, at) = (self.join_timer(), self.after_ms(delay_ms));
-        self.scope.timers.set(key, at);
+        self.context.timers.set(key, at);
     }
 
     fn wait_for_members(&mut self) {
         self.group.initial_delay_ms = None;
         let (key, at) = (self.join_timer(), self.after_ms(self.group.rebalance_timeout_ms()));
-        self.scope.timers.set(key, at);
+        self.context.timers.set(key, at);
     }
 
-    /// The first rebalance of a group only ends with its delay: more members may be on their way.
+    /// Completes the join phase early. The initial rebalance always waits out its delay, because
+    /// more members may arrive.
     pub(super) fn complete_join_if_all_joined(&mut self) {
         if self.group.state == State::PreparingRebalance
             && self.group.previous_state != State::Empty
@@ -129,7 +128,7 @@ impl Room<'_, '_> {
         }
     }
 
-    /// The time to join is over.
+    /// Extends the initial delay if new members arrived; otherwise completes the join phase.
     pub(super) fn on_join_timer(&mut self) {
         if self.group.state != State::PreparingRebalance {
             return;
@@ -144,10 +143,10 @@ impl Room<'_, '_> {
         }
     }
 
-    /// Ends the joining: who has not joined again is dropped, and the next generation begins.
+    /// Removes dynamic members that did not rejoin and starts the next generation.
     pub(super) fn complete_join(&mut self) {
         let join_timer = self.join_timer();
-        self.scope.timers.cancel(&join_timer);
+        self.context.timers.cancel(&join_timer);
         self.group.initial_delay_ms = None;
         self.group.new_member_added = false;
         let missing: Vec<Arc<str>> = self
@@ -161,20 +160,20 @@ impl Room<'_, '_> {
             self.end_session(id);
         }
         if !self.group.elect_joined_leader() && self.group.size() > 0 {
-            // Only static members that are away: they may come back until their sessions end.
+            // Only absent static members remain. They can rejoin until their sessions expire.
             self.wait_for_members();
-            let (key, soonest) = (self.join_timer(), self.after_ms(LOOKS_AGAIN_AFTER_MS));
-            if self.scope.timers.get(&key).is_some_and(|at| at < soonest) {
-                self.scope.timers.set(key, soonest);
+            let (key, soonest) = (self.join_timer(), self.after_ms(MIN_JOIN_RETRY_MS));
+            if self.context.timers.get(&key).is_some_and(|at| at < soonest) {
+                self.context.timers.set(key, soonest);
             }
             return;
         }
-        self.group.begin_generation(self.scope.now.wall_clock_ms);
+        self.group.begin_generation(self.context.now.wall_clock_ms);
         if self.group.is_empty() {
             let record = record::of_group(self.id, self.group);
-            // If this write fails, the last generation stays in the log; a new leader would bring it
-            // back without members that are alive, and lose them by their sessions.
-            self.scope.output.write_unasked(vec![record], Then::Nothing);
+            // If this write fails, a new coordinator loads the previous generation and removes its
+            // members when their sessions expire.
+            self.context.output.write_then(vec![record], Continuation::Nothing);
         } else {
             self.announce_generation();
         }
@@ -184,7 +183,7 @@ impl Room<'_, '_> {
         for id in self.group.member_ids() {
             if let Some(join) = self.group.take_join(&id) {
                 let response = self.joined(&id, join.version);
-                self.scope.output.answer(join.token, response);
+                self.context.output.respond(join.token, response);
             }
             self.renew_session(&id);
             if let Some(member) = self.group.member_mut(&id) {
@@ -193,10 +192,10 @@ impl Room<'_, '_> {
             self.group.pending_sync.insert(id);
         }
         let (key, at) = (self.sync_timer(), self.after_ms(self.group.rebalance_timeout_ms()));
-        self.scope.timers.set(key, at);
+        self.context.timers.set(key, at);
     }
 
-    /// The answer to a member of the current generation; the leader gets all members.
+    /// The JoinGroup response for the current generation. Only the leader gets the member list.
     pub(super) fn joined(&self, member: &str, version: i16) -> JoinGroupResponse {
         let members = if self.group.is_leader(member) { self.listed_members() } else { Vec::new() };
         JoinGroupResponse {
@@ -221,20 +220,20 @@ impl Room<'_, '_> {
         listed.collect()
     }
 
-    /// The members have no assignment any more; those that wait for one are told why.
+    /// Clears all assignments and fails pending SyncGroup requests with `error`.
     pub(super) fn drop_assignments(&mut self, error: ErrorCode) {
         for id in self.group.member_ids() {
             if let Some(member) = self.group.member_mut(&id) {
                 member.assignment.clear();
             }
             if let Some(token) = self.group.take_sync(&id) {
-                self.scope.output.answer(token, sync_error(error));
+                self.context.output.respond(token, sync_error(error));
                 self.renew_session(&id);
             }
         }
     }
 
-    /// Members that have not asked for their assignment in time are dropped.
+    /// Removes members that did not send SyncGroup in time.
     pub(super) fn on_sync_timer(&mut self) {
         let is_due = matches!(self.group.state, State::CompletingRebalance | State::Stable);
         if !is_due || self.group.pending_sync.is_empty() {
@@ -247,8 +246,8 @@ impl Room<'_, '_> {
         self.prepare_rebalance();
     }
 
-    /// The member has been silent for too long. While it waits for an answer of ours it cannot speak,
-    /// unless it is new: then its client may have gone away with the connection.
+    /// Handles a session timeout. A member awaiting a response cannot heartbeat and is exempt,
+    /// unless it is new: its client may have disconnected.
     pub(super) fn on_member_timer(&mut self, id: &Arc<str>) {
         if self.group.is_pending(id) {
             self.group.remove(id);
@@ -270,31 +269,31 @@ impl Room<'_, '_> {
         }
     }
 
-    /// Takes a member out; what it waits for is answered UNKNOWN_MEMBER_ID.
+    /// Removes a member and fails its pending requests with `UNKNOWN_MEMBER_ID`.
     pub(super) fn remove_member(&mut self, id: &Arc<str>) {
         if let Some(join) = self.group.take_join(id) {
-            self.refuse_join(join, "", ErrorCode::UnknownMemberId);
+            self.reject_join(join, "", ErrorCode::UnknownMemberId);
         }
         if let Some(token) = self.group.take_sync(id) {
-            self.scope.output.answer(token, sync_error(ErrorCode::UnknownMemberId));
+            self.context.output.respond(token, sync_error(ErrorCode::UnknownMemberId));
         }
         self.group.remove(id);
         self.end_session(id);
     }
 
-    /// Answers a JoinGroup with an error.
-    pub(super) fn refuse_join(&mut self, join: WaitingJoin, member_id: &str, error: ErrorCode) {
-        self.scope.output.answer(join.token, join_error(join.version, member_id, error));
+    /// Fails a JoinGroup request.
+    pub(super) fn reject_join(&mut self, join: WaitingJoin, member_id: &str, error: ErrorCode) {
+        self.context.output.respond(join.token, join_error(join.version, member_id, error));
     }
 
-    /// Answers everything that waits with an error.
-    pub(super) fn refuse_all_waiting(&mut self, error: ErrorCode) {
+    /// Fails all pending requests.
+    pub(super) fn reject_all_waiting(&mut self, error: ErrorCode) {
         let (joins, syncs) = self.group.take_waiting();
         for (id, join) in joins {
-            self.refuse_join(join, &id, error);
+            self.reject_join(join, &id, error);
         }
         for token in syncs {
-            self.scope.output.answer(token, sync_error(error));
+            self.context.output.respond(token, sync_error(error));
         }
     }
 }
@@ -304,7 +303,7 @@ fn name_for(version: i16, name: Option<String>) -> Option<String> {
     if version < 7 { Some(name.unwrap_or_default()) } else { name }
 }
 
-/// An answer to JoinGroup with an error and nothing else.
+/// A JoinGroup error response.
 pub(crate) fn join_error(version: i16, member_id: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse {
         error_code: error.code(),
@@ -314,7 +313,7 @@ pub(crate) fn join_error(version: i16, member_id: &str, error: ErrorCode) -> Joi
     }
 }
 
-/// An answer to SyncGroup with an error and nothing else.
+/// A SyncGroup error response.
 pub(crate) fn sync_error(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() }
 }

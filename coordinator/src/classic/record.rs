@@ -1,12 +1,12 @@
-//! A classic group as its record, and back.
+//! Conversion between a classic group and its `GroupMetadata` record.
 
 use protocol::messages::group_metadata_value::MemberMetadata;
 use protocol::messages::{GroupMetadataKey, GroupMetadataValue};
 
-use super::state::{ClassicGroup, NewMember, Offer, State};
+use super::state::{ClassicGroup, NewMember, State, SupportedProtocol};
 use crate::record::Record;
 
-/// The record of a group that nobody has joined yet.
+/// The record of a newly created, empty group.
 pub(crate) fn of_new_group(id: &str, group: &ClassicGroup) -> Record {
     let value = GroupMetadataValue {
         protocol_type: String::new(),
@@ -19,7 +19,7 @@ pub(crate) fn of_new_group(id: &str, group: &ClassicGroup) -> Record {
     Record::GroupMetadata(GroupMetadataKey { group: id.to_owned() }, Some(value))
 }
 
-/// The record of a group with the members' present assignments.
+/// The record of a group with its current assignments.
 pub(crate) fn of_group(id: &str, group: &ClassicGroup) -> Record {
     let protocol = group.protocol.as_deref();
     let members = group.members().map(|member| MemberMetadata {
@@ -50,7 +50,7 @@ pub(crate) fn tombstone(id: &str) -> Record {
     Record::GroupMetadata(GroupMetadataKey { group: id.to_owned() }, None)
 }
 
-/// The group that a record describes: with members it is stable, and goes on from there.
+/// Rebuilds a group from its record. A group with members is restored as stable.
 pub(crate) fn to_group(value: &GroupMetadataValue) -> ClassicGroup {
     let state = if value.members.is_empty() { State::Empty } else { State::Stable };
     let mut group = ClassicGroup {
@@ -68,7 +68,7 @@ pub(crate) fn to_group(value: &GroupMetadataValue) -> ClassicGroup {
             -1 => member.session_timeout,
             given => given,
         };
-        let offer = Offer {
+        let supported = SupportedProtocol {
             name: value.protocol.clone().unwrap_or_default(),
             metadata: member.subscription.clone(),
         };
@@ -79,7 +79,7 @@ pub(crate) fn to_group(value: &GroupMetadataValue) -> ClassicGroup {
             client_host: member.client_host.clone(),
             rebalance_timeout_ms,
             session_timeout_ms: member.session_timeout,
-            protocols: vec![offer],
+            protocols: vec![supported],
             assignment: member.assignment.clone(),
         };
         group.add(new, &value.protocol_type, None);

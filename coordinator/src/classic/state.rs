@@ -1,5 +1,5 @@
-//! A classic group and its members as values: who is in it, who waits, which protocol they share. What
-//! follows from a change is decided in the files beside; here the counts are kept right.
+//! The state of a classic group: members, pending requests and supported protocols. The methods
+//! here keep derived counts consistent; sibling modules implement the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use crate::shard::Token;
 /// The protocol type of consumers, whose subscriptions the coordinator can read.
 pub(crate) const CONSUMER: &str = "consumer";
 
-/// Where a group is in its rebalance.
+/// The rebalance state of a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) enum State {
     /// No members.
     #[default]
     Empty,
-    /// Members are to join again.
+    /// Waiting for members to rejoin.
     PreparingRebalance,
-    /// All have joined; the leader is to send the assignment.
+    /// Waiting for the leader's assignment.
     CompletingRebalance,
-    /// All have their assignment.
+    /// The assignment is written and available to members.
     Stable,
 }
 
 impl State {
-    /// The name in answers.
+    /// The state's name in responses.
     pub(crate) fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -40,24 +40,24 @@ impl State {
     }
 }
 
-/// A JoinGroup that waits for the rebalance.
+/// A JoinGroup request awaiting the end of the join phase.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct WaitingJoin {
     pub token: Token,
-    /// The version of the request: answers differ by it.
+    /// The request version, which determines the response format.
     pub version: i16,
 }
 
-/// A protocol that a member offers: its name and the member's metadata for it.
+/// A protocol that a member supports, with the member's metadata for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Offer {
+pub(crate) struct SupportedProtocol {
     pub name: String,
     pub metadata: Bytes,
 }
 
-impl From<JoinGroupRequestProtocol> for Offer {
-    fn from(protocol: JoinGroupRequestProtocol) -> Offer {
-        Offer { name: protocol.name, metadata: protocol.metadata }
+impl From<JoinGroupRequestProtocol> for SupportedProtocol {
+    fn from(protocol: JoinGroupRequestProtocol) -> SupportedProtocol {
+        SupportedProtocol { name: protocol.name, metadata: protocol.metadata }
     }
 }
 
@@ -65,16 +65,16 @@ impl From<JoinGroupRequestProtocol> for Offer {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Member {
     pub id: Arc<str>,
-    /// `group.instance.id`: a static member keeps its place over restarts (KIP-345).
+    /// `group.instance.id`, which preserves membership across restarts (KIP-345).
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     /// In the member's order of preference.
-    pub protocols: Vec<Offer>,
+    pub protocols: Vec<SupportedProtocol>,
     pub assignment: Bytes,
-    /// Joined, and not yet told so: the session does not count until then.
+    /// Set until the first JoinGroup response, when the regular session timeout starts.
     pub is_new: bool,
     waiting_join: Option<WaitingJoin>,
     waiting_sync: Option<Token>,
@@ -89,17 +89,17 @@ impl Member {
         self.waiting_sync.is_some()
     }
 
-    /// The metadata for a protocol; empty when the member does not offer it.
+    /// The metadata for a protocol, or empty if the member does not support it.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         self.protocols
             .iter()
-            .find(|offer| Some(offer.name.as_str()) == protocol)
-            .map(|offer| offer.metadata.clone())
+            .find(|supported| Some(supported.name.as_str()) == protocol)
+            .map(|supported| supported.metadata.clone())
             .unwrap_or_default()
     }
 }
 
-/// What a new member brings.
+/// The initial attributes of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct NewMember {
     pub id: Arc<str>,
@@ -108,44 +108,43 @@ pub(crate) struct NewMember {
     pub client_host: String,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    pub protocols: Vec<Offer>,
+    pub protocols: Vec<SupportedProtocol>,
     pub assignment: Bytes,
 }
 
-/// A classic group. `Default` is a group that has only offsets, or nothing yet.
+/// A classic group. The default is an empty group without a protocol type.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct ClassicGroup {
     pub state: State,
-    /// The state before: a rebalance that comes from `Empty` is the group's first.
+    /// The preceding state. `Empty` identifies an initial rebalance.
     pub previous_state: State,
-    /// When the state was entered, in milliseconds since 1970. Offsets of an empty group expire
-    /// from here.
+    /// The Unix time of the last transition. An empty group's offset retention starts here.
     pub state_since_ms: Option<i64>,
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
     pub generation: i32,
     pub leader: Option<Arc<str>>,
-    /// Members that have not asked for their assignment in this generation.
+    /// Members that have not sent SyncGroup in this generation.
     pub pending_sync: BTreeSet<Arc<str>>,
-    /// The topics of all members; `None` when the coordinator cannot tell.
+    /// The union of all subscriptions, or `None` if they cannot be decoded.
     pub subscribed: Option<BTreeSet<String>>,
-    /// A member came during the group's first rebalance: wait a little for more.
+    /// Whether a member joined during the initial delay, which extends it.
     pub new_member_added: bool,
-    /// What may still be waited for in the first rebalance, in milliseconds: this turn, and after it.
+    /// The current initial delay and the budget left for extending it.
     pub initial_delay_ms: Option<(i64, i64)>,
-    /// From here to the end: changed by the methods below only, which keep the counts right.
+    /// Modify this and the following fields only through the methods, which keep them consistent.
     pub members: BTreeMap<Arc<str>, Member>,
     pub static_members: BTreeMap<String, Arc<str>>,
-    /// Ids that were handed out and have not joined yet (KIP-394).
+    /// Member ids that were issued but have not joined yet (KIP-394).
     pub pending_join: BTreeSet<Arc<str>>,
-    /// How many members have a JoinGroup waiting.
+    /// The number of members with a pending JoinGroup.
     pub waiting_joins: usize,
-    /// How many members offer each protocol.
-    pub offers: BTreeMap<String, usize>,
+    /// The number of members that support each protocol.
+    pub protocol_counts: BTreeMap<String, usize>,
 }
 
 impl ClassicGroup {
-    /// A group without members, empty since then.
+    /// A group that has been empty since `since_ms`.
     pub(crate) fn empty(since_ms: i64) -> ClassicGroup {
         ClassicGroup { state_since_ms: Some(since_ms), ..ClassicGroup::default() }
     }
@@ -159,7 +158,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref().unwrap_or("")
     }
 
-    /// Whether it is in the state Empty.
+    /// Whether the state is `Empty`.
     pub(crate) fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
@@ -204,7 +203,7 @@ impl ClassicGroup {
         self.static_members.get(instance_id)
     }
 
-    /// Adds a member; the first one gives the group its protocol type and is its leader.
+    /// Adds a member. The first member sets the protocol type and becomes leader.
     pub(crate) fn add(
         &mut self,
         new: NewMember,
@@ -236,16 +235,16 @@ impl ClassicGroup {
             waiting_join,
             waiting_sync: None,
         };
-        self.count_offers(&member.protocols, true);
+        self.count_protocols(&member.protocols, true);
         self.members.insert(id, member);
     }
 
-    /// Removes a member or a pending id. Another member leads if the leader went. Requests of the
-    /// member that waited are returned, to be answered.
+    /// Removes a member or pending id, replacing the leader if necessary. The caller must respond
+    /// to the returned member's pending requests.
     pub(crate) fn remove(&mut self, id: &str) -> Option<Member> {
         let removed = self.members.remove(id);
         if let Some(member) = &removed {
-            self.count_offers(&member.protocols, false);
+            self.count_protocols(&member.protocols, false);
             self.waiting_joins -= usize::from(member.is_waiting_to_join());
             if let Some(instance_id) = &member.instance_id {
                 self.static_members.remove(instance_id);
@@ -259,8 +258,8 @@ impl ClassicGroup {
         removed
     }
 
-    /// Gives a static member's place to a new id (KIP-345). The old id's waiting requests are
-    /// returned, to be fenced.
+    /// Moves a static member to a new id (KIP-345). Returns the old id's pending requests for the
+    /// caller to fence.
     pub(crate) fn replace_static(
         &mut self,
         instance_id: &str,
@@ -284,11 +283,11 @@ impl ClassicGroup {
         Some((waiting_join, waiting_sync))
     }
 
-    /// Takes over what a joining member says anew.
+    /// Updates the protocols and timeouts of a rejoining member.
     pub(crate) fn update_member(
         &mut self,
         id: &str,
-        protocols: Vec<Offer>,
+        protocols: Vec<SupportedProtocol>,
         rebalance_timeout_ms: i32,
         session_timeout_ms: i32,
     ) {
@@ -296,13 +295,13 @@ impl ClassicGroup {
         let before = std::mem::replace(&mut member.protocols, protocols.clone());
         member.rebalance_timeout_ms = rebalance_timeout_ms;
         member.session_timeout_ms = session_timeout_ms;
-        self.count_offers(&before, false);
-        self.count_offers(&protocols, true);
+        self.count_protocols(&before, false);
+        self.count_protocols(&protocols, true);
     }
 
-    // Waiting requests.
+    // Pending requests.
 
-    /// The member's JoinGroup waits from now on. The one that waited before is given back.
+    /// Registers a pending JoinGroup and returns the one it replaces.
     pub(crate) fn wait_to_join(&mut self, id: &str, join: WaitingJoin) -> Option<WaitingJoin> {
         let member = self.members.get_mut(id)?;
         let before = member.waiting_join.replace(join);
@@ -316,7 +315,7 @@ impl ClassicGroup {
         waiting
     }
 
-    /// The member's SyncGroup waits from now on. The one that waited before is given back.
+    /// Registers a pending SyncGroup and returns the one it replaces.
     pub(crate) fn wait_to_sync(&mut self, id: &str, token: Token) -> Option<Token> {
         self.members.get_mut(id)?.waiting_sync.replace(token)
     }
@@ -325,7 +324,7 @@ impl ClassicGroup {
         self.members.get_mut(id)?.waiting_sync.take()
     }
 
-    /// All requests that wait, none of which will then wait any more.
+    /// Removes and returns all pending requests.
     pub(crate) fn take_waiting(&mut self) -> (Vec<(Arc<str>, WaitingJoin)>, Vec<Token>) {
         let (mut joins, mut syncs) = (Vec::new(), Vec::new());
         for (id, member) in &mut self.members {
@@ -350,19 +349,19 @@ impl ClassicGroup {
         self.pending_join.contains(id)
     }
 
-    /// Whether nobody is missing from the rebalance, ids that were handed out included.
+    /// Whether all members have joined, including pending ones.
     pub(crate) fn all_have_joined(&self) -> bool {
         self.waiting_joins == self.members.len() && self.pending_join.is_empty()
     }
 
-    /// The longest time that any member asks for, in milliseconds.
+    /// The maximum rebalance timeout of all members.
     pub(crate) fn rebalance_timeout_ms(&self) -> i64 {
         let longest = self.members.values().map(|member| member.rebalance_timeout_ms).max();
         i64::from(longest.unwrap_or(0).max(0))
     }
 
-    /// Keeps the leader if it has joined again, else takes the first member that has. Whether there
-    /// is one.
+    /// Keeps the leader if it has rejoined, or else elects the first member that has. Returns
+    /// `false` if none has.
     pub(crate) fn elect_joined_leader(&mut self) -> bool {
         let leader = self.leader.as_deref().and_then(|id| self.members.get(id));
         if leader.is_some_and(Member::is_waiting_to_join) {
@@ -376,18 +375,18 @@ impl ClassicGroup {
 
     // Protocols.
 
-    fn count_offers(&mut self, protocols: &[Offer], add: bool) {
-        for offer in protocols {
-            let count = self.offers.entry(offer.name.clone()).or_default();
+    fn count_protocols(&mut self, protocols: &[SupportedProtocol], add: bool) {
+        for supported in protocols {
+            let count = self.protocol_counts.entry(supported.name.clone()).or_default();
             *count = if add { *count + 1 } else { count.saturating_sub(1) };
             if *count == 0 {
-                self.offers.remove(&offer.name);
+                self.protocol_counts.remove(&supported.name);
             }
         }
     }
 
-    /// Whether a member with these protocols can be in the group: the type is the group's, and one
-    /// protocol is common to all.
+    /// Whether a member is compatible: its protocol type matches, and all members support one of
+    /// its protocols.
     pub(crate) fn supports<'a>(
         &self,
         protocol_type: &str,
@@ -397,23 +396,25 @@ impl ClassicGroup {
             return !protocol_type.is_empty() && names.next().is_some();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && names.any(|name| self.offers.get(name).copied().unwrap_or(0) == self.members.len())
+            && names.any(|name| {
+                self.protocol_counts.get(name).copied().unwrap_or(0) == self.members.len()
+            })
     }
 
-    /// The protocol with the most votes; each member votes for the first of its own that is common
-    /// to all. Equal votes: the name that comes first. `None` without members or common protocol.
+    /// Selects a protocol by vote. Each member votes for its most preferred common protocol, and
+    /// ties are broken by name. Returns `None` without members or a common protocol.
     pub(crate) fn select_protocol(&self) -> Option<String> {
-        let common = |name: &str| self.offers.get(name) == Some(&self.members.len());
+        let common = |name: &str| self.protocol_counts.get(name) == Some(&self.members.len());
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let vote = member.protocols.iter().find(|offer| common(&offer.name))?;
+            let vote = member.protocols.iter().find(|supported| common(&supported.name))?;
             *votes.entry(vote.name.as_str()).or_default() += 1;
         }
-        let most = *votes.values().max()?;
-        votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.to_owned())
+        let max = *votes.values().max()?;
+        votes.into_iter().find(|(_, count)| *count == max).map(|(name, _)| name.to_owned())
     }
 
-    /// Begins the next generation with the members there are.
+    /// Starts the next generation with the current members.
     pub(crate) fn begin_generation(&mut self, now_ms: i64) {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.pending_sync.clear();
@@ -423,7 +424,7 @@ impl ClassicGroup {
         self.move_to(next, now_ms);
     }
 
-    /// The topics that all members together subscribe to, if the group is one of consumers.
+    /// Decodes the union of the members' subscriptions, if they are consumers.
     pub(crate) fn read_subscriptions(&self) -> Option<BTreeSet<String>> {
         if !self.is_consumer() {
             return None;
@@ -439,8 +440,8 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// Whether a member reads the topic. A group of consumers that cannot be read counts as
-    /// reading everything.
+    /// Whether any member subscribes to the topic. Undecodable consumer subscriptions match all
+    /// topics.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -448,9 +449,9 @@ impl ClassicGroup {
         }
     }
 
-    // Checks.
+    // Validation.
 
-    /// Whether the request comes from the member it names: 82 when a newer instance has its place.
+    /// Validates a member's identity. A replaced static member gets `FENCED_INSTANCE_ID`.
     pub(crate) fn check_member(
         &self,
         id: &str,
@@ -466,8 +467,8 @@ impl ClassicGroup {
         if self.members.contains_key(id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Whether offsets may be committed. A negative generation comes from outside the protocol, and is
-    /// good while nobody is in the group.
+    /// Validates an offset commit. Clients without group management send a negative generation,
+    /// which is accepted only while the group is empty.
     pub(crate) fn check_commit(
         &self,
         id: &str,
@@ -491,8 +492,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether a member may commit in a transaction (KIP-447): also while the group is rebalanced, for
-    /// the transaction began before.
+    /// Validates a transactional offset commit (KIP-447). It is allowed during a rebalance, because
+    /// the transaction started earlier.
     pub(crate) fn check_txn_commit(
         &self,
         id: &str,
@@ -506,7 +507,7 @@ impl ClassicGroup {
         if generation == self.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
     }
 
-    /// Whether single offsets may be deleted: of consumers by topic, of others only when nobody is in.
+    /// Validates OffsetDelete. Consumers are checked per topic later; other groups must be empty.
     pub(crate) fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
         if self.is_empty() || self.is_consumer() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }

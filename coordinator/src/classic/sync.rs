@@ -1,34 +1,34 @@
-//! SyncGroup to a classic group: members wait for the leader's assignment, which is written to the log
-//! before anybody learns of it. So one generation has one assignment, whoever coordinates it.
+//! SyncGroup handling for classic groups. The leader's assignment is written before any member
+//! receives it, so a generation has one assignment even across coordinator failover.
 
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::Then;
-use super::rebalance::{Room, sync_error};
+use super::Continuation;
+use super::rebalance::{GroupContext, sync_error};
 use super::record;
 use super::state::State;
-use crate::shard::{Call, Then as After};
+use crate::shard::{Call, Continuation as ShardContinuation};
 
-impl Room<'_, '_> {
-    /// A SyncGroup whose group exists and is not empty.
+impl GroupContext<'_, '_> {
+    /// Handles SyncGroup for a non-empty group.
     pub(super) fn sync(&mut self, call: Call<'_>, request: SyncGroupRequest) {
         if let Err(error) = self.check_sync(&request) {
-            return self.scope.output.answer(call.token, sync_error(error));
+            return self.context.output.respond(call.token, sync_error(error));
         }
         match self.group.state {
             State::Empty => {
-                self.scope.output.answer(call.token, sync_error(ErrorCode::UnknownMemberId));
+                self.context.output.respond(call.token, sync_error(ErrorCode::UnknownMemberId));
             }
             State::PreparingRebalance => {
-                self.scope.output.answer(call.token, sync_error(ErrorCode::RebalanceInProgress));
+                self.context.output.respond(call.token, sync_error(ErrorCode::RebalanceInProgress));
             }
             State::CompletingRebalance => {
                 self.has_synced(&request.member_id);
                 if let Some(earlier) = self.group.wait_to_sync(&request.member_id, call.token) {
                     let error = sync_error(ErrorCode::RebalanceInProgress);
-                    self.scope.output.answer(earlier, error);
+                    self.context.output.respond(earlier, error);
                 }
                 if self.group.is_leader(&request.member_id) {
                     self.assign(request);
@@ -37,7 +37,7 @@ impl Room<'_, '_> {
             State::Stable => {
                 self.has_synced(&request.member_id);
                 let response = self.assigned(&request.member_id);
-                self.scope.output.answer_seen(call.token, response, self.written);
+                self.context.output.respond_after_commit(call.token, response, self.written);
             }
         }
     }
@@ -47,8 +47,8 @@ impl Room<'_, '_> {
         if request.generation_id != self.group.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differs = |asked: &Option<String>, own: &Option<String>| {
-            asked.is_some() && own.is_some() && asked != own
+        let differs = |requested: &Option<String>, own: &Option<String>| {
+            requested.is_some() && own.is_some() && requested != own
         };
         if differs(&request.protocol_type, &self.group.protocol_type)
             || differs(&request.protocol_name, &self.group.protocol)
@@ -62,7 +62,7 @@ impl Room<'_, '_> {
         self.group.pending_sync.remove(member);
         if self.group.pending_sync.is_empty() {
             let key = crate::shard::TimerKey::ClassicSync { group: self.id.clone() };
-            self.scope.timers.cancel(&key);
+            self.context.timers.cancel(&key);
         }
     }
 
@@ -76,8 +76,8 @@ impl Room<'_, '_> {
         }
     }
 
-    /// The leader's assignment; a member it does not name gets an empty one. Of two entries for one
-    /// member the later counts.
+    /// Stores the leader's assignment. Omitted members get an empty one, and the last duplicate
+    /// wins.
     fn assign(&mut self, request: SyncGroupRequest) {
         for id in self.group.member_ids() {
             let given = request.assignments.iter().rfind(|given| given.member_id == *id);
@@ -86,27 +86,28 @@ impl Room<'_, '_> {
                 member.assignment = assignment;
             }
         }
-        let then = Then::Assigned { group: self.id.clone(), generation: self.group.generation };
+        let then =
+            Continuation::Assigned { group: self.id.clone(), generation: self.group.generation };
         let record = record::of_group(self.id, self.group);
-        self.scope.output.write_unasked(vec![record], After::Classic(then));
+        self.context.output.write_then(vec![record], ShardContinuation::Classic(then));
     }
 
-    /// The assignment of this generation is in the log: all who wait get theirs.
+    /// Completes pending SyncGroup requests once the assignment is written.
     pub(super) fn on_assigned(&mut self, generation: i32) {
         if self.group.state != State::CompletingRebalance || self.group.generation != generation {
             return;
         }
-        self.group.move_to(State::Stable, self.scope.now.wall_clock_ms);
+        self.group.move_to(State::Stable, self.context.now.wall_clock_ms);
         for id in self.group.member_ids() {
             if let Some(token) = self.group.take_sync(&id) {
                 let response = self.assigned(&id);
-                self.scope.output.answer_seen(token, response, self.written);
+                self.context.output.respond_after_commit(token, response, self.written);
                 self.renew_session(&id);
             }
         }
     }
 
-    /// The assignment of this generation is not in the log: nobody gets it, and all join again.
+    /// Discards an assignment that could not be written and restarts the rebalance.
     pub(super) fn on_assignment_failed(&mut self, generation: i32, error: ErrorCode) {
         if self.group.state != State::CompletingRebalance || self.group.generation != generation {
             return;

@@ -1,34 +1,33 @@
-//! The group that a request of the consumer protocol finds, or begins: one that is there, a new one,
-//! or a classic one that becomes a consumer group by this request. And the ways out: an answer with
-//! records or without.
+//! Looks up, creates or upgrades the group that a request targets, and emits the resulting records
+//! and response.
 
 use std::sync::Arc;
 
 use protocol::messages::ResponseBody;
 use protocol::{ErrorCode, Offset};
 
-use super::Then;
-use super::convert;
+use super::Continuation;
 use super::draft::Draft;
-use super::fault::Fault;
+use super::error::ApiError;
 use super::group::ConsumerGroup;
+use super::migration;
 use super::{settings, timers};
 use crate::classic::ClassicGroup;
 use crate::group::{Group, GroupKind, Groups};
 use crate::record::Record;
-use crate::shard::{Scope, Token, Write};
+use crate::shard::{Context, Token, Write};
 
 /// The group before the request.
 pub(super) struct Base<'g> {
     pub group_id: Arc<str>,
-    /// The last offset written for it.
+    /// The last offset written for the group.
     pub written: Option<Offset>,
     found: Found<'g>,
     fresh: ConsumerGroup,
 }
 
 enum Found<'g> {
-    /// Nothing: it begins now.
+    /// No group exists; this request creates it.
     Nothing,
     /// A consumer group.
     Consumer(&'g ConsumerGroup),
@@ -39,15 +38,15 @@ enum Found<'g> {
 }
 
 impl<'g> Base<'g> {
-    /// Finds the group, or what stands in its place. Only a member that joins may begin one.
-    pub(super) fn find(groups: &'g Groups, id: &str, joins: bool) -> Result<Base<'g>, Fault> {
+    /// Looks up the group. Only a joining member can create or convert one.
+    pub(super) fn find(groups: &'g Groups, id: &str, joins: bool) -> Result<Base<'g>, ApiError> {
         let fresh = ConsumerGroup::default();
         let Some((group_id, group)) = groups.get_key_value(id) else {
             if joins {
                 let group_id = Arc::from(id);
                 return Ok(Base { group_id, written: None, found: Found::Nothing, fresh });
             }
-            return Err(Fault::new(
+            return Err(ApiError::new(
                 ErrorCode::GroupIdNotFound,
                 format!("Consumer group {id} not found."),
             ));
@@ -61,8 +60,8 @@ impl<'g> Base<'g> {
         Ok(Base { group_id: group_id.clone(), written: group.written, found, fresh })
     }
 
-    /// A draft of the group, with the records of its conversion.
-    pub(super) fn draft(&self, scope: &Scope<'_>) -> Result<Draft<'_>, Fault> {
+    /// Starts a draft of the group, including any conversion records.
+    pub(super) fn draft(&self, context: &Context<'_>) -> Result<Draft<'_>, ApiError> {
         let mut draft = match &self.found {
             Found::Consumer(group) => return Ok(Draft::of(group)),
             Found::Nothing | Found::Empty(_) | Found::Classic(_) => Draft::of(&self.fresh),
@@ -70,26 +69,26 @@ impl<'g> Base<'g> {
         match &self.found {
             Found::Empty(classic) => draft.extend(classic.tombstones(&self.group_id)),
             Found::Classic(classic) => {
-                convert::upgrade(&mut draft, classic, scope, &self.group_id)?;
+                migration::upgrade(&mut draft, classic, context, &self.group_id)?;
             }
             Found::Nothing | Found::Consumer(_) => {}
         }
         Ok(draft)
     }
 
-    /// Whether classic members come along.
+    /// Whether the request upgrades a non-empty classic group.
     pub(super) fn is_upgrade(&self) -> bool {
         matches!(self.found, Found::Classic(_))
     }
 }
 
-/// A consumer group that is there, with its id and the last offset written for it.
+/// Looks up an existing consumer group, with its id and last written offset.
 pub(super) fn existing<'g>(
     groups: &'g Groups,
     id: &str,
-) -> Result<(Arc<str>, &'g ConsumerGroup, Option<Offset>), Fault> {
+) -> Result<(Arc<str>, &'g ConsumerGroup, Option<Offset>), ApiError> {
     let Some((group_id, group)) = groups.get_key_value(id) else {
-        return Err(Fault::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found.")));
+        return Err(ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found.")));
     };
     match group.as_consumer() {
         Some(consumer) => Ok((group_id.clone(), consumer, group.written)),
@@ -97,13 +96,13 @@ pub(super) fn existing<'g>(
     }
 }
 
-fn not_a_consumer_group(id: &str) -> Fault {
-    Fault::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."))
+fn not_a_consumer_group(id: &str) -> ApiError {
+    ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."))
 }
 
-/// Answers a request: when its records are written, or when what it saw is committed.
-pub(super) fn answer(
-    scope: &mut Scope<'_>,
+/// Responds after `records` are written or, if there are none, once `seen` is committed.
+pub(super) fn respond(
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     token: Token,
     records: Vec<Record>,
@@ -111,50 +110,50 @@ pub(super) fn answer(
     seen: Option<Offset>,
 ) {
     if records.is_empty() {
-        scope.output.answer_seen(token, response, seen);
+        context.output.respond_after_commit(token, response, seen);
     } else {
-        write(scope, group_id, records, vec![(token, response.into())]);
+        write(context, group_id, records, vec![(token, response.into())]);
     }
 }
 
-/// Writes records of the group; after a failure its timers are looked after.
+/// Writes group records. A failure restores the group's timers.
 pub(super) fn write(
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     records: Vec<Record>,
-    answers: Vec<(Token, ResponseBody)>,
+    responses: Vec<(Token, ResponseBody)>,
 ) {
-    write_then(scope, records, answers, Then::Nothing { group: group_id.clone() });
+    write_then(context, records, responses, Continuation::Nothing { group: group_id.clone() });
 }
 
-/// Writes records, with what follows.
+/// Writes records with a continuation.
 pub(super) fn write_then(
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     records: Vec<Record>,
-    answers: Vec<(Token, ResponseBody)>,
-    then: Then,
+    responses: Vec<(Token, ResponseBody)>,
+    then: Continuation,
 ) {
     if !records.is_empty() {
-        let then = crate::shard::Then::Consumer(then);
-        scope.output.writes.push(Write { records, producer: None, answers, then });
+        let then = crate::shard::Continuation::Consumer(then);
+        context.output.writes.push(Write { records, producer: None, responses, then });
     }
 }
 
-/// Remembers with which metadata the group's hash was compared last, and at which epoch. While that
-/// epoch is not in the log, the comparing is done again.
+/// Caches the metadata version and group epoch of the last hash check. The check repeats until that
+/// epoch is in the log.
 pub(super) fn note_checked(groups: &mut Groups, group_id: &Arc<str>, checked: (u64, i32)) {
     if let Some(group) = groups.get_mut(group_id).and_then(Group::as_consumer_mut) {
         group.checked = Some(checked);
     }
 }
 
-/// The classic group becomes a consumer group: who waits in it is told to join again, and sessions of
-/// the new kind begin.
-pub(super) fn release_classic(groups: &mut Groups, scope: &mut Scope<'_>, group_id: &Arc<str>) {
+/// On upgrade, fails pending classic requests so that their members rejoin, and starts consumer
+/// group sessions for them.
+pub(super) fn release_classic(groups: &mut Groups, context: &mut Context<'_>, group_id: &Arc<str>) {
     let Some(group) = groups.get_mut(group_id).and_then(Group::as_classic_mut) else { return };
-    group.refuse_all_waiting(scope, ErrorCode::RebalanceInProgress);
+    group.reject_all_waiting(context, ErrorCode::RebalanceInProgress);
     for member in group.members() {
         let timeout = settings::from_ms(member.session_timeout_ms);
-        timers::start_session(scope, group_id, &member.id, timeout);
+        timers::start_session(context, group_id, &member.id, timeout);
     }
 }

@@ -1,9 +1,9 @@
-//! Classic members of a consumer group (KIP-848, "online migration"): JoinGroup, SyncGroup, Heartbeat
-//! and LeaveGroup answered from the consumer group. The coordinator assigns; nobody leads. A member's
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic members of a consumer group (KIP-848
+//! online migration). The coordinator assigns partitions, so there is no leader. A member's
 //! generation is its epoch.
 //!
-//! A classic member moves one step with each rebalance of its own: its heartbeat tells it when to join
-//! again, its JoinGroup says what it still owns, its SyncGroup fetches what it has then.
+//! Each rebalance of a classic member is one reconciliation step: Heartbeat triggers a rejoin,
+//! JoinGroup reports the owned partitions, and SyncGroup returns the new assignment.
 
 use std::sync::Arc;
 
@@ -14,49 +14,50 @@ use protocol::messages::{
 use protocol::{ErrorCode, Offset};
 
 use super::base;
-use super::convert;
 use super::draft::Draft;
-use super::fault::Fault;
+use super::error::ApiError;
 use super::group::ConsumerGroup;
 use super::member::{Member, MemberState};
 use super::membership::{self, Joiner, static_member};
+use super::migration;
 use super::records::Records;
-use super::{Then, settings, step, target, timers};
+use super::{Continuation, settings, step, target, timers};
 use crate::classic::{self, CONSUMER};
 use crate::group::Groups;
-use crate::shard::{Call, MigrationPolicy, Scope};
+use crate::shard::{Call, Context, MigrationPolicy};
 
-/// From this version on a member without an id is given one before it may join (KIP-394).
+/// The first version in which a new dynamic member must retry with its assigned id (KIP-394).
 const NEEDS_MEMBER_ID: i16 = 4;
 
-/// JoinGroup to a consumer group with members. (An empty one gives way to a new classic group.)
+/// Handles JoinGroup for a non-empty consumer group. An empty one is replaced by a classic group
+/// instead.
 pub(crate) fn join(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: JoinGroupRequest,
 ) {
-    if let Err(fault) = join_members(groups, scope, call, &request) {
-        let response = classic::join_error(call.version, &request.member_id, fault.code);
-        scope.output.answer(call.token, response);
+    if let Err(error) = join_members(groups, context, call, &request) {
+        let response = classic::join_error(call.version, &request.member_id, error.code);
+        context.output.respond(call.token, response);
     }
 }
 
 fn join_members(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: &JoinGroupRequest,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let (group_id, group, seen) = base::existing(groups, &request.group_id)?;
     let instance_id = request.group_instance_id.as_deref();
-    check_join(group, scope, request)?;
-    let Some(member_id) = member_id(scope, call, request) else { return Ok(()) };
+    check_join(group, context, request)?;
+    let Some(member_id) = member_id(context, call, request) else { return Ok(()) };
 
     let mut draft = Draft::of(group);
     let downgrades = instance_id
         .and_then(|instance_id| group.static_member(instance_id))
-        .is_some_and(|(_, replaced)| convert::downgrades_when_replaced(group, scope, replaced));
+        .is_some_and(|(_, replaced)| migration::downgrades_when_replaced(group, context, replaced));
     let joiner = Joiner {
         group_id: &group_id,
         member_id: &member_id,
@@ -66,15 +67,16 @@ fn join_members(
         epoch: -1,
         owned: None,
     };
-    let before = joiner.find_or_make(&mut draft)?;
+    let before = joiner.get_or_create(&mut draft)?;
     let metadata = &request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?.metadata;
-    let subscription = convert::read_subscription(metadata).ok_or(ErrorCode::UnknownServerError)?;
-    let owned = convert::owned_of(&subscription, scope.topics);
+    let subscription =
+        migration::read_subscription(metadata).ok_or(ErrorCode::UnknownServerError)?;
+    let owned = migration::owned_of(&subscription, context.topics);
     let changed = changed(&before, request, subscription, call);
     let subscription_changed =
-        step::update_member(&mut draft, scope, &group_id, &member_id, &before, &changed)?;
+        step::update_member(&mut draft, context, &group_id, &member_id, &before, &changed)?;
     if !downgrades {
-        target::maybe_update(&mut draft, scope, &group_id);
+        target::maybe_update(&mut draft, context, &group_id);
     }
     let after = if downgrades && subscription_changed {
         changed
@@ -82,7 +84,7 @@ fn join_members(
         let owned = Some(&owned);
         step::reconcile(
             &mut draft,
-            scope,
+            context,
             &group_id,
             &member_id,
             changed,
@@ -92,48 +94,52 @@ fn join_members(
     };
 
     let response = joined(&after, &member_id, request);
-    let checked = step::checked(&draft, scope);
+    let checked = step::checked(&draft, context);
     if downgrades {
-        let records = replaced_by_classic(draft, scope, &group_id, &member_id, &after);
-        let then = Then::Downgraded { group: group_id, rebalance: subscription_changed };
-        base::write_then(scope, records, vec![(call.token, response.into())], then);
+        let records = replaced_by_classic(draft, context, &group_id, &member_id, &after);
+        let then = Continuation::Downgraded { group: group_id, rebalance: subscription_changed };
+        base::write_then(context, records, vec![(call.token, response.into())], then);
         return Ok(());
     }
     let session = settings::from_ms(request.session_timeout_ms);
-    timers::start_session(scope, &group_id, &member_id, session);
-    timers::expect_sync(scope, &group_id, &member_id, after.rebalance_timeout_ms);
+    timers::start_session(context, &group_id, &member_id, session);
+    timers::expect_sync(context, &group_id, &member_id, after.rebalance_timeout_ms);
     let records = draft.into_records();
-    base::answer(scope, &group_id, call.token, records, response, seen);
+    base::respond(context, &group_id, call.token, records, response, seen);
     base::note_checked(groups, &group_id, checked);
     Ok(())
 }
 
-/// The member's id: its own, or a new one. A new member without an instance id is only told its id, and
-/// joins with it the next time.
-fn member_id(scope: &mut Scope<'_>, call: Call<'_>, request: &JoinGroupRequest) -> Option<String> {
+/// Returns the request's member id or generates one. Returns `None` after responding with
+/// `MEMBER_ID_REQUIRED` to a new dynamic member.
+fn member_id(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    request: &JoinGroupRequest,
+) -> Option<String> {
     if !request.member_id.is_empty() {
         return Some(request.member_id.clone());
     }
-    let made = membership::new_member_id(scope);
+    let generated = membership::new_member_id(context);
     if request.group_instance_id.is_none() && call.version >= NEEDS_MEMBER_ID {
-        let response = classic::join_error(call.version, &made, ErrorCode::MemberIdRequired);
-        scope.output.answer(call.token, response);
+        let response = classic::join_error(call.version, &generated, ErrorCode::MemberIdRequired);
+        context.output.respond(call.token, response);
         return None;
     }
-    Some(made)
+    Some(generated)
 }
 
-/// What can be said of the request before it changes anything.
+/// Validates the request before any state changes.
 fn check_join(
     group: &ConsumerGroup,
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     request: &JoinGroupRequest,
-) -> Result<(), Fault> {
-    if scope.config.migration_policy == MigrationPolicy::Disabled {
+) -> Result<(), ApiError> {
+    if context.config.migration_policy == MigrationPolicy::Disabled {
         return Err(ErrorCode::InconsistentGroupProtocol.into());
     }
     let instance_id = request.group_instance_id.as_deref();
-    membership::check_room(group, scope.config, &request.member_id, instance_id)?;
+    membership::check_capacity(group, context.config, &request.member_id, instance_id)?;
     let names = request.protocols.iter().map(|protocol| protocol.name.as_str());
     if request.protocol_type != CONSUMER || !group.supports_one_of(names) {
         return Err(ErrorCode::InconsistentGroupProtocol.into());
@@ -141,7 +147,7 @@ fn check_join(
     Ok(())
 }
 
-/// The member with what its JoinGroup says of it.
+/// Returns the member updated from its JoinGroup request.
 fn changed(
     before: &Member,
     request: &JoinGroupRequest,
@@ -164,7 +170,7 @@ fn changed(
     member.client_id.clone_from(&call.caller.client_id);
     member.client_host.clone_from(&call.caller.client_host);
     let protocols = request.protocols.iter();
-    member.classic = Some(convert::classic_metadata(
+    member.classic = Some(migration::classic_metadata(
         request.session_timeout_ms,
         protocols.map(|protocol| (protocol.name.clone(), protocol.metadata.clone())),
     ));
@@ -181,10 +187,10 @@ fn joined(member: &Member, member_id: &str, request: &JoinGroupRequest) -> JoinG
     }
 }
 
-/// The records of a static member's replacement, then those that make the group a classic one.
+/// The records that replace a static member and then downgrade the group.
 fn replaced_by_classic(
     mut draft: Draft<'_>,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     member_id: &str,
     after: &Member,
@@ -192,14 +198,14 @@ fn replaced_by_classic(
     draft.push(Records::of(group_id).member(member_id, after));
     draft.push(Records::of(group_id).current(member_id, after));
     let group = draft.group();
-    let classic = convert::classic_record(group.members().iter(), group.epoch, scope, group_id);
-    let mut gone = group.tombstones(group_id);
-    gone.push(classic);
+    let classic = migration::classic_record(group.members().iter(), group.epoch, context, group_id);
+    let mut removed = group.tombstones(group_id);
+    removed.push(classic);
     for id in draft.base().members().keys().chain(group.members().keys()) {
-        timers::cancel(scope, group_id, id);
+        timers::cancel(context, group_id, id);
     }
     let mut records = draft.into_records();
-    records.extend(gone);
+    records.extend(removed);
     records
 }
 
@@ -212,7 +218,7 @@ struct Found<'g> {
     seen: Option<Offset>,
 }
 
-/// A classic member of the group, if that is what asks.
+/// Looks up the requesting classic member and validates its generation.
 fn classic_member<'g>(
     groups: &'g Groups,
     group_id: &str,
@@ -225,7 +231,7 @@ fn classic_member<'g>(
     let member = match instance_id {
         None => group.member(member_id).ok_or(ErrorCode::UnknownMemberId)?,
         Some(instance_id) => {
-            static_member(group, member_id, instance_id).map_err(|fault| fault.code)?
+            static_member(group, member_id, instance_id).map_err(|error| error.code)?
         }
     };
     if !member.is_classic() {
@@ -237,22 +243,22 @@ fn classic_member<'g>(
     Ok(Found { group_id, group, member, seen })
 }
 
-/// SyncGroup to a consumer group.
+/// Handles SyncGroup for a consumer group.
 pub(crate) fn sync(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: SyncGroupRequest,
 ) {
-    match sync_member(groups, scope, &request) {
-        Ok((response, seen)) => scope.output.answer_seen(call.token, response, seen),
-        Err(error) => scope.output.answer(call.token, classic::sync_error(error)),
+    match sync_member(groups, context, &request) {
+        Ok((response, seen)) => context.output.respond_after_commit(call.token, response, seen),
+        Err(error) => context.output.respond(call.token, classic::sync_error(error)),
     }
 }
 
 fn sync_member(
     groups: &Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     request: &SyncGroupRequest,
 ) -> Result<(SyncGroupResponse, Option<Offset>), ErrorCode> {
     let Found { group_id, group, member, seen } = classic_member(
@@ -269,35 +275,35 @@ fn sync_member(
     if is_other_type || is_other_name {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
-    // One that is to give partitions up has joined for that already; it gets its smaller assignment.
+    // A member that must revoke has already rejoined for that, and gets its reduced assignment.
     if group.epoch > member.epoch && member.state != MemberState::UnrevokedPartitions {
         let timeout_ms = member.rebalance_timeout_ms;
-        timers::expect_join(scope, &group_id, &request.member_id, timeout_ms);
+        timers::expect_join(context, &group_id, &request.member_id, timeout_ms);
         return Err(ErrorCode::RebalanceInProgress);
     }
-    timers::synced(scope, &group_id, &request.member_id);
-    renew_session(scope, &group_id, &request.member_id, member);
+    timers::synced(context, &group_id, &request.member_id);
+    renew_session(context, &group_id, &request.member_id, member);
     let response = SyncGroupResponse {
         protocol_type: request.protocol_type.clone(),
         protocol_name: request.protocol_name.clone(),
-        assignment: convert::write_assignment(member, scope.topics),
+        assignment: migration::write_assignment(member, context.topics),
         ..SyncGroupResponse::default()
     };
     Ok((response, seen))
 }
 
-fn renew_session(scope: &mut Scope<'_>, group_id: &Arc<str>, member_id: &str, member: &Member) {
+fn renew_session(context: &mut Context<'_>, group_id: &Arc<str>, member_id: &str, member: &Member) {
     if let Some(classic) = &member.classic {
         let timeout = settings::from_ms(classic.session_timeout_ms);
-        timers::start_session(scope, group_id, member_id, timeout);
+        timers::start_session(context, group_id, member_id, timeout);
     }
 }
 
-/// Heartbeat of a classic member of a consumer group. It is to join again when the group has moved on,
-/// when it has partitions to give up, or when all that it waits for is free.
+/// Handles a classic member's Heartbeat. The member must rejoin if the group epoch has advanced, it
+/// has partitions to revoke, or all partitions it awaits have been released.
 pub(crate) fn classic_heartbeat(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: HeartbeatRequest,
 ) {
@@ -311,18 +317,18 @@ pub(crate) fn classic_heartbeat(
     let error = match found {
         Err(error) => error,
         Ok(Found { group_id, group, member, .. }) => {
-            renew_session(scope, &group_id, &request.member_id, member);
+            renew_session(context, &group_id, &request.member_id, member);
             let to_join = match member.state {
                 _ if member.epoch < group.epoch => true,
                 MemberState::UnrevokedPartitions => true,
                 MemberState::UnreleasedPartitions => {
-                    !convert::waits_for_others(group, &request.member_id, member)
+                    !migration::waits_for_others(group, &request.member_id, member)
                 }
                 MemberState::Stable | MemberState::Unknown(_) => false,
             };
             if to_join {
                 let timeout_ms = member.rebalance_timeout_ms;
-                timers::expect_join(scope, &group_id, &request.member_id, timeout_ms);
+                timers::expect_join(context, &group_id, &request.member_id, timeout_ms);
                 ErrorCode::RebalanceInProgress
             } else {
                 ErrorCode::None
@@ -330,13 +336,13 @@ pub(crate) fn classic_heartbeat(
         }
     };
     let response = HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() };
-    scope.output.answer(call.token, response);
+    context.output.respond(call.token, response);
 }
 
-/// LeaveGroup to a consumer group. Members of the new protocol can be sent away by it too.
+/// Handles LeaveGroup for a consumer group. It can also remove KIP-848 members.
 pub(crate) fn leave(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: LeaveGroupRequest,
 ) {
@@ -352,11 +358,11 @@ pub(crate) fn leave(
     leaving.sort_unstable();
     leaving.dedup();
     let response = classic::leave_response(call.version, results);
-    let fenced = membership::fence(group, scope, &group_id, &leaving);
-    fenced.answer(scope, &group_id, call.token, response, seen);
+    let fenced = membership::fence(group, context, &group_id, &leaving);
+    fenced.respond(context, &group_id, call.token, response, seen);
 }
 
-/// An administrator names a static member by its instance id alone.
+/// Resolves a leaving member. An administrator can identify a static member by instance id alone.
 fn leaving_member<'g>(
     group: &'g ConsumerGroup,
     member_id: &str,

@@ -1,6 +1,6 @@
-//! ConsumerGroupDescribe (API 69), and what OffsetCommit and OffsetFetch ask of a consumer group.
+//! ConsumerGroupDescribe, and member validation for OffsetCommit and OffsetFetch.
 //!
-//! Version 1 tells which members speak the classic protocol.
+//! ConsumerGroupDescribe version 1 reports which members use the classic protocol.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ use super::member::{Member, partitions_of};
 use super::target;
 use crate::assignor::Partitions;
 use crate::group::Groups;
-use crate::shard::{Call, Scope, Topics};
+use crate::shard::{Call, Context, Topics};
 
-/// From this version of OffsetCommit on a member can name its epoch.
+/// The first OffsetCommit version that supports member epochs.
 const MEMBER_EPOCHS: i16 = 9;
 
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
-/// ConsumerGroupDescribe.
+/// Handles ConsumerGroupDescribe.
 pub(crate) fn describe(
     groups: &Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: ConsumerGroupDescribeRequest,
 ) {
@@ -42,31 +42,31 @@ pub(crate) fn describe(
         described.push(match base::existing(groups, id) {
             Ok((_, group, written)) => {
                 seen = seen.max(written);
-                of_group(id, group, scope)
+                of_group(id, group, context)
             }
-            Err(fault) => DescribedGroup {
-                error_code: fault.code.code(),
-                error_message: fault.message,
+            Err(error) => DescribedGroup {
+                error_code: error.code.code(),
+                error_message: error.message,
                 group_id: id.clone(),
                 ..Default::default()
             },
         });
     }
     let response = ConsumerGroupDescribeResponse { groups: described, ..Default::default() };
-    scope.output.answer_seen(call.token, response, seen);
+    context.output.respond_after_commit(call.token, response, seen);
 }
 
-fn of_group(id: &str, group: &ConsumerGroup, scope: &Scope<'_>) -> DescribedGroup {
+fn of_group(id: &str, group: &ConsumerGroup, context: &Context<'_>) -> DescribedGroup {
     DescribedGroup {
         group_id: id.to_owned(),
         group_state: group.state_name().to_owned(),
         group_epoch: group.epoch,
         assignment_epoch: group.assignment_epoch,
-        assignor_name: target::preferred_assignor(scope.config, group).to_owned(),
+        assignor_name: target::preferred_assignor(context.config, group).to_owned(),
         members: group
             .members()
             .iter()
-            .map(|(id, member)| of_member(id, member, group, scope.topics))
+            .map(|(id, member)| of_member(id, member, group, context.topics))
             .collect(),
         ..Default::default()
     }
@@ -78,7 +78,7 @@ fn of_member(
     group: &ConsumerGroup,
     topics: &dyn Topics,
 ) -> DescribedMember {
-    // What it is to give up it still has.
+    // Partitions pending revocation are still owned.
     let mut current = partitions_of(&member.assigned);
     for (topic, partitions) in partitions_of(&member.revoking) {
         current.entry(topic).or_default().extend(partitions);
@@ -99,7 +99,7 @@ fn of_member(
     }
 }
 
-/// Partitions of topics that exist.
+/// Converts partitions to the response format, omitting deleted topics.
 fn assignment(partitions: &Partitions, topics: &dyn Topics) -> Assignment {
     let topic_partitions = partitions
         .iter()
@@ -116,8 +116,8 @@ fn assignment(partitions: &Partitions, topics: &dyn Topics) -> Assignment {
 }
 
 impl ConsumerGroup {
-    /// Whether this member may commit offsets. `version` is that of OffsetCommit. A member that has
-    /// moved on since its client last heard is looked at by [`ConsumerGroup::check_commit_partition`].
+    /// Validates the member of an OffsetCommit with this `version`. An older epoch passes here and
+    /// is validated by [`ConsumerGroup::check_commit_partition`].
     pub(crate) fn check_commit(
         &self,
         member_id: &str,
@@ -125,7 +125,7 @@ impl ConsumerGroup {
         epoch: i32,
         version: i16,
     ) -> Result<(), ErrorCode> {
-        // Tools, and clients without group management, may commit while nobody is a member.
+        // Admin tools and clients without group management can commit while the group is empty.
         if epoch < 0 && self.is_empty() {
             return Ok(());
         }
@@ -136,8 +136,8 @@ impl ConsumerGroup {
         if epoch < 0 || epoch > member.epoch { Err(stale(member)) } else { Ok(()) }
     }
 
-    /// Whether a member that names an epoch which is not its present one may commit for this
-    /// partition: it may if it has had it since then (KIP-1251).
+    /// Accepts a commit with an older epoch if the member has owned the partition since that epoch
+    /// (KIP-1251).
     pub(crate) fn check_commit_partition(
         &self,
         member_id: &str,
@@ -156,7 +156,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether this member may fetch offsets; `None` and a negative epoch come from outside the group.
+    /// Validates the member of an OffsetFetch. Non-members send no id and a negative epoch.
     pub(crate) fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         let member_id = match member_id {
             None if epoch < 0 => return Ok(()),

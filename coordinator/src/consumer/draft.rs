@@ -1,6 +1,5 @@
-//! What a request would make of a group: records are taken in by a copy as they are decided on, by
-//! the same function that replays the log. So a decision always sees the records before it, and a
-//! replayed group is the live one.
+//! Stages a request's records against a copy of the group. Staging and log replay share one
+//! function, so each step sees the preceding records and a replayed group equals the live one.
 
 use protocol::messages::ConsumerGroupTargetAssignmentMemberValue;
 
@@ -9,7 +8,7 @@ use super::member::Member;
 use crate::assignor::Partitions;
 use crate::record::Record;
 
-/// A group and the records that are about to change it.
+/// A group and the records staged for it.
 pub(super) struct Draft<'a> {
     base: &'a ConsumerGroup,
     changed: Option<Box<ConsumerGroup>>,
@@ -21,43 +20,43 @@ impl<'a> Draft<'a> {
         Draft { base, changed: None, records: Vec::new() }
     }
 
-    /// The group without any of the records.
+    /// The group before any staged record.
     pub(super) fn base(&self) -> &'a ConsumerGroup {
         self.base
     }
 
-    /// The group with all records so far, but for those that were pushed last.
+    /// The group with all staged records applied, except those from [`Draft::push_last`].
     pub(super) fn group(&self) -> &ConsumerGroup {
         self.changed.as_deref().unwrap_or(self.base)
     }
 
-    /// Decides on a record.
+    /// Stages and applies a record.
     pub(super) fn push(&mut self, record: Record) {
         let changed = self.changed.get_or_insert_with(|| Box::new(self.base.clone()));
         apply(changed, &record);
         self.records.push(record);
     }
 
-    /// Decides on several records.
+    /// Stages and applies several records.
     pub(super) fn extend(&mut self, records: impl IntoIterator<Item = Record>) {
         for record in records {
             self.push(record);
         }
     }
 
-    /// Decides on a record that nothing after it looks at; the group need not be copied for it.
+    /// Stages a record that no later step reads, which avoids copying the group.
     pub(super) fn push_last(&mut self, record: Record) {
         self.records.push(record);
     }
 
-    /// The records in the order they were decided on.
+    /// The staged records, in order.
     pub(super) fn into_records(self) -> Vec<Record> {
         self.records
     }
 }
 
-/// Takes in a record of the group. A tombstone of what is not there changes nothing. The tombstone of
-/// the group itself is the caller's to see.
+/// Applies a record. Tombstones for absent entries are ignored. The caller handles the group's own
+/// tombstone.
 pub(super) fn apply(group: &mut ConsumerGroup, record: &Record) {
     match record {
         Record::ConsumerGroupMetadata(_, Some(value)) => {
@@ -87,7 +86,7 @@ pub(super) fn apply(group: &mut ConsumerGroup, record: &Record) {
         Record::ConsumerGroupCurrentMemberAssignment(key, None)
             if group.member(&key.member_id).is_some() =>
         {
-            change(group, &key.member_id, Member::take_assignment_back);
+            change(group, &key.member_id, Member::clear_assignment);
         }
         Record::ConsumerGroupRegularExpression(key, Some(value)) => {
             let resolved = ResolvedRegex {
@@ -104,7 +103,7 @@ pub(super) fn apply(group: &mut ConsumerGroup, record: &Record) {
     }
 }
 
-/// Changes a member; one that is not there begins with nothing.
+/// Updates a member, creating it with defaults if absent.
 fn change(group: &mut ConsumerGroup, id: &str, with: impl FnOnce(&mut Member)) {
     let mut member = group.member(id).cloned().unwrap_or_default();
     with(&mut member);

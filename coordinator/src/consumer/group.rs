@@ -1,5 +1,5 @@
-//! The state of a consumer group: what its records say, and the counts and indexes that follow from
-//! that. Only `replay` changes it, but for what is named soft.
+//! A consumer group's persisted state and derived indexes. Apart from soft state, it changes only
+//! through record replay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,47 +9,48 @@ use protocol::Uuid;
 use super::member::Member;
 use crate::assignor::Partitions;
 
-/// The epoch of a group, and of its target assignment, before anything was written.
+/// The initial group epoch and assignment epoch.
 pub(super) const FIRST_EPOCH: i32 = 1;
 
-/// The topics that a regular expression stood for when it was last resolved.
+/// The result of resolving a regular expression.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ResolvedRegex {
-    /// Their names.
+    /// The matching topic names.
     pub topics: BTreeSet<String>,
-    /// The version of the cluster's metadata it was resolved with.
+    /// The cluster metadata version at resolution.
     pub version: i64,
-    /// When, by the wall clock.
+    /// The Unix time of resolution.
     pub timestamp_ms: i64,
 }
 
 /// A consumer group.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct ConsumerGroup {
-    /// Grows whenever the target assignment must be computed anew.
+    /// Incremented whenever the target assignment must be recomputed.
     pub(super) epoch: i32,
     /// A hash of the subscribed topics as they were at that epoch.
     pub(super) metadata_hash: i64,
     /// The epoch that the target assignment was computed for.
     pub(super) assignment_epoch: i32,
-    /// When it was computed, by the wall clock; zero: the next one need not wait.
+    /// The Unix time of the last assignment. Zero allows immediate recomputation.
     pub(super) assignment_timestamp_ms: i64,
     /// The target assignment, by member.
     pub(super) target: BTreeMap<Arc<str>, Partitions>,
     /// Every regular expression that was resolved.
     pub(super) regexes: BTreeMap<String, ResolvedRegex>,
-    /// A record of kind 4 is in the log and is to be taken back.
+    /// Whether the log holds a legacy `ConsumerGroupPartitionMetadata` record that needs a
+    /// tombstone.
     pub(super) has_partition_metadata: bool,
     members: BTreeMap<Arc<str>, Member>,
     static_members: BTreeMap<String, Arc<str>>,
-    /// Who holds each partition.
+    /// The current owner of each partition.
     owners: BTreeMap<(Uuid, i32), Arc<str>>,
     counts: Counts,
-    /// Soft: the metadata version and group epoch at which the hash was last compared.
+    /// Soft state: the metadata version and group epoch of the last hash check.
     pub(super) checked: Option<(u64, i32)>,
 }
 
-/// How many members have something in common.
+/// Member counts by subscription, assignor and protocol.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Counts {
     topics: BTreeMap<String, usize>,
@@ -132,9 +133,9 @@ impl ConsumerGroup {
         self.members.get_key_value(id)
     }
 
-    /// Puts a member in, or in place of what it was before, with all that follows.
+    /// Inserts or replaces a member and updates the indexes.
     pub(super) fn put_member(&mut self, id: &str, member: Member) {
-        let id = self.take_out(id).unwrap_or_else(|| Arc::from(id));
+        let id = self.unindex_member(id).unwrap_or_else(|| Arc::from(id));
         self.counts.add(&member);
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(instance_id.clone(), id.clone());
@@ -145,12 +146,12 @@ impl ConsumerGroup {
         self.members.insert(id, member);
     }
 
-    /// Takes a member out with all that follows.
+    /// Removes a member and updates the indexes.
     pub(super) fn remove_member(&mut self, id: &str) {
-        self.take_out(id);
+        self.unindex_member(id);
     }
 
-    fn take_out(&mut self, id: &str) -> Option<Arc<str>> {
+    fn unindex_member(&mut self, id: &str) -> Option<Arc<str>> {
         let (id, member) = self.members.remove_entry(id)?;
         self.counts.subtract(&member);
         if let Some(instance_id) = &member.instance_id
@@ -166,13 +167,12 @@ impl ConsumerGroup {
         Some(id)
     }
 
-    /// Who holds the partition.
+    /// The partition's current owner.
     pub(super) fn owner(&self, topic: Uuid, partition: i32) -> Option<&Arc<str>> {
         self.owners.get(&(topic, partition))
     }
 
-    /// The member's part of the target assignment. A static member that comes back under a new id
-    /// finds that of the one it replaces.
+    /// The member's target assignment. A static member with a new id inherits its predecessor's.
     pub(super) fn target_of(&self, id: &str, instance_id: Option<&str>) -> Partitions {
         let own = self.target.get(id);
         let replaced = instance_id
@@ -181,7 +181,7 @@ impl ConsumerGroup {
         own.or(replaced).cloned().unwrap_or_default()
     }
 
-    /// How many members subscribe with this regular expression.
+    /// The number of members subscribed to this regular expression.
     pub(super) fn regex_subscribers(&self, regex: &str) -> usize {
         self.counts.regexes.get(regex).copied().unwrap_or(0)
     }
@@ -191,23 +191,23 @@ impl ConsumerGroup {
         self.counts.regexes.keys()
     }
 
-    /// When the regular expressions were last resolved, and with which metadata. All are resolved
-    /// together, so any one of them tells.
+    /// The latest resolution. All regular expressions are resolved together, so any entry has its
+    /// time and metadata version.
     pub(super) fn last_resolution(&self) -> Option<&ResolvedRegex> {
         self.regexes.values().next()
     }
 
-    /// How many members ask for each assignor.
+    /// The number of members requesting each assignor.
     pub(super) fn assignor_counts(&self) -> &BTreeMap<String, usize> {
         &self.counts.assignors
     }
 
-    /// How many members speak the classic protocol.
+    /// The number of classic members.
     pub(super) fn classic_members(&self) -> usize {
         self.counts.classic
     }
 
-    /// Whether all classic members know one of these protocols (or there are none).
+    /// Whether one of these protocols is supported by every classic member.
     pub(super) fn supports_one_of(&self, protocols: impl IntoIterator<Item: AsRef<str>>) -> bool {
         protocols.into_iter().any(|name| {
             self.counts.classic_protocols.get(name.as_ref()).copied().unwrap_or(0)
@@ -233,7 +233,7 @@ impl ConsumerGroup {
             })
     }
 
-    /// Whether it has no members.
+    /// Whether the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }

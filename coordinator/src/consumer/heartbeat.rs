@@ -1,10 +1,10 @@
-//! ConsumerGroupHeartbeat (API 68, KIP-848): joining, keeping in touch, changing a subscription.
+//! ConsumerGroupHeartbeat handling (KIP-848): joins, liveness and subscription changes.
 //!
-//! Three steps, each on the group as the step before leaves it: the member is made or changed, and the
-//! group's epoch grows if that matters to others; the target assignment catches up with the epoch; the
-//! member takes a step towards its target. Leaving is in `membership.rs`.
+//! A heartbeat has three steps. It updates the member and bumps the group epoch if necessary,
+//! brings the target assignment up to that epoch, and reconciles the member with its target.
+//! `membership` handles leaving.
 //!
-//! Version 1 adds regular expressions, and wants the client to make its own member id.
+//! Version 1 adds regular expressions and requires client-generated member ids.
 
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
@@ -12,72 +12,72 @@ use protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPar
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::base::{self, Base};
-use super::fault::Fault;
+use super::error::ApiError;
 use super::member::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Member, partitions_of};
 use super::membership::{self, Joiner};
 use super::{settings, step, timers};
 use crate::assignor::Partitions;
 use crate::group::Groups;
-use crate::shard::{Call, Scope};
+use crate::shard::{Call, Context};
 
-/// The version from which clients make their own member ids.
-const CLIENT_MADE_MEMBER_IDS: i16 = 1;
+/// The first version in which clients generate their member ids.
+const CLIENT_GENERATED_MEMBER_IDS: i16 = 1;
 
-/// Answers a heartbeat, whatever the group is now.
+/// Handles ConsumerGroupHeartbeat for a group of any type.
 pub(crate) fn heartbeat(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) {
-    let done = check(scope, call.version, &request).and_then(|()| match request.member_epoch {
-        LEAVE_EPOCH | LEAVE_STATIC_EPOCH => membership::leave(groups, scope, call, &request),
-        _ => stay(groups, scope, call, &request),
+    let done = check(context, call.version, &request).and_then(|()| match request.member_epoch {
+        LEAVE_EPOCH | LEAVE_STATIC_EPOCH => membership::leave(groups, context, call, &request),
+        _ => join_or_update(groups, context, call, &request),
     });
-    if let Err(fault) = done {
+    if let Err(error) = done {
         let response = ConsumerGroupHeartbeatResponse {
-            error_code: fault.code.code(),
-            error_message: fault.message,
+            error_code: error.code.code(),
+            error_message: error.message,
             ..Default::default()
         };
-        scope.output.answer(call.token, response);
+        context.output.respond(call.token, response);
     }
 }
 
-/// What can be said of the request without looking at the group.
+/// Validation that does not depend on group state.
 fn check(
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Fault> {
-    if !scope.config.consumer_protocol_enabled {
+) -> Result<(), ApiError> {
+    if !context.config.consumer_protocol_enabled {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
     let not_empty = |text: Option<&str>, name: &str| match text {
         Some(text) if text.trim().is_empty() => {
-            Err(Fault::invalid(format!("{name} can't be empty.")))
+            Err(ApiError::invalid(format!("{name} can't be empty.")))
         }
         _ => Ok(()),
     };
     not_empty(Some(&request.group_id), "GroupId")?;
     not_empty(request.instance_id.as_deref(), "InstanceId")?;
     not_empty(request.rack_id.as_deref(), "RackId")?;
-    if version >= CLIENT_MADE_MEMBER_IDS || request.member_epoch != 0 {
+    if version >= CLIENT_GENERATED_MEMBER_IDS || request.member_epoch != 0 {
         not_empty(Some(&request.member_id), "MemberId")?;
     }
     match request.member_epoch {
         0 => check_first(request)?,
         LEAVE_STATIC_EPOCH if request.instance_id.is_none() => {
-            return Err(Fault::invalid("InstanceId can't be null."));
+            return Err(ApiError::invalid("InstanceId can't be null."));
         }
         epoch if epoch < LEAVE_STATIC_EPOCH => {
-            return Err(Fault::invalid("MemberEpoch is invalid."));
+            return Err(ApiError::invalid("MemberEpoch is invalid."));
         }
         _ => {}
     }
-    let assignors = &scope.config.consumer_assignors;
+    let assignors = &context.config.consumer_assignors;
     match &request.server_assignor {
-        Some(name) if !assignors.contains(name) => Err(Fault::new(
+        Some(name) if !assignors.contains(name) => Err(ApiError::new(
             ErrorCode::UnsupportedAssignor,
             format!(
                 "ServerAssignor {name} is not supported. Supported assignors: {}.",
@@ -88,39 +88,39 @@ fn check(
     }
 }
 
-/// Whoever joins says everything and owns nothing.
-fn check_first(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Fault> {
+/// A joining member must send a full request and own no partitions.
+fn check_first(request: &ConsumerGroupHeartbeatRequest) -> Result<(), ApiError> {
     if request.rebalance_timeout_ms == -1 {
-        return Err(Fault::invalid("RebalanceTimeoutMs must be provided in first request."));
+        return Err(ApiError::invalid("RebalanceTimeoutMs must be provided in first request."));
     }
     if request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty()) {
-        return Err(Fault::invalid("TopicPartitions must be empty when (re-)joining."));
+        return Err(ApiError::invalid("TopicPartitions must be empty when (re-)joining."));
     }
     if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
-        return Err(Fault::invalid(
+        return Err(ApiError::invalid(
             "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
         ));
     }
     Ok(())
 }
 
-/// A heartbeat of a member that joins or stays.
-fn stay(
+/// Handles a heartbeat from a member that is not leaving.
+fn join_or_update(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let joins = request.member_epoch == 0;
     let base = Base::find(groups, &request.group_id, joins)?;
     let group_id = base.group_id.clone();
-    let mut draft = base.draft(scope)?;
+    let mut draft = base.draft(context)?;
 
     let instance_id = request.instance_id.as_deref();
-    membership::check_room(draft.group(), scope.config, &request.member_id, instance_id)?;
+    membership::check_capacity(draft.group(), context.config, &request.member_id, instance_id)?;
     let owned = request.topic_partitions.as_deref().map(owned_partitions);
     let member_id = match request.member_id.as_str() {
-        "" => membership::new_member_id(scope),
+        "" => membership::new_member_id(context),
         given => given.to_owned(),
     };
     let joiner = Joiner {
@@ -132,15 +132,15 @@ fn stay(
         epoch: request.member_epoch,
         owned: owned.as_ref(),
     };
-    let before = joiner.find_or_make(&mut draft)?;
+    let before = joiner.get_or_create(&mut draft)?;
 
     let changed = changed(&before, request, call);
     let subscription_changed =
-        step::update_member(&mut draft, scope, &group_id, &member_id, &before, &changed)?;
-    super::target::maybe_update(&mut draft, scope, &group_id);
+        step::update_member(&mut draft, context, &group_id, &member_id, &before, &changed)?;
+    super::target::maybe_update(&mut draft, context, &group_id);
     let after = step::reconcile(
         &mut draft,
-        scope,
+        context,
         &group_id,
         &member_id,
         changed,
@@ -148,26 +148,26 @@ fn stay(
         owned.as_ref(),
     )?;
 
-    let response = response(scope, &group_id, &member_id, request, &before, &after);
+    let response = response(context, &group_id, &member_id, request, &before, &after);
     timers::start_session(
-        scope,
+        context,
         &group_id,
         &member_id,
-        settings::session_timeout(scope, &group_id),
+        settings::session_timeout(context, &group_id),
     );
-    let checked = step::checked(&draft, scope);
+    let checked = step::checked(&draft, context);
     let upgraded = base.is_upgrade();
     let seen = base.written;
     let records = draft.into_records();
-    base::answer(scope, &group_id, call.token, records, response, seen);
+    base::respond(context, &group_id, call.token, records, response, seen);
     base::note_checked(groups, &group_id, checked);
     if upgraded {
-        base::release_classic(groups, scope, &group_id);
+        base::release_classic(groups, context, &group_id);
     }
     Ok(())
 }
 
-/// The member with what the request says of it.
+/// Returns the member updated from the request.
 fn changed(before: &Member, request: &ConsumerGroupHeartbeatRequest, call: Call<'_>) -> Member {
     let mut member = before.clone();
     if request.instance_id.is_some() {
@@ -194,27 +194,27 @@ fn changed(before: &Member, request: &ConsumerGroupHeartbeatRequest, call: Call<
     member
 }
 
-/// The assignment is part of the answer when it is news, or when the client told everything (it does
-/// so after errors, so it may have missed the news).
+/// Includes the assignment if it changed or the request is full. Clients send a full request after
+/// an error, when they may have missed a change.
 fn response(
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     group_id: &str,
     member_id: &str,
     request: &ConsumerGroupHeartbeatRequest,
     before: &Member,
     after: &Member,
 ) -> ConsumerGroupHeartbeatResponse {
-    let told_everything = request.rebalance_timeout_ms != -1
+    let is_full_request = request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && request.topic_partitions.is_some();
     let assigned = partitions_of(&after.assigned);
-    let is_news =
-        request.member_epoch == 0 || told_everything || assigned != partitions_of(&before.assigned);
+    let sends_assignment =
+        request.member_epoch == 0 || is_full_request || assigned != partitions_of(&before.assigned);
     ConsumerGroupHeartbeatResponse {
         member_id: Some(member_id.to_owned()),
         member_epoch: after.epoch,
-        heartbeat_interval_ms: settings::to_ms(settings::heartbeat_interval(scope, group_id)),
-        assignment: is_news.then(|| assignment(&assigned)),
+        heartbeat_interval_ms: settings::to_ms(settings::heartbeat_interval(context, group_id)),
+        assignment: sends_assignment.then(|| assignment(&assigned)),
         ..Default::default()
     }
 }

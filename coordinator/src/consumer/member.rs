@@ -1,5 +1,4 @@
-//! A member of a consumer group: what it asked for, what it owns, and how far it has come towards
-//! its target assignment.
+//! A consumer group member's subscription, assignment and reconciliation state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,25 +11,24 @@ use protocol::messages::{
 
 use crate::assignor::Partitions;
 
-/// Partitions that a member owns, each with the epoch at which it got it (KIP-1251). Holds no topic
-/// without partitions.
+/// Owned partitions with the epoch at which each was assigned (KIP-1251). The inner maps are never
+/// empty.
 pub(super) type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
-/// The epoch of a member that leaves for good, in requests; also that of a member whose assignment
-/// was taken back by a tombstone.
+/// The epoch sent to leave permanently. Also marks a member whose assignment was tombstoned.
 pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The epoch of a static member that leaves and means to come back.
+/// The epoch of a static member that has left temporarily.
 pub(super) const LEAVE_STATIC_EPOCH: i32 = -2;
 
-/// How far a member has come (KIP-848, "Member reconciliation").
+/// A member's reconciliation state (KIP-848).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum MemberState {
-    /// It has what the epoch it is in gives it.
+    /// The member owns the full assignment for its epoch.
     #[default]
     Stable,
-    /// It was told to give up partitions and has not said yet that it did.
+    /// The member has not yet acknowledged a revocation.
     UnrevokedPartitions,
-    /// It waits for partitions that other members have not given up yet.
+    /// The member awaits partitions that others have not yet revoked.
     UnreleasedPartitions,
     /// A state written by another release.
     Unknown(i8),
@@ -56,14 +54,14 @@ impl MemberState {
     }
 }
 
-/// A member as the log has it.
+/// A member's persisted state.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Member {
-    /// The epoch it is in; the generation, for a classic member.
+    /// The member epoch, which is the generation for a classic member.
     pub epoch: i32,
-    /// The epoch it was in before: its answer with the new one may have been lost.
+    /// The previous epoch, accepted in case the response with the new one was lost.
     pub previous_epoch: i32,
-    /// How far it has come.
+    /// The reconciliation state.
     pub state: MemberState,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
@@ -71,21 +69,21 @@ pub(super) struct Member {
     pub rack_id: Option<String>,
     /// `client.id`
     pub client_id: String,
-    /// The address of the client as Kafka writes it.
+    /// The client address in Kafka's format.
     pub client_host: String,
-    /// Topics it names.
+    /// Topics subscribed by name.
     pub topics: BTreeSet<String>,
-    /// The regular expression it subscribes with; empty without one.
+    /// The subscribed regular expression, or empty.
     pub regex: String,
-    /// How long it may take to give partitions up, in milliseconds; -1 when it never said.
+    /// The time allowed for revoking partitions, or -1 if never set.
     pub rebalance_timeout_ms: i32,
-    /// The assignor it asks for.
+    /// The requested assignor.
     pub server_assignor: Option<String>,
-    /// Set while it speaks the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub classic: Option<ClassicMemberMetadata>,
-    /// What it may read.
+    /// Partitions that the member may consume.
     pub assigned: Owned,
-    /// What it must give up.
+    /// Partitions pending revocation.
     pub revoking: Owned,
 }
 
@@ -111,38 +109,38 @@ impl Default for Member {
 }
 
 impl Member {
-    /// Whether it has all that the target assignment of this epoch gives it.
+    /// Whether the member is stable at `target_epoch`.
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub(super) fn is_classic(&self) -> bool {
         self.classic.is_some()
     }
 
-    /// Everything that no other member may have while this one is here.
+    /// Partitions that are assigned or pending revocation, and so unavailable to other members.
     pub(super) fn holds(&self) -> impl Iterator<Item = (Uuid, i32)> + '_ {
         self.assigned.iter().chain(&self.revoking).flat_map(|(topic, partitions)| {
             partitions.keys().map(move |partition| (*topic, *partition))
         })
     }
 
-    /// Moves to an epoch, or confirms the one it is in: a client that still sends the epoch before the
-    /// last change is then out of date.
+    /// Sets the epoch. Even if it is unchanged, the former previous epoch is no longer accepted.
     pub(super) fn advance_to(&mut self, epoch: i32) {
         self.previous_epoch = self.epoch;
         self.epoch = epoch;
     }
 
-    /// What it has, whoever comes back as this static member has from its first epoch on.
-    pub(super) fn forget_since_when(&mut self) {
+    /// Treats all partitions as assigned at epoch 0, so that a returning static member owns them
+    /// from its first epoch.
+    pub(super) fn reset_assignment_epochs(&mut self) {
         for epoch in self.assigned.values_mut().flat_map(|partitions| partitions.values_mut()) {
             *epoch = 0;
         }
     }
 
-    /// Takes in what a record of kind 5 says.
+    /// Applies a `ConsumerGroupMemberMetadata` record.
     pub(super) fn update_metadata(&mut self, value: &ConsumerGroupMemberMetadataValue) {
         self.instance_id.clone_from(&value.instance_id);
         self.rack_id.clone_from(&value.rack_id);
@@ -155,7 +153,7 @@ impl Member {
         self.classic.clone_from(&value.classic_member_metadata);
     }
 
-    /// The record of kind 5.
+    /// Builds the `ConsumerGroupMemberMetadata` value.
     pub(super) fn metadata_value(&self) -> ConsumerGroupMemberMetadataValue {
         ConsumerGroupMemberMetadataValue {
             instance_id: self.instance_id.clone(),
@@ -171,7 +169,7 @@ impl Member {
         }
     }
 
-    /// Takes in what a record of kind 8 says.
+    /// Applies a `ConsumerGroupCurrentMemberAssignment` record.
     pub(super) fn update_assignment(&mut self, value: &ConsumerGroupCurrentMemberAssignmentValue) {
         self.epoch = value.member_epoch;
         self.previous_epoch = value.previous_member_epoch;
@@ -180,7 +178,7 @@ impl Member {
         self.revoking = owned(&value.partitions_pending_revocation, value.member_epoch);
     }
 
-    /// The record of kind 8.
+    /// Builds the `ConsumerGroupCurrentMemberAssignment` value.
     pub(super) fn assignment_value(&self) -> ConsumerGroupCurrentMemberAssignmentValue {
         ConsumerGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
@@ -192,8 +190,8 @@ impl Member {
         }
     }
 
-    /// The tombstone of kind 8: it owns nothing and is on its way out.
-    pub(super) fn take_assignment_back(&mut self) {
+    /// Applies the current assignment's tombstone, which precedes the member's removal.
+    pub(super) fn clear_assignment(&mut self) {
         self.epoch = LEAVE_EPOCH;
         self.previous_epoch = LEAVE_EPOCH;
         self.assigned.clear();
@@ -201,7 +199,7 @@ impl Member {
     }
 }
 
-/// Releases before KIP-1251 wrote no epochs: then the member's own stands for all.
+/// Records from before KIP-1251 have no assignment epochs, so these default to the member epoch.
 fn owned(topics: &[TopicPartitions], member_epoch: i32) -> Owned {
     let mut owned = Owned::new();
     for topic in topics {
@@ -232,7 +230,7 @@ pub(super) fn partitions_of(owned: &Owned) -> Partitions {
     owned.iter().map(|(topic, of_topic)| (*topic, of_topic.keys().copied().collect())).collect()
 }
 
-/// Partitions that are all owned from one epoch on.
+/// Tags every partition with the same assignment epoch.
 pub(super) fn owned_since(partitions: &Partitions, epoch: i32) -> Owned {
     partitions
         .iter()

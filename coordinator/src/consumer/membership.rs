@@ -1,8 +1,7 @@
-//! Who is a member: finding or making the member of a request, static members that come back under a
-//! new id, leaving, and being thrown out.
+//! Consumer group membership: joining, static member replacement, leaving and fencing.
 //!
-//! A member that is thrown out loses its partitions with the same records that remove it; nobody else
-//! can have them earlier.
+//! The batch that removes a fenced member also releases its partitions, so they cannot be
+//! reassigned earlier.
 
 use std::sync::Arc;
 
@@ -10,38 +9,38 @@ use protocol::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::base;
-use super::convert;
 use super::draft::Draft;
-use super::fault::Fault;
+use super::error::ApiError;
 use super::group::ConsumerGroup;
 use super::member::{LEAVE_STATIC_EPOCH, Member, Owned};
+use super::migration;
 use super::records::Records;
 use super::{subscription, timers};
 use crate::assignor::Partitions;
 use crate::group::Groups;
-use crate::shard::{Call, Scope, ShardConfig};
+use crate::shard::{Call, Context, ShardConfig};
 
 /// A random member id. One that starts with a dash would look like an option to Kafka's tools.
-pub(super) fn new_member_id(scope: &mut Scope<'_>) -> String {
+pub(super) fn new_member_id(context: &mut Context<'_>) -> String {
     loop {
-        let id = scope.random.uuid().to_base64();
+        let id = context.random.uuid().to_base64();
         if !id.starts_with('-') {
             return id;
         }
     }
 }
 
-/// Whether there is room for one that is not a member yet (`group.consumer.max.size`).
-pub(super) fn check_room(
+/// Enforces `group.consumer.max.size` for new members.
+pub(super) fn check_capacity(
     group: &ConsumerGroup,
     config: &ShardConfig,
     member_id: &str,
     instance_id: Option<&str>,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let replaces = instance_id.is_some_and(|id| group.static_member(id).is_some());
     let full = group.members().len() >= config.consumer_max_size;
     if full && !replaces && group.member(member_id).is_none() {
-        return Err(Fault::new(
+        return Err(ApiError::new(
             ErrorCode::GroupMaxSizeReached,
             format!(
                 "The consumer group has reached its maximum capacity of {} members.",
@@ -52,26 +51,26 @@ pub(super) fn check_room(
     Ok(())
 }
 
-/// Who sends a request, and what it may do.
+/// The member identity and state carried by a request.
 #[derive(Clone, Copy)]
 pub(super) struct Joiner<'a> {
     pub group_id: &'a Arc<str>,
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
-    /// It may become a member.
+    /// Whether an unknown member may be created.
     pub create: bool,
-    /// It speaks the classic protocol: its generation is looked at elsewhere.
+    /// Whether the request uses the classic protocol, whose generation is validated elsewhere.
     pub classic: bool,
     /// The member epoch in the request.
     pub epoch: i32,
-    /// What it says it owns.
+    /// The partitions reported as owned.
     pub owned: Option<&'a Partitions>,
 }
 
 impl Joiner<'_> {
-    /// The member as it is before the request; a new one has not been written yet. Records of a static
-    /// member's replacement are in the draft then.
-    pub(super) fn find_or_make(&self, draft: &mut Draft<'_>) -> Result<Member, Fault> {
+    /// Returns the member's state before the request. A new member is not staged yet, but a static
+    /// member replacement is.
+    pub(super) fn get_or_create(&self, draft: &mut Draft<'_>) -> Result<Member, ApiError> {
         match self.instance_id {
             None => self.dynamic(draft.group()),
             Some(instance_id) if self.create => self.static_joining(draft, instance_id),
@@ -83,24 +82,24 @@ impl Joiner<'_> {
         }
     }
 
-    fn dynamic(&self, group: &ConsumerGroup) -> Result<Member, Fault> {
+    fn dynamic(&self, group: &ConsumerGroup) -> Result<Member, ApiError> {
         match group.member(self.member_id) {
             Some(member) => {
                 self.check_epoch(member)?;
                 Ok(member.clone())
             }
             None if self.create => Ok(Member::default()),
-            None => Err(Fault::unknown_member(self.member_id, self.group_id)),
+            None => Err(ApiError::unknown_member(self.member_id, self.group_id)),
         }
     }
 
-    fn static_joining(&self, draft: &mut Draft<'_>, instance_id: &str) -> Result<Member, Fault> {
+    fn static_joining(&self, draft: &mut Draft<'_>, instance_id: &str) -> Result<Member, ApiError> {
         let Some((old_id, old)) = draft.group().static_member(instance_id) else {
             return Ok(draft.group().member(self.member_id).cloned().unwrap_or_default());
         };
-        // Between two that speak the new protocol, the one that is there must have said that it goes.
+        // If both use the consumer protocol, the existing member must have left first.
         if !self.classic && !old.is_classic() && old.epoch != LEAVE_STATIC_EPOCH {
-            return Err(Fault::new(
+            return Err(ApiError::new(
                 ErrorCode::UnreleasedInstanceId,
                 format!(
                     "Static member {} with instance id {instance_id} cannot join the group because \
@@ -113,7 +112,7 @@ impl Joiner<'_> {
         let mut new = old.clone();
         new.epoch = 0;
         new.previous_epoch = 0;
-        new.forget_since_when();
+        new.reset_assignment_epochs();
         let target = draft.group().target_of(&old_id, None);
         let records = Records::of(self.group_id);
         draft.extend(records.remove_member(&old_id));
@@ -127,24 +126,24 @@ impl Joiner<'_> {
         &self,
         group: &'g ConsumerGroup,
         instance_id: &str,
-    ) -> Result<&'g Member, Fault> {
+    ) -> Result<&'g Member, ApiError> {
         static_member(group, self.member_id, instance_id)
     }
 
-    /// An epoch from the future, or one whose successor the client should know of, is fenced. The
-    /// epoch before the present one is good if what the client owns is: then the last answer was lost.
-    fn check_epoch(&self, member: &Member) -> Result<(), Fault> {
+    /// Fences a mismatched epoch. To tolerate a lost response, the previous epoch is accepted if
+    /// the client owns a subset of its assignment.
+    fn check_epoch(&self, member: &Member) -> Result<(), ApiError> {
         if self.classic || self.epoch == 0 || self.epoch == member.epoch {
             return Ok(());
         }
-        let lost_answer = self.epoch < member.epoch
+        let response_was_lost = self.epoch < member.epoch
             && self.epoch == member.previous_epoch
-            && self.owned.is_some_and(|owned| is_part_of(owned, &member.assigned));
-        if lost_answer {
+            && self.owned.is_some_and(|owned| is_subset(owned, &member.assigned));
+        if response_was_lost {
             return Ok(());
         }
         let order = if self.epoch > member.epoch { "greater" } else { "smaller" };
-        Err(Fault::new(
+        Err(ApiError::new(
             ErrorCode::FencedMemberEpoch,
             format!(
                 "The consumer group member has a {order} member epoch ({}) than the one known by the \
@@ -155,26 +154,26 @@ impl Joiner<'_> {
     }
 }
 
-fn is_part_of(owned: &Partitions, assigned: &Owned) -> bool {
+fn is_subset(owned: &Partitions, assigned: &Owned) -> bool {
     owned.iter().all(|(topic, partitions)| {
         assigned.get(topic).is_some_and(|has| partitions.iter().all(|at| has.contains_key(at)))
     })
 }
 
-/// The static member, if it is the one that asks.
+/// Looks up a static member and verifies its member id.
 pub(super) fn static_member<'g>(
     group: &'g ConsumerGroup,
     member_id: &str,
     instance_id: &str,
-) -> Result<&'g Member, Fault> {
+) -> Result<&'g Member, ApiError> {
     let Some((id, member)) = group.static_member(instance_id) else {
-        return Err(Fault::new(
+        return Err(ApiError::new(
             ErrorCode::UnknownMemberId,
             format!("Instance id {instance_id} is unknown."),
         ));
     };
     if **id != *member_id {
-        return Err(Fault::new(
+        return Err(ApiError::new(
             ErrorCode::FencedInstanceId,
             format!(
                 "Static member {member_id} with instance id {instance_id} was fenced by member {id}."
@@ -184,20 +183,20 @@ pub(super) fn static_member<'g>(
     Ok(member)
 }
 
-/// The heartbeat of a member that goes: for good, or (epoch -2) as a static member that will be back
-/// before its session ends and keeps its partitions.
+/// Handles a leave heartbeat. With epoch -2, a static member keeps its partitions until its session
+/// expires.
 pub(super) fn leave(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let (group_id, group, seen) = base::existing(groups, &request.group_id)?;
     let member = match &request.instance_id {
         Some(instance_id) => static_member(group, &request.member_id, instance_id)?,
         None => group
             .member(&request.member_id)
-            .ok_or_else(|| Fault::unknown_member(&request.member_id, &group_id))?,
+            .ok_or_else(|| ApiError::unknown_member(&request.member_id, &group_id))?,
     };
     let response = ConsumerGroupHeartbeatResponse {
         member_id: Some(request.member_id.clone()),
@@ -208,61 +207,66 @@ pub(super) fn leave(
         let mut away = member.clone();
         away.epoch = LEAVE_STATIC_EPOCH;
         away.revoking.clear();
-        away.forget_since_when();
+        away.reset_assignment_epochs();
         let record = Records::of(&group_id).current(&request.member_id, &away);
-        base::answer(scope, &group_id, call.token, vec![record], response, seen);
+        base::respond(context, &group_id, call.token, vec![record], response, seen);
         return Ok(());
     }
-    let fenced = fence(group, scope, &group_id, &[&request.member_id]);
-    fenced.answer(scope, &group_id, call.token, response, seen);
+    let fenced = fence(group, context, &group_id, &[&request.member_id]);
+    fenced.respond(context, &group_id, call.token, response, seen);
     Ok(())
 }
 
-/// What throwing members out writes, and whether the group changes its protocol by it.
+/// The records that fence members, and whether they downgrade the group.
 pub(super) struct Fenced {
     pub records: Vec<crate::record::Record>,
     pub downgraded: bool,
 }
 
 impl Fenced {
-    /// Writes, and answers a request with it.
-    pub(super) fn answer(
+    /// Writes the records, then responds.
+    pub(super) fn respond(
         self,
-        scope: &mut Scope<'_>,
+        context: &mut Context<'_>,
         group_id: &Arc<str>,
         token: crate::shard::Token,
         response: impl Into<protocol::messages::ResponseBody>,
         seen: Option<protocol::Offset>,
     ) {
         if self.downgraded {
-            convert::write_downgrade(scope, group_id, self.records, vec![(token, response.into())]);
+            migration::write_downgrade(
+                context,
+                group_id,
+                self.records,
+                vec![(token, response.into())],
+            );
         } else {
-            base::answer(scope, group_id, token, self.records, response, seen);
+            base::respond(context, group_id, token, self.records, response, seen);
         }
     }
 
-    /// Writes; nobody asked for it.
-    pub(super) fn write(self, scope: &mut Scope<'_>, group_id: &Arc<str>) {
+    /// Writes the records without a response.
+    pub(super) fn write(self, context: &mut Context<'_>, group_id: &Arc<str>) {
         if self.downgraded {
-            convert::write_downgrade(scope, group_id, self.records, Vec::new());
+            migration::write_downgrade(context, group_id, self.records, Vec::new());
         } else {
-            base::write(scope, group_id, self.records, Vec::new());
+            base::write(context, group_id, self.records, Vec::new());
         }
     }
 }
 
-/// Throws members out: they, and regular expressions that only they had, are forgotten, and the group
-/// moves to its next epoch. When only classic members are left, it becomes a classic group.
+/// Removes members and regular expressions that only they used, and bumps the group epoch.
+/// Downgrades the group if only classic members remain and the policy allows it.
 pub(super) fn fence(
     group: &ConsumerGroup,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     members: &[&str],
 ) -> Fenced {
     if members.is_empty() {
         return Fenced { records: Vec::new(), downgraded: false };
     }
-    if let Some(records) = convert::downgrade_without(group, scope, group_id, members) {
+    if let Some(records) = migration::downgrade_without(group, context, group_id, members) {
         return Fenced { records, downgraded: true };
     }
     let records = Records::of(group_id);
@@ -273,21 +277,22 @@ pub(super) fn fence(
             regexes.push(&member.regex);
         }
         draft.extend(records.remove_member(id));
-        timers::cancel(scope, group_id, id);
+        timers::cancel(context, group_id, id);
     }
     regexes.sort_unstable();
     regexes.dedup();
     for regex in regexes {
         if draft.group().regex_subscribers(regex) == 0 {
-            draft.push(records.no_regex(regex));
+            draft.push(records.regex_tombstone(regex));
         }
     }
     let names = draft.group().subscribed_topics();
-    let hash = subscription::metadata_hash(names.iter().map(String::as_str), scope.topics);
+    let hash = subscription::metadata_hash(names.iter().map(String::as_str), context.topics);
     let epoch = group.epoch + 1;
     draft.push(records.epoch(epoch, hash));
     if draft.group().is_empty() {
-        // Nothing to assign; and whoever joins next need not wait for the assignment interval.
+        // There is nothing to assign. A zero timestamp lets the next member skip the assignment
+        // interval.
         draft.push(records.target_epoch(epoch, 0));
     }
     Fenced { records: draft.into_records(), downgraded: false }

@@ -1,47 +1,50 @@
-//! The consumer group protocol (KIP-848): the coordinator assigns partitions, and members follow at
-//! their own pace.
+//! The consumer group protocol (KIP-848): the coordinator assigns partitions and members reconcile
+//! independently.
 //!
-//! Three epochs tell where things stand. The *group epoch* grows when something changed that the target
-//! assignment depends on. The *assignment epoch* is the group epoch that the target assignment was
-//! computed for. A *member's epoch* is the assignment epoch it has come to. They follow each other, and
-//! none goes back.
+//! The *group epoch* increases when an input of the target assignment changes. The *assignment
+//! epoch* is the group epoch for which the target was computed. A *member epoch* is the assignment
+//! epoch that the member has reached.
 //!
-//! | file | what it decides |
+//! | Module | Responsibility |
 //! |---|---|
-//! | `heartbeat` | the heartbeat, from request to answer |
-//! | `base` | which group a request finds, begins or converts |
-//! | `draft` | records as they are decided on; replaying them |
-//! | `membership` | who is a member: joining, static members, leaving, being thrown out |
-//! | `step` | what a member's change means for the group; its step towards the target |
-//! | `target` | when the target assignment is computed, and with which assignor |
-//! | `reconcile` | the member's state machine |
-//! | `regexes`, `pattern`, `subscription` | regular expressions, and the topics that members subscribe to |
-//! | `classic`, `convert` | members of the classic protocol; groups that change their protocol |
-//! | `describe` | the description, and the epochs that commits and fetches carry |
-//! | `group`, `member` | the state that records make |
+//! | `heartbeat` | ConsumerGroupHeartbeat |
+//! | `base` | Group lookup, creation and conversion |
+//! | `draft` | Staging and replaying records |
+//! | `membership` | Joining, static members, leaving and fencing |
+//! | `step` | Member updates and group epoch bumps |
+//! | `target` | Assignor selection and target assignment |
+//! | `reconcile` | The member state machine |
+//! | `regexes`, `subscription` | Resolving subscriptions to topics |
+//! | `classic`, `migration` | Classic members, upgrade and downgrade |
+//! | `describe` | ConsumerGroupDescribe; epoch validation for offset requests |
+//! | `group`, `member` | Persisted state |
 //!
-//! Invariants: a partition has one owner at most (`reconcile`, and the index in `group`); epochs do not
-//! go back; what is in the log makes the same group as living through it (`draft`).
+//! Invariants: a partition has at most one owner (`reconcile` and the index in `group`), epochs
+//! never decrease, and replaying the log reproduces the live group (`draft`).
 //!
-//! # The interface with the shard
+//! # Calls from the shard
 //!
-//! The shard calls [`heartbeat`] and [`describe`] for the APIs 68 and 69, whatever the group is now;
-//! [`join`], [`sync`], [`classic_heartbeat`] and [`leave`] for the classic APIs when the group is a
-//! consumer group; [`replay`] for every record of the kinds 3 to 8 and 16, while loading and after an
-//! own write; [`on_timer`] for due timers of the kinds `TimerKey::Consumer*`; [`on_written`] and
-//! [`on_write_failed`] for writes whose `then` is `Then::Consumer`, after the records were replayed;
-//! [`on_loaded`] once, and [`on_topics_changed`] whenever topics come or go.
+//! - [`heartbeat()`] and [`describe()`], for groups of any type.
+//! - [`join`], [`sync`], [`classic_heartbeat`] and [`leave`], for classic requests to a consumer
+//!   group.
+//! - [`replay`], for every `ConsumerGroup*` record, during loading and after each write.
+//! - [`on_timer`], for `TimerKey::Consumer*` timers.
+//! - [`on_written`] (after replay) and [`on_write_failed`], for writes with a [`Continuation`].
+//! - [`on_loaded`], once.
+//!
+//! Topic changes need no call. Any member's next heartbeat rechecks the metadata hash and regular
+//! expressions.
 
 mod base;
 mod classic;
-mod convert;
 mod describe;
 mod draft;
-mod fault;
+mod error;
 mod group;
 mod heartbeat;
 mod member;
 mod membership;
+mod migration;
 mod reconcile;
 mod records;
 mod regexes;
@@ -65,41 +68,41 @@ pub(crate) use heartbeat::heartbeat;
 
 use crate::group::{Group, GroupKind, Groups};
 use crate::record::Record;
-use crate::shard::{Scope, TimerKey};
+use crate::shard::{Context, TimerKey};
 use member::{LEAVE_STATIC_EPOCH, Member, MemberState};
 use records::Records;
 
-/// What follows a write of a consumer group.
+/// The action to run after a consumer group's write.
 #[derive(Debug)]
-pub(crate) enum Then {
-    /// Nothing; if it failed, the group's timers are looked after.
+pub(crate) enum Continuation {
+    /// No action on success. A failure restores the group's timers.
     Nothing { group: Arc<str> },
-    /// The group is a classic one now.
+    /// The write converts the group to a classic group.
     Downgraded {
         group: Arc<str>,
-        /// Its members must join again.
+        /// Whether the members must rejoin.
         rebalance: bool,
     },
 }
 
 impl ConsumerGroup {
-    /// The tombstones of everything the group has in the log but its offsets.
+    /// Tombstones for the group's metadata, excluding its offsets.
     pub(crate) fn tombstones(&self, id: &str) -> Vec<Record> {
         let records = Records::of(&Arc::from(id));
         let mut tombstones = Vec::with_capacity(3 * self.members().len() + self.regexes.len() + 3);
-        tombstones.extend(self.members().keys().map(|member| records.no_current(member)));
-        tombstones.extend(self.members().keys().map(|member| records.no_target(member)));
-        tombstones.push(records.no_target_epoch());
-        tombstones.extend(self.members().keys().map(|member| records.no_member(member)));
-        tombstones.extend(self.regexes.keys().map(|regex| records.no_regex(regex)));
-        tombstones.push(records.no_partition_metadata());
-        tombstones.push(records.no_epoch());
+        tombstones.extend(self.members().keys().map(|member| records.current_tombstone(member)));
+        tombstones.extend(self.members().keys().map(|member| records.target_tombstone(member)));
+        tombstones.push(records.target_epoch_tombstone());
+        tombstones.extend(self.members().keys().map(|member| records.member_tombstone(member)));
+        tombstones.extend(self.regexes.keys().map(|regex| records.regex_tombstone(regex)));
+        tombstones.push(records.partition_metadata_tombstone());
+        tombstones.push(records.epoch_tombstone());
         tombstones
     }
 }
 
-/// Takes in a record of a consumer group. A value begins the group, in place of a classic one if need
-/// be; the tombstone of its epoch ends it.
+/// Applies a consumer group record. Any value creates the group, replacing a classic one if
+/// necessary. The epoch tombstone deletes it.
 pub(crate) fn replay(groups: &mut Groups, record: &Record, _offset: Offset, _timestamp_ms: i64) {
     let Some((id, is_value)) = of_group(record) else { return };
     if let Record::ConsumerGroupMetadata(_, None) = record {
@@ -121,7 +124,7 @@ pub(crate) fn replay(groups: &mut Groups, record: &Record, _offset: Offset, _tim
     }
 }
 
-/// The group of a record of these kinds, and whether it has a value.
+/// A consumer group record's group id, and whether it has a value.
 fn of_group(record: &Record) -> Option<(&str, bool)> {
     Some(match record {
         Record::ConsumerGroupMetadata(key, value) => (&key.group_id, value.is_some()),
@@ -139,34 +142,34 @@ fn of_group(record: &Record) -> Option<(&str, bool)> {
     })
 }
 
-/// A timer of a consumer group is due.
-pub(crate) fn on_timer(groups: &mut Groups, scope: &mut Scope<'_>, key: TimerKey) {
-    if is_about_to_change(scope, &key) {
-        // What it decides must see the records that are on their way: it comes again after them.
-        return scope.timers.set(key, scope.now.monotonic + AFTER_WRITE);
+/// Handles an expired consumer group timer.
+pub(crate) fn on_timer(groups: &mut Groups, context: &mut Context<'_>, key: TimerKey) {
+    if has_pending_write(context, &key) {
+        // The handler must see the pending records, so defer it until they are applied.
+        return context.timers.set(key, context.now.monotonic + AFTER_WRITE);
     }
     match key {
         TimerKey::ConsumerSession { group, member }
         | TimerKey::ConsumerJoin { group, member }
         | TimerKey::ConsumerSync { group, member } => {
-            throw_out(groups, scope, &group, &member, |_| true);
+            fence_expired(groups, context, &group, &member, |_| true);
         }
         TimerKey::ConsumerRebalance { group, member } => {
-            throw_out(groups, scope, &group, &member, |member| {
+            fence_expired(groups, context, &group, &member, |member| {
                 member.state == MemberState::UnrevokedPartitions
                     && member.epoch != LEAVE_STATIC_EPOCH
             });
         }
-        TimerKey::ConsumerRegex { group } => regexes::resolve(groups, scope, &group),
+        TimerKey::ConsumerRegex { group } => regexes::resolve(groups, context, &group),
         _ => {}
     }
 }
 
-/// How much later a timer comes again that came due together with another of its group.
+/// The delay for a timer that fires while its group has a pending write.
 const AFTER_WRITE: Duration = Duration::from_millis(1);
 
-/// Whether this input has records for the timer's group already.
-fn is_about_to_change(scope: &Scope<'_>, key: &TimerKey) -> bool {
+/// Whether the current input has already produced records for the timer's group.
+fn has_pending_write(context: &Context<'_>, key: &TimerKey) -> bool {
     let (TimerKey::ConsumerSession { group, .. }
     | TimerKey::ConsumerRebalance { group, .. }
     | TimerKey::ConsumerJoin { group, .. }
@@ -175,75 +178,70 @@ fn is_about_to_change(scope: &Scope<'_>, key: &TimerKey) -> bool {
     else {
         return false;
     };
-    scope.output.writes.iter().flat_map(|write| &write.records).any(|r| r.group() == &**group)
+    context.output.writes.iter().flat_map(|write| &write.records).any(|r| r.group() == &**group)
 }
 
-/// Throws a member out whose time is up, if it is still a member and still to be thrown out.
-fn throw_out(
+/// Fences a timed-out member if it still exists and `is_due` holds.
+fn fence_expired(
     groups: &Groups,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     member_id: &str,
     is_due: impl FnOnce(&Member) -> bool,
 ) {
     let Some(group) = groups.get(group_id).and_then(Group::as_consumer) else { return };
     if group.member(member_id).is_some_and(is_due) {
-        membership::fence(group, scope, group_id, &[member_id]).write(scope, group_id);
+        membership::fence(group, context, group_id, &[member_id]).write(context, group_id);
     }
 }
 
-/// A write with this `then` is done and replayed.
-pub(crate) fn on_written(groups: &mut Groups, scope: &mut Scope<'_>, then: Then) {
+/// Runs the continuation of a write that was appended and replayed.
+pub(crate) fn on_written(groups: &mut Groups, context: &mut Context<'_>, then: Continuation) {
     match then {
-        Then::Nothing { .. } => {}
-        Then::Downgraded { group, rebalance } => {
-            crate::classic::start_sessions(groups, scope, &group);
+        Continuation::Nothing { .. } => {}
+        Continuation::Downgraded { group, rebalance } => {
+            crate::classic::start_sessions(groups, context, &group);
             if rebalance {
-                crate::classic::rebalance(groups, scope, &group);
+                crate::classic::rebalance(groups, context, &group);
             }
         }
     }
 }
 
-/// A write with this `then` has failed. Its answers are given out by the shard. Timers that were set as
-/// if it would succeed stay, and find nothing to do; those that were taken away are set again.
+/// Restores the timers cancelled for a failed write. Timers set in anticipation of success remain
+/// and fire harmlessly. The shard fails the responses.
 pub(crate) fn on_write_failed(
     groups: &mut Groups,
-    scope: &mut Scope<'_>,
-    then: Then,
+    context: &mut Context<'_>,
+    then: Continuation,
     _error: ErrorCode,
 ) {
-    let (Then::Nothing { group } | Then::Downgraded { group, .. }) = then;
-    start_timers(groups, scope, &group);
+    let (Continuation::Nothing { group } | Continuation::Downgraded { group, .. }) = then;
+    start_timers(groups, context, &group);
 }
 
-/// The partition is loaded: sessions of all members begin anew.
-pub(crate) fn on_loaded(groups: &mut Groups, scope: &mut Scope<'_>) {
+/// Restarts all member sessions after loading.
+pub(crate) fn on_loaded(groups: &mut Groups, context: &mut Context<'_>) {
     let ids: Vec<Arc<str>> = groups.keys().cloned().collect();
     for id in ids {
-        start_timers(groups, scope, &id);
+        start_timers(groups, context, &id);
     }
 }
 
-/// Starts the sessions that do not run, and for members of the new protocol the time to give up
-/// partitions.
-fn start_timers(groups: &Groups, scope: &mut Scope<'_>, group_id: &Arc<str>) {
+/// Starts missing session timers and, for KIP-848 members, their revocation timers.
+fn start_timers(groups: &Groups, context: &mut Context<'_>, group_id: &Arc<str>) {
     let Some(group) = groups.get(group_id).and_then(Group::as_consumer) else { return };
     for (id, member) in group.members() {
-        if timers::has_session(scope, group_id, id) {
+        if timers::has_session(context, group_id, id) {
             continue;
         }
         let timeout = match &member.classic {
             Some(classic) => settings::from_ms(classic.session_timeout_ms),
-            None => settings::session_timeout(scope, group_id),
+            None => settings::session_timeout(context, group_id),
         };
-        timers::start_session(scope, group_id, id, timeout);
+        timers::start_session(context, group_id, id, timeout);
         if !member.is_classic() && member.state == MemberState::UnrevokedPartitions {
-            timers::set_rebalance(scope, group_id, id, true, member.rebalance_timeout_ms);
+            timers::set_rebalance(context, group_id, id, true, member.rebalance_timeout_ms);
         }
     }
 }
-
-/// Topics or partitions came or went: nothing to do at once. Every group compares its hash, and
-/// resolves its regular expressions, with the next heartbeat of any of its members.
-pub(crate) fn on_topics_changed(_groups: &mut Groups, _scope: &mut Scope<'_>) {}

@@ -1,15 +1,15 @@
-//! The reconciliation of one member with its target assignment (KIP-848): a function of the member,
-//! the target, what the client says it still owns, and what other members hold.
+//! Reconciles a member with its target assignment (KIP-848). The result is a pure function of the
+//! member, the target, the client's reported partitions and other members' ownership.
 //!
-//! The rule that keeps a partition with one owner: what a member must give up stays with it until the
-//! client reports a set of partitions without it, and nobody is given a partition that another member
-//! holds. Until it has given up, a member stays in its epoch.
+//! Ownership stays exclusive because a member holds a revoked partition until its client reports an
+//! owned set without it, and held partitions are never assigned to others. The member epoch does
+//! not advance until then.
 //!
-//! | state | what moves it |
+//! | State | Re-evaluated when |
 //! |---|---|
-//! | Stable | a new target epoch; a change of its own subscription |
-//! | UnrevokedPartitions | the client reports what it owns, and nothing of it is to be given up |
-//! | UnreleasedPartitions | every heartbeat: a partition may have become free |
+//! | Stable | The target epoch or the member's subscription changes |
+//! | UnrevokedPartitions | The client reports owning none of the revoked partitions |
+//! | UnreleasedPartitions | On every heartbeat, since a partition may have been released |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,37 +18,37 @@ use protocol::Uuid;
 use super::member::{Member, MemberState, Owned};
 use crate::assignor::Partitions;
 
-/// What a member is reconciled with.
+/// The inputs of one reconciliation step.
 pub(super) struct Reconciliation<'a> {
     /// The epoch of the target assignment.
     pub target_epoch: i32,
-    /// The member's part of it.
+    /// The member's target assignment.
     pub target: &'a Partitions,
-    /// The ids of the topics it subscribes to now.
+    /// The ids of the currently subscribed topics.
     pub subscribed: &'a BTreeSet<Uuid>,
-    /// Its subscription changed with this very request: topics it dropped are taken away at once,
-    /// even before there is a new target.
+    /// Whether this request changed the subscription. Unsubscribed topics are revoked without
+    /// waiting for a new target.
     pub subscription_changed: bool,
-    /// What the client says it owns, if it says.
+    /// The partitions that the client owns, if reported.
     pub owned: Option<&'a Partitions>,
     /// Whether no member holds the partition.
     pub is_free: &'a dyn Fn(Uuid, i32) -> bool,
 }
 
-/// The member was written by a release that knows more states; it must start over.
+/// The member's state was written by a newer release, so the member must rejoin.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct UnknownState;
 
-/// What must go, what stays, what can be had, and whether something is still held by others.
+/// The difference between a member's current and target assignments.
 struct Difference {
-    stay: Owned,
-    go: Owned,
-    come: Owned,
+    retained: Owned,
+    revoked: Owned,
+    added: Owned,
     unreleased: bool,
 }
 
 impl Reconciliation<'_> {
-    /// The member after this request. Equal to the one before when nothing changes.
+    /// Returns the member's next state, which may be unchanged.
     pub(super) fn apply(&self, member: &Member) -> Result<Member, UnknownState> {
         Ok(match member.state {
             MemberState::Stable if member.epoch != self.target_epoch => {
@@ -75,7 +75,7 @@ impl Reconciliation<'_> {
         })
     }
 
-    /// Whether the client may still have any of these: it says so, or does not say.
+    /// Whether the client may own any of `partitions`. Without a report, it is assumed to.
     fn client_owns(&self, partitions: &Owned) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, of_topic)| {
@@ -86,39 +86,39 @@ impl Reconciliation<'_> {
     }
 
     fn next(&self, member: &Member, epoch: i32) -> Member {
-        let Difference { mut stay, go, come, unreleased } = self.difference(member);
+        let Difference { mut retained, revoked, added, unreleased } = self.difference(member);
         let mut next = member.clone();
-        if !go.is_empty() && self.client_owns(&go) {
+        if !revoked.is_empty() && self.client_owns(&revoked) {
             next.state = MemberState::UnrevokedPartitions;
             next.advance_to(epoch);
-            next.assigned = stay;
-            next.revoking = go;
+            next.assigned = retained;
+            next.revoking = revoked;
             return next;
         }
-        for (topic, partitions) in come {
-            stay.entry(topic).or_default().extend(partitions);
+        for (topic, partitions) in added {
+            retained.entry(topic).or_default().extend(partitions);
         }
         next.state =
             if unreleased { MemberState::UnreleasedPartitions } else { MemberState::Stable };
         next.advance_to(self.target_epoch);
-        next.assigned = stay;
+        next.assigned = retained;
         next.revoking = Owned::new();
         next
     }
 
     fn difference(&self, member: &Member) -> Difference {
         let mut difference = Difference {
-            stay: Owned::new(),
-            go: Owned::new(),
-            come: Owned::new(),
+            retained: Owned::new(),
+            revoked: Owned::new(),
+            added: Owned::new(),
             unreleased: false,
         };
         for (topic, partitions) in &member.assigned {
             let target = self.target_of(topic);
             for (partition, epoch) in partitions {
                 let side = match target {
-                    Some(target) if target.contains(partition) => &mut difference.stay,
-                    _ => &mut difference.go,
+                    Some(target) if target.contains(partition) => &mut difference.retained,
+                    _ => &mut difference.revoked,
                 };
                 side.entry(*topic).or_default().insert(*partition, *epoch);
             }
@@ -130,11 +130,12 @@ impl Reconciliation<'_> {
                 if has.is_some_and(|has| has.contains_key(partition)) {
                     continue;
                 }
-                // What it gave up itself a moment ago is nobody else's.
+                // A partition that this member just revoked has no other owner.
                 let own = member.revoking.get(topic).is_some_and(|of| of.contains_key(partition));
                 if own || (self.is_free)(*topic, *partition) {
-                    let come: &mut BTreeMap<i32, i32> = difference.come.entry(*topic).or_default();
-                    come.insert(*partition, self.target_epoch);
+                    let added: &mut BTreeMap<i32, i32> =
+                        difference.added.entry(*topic).or_default();
+                    added.insert(*partition, self.target_epoch);
                 } else {
                     difference.unreleased = true;
                 }
@@ -143,12 +144,12 @@ impl Reconciliation<'_> {
         difference
     }
 
-    /// What the target gives of the topic; nothing once the member has unsubscribed.
+    /// The target partitions of a topic, or `None` if the member has unsubscribed.
     fn target_of(&self, topic: &Uuid) -> Option<&BTreeSet<i32>> {
         self.target.get(topic).filter(|_| self.subscribed.contains(topic))
     }
 
-    /// Takes the topics away that the member no longer subscribes to; its epoch and the rest stay.
+    /// Revokes unsubscribed topics without changing the member epoch.
     fn drop_unsubscribed(&self, member: &Member) -> Member {
         let mut next = member.clone();
         for (topic, partitions) in &member.assigned {

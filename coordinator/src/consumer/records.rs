@@ -1,4 +1,4 @@
-//! The records of consumer groups, put together in one place.
+//! Constructors for consumer group records.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::member::Member;
 use crate::assignor::Partitions;
 use crate::record::Record;
 
-/// Makes records of one group.
+/// Builds records for one group.
 #[derive(Clone, Debug)]
 pub(super) struct Records {
     group: Arc<str>,
@@ -31,7 +31,7 @@ impl Records {
         Record::ConsumerGroupMemberMetadata(self.member_key(id), Some(member.metadata_value()))
     }
 
-    pub(super) fn no_member(&self, id: &str) -> Record {
+    pub(super) fn member_tombstone(&self, id: &str) -> Record {
         Record::ConsumerGroupMemberMetadata(self.member_key(id), None)
     }
 
@@ -44,11 +44,11 @@ impl Records {
         Record::ConsumerGroupMetadata(self.group_key(), Some(value))
     }
 
-    pub(super) fn no_epoch(&self) -> Record {
+    pub(super) fn epoch_tombstone(&self) -> Record {
         Record::ConsumerGroupMetadata(self.group_key(), None)
     }
 
-    pub(super) fn no_partition_metadata(&self) -> Record {
+    pub(super) fn partition_metadata_tombstone(&self) -> Record {
         let key = ConsumerGroupPartitionMetadataKey { group_id: self.group.to_string() };
         Record::ConsumerGroupPartitionMetadata(key, None)
     }
@@ -67,7 +67,7 @@ impl Records {
         Record::ConsumerGroupTargetAssignmentMember(self.target_key(id), Some(value))
     }
 
-    pub(super) fn no_target(&self, id: &str) -> Record {
+    pub(super) fn target_tombstone(&self, id: &str) -> Record {
         Record::ConsumerGroupTargetAssignmentMember(self.target_key(id), None)
     }
 
@@ -80,7 +80,7 @@ impl Records {
         Record::ConsumerGroupTargetAssignmentMetadata(self.target_epoch_key(), Some(value))
     }
 
-    pub(super) fn no_target_epoch(&self) -> Record {
+    pub(super) fn target_epoch_tombstone(&self) -> Record {
         Record::ConsumerGroupTargetAssignmentMetadata(self.target_epoch_key(), None)
     }
 
@@ -91,7 +91,7 @@ impl Records {
         )
     }
 
-    pub(super) fn no_current(&self, id: &str) -> Record {
+    pub(super) fn current_tombstone(&self, id: &str) -> Record {
         Record::ConsumerGroupCurrentMemberAssignment(self.current_key(id), None)
     }
 
@@ -105,14 +105,13 @@ impl Records {
         Record::ConsumerGroupRegularExpression(self.regex_key(regex), Some(value))
     }
 
-    pub(super) fn no_regex(&self, regex: &str) -> Record {
+    pub(super) fn regex_tombstone(&self, regex: &str) -> Record {
         Record::ConsumerGroupRegularExpression(self.regex_key(regex), None)
     }
 
-    /// The three tombstones of a member, in the order in which replaying them makes sense: what it
-    /// owns, what it should own, itself.
+    /// A member's tombstones in replay order: current assignment, target assignment, metadata.
     pub(super) fn remove_member(&self, id: &str) -> [Record; 3] {
-        [self.no_current(id), self.no_target(id), self.no_member(id)]
+        [self.current_tombstone(id), self.target_tombstone(id), self.member_tombstone(id)]
     }
 
     fn group_key(&self) -> ConsumerGroupMetadataKey {

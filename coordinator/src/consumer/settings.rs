@@ -1,66 +1,67 @@
-//! The intervals of a consumer group: the broker's, or the group's own within the broker's bounds.
+//! Consumer group timeouts and intervals: broker defaults, or group overrides clamped to the
+//! broker's bounds.
 
 use std::time::Duration;
 
-use crate::shard::Scope;
+use crate::shard::Context;
 
-/// How long a member may be silent.
-pub(super) fn session_timeout(scope: &Scope<'_>, group: &str) -> Duration {
+/// The effective session timeout.
+pub(super) fn session_timeout(context: &Context<'_>, group: &str) -> Duration {
     of_group(
-        scope,
+        context,
         group,
         "consumer.session.timeout.ms",
-        scope.config.consumer_session_timeout,
-        scope.config.consumer_min_session_timeout,
-        scope.config.consumer_max_session_timeout,
+        context.config.consumer_session_timeout,
+        context.config.consumer_min_session_timeout,
+        context.config.consumer_max_session_timeout,
     )
 }
 
-/// How often members are told to send heartbeats.
-pub(super) fn heartbeat_interval(scope: &Scope<'_>, group: &str) -> Duration {
+/// The heartbeat interval returned to members.
+pub(super) fn heartbeat_interval(context: &Context<'_>, group: &str) -> Duration {
     of_group(
-        scope,
+        context,
         group,
         "consumer.heartbeat.interval.ms",
-        scope.config.consumer_heartbeat_interval,
-        scope.config.consumer_min_heartbeat_interval,
-        scope.config.consumer_max_heartbeat_interval,
+        context.config.consumer_heartbeat_interval,
+        context.config.consumer_min_heartbeat_interval,
+        context.config.consumer_max_heartbeat_interval,
     )
 }
 
-/// How long a target assignment stands at least.
-pub(super) fn assignment_interval(scope: &Scope<'_>, group: &str) -> Duration {
+/// The minimum time between target assignments.
+pub(super) fn assignment_interval(context: &Context<'_>, group: &str) -> Duration {
     of_group(
-        scope,
+        context,
         group,
         "consumer.assignment.interval.ms",
-        scope.config.consumer_assignment_interval,
-        scope.config.consumer_min_assignment_interval,
-        scope.config.consumer_max_assignment_interval,
+        context.config.consumer_assignment_interval,
+        context.config.consumer_min_assignment_interval,
+        context.config.consumer_max_assignment_interval,
     )
 }
 
 fn of_group(
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     group: &str,
     key: &str,
-    of_broker: Duration,
-    least: Duration,
-    most: Duration,
+    broker_default: Duration,
+    min: Duration,
+    max: Duration,
 ) -> Duration {
-    scope
+    context
         .topics
         .group_config(group, key)
         .and_then(|text| text.trim().parse().ok())
-        .map_or(of_broker, |ms| Duration::from_millis(ms).min(most).max(least))
+        .map_or(broker_default, |ms| Duration::from_millis(ms).min(max).max(min))
 }
 
-/// Milliseconds as the wire has them.
+/// Converts to protocol milliseconds, saturating.
 pub(super) fn to_ms(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// Milliseconds from the wire; a negative value is none.
+/// Converts from protocol milliseconds. Negative values become zero.
 pub(super) fn from_ms(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }

@@ -1,5 +1,4 @@
-//! What members subscribe to: names and regular expressions into topics, topics into ids, and the
-//! hash that tells whether they are still what they were.
+//! Resolves subscriptions to topic names and ids, and hashes topic metadata to detect changes.
 
 use std::collections::BTreeSet;
 
@@ -11,21 +10,21 @@ use super::member::Member;
 use crate::pattern::Pattern;
 use crate::shard::Topics;
 
-/// The names of the topics that the member subscribes to, those that do not exist included.
+/// The member's subscribed topic names, including nonexistent topics.
 pub(super) fn names<'a>(group: &'a ConsumerGroup, member: &'a Member) -> BTreeSet<&'a str> {
-    // A regular expression that is not resolved yet stands for nothing.
+    // An unresolved regular expression matches nothing.
     let by_regex = group.regexes.get(&member.regex).filter(|_| !member.regex.is_empty());
     let by_regex = by_regex.into_iter().flat_map(|resolved| &resolved.topics);
     member.topics.iter().chain(by_regex).map(String::as_str).collect()
 }
 
-/// The ids of the topics that the member subscribes to, of those that exist.
+/// The ids of the member's subscribed topics that exist.
 pub(super) fn ids(group: &ConsumerGroup, member: &Member, topics: &dyn Topics) -> BTreeSet<Uuid> {
     names(group, member).into_iter().filter_map(|name| topics.topic_id(name)).collect()
 }
 
-/// A hash of the topics: their ids, names, partitions and racks. Zero without topics. It is the one
-/// that Kafka computes, so that a log that moves between the two makes no group rebalance.
+/// Hashes the topics' ids, names, partitions and racks, or returns zero without topics. The hash
+/// equals Kafka's, so moving a log between implementations triggers no rebalance.
 pub(super) fn metadata_hash<'a>(
     names: impl IntoIterator<Item = &'a str>,
     topics: &dyn Topics,
@@ -42,7 +41,7 @@ pub(super) fn metadata_hash<'a>(
     if any { all.finish() } else { 0 }
 }
 
-/// The version of what goes into the hash.
+/// The version of the hash input format.
 const TOPIC_HASH_FORMAT: u8 = 0;
 
 fn topic_hash(name: &str, topics: &dyn Topics) -> Option<i64> {
@@ -68,7 +67,7 @@ fn topic_hash(name: &str, topics: &dyn Topics) -> Option<i64> {
     Some(hash.finish())
 }
 
-/// Values laid out as Kafka's hashing stream takes them in, then hashed at once (XXH3, 64 bits).
+/// Buffers values in the layout of Kafka's hash stream, for 64-bit XXH3.
 #[derive(Default)]
 struct HashedBytes(Vec<u8>);
 
@@ -85,7 +84,7 @@ impl HashedBytes {
         self.0.extend(value.to_le_bytes());
     }
 
-    /// UTF-16 units, then how many.
+    /// Appends the UTF-16 code units followed by their count.
     fn put_string(&mut self, text: &str) {
         let before = self.0.len();
         self.0.extend(text.encode_utf16().flat_map(u16::to_le_bytes));

@@ -1,5 +1,4 @@
-//! The target assignment: when it is computed anew, with which assignor, and the records of what
-//! changed in it.
+//! Selects an assignor, recomputes the target assignment and stages the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +12,10 @@ use super::records::Records;
 use super::settings;
 use super::subscription;
 use crate::assignor::{Assignor, GroupSpec, MemberSpec};
-use crate::shard::{Scope, ShardConfig, Topics};
+use crate::shard::{Context, ShardConfig, Topics};
 
-/// The assignor that most members ask for; among equals, and without any wish, the one that comes
-/// first in the broker's config.
+/// The assignor requested by the most members. The order of `group.consumer.assignors` breaks ties
+/// and provides the default.
 pub(super) fn preferred_assignor<'a>(config: &'a ShardConfig, group: &ConsumerGroup) -> &'a str {
     let counts = group.assignor_counts();
     let mut preferred: (usize, &str) = (0, "uniform");
@@ -29,22 +28,21 @@ pub(super) fn preferred_assignor<'a>(config: &'a ShardConfig, group: &ConsumerGr
     preferred.1
 }
 
-/// Computes the target assignment when the group has moved past the present one, and the last
-/// computation is long enough ago (`group.consumer.assignment.interval.ms`, KIP-1263). Otherwise a
-/// later heartbeat, of any member, does it.
-pub(super) fn maybe_update(draft: &mut Draft<'_>, scope: &Scope<'_>, group_id: &Arc<str>) {
+/// Recomputes a stale target assignment if `group.consumer.assignment.interval.ms` has elapsed
+/// (KIP-1263). Otherwise a later heartbeat from any member does so.
+pub(super) fn maybe_update(draft: &mut Draft<'_>, context: &Context<'_>, group_id: &Arc<str>) {
     let group = draft.group();
     if group.epoch <= group.assignment_epoch {
         return;
     }
-    let now_ms = scope.now.wall_clock_ms;
-    let interval = settings::assignment_interval(scope, group_id);
+    let now_ms = context.now.wall_clock_ms;
+    let interval = settings::assignment_interval(context, group_id);
     if !may_compute(group.assignment_timestamp_ms, interval, now_ms) {
         return;
     }
-    let name = preferred_assignor(scope.config, group);
+    let name = preferred_assignor(context.config, group);
     let assignor = Assignor::named(name).unwrap_or(Assignor::Uniform);
-    let spec = spec(group, scope.topics);
+    let spec = spec(group, context.topics);
     let assignment = assignor.assign(&spec);
     let records = Records::of(group_id);
     let changed: Vec<_> = assignment
@@ -62,7 +60,7 @@ fn may_compute(last_ms: i64, interval: Duration, now_ms: i64) -> bool {
     last_ms == 0 || interval_ms == 0 || now_ms >= last_ms.saturating_add(interval_ms)
 }
 
-/// The group as the assignors see it. Members with the same subscription share one set of topics.
+/// Builds the assignor's input. Members with equal subscriptions share one topic set.
 fn spec(group: &ConsumerGroup, topics: &dyn Topics) -> GroupSpec {
     let mut spec = GroupSpec::default();
     let mut sets: BTreeMap<BTreeSet<&str>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();

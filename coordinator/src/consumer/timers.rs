@@ -1,11 +1,10 @@
-//! The timers of members: the session, the time to give up partitions, and for classic members the
-//! time to join again and to ask for the assignment.
+//! Consumer group timers: session, revocation, classic join and sync, and regex resolution.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::settings;
-use crate::shard::{Scope, TimerKey};
+use crate::shard::{Context, TimerKey};
 
 fn session(group: &Arc<str>, member: &str) -> TimerKey {
     TimerKey::ConsumerSession { group: group.clone(), member: member.into() }
@@ -23,28 +22,28 @@ fn sync(group: &Arc<str>, member: &str) -> TimerKey {
     TimerKey::ConsumerSync { group: group.clone(), member: member.into() }
 }
 
-fn set(scope: &mut Scope<'_>, key: TimerKey, after: Duration) {
-    scope.timers.set(key, scope.now.monotonic + after);
+fn set(context: &mut Context<'_>, key: TimerKey, after: Duration) {
+    context.timers.set(key, context.now.monotonic + after);
 }
 
-/// The member was heard of.
+/// Starts or restarts the member's session timer.
 pub(super) fn start_session(
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group: &Arc<str>,
     member: &str,
     timeout: Duration,
 ) {
-    set(scope, session(group, member), timeout);
+    set(context, session(group, member), timeout);
 }
 
-/// Whether the member's session runs.
-pub(super) fn has_session(scope: &Scope<'_>, group: &Arc<str>, member: &str) -> bool {
-    scope.timers.get(&session(group, member)).is_some()
+/// Whether the member's session timer is running.
+pub(super) fn has_session(context: &Context<'_>, group: &Arc<str>, member: &str) -> bool {
+    context.timers.get(&session(group, member)).is_some()
 }
 
-/// The member has to give up partitions, or has no longer.
+/// Starts the revocation timer if `revokes` is set, and cancels it otherwise.
 pub(super) fn set_rebalance(
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group: &Arc<str>,
     member: &str,
     revokes: bool,
@@ -52,46 +51,56 @@ pub(super) fn set_rebalance(
 ) {
     let key = rebalance(group, member);
     if revokes {
-        set(scope, key, settings::from_ms(timeout_ms));
+        set(context, key, settings::from_ms(timeout_ms));
     } else {
-        scope.timers.cancel(&key);
+        context.timers.cancel(&key);
     }
 }
 
-/// A classic member was told to join again. The first telling counts.
-pub(super) fn expect_join(scope: &mut Scope<'_>, group: &Arc<str>, member: &str, timeout_ms: i32) {
+/// Starts a classic member's rejoin timer, unless it is already running.
+pub(super) fn expect_join(
+    context: &mut Context<'_>,
+    group: &Arc<str>,
+    member: &str,
+    timeout_ms: i32,
+) {
     let key = join(group, member);
-    if scope.timers.get(&key).is_none() {
-        set(scope, key, settings::from_ms(timeout_ms));
+    if context.timers.get(&key).is_none() {
+        set(context, key, settings::from_ms(timeout_ms));
     }
 }
 
-/// A classic member joined and is to ask for its assignment.
-pub(super) fn expect_sync(scope: &mut Scope<'_>, group: &Arc<str>, member: &str, timeout_ms: i32) {
-    scope.timers.cancel(&join(group, member));
-    set(scope, sync(group, member), settings::from_ms(timeout_ms));
+/// Replaces a classic member's rejoin timer with its sync timer.
+pub(super) fn expect_sync(
+    context: &mut Context<'_>,
+    group: &Arc<str>,
+    member: &str,
+    timeout_ms: i32,
+) {
+    context.timers.cancel(&join(group, member));
+    set(context, sync(group, member), settings::from_ms(timeout_ms));
 }
 
-/// A classic member asked for its assignment.
-pub(super) fn synced(scope: &mut Scope<'_>, group: &Arc<str>, member: &str) {
-    scope.timers.cancel(&sync(group, member));
+/// Cancels a classic member's sync timer.
+pub(super) fn synced(context: &mut Context<'_>, group: &Arc<str>, member: &str) {
+    context.timers.cancel(&sync(group, member));
 }
 
-/// The member is gone.
-pub(super) fn cancel(scope: &mut Scope<'_>, group: &Arc<str>, member: &str) {
+/// Cancels all of a member's timers.
+pub(super) fn cancel(context: &mut Context<'_>, group: &Arc<str>, member: &str) {
     for key in
         [session(group, member), rebalance(group, member), join(group, member), sync(group, member)]
     {
-        scope.timers.cancel(&key);
+        context.timers.cancel(&key);
     }
 }
 
-/// The group's regular expressions are to be resolved right after this input.
-pub(super) fn resolve_regexes(scope: &mut Scope<'_>, group: &Arc<str>) {
-    set(scope, TimerKey::ConsumerRegex { group: group.clone() }, Duration::ZERO);
+/// Schedules regex resolution for immediately after the current input.
+pub(super) fn resolve_regexes(context: &mut Context<'_>, group: &Arc<str>) {
+    set(context, TimerKey::ConsumerRegex { group: group.clone() }, Duration::ZERO);
 }
 
-/// Whether they are about to be.
-pub(super) fn will_resolve_regexes(scope: &Scope<'_>, group: &Arc<str>) -> bool {
-    scope.timers.get(&TimerKey::ConsumerRegex { group: group.clone() }).is_some()
+/// Whether regex resolution is scheduled.
+pub(super) fn will_resolve_regexes(context: &Context<'_>, group: &Arc<str>) -> bool {
+    context.timers.get(&TimerKey::ConsumerRegex { group: group.clone() }).is_some()
 }

@@ -1,16 +1,16 @@
-//! OffsetCommit in all versions.
+//! OffsetCommit handling.
 //!
-//! | version | what it changed |
+//! | Version | Change |
 //! |---|---|
-//! | 2-4 | a retention time of the request's own |
-//! | 6 | leader epochs |
-//! | 7 | static members |
-//! | 9 | members of consumer groups: the generation is their epoch; a missing group is 69, before 22 |
-//! | 10 | topics by id |
+//! | 2-4 | Per-request retention time |
+//! | 6 | Leader epochs |
+//! | 7 | Static members |
+//! | 9 | Member epochs; an unknown group is `GROUP_ID_NOT_FOUND` instead of `ILLEGAL_GENERATION` |
+//! | 10 | Topic ids |
 //!
-//! Partitions that do not exist are refused one by one, and come first in the answer. Whether the member
-//! may commit is asked for the rest; if it may not, all of those carry the error. A commit with no
-//! member in a group without members is good (`group.id` for offsets alone), and makes that group.
+//! Unknown partitions are rejected individually and come first in the response. A member validation
+//! error applies to all remaining partitions. A commit without a member is accepted if the group is
+//! empty, and creates the group if necessary.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,92 +28,92 @@ use super::Offsets;
 use crate::classic::State;
 use crate::group::{GroupKind, Groups};
 use crate::record::Record;
-use crate::shard::{Call, Scope, TimerKey};
+use crate::shard::{Call, Context, TimerKey};
 
 /// The first version with topic ids.
 pub(super) const TOPIC_IDS: i16 = 10;
-/// The first version that can say that the group is not there.
+/// The first version that can return `GROUP_ID_NOT_FOUND`.
 const GROUP_NOT_FOUND: i16 = 9;
 
-/// A topic of the request that exists, with those of its partitions that do.
+/// A requested topic, restricted to the partitions that exist.
 pub(super) struct Accepted {
     pub(super) name: String,
     pub(super) id: Uuid,
     pub(super) partitions: Vec<OffsetCommitRequestPartition>,
 }
 
-/// OffsetCommit.
+/// Handles OffsetCommit.
 pub(crate) fn commit(
     groups: &mut Groups,
     offsets: &mut Offsets,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     mut request: OffsetCommitRequest,
 ) {
-    let mut answer = AnswerTopics::new(call.version);
-    let accepted = accept_partitions(scope, call.version, &mut request, &mut answer);
+    let mut builder = ResponseBuilder::new(call.version);
+    let accepted = accept_partitions(context, call.version, &mut request, &mut builder);
     if accepted.is_empty() {
-        return scope.output.answer(call.token, answer.into_response());
+        return context.output.respond(call.token, builder.into_response());
     }
     if let Err(error) = check_member(groups, call.version, &request, &accepted) {
         for topic in &accepted {
             for partition in &topic.partitions {
-                answer.add(&topic.name, topic.id, partition.partition_index, error);
+                builder.add(&topic.name, topic.id, partition.partition_index, error);
             }
         }
-        return scope.output.answer(call.token, answer.into_response());
+        return context.output.respond(call.token, builder.into_response());
     }
-    renew_session(groups, scope, &request);
+    renew_session(groups, context, &request);
     let mut records = Vec::new();
     for topic in &accepted {
         offsets.seen_topics.insert(topic.name.as_str().into(), topic.id);
         for partition in &topic.partitions {
-            let error = match record_of(scope, &request, topic, partition) {
+            let error = match record_of(context, &request, topic, partition) {
                 Ok(record) => {
                     records.push(record);
                     ErrorCode::None
                 }
                 Err(error) => error,
             };
-            answer.add(&topic.name, topic.id, partition.partition_index, error);
+            builder.add(&topic.name, topic.id, partition.partition_index, error);
         }
     }
     if records.is_empty() {
-        scope.output.answer(call.token, answer.into_response());
+        context.output.respond(call.token, builder.into_response());
     } else {
-        scope.output.write(records, call, answer.into_response());
+        context.output.write(records, call, builder.into_response());
     }
 }
 
-/// Splits the request into partitions that exist and refusals.
+/// Returns the partitions that exist and adds errors for the others to `builder`.
 pub(super) fn accept_partitions(
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     version: i16,
     request: &mut OffsetCommitRequest,
-    answer: &mut AnswerTopics,
+    builder: &mut ResponseBuilder,
 ) -> Vec<Accepted> {
     let mut accepted = Vec::new();
     for topic in std::mem::take(&mut request.topics) {
         let (name, id, missing) = if version >= TOPIC_IDS {
             let name = Some(topic.topic_id)
                 .filter(|id| !id.is_zero())
-                .and_then(|id| scope.topics.topic_name(id));
+                .and_then(|id| context.topics.topic_name(id));
             (name.unwrap_or_default(), topic.topic_id, ErrorCode::UnknownTopicId)
         } else {
-            let id = scope.topics.topic_id(&topic.name).unwrap_or_default();
+            let id = context.topics.topic_id(&topic.name).unwrap_or_default();
             (topic.name, id, ErrorCode::UnknownTopicOrPartition)
         };
-        let count = scope.topics.partition_count(&name);
+        let count = context.topics.partition_count(&name);
         let error = if count.is_some() { ErrorCode::UnknownTopicOrPartition } else { missing };
-        let (good, bad): (Vec<_>, Vec<_>) = topic
+        let (known, unknown): (Vec<_>, Vec<_>) = topic
             .partitions
             .into_iter()
             .partition(|partition| (0..count.unwrap_or(0)).contains(&partition.partition_index));
-        for partition in bad {
-            answer.add(&name, id, partition.partition_index, error);
+        for partition in unknown {
+            builder.add(&name, id, partition.partition_index, error);
         }
-        if !good.is_empty() {
-            accepted.push(Accepted { name, id, partitions: good });
+        if !known.is_empty() {
+            accepted.push(Accepted { name, id, partitions: known });
         }
     }
     accepted
@@ -144,8 +144,8 @@ fn check_member(
     }
 }
 
-/// A commit is a sign of life of a classic member, but not while the group waits for its leader.
-fn renew_session(groups: &Groups, scope: &mut Scope<'_>, request: &OffsetCommitRequest) {
+/// A commit counts as a classic member's heartbeat, except in `CompletingRebalance`.
+fn renew_session(groups: &Groups, context: &mut Context<'_>, request: &OffsetCommitRequest) {
     let Some((id, group)) = groups.get_key_value(&*request.group_id) else { return };
     let Some(group) = group.as_classic() else { return };
     if !matches!(group.state, State::Stable | State::PreparingRebalance) {
@@ -154,23 +154,23 @@ fn renew_session(groups: &Groups, scope: &mut Scope<'_>, request: &OffsetCommitR
     if let Some(member) = group.member(&request.member_id) {
         let key = TimerKey::ClassicMember { group: id.clone(), member: Arc::clone(&member.id) };
         let timeout = u64::try_from(member.session_timeout_ms).unwrap_or(0);
-        let at = scope.now.monotonic + std::time::Duration::from_millis(timeout);
-        scope.timers.set(key, at);
+        let at = context.now.monotonic + std::time::Duration::from_millis(timeout);
+        context.timers.set(key, at);
     }
 }
 
 pub(super) fn record_of(
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     request: &OffsetCommitRequest,
     topic: &Accepted,
     partition: &OffsetCommitRequestPartition,
 ) -> Result<Record, ErrorCode> {
     let metadata = partition.committed_metadata.as_deref().unwrap_or("");
-    // Kafka measures the metadata in UTF-16 units, not in the bytes that the config's name speaks of.
-    if metadata.encode_utf16().count() > scope.config.offset_metadata_max_bytes {
+    // Despite the config's name, Kafka measures metadata in UTF-16 code units.
+    if metadata.encode_utf16().count() > context.config.offset_metadata_max_bytes {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    let now_ms = scope.now.wall_clock_ms;
+    let now_ms = context.now.wall_clock_ms;
     let expire_timestamp = match request.retention_time_ms {
         -1 => -1,
         retention => now_ms.saturating_add(retention),
@@ -186,29 +186,33 @@ pub(super) fn record_of(
         metadata: metadata.to_owned(),
         commit_timestamp: now_ms,
         expire_timestamp,
-        // The version with an expiry time has no room for the topic's id.
+        // The record version with an expiry time has no topic id field.
         topic_id: if expire_timestamp == -1 { topic.id } else { Uuid::ZERO },
         ..OffsetCommitValue::default()
     };
     Ok(Record::OffsetCommit(key, Some(value)))
 }
 
-/// The topics of an answer, each once, in the order in which they were first added.
-pub(super) struct AnswerTopics {
+/// Groups partition results by topic, in order of first appearance.
+pub(super) struct ResponseBuilder {
     by_id: bool,
     topics: Vec<OffsetCommitResponseTopic>,
-    places: BTreeMap<(Uuid, String), usize>,
+    positions: BTreeMap<(Uuid, String), usize>,
 }
 
-impl AnswerTopics {
-    pub(super) fn new(version: i16) -> AnswerTopics {
-        AnswerTopics { by_id: version >= TOPIC_IDS, topics: Vec::new(), places: BTreeMap::new() }
+impl ResponseBuilder {
+    pub(super) fn new(version: i16) -> ResponseBuilder {
+        ResponseBuilder {
+            by_id: version >= TOPIC_IDS,
+            topics: Vec::new(),
+            positions: BTreeMap::new(),
+        }
     }
 
     pub(super) fn add(&mut self, name: &str, id: Uuid, partition_index: i32, error: ErrorCode) {
         let key = if self.by_id { (id, String::new()) } else { (Uuid::ZERO, name.to_owned()) };
         let topics = &mut self.topics;
-        let at = *self.places.entry(key).or_insert_with_key(|(id, name)| {
+        let at = *self.positions.entry(key).or_insert_with_key(|(id, name)| {
             topics.push(OffsetCommitResponseTopic {
                 name: name.clone(),
                 topic_id: *id,

@@ -13,14 +13,15 @@ use protocol::messages::{
 
 use super::{Offsets, tombstone};
 use crate::group::{Group, GroupKind, Groups};
-use crate::shard::{Call, Scope};
+use crate::shard::{Call, Context};
 
-/// OffsetDelete. Partitions that do not exist come first in the answer; topics that a member reads keep
-/// their offsets (86). Offsets of open transactions go too, whatever becomes of these.
+/// Handles OffsetDelete. Unknown partitions come first in the response. Subscribed topics fail with
+/// `GROUP_SUBSCRIBED_TO_TOPIC`. Pending transactional offsets are deleted too, regardless of the
+/// transaction's outcome.
 pub(crate) fn delete_offsets(
     groups: &Groups,
     offsets: &Offsets,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: OffsetDeleteRequest,
 ) {
@@ -29,37 +30,37 @@ pub(crate) fn delete_offsets(
         Err(error) => {
             let error_code = error.code();
             let response = OffsetDeleteResponse { error_code, ..OffsetDeleteResponse::default() };
-            return scope.output.answer_seen(call.token, response, scope.written);
+            return context.output.respond_after_commit(call.token, response, context.written);
         }
     };
-    let mut answer = Answer::default();
+    let mut builder = ResponseBuilder::default();
     let mut rest = Vec::new();
     for topic in &request.topics {
-        let count = scope.topics.partition_count(&topic.name).unwrap_or(0);
+        let count = context.topics.partition_count(&topic.name).unwrap_or(0);
         for partition in &topic.partitions {
             let at = partition.partition_index;
             if (0..count).contains(&at) {
                 rest.push((topic.name.as_str(), at));
             } else {
-                answer.add(&topic.name, at, ErrorCode::UnknownTopicOrPartition);
+                builder.add(&topic.name, at, ErrorCode::UnknownTopicOrPartition);
             }
         }
     }
     let mut records = Vec::new();
     for (topic, at) in rest {
-        let is_read = group.is_subscribed_to(topic);
-        let error = if is_read { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
-        let is_first = answer.add(topic, at, error);
-        if !is_read && is_first && offsets.has(&request.group_id, topic, at) {
+        let is_subscribed = group.is_subscribed_to(topic);
+        let error = if is_subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
+        let is_first = builder.add(topic, at, error);
+        if !is_subscribed && is_first && offsets.has(&request.group_id, topic, at) {
             records.push(tombstone(&request.group_id, topic, at));
         }
     }
     let response =
-        OffsetDeleteResponse { topics: answer.topics, ..OffsetDeleteResponse::default() };
+        OffsetDeleteResponse { topics: builder.topics, ..OffsetDeleteResponse::default() };
     if records.is_empty() {
-        scope.output.answer_seen(call.token, response, group.written);
+        context.output.respond_after_commit(call.token, response, group.written);
     } else {
-        scope.output.write(records, call, response);
+        context.output.write(records, call, response);
     }
 }
 
@@ -75,19 +76,19 @@ fn check_group<'g>(groups: &'g Groups, id: &str) -> Result<&'g Group, ErrorCode>
     Ok(group)
 }
 
-/// The partitions of an answer, where each is named once.
+/// Groups partition results by topic and drops duplicates.
 #[derive(Default)]
-struct Answer<'r> {
+struct ResponseBuilder<'r> {
     topics: Vec<OffsetDeleteResponseTopic>,
-    /// Where each topic stands, and which of its partitions are there.
-    places: BTreeMap<&'r str, (usize, BTreeSet<i32>)>,
+    /// Each topic's index in `topics`, and the partitions already added.
+    positions: BTreeMap<&'r str, (usize, BTreeSet<i32>)>,
 }
 
-impl<'r> Answer<'r> {
-    /// Whether the partition was not there yet.
+impl<'r> ResponseBuilder<'r> {
+    /// Adds a result. Returns `false` for a duplicate partition.
     fn add(&mut self, name: &'r str, partition_index: i32, error: ErrorCode) -> bool {
         let topics = &mut self.topics;
-        let (at, named) = self.places.entry(name).or_insert_with(|| {
+        let (at, named) = self.positions.entry(name).or_insert_with(|| {
             topics.push(OffsetDeleteResponseTopic { name: name.to_owned(), ..Default::default() });
             (topics.len() - 1, BTreeSet::new())
         });
@@ -101,12 +102,12 @@ impl<'r> Answer<'r> {
     }
 }
 
-/// DeleteGroups: empty groups with all their offsets, in one write. A name that is given twice is
-/// answered once.
+/// Handles DeleteGroups, deleting empty groups and their offsets in one batch. A duplicate group id
+/// gets one result.
 pub(crate) fn delete_groups(
     groups: &Groups,
     offsets: &Offsets,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: DeleteGroupsRequest,
 ) {
@@ -131,8 +132,8 @@ pub(crate) fn delete_groups(
     }
     let response = DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() };
     if records.is_empty() {
-        scope.output.answer_seen(call.token, response, scope.written);
+        context.output.respond_after_commit(call.token, response, context.written);
     } else {
-        scope.output.write(records, call, response);
+        context.output.write(records, call, response);
     }
 }

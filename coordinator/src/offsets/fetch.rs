@@ -1,15 +1,15 @@
-//! OffsetFetch in all versions.
+//! OffsetFetch handling.
 //!
-//! | version | what it changed |
+//! | Version | Change |
 //! |---|---|
-//! | 2 | null topics: all of the group's offsets; an error of the whole answer |
-//! | 7 | `require_stable`: an offset that a transaction is about to change is an error |
-//! | 8 | several groups |
-//! | 9 | members of consumer groups name themselves |
-//! | 10 | topics by id |
+//! | 2 | Null topics select all offsets; top-level error code |
+//! | 7 | `require_stable` rejects partitions with a pending transactional commit |
+//! | 8 | Multiple groups |
+//! | 9 | Member id and epoch for consumer groups |
+//! | 10 | Topic ids |
 //!
-//! A partition without an offset is no error: its offset is -1. Nor is a group that is not there. The
-//! answer waits until what it shows is committed.
+//! A missing offset or group yields offset -1, not an error. The response is delayed until the
+//! state it reflects is committed.
 
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
@@ -21,39 +21,39 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Committed, Offsets, later};
 use crate::group::{GroupKind, Groups};
-use crate::shard::{Call, Scope, Topics};
+use crate::shard::{Call, Context, Topics};
 
-/// The first version that names several groups.
-const SEVERAL_GROUPS: i16 = 8;
+/// The first version that accepts multiple groups.
+const BATCHED_GROUPS: i16 = 8;
 /// The first version with topic ids.
 const TOPIC_IDS: i16 = 10;
 
-/// OffsetFetch.
+/// Handles OffsetFetch.
 pub(crate) fn fetch(
     groups: &Groups,
     offsets: &Offsets,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: OffsetFetchRequest,
 ) {
     let require_stable = request.require_stable;
-    let asked = asked_groups(call.version, request);
+    let requested = requested_groups(call.version, request);
     let mut seen = None;
-    let mut answered = Vec::with_capacity(asked.len());
-    for group in asked {
-        // A group that is not there may have been deleted by what is not committed yet.
-        let written = groups.get(&*group.group_id).map_or(scope.written, |found| found.written);
+    let mut results = Vec::with_capacity(requested.len());
+    for group in requested {
+        // A missing group may have been deleted by an uncommitted record.
+        let written = groups.get(&*group.group_id).map_or(context.written, |found| found.written);
         seen = later(seen, written);
-        let mut group = fetch_group(groups, offsets, scope.topics, call.version, group);
+        let mut group = fetch_group(groups, offsets, context.topics, call.version, group);
         if require_stable {
-            mark_unstable(offsets, scope.topics, call.version, &mut group);
+            mark_unstable(offsets, context.topics, call.version, &mut group);
         }
-        answered.push(group);
+        results.push(group);
     }
-    scope.output.answer_seen(call.token, in_version(call.version, answered), seen);
+    context.output.respond_after_commit(call.token, in_version(call.version, results), seen);
 }
 
-/// Offsets that a transaction which is not decided may change are not told.
+/// Replaces offsets that an open transaction may change with `UNSTABLE_OFFSET_COMMIT`.
 fn mark_unstable(
     offsets: &Offsets,
     topics: &dyn Topics,
@@ -76,9 +76,9 @@ fn mark_unstable(
     }
 }
 
-/// The groups of the request, in the form of the newest version.
-fn asked_groups(version: i16, request: OffsetFetchRequest) -> Vec<OffsetFetchRequestGroup> {
-    if version >= SEVERAL_GROUPS {
+/// Normalizes the request to the multi-group format.
+fn requested_groups(version: i16, request: OffsetFetchRequest) -> Vec<OffsetFetchRequestGroup> {
+    if version >= BATCHED_GROUPS {
         return request.groups;
     }
     let topics = request.topics.map(|topics| {
@@ -101,20 +101,20 @@ fn fetch_group(
     offsets: &Offsets,
     topics: &dyn Topics,
     version: i16,
-    asked: OffsetFetchRequestGroup,
+    requested: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
-    let mut group = OffsetFetchResponseGroup { group_id: asked.group_id, ..Default::default() };
+    let mut group = OffsetFetchResponseGroup { group_id: requested.group_id, ..Default::default() };
     if let Some(GroupKind::Consumer(found)) = groups.get(&*group.group_id).map(|found| &found.kind)
     {
-        let checked = found.check_fetch(asked.member_id.as_deref(), asked.member_epoch);
+        let checked = found.check_fetch(requested.member_id.as_deref(), requested.member_epoch);
         if let Err(error) = checked {
             group.error_code = error.code();
             return group;
         }
     }
-    group.topics = match asked.topics {
+    group.topics = match requested.topics {
         None => all_topics(offsets, topics, version, &group.group_id),
-        Some(asked) => asked
+        Some(requested) => requested
             .into_iter()
             .map(|topic| fetch_topic(offsets, topics, version, &group.group_id, topic))
             .collect(),
@@ -128,12 +128,12 @@ fn all_topics(
     version: i16,
     group: &str,
 ) -> Vec<OffsetFetchResponseTopics> {
-    let mut answered = Vec::new();
+    let mut results = Vec::new();
     for (name, partitions) in offsets.of_group(group).into_iter().flatten() {
         let mut topic = OffsetFetchResponseTopics::default();
         let mut id = Uuid::ZERO;
         if version >= TOPIC_IDS {
-            // A topic without an id cannot be told of.
+            // This version cannot represent a topic whose id is unknown.
             let Some(known) = topics.topic_id(name) else { continue };
             topic.topic_id = known;
             id = known;
@@ -143,10 +143,10 @@ fn all_topics(
         let found = partitions.iter().filter(|(_, committed)| is_of_topic(committed, id));
         topic.partitions = found.map(|(at, committed)| partition(*at, Some(committed))).collect();
         if !topic.partitions.is_empty() {
-            answered.push(topic);
+            results.push(topic);
         }
     }
-    answered
+    results
 }
 
 fn fetch_topic(
@@ -154,18 +154,18 @@ fn fetch_topic(
     topics: &dyn Topics,
     version: i16,
     group: &str,
-    asked: OffsetFetchRequestTopics,
+    requested: OffsetFetchRequestTopics,
 ) -> OffsetFetchResponseTopics {
     let mut topic = OffsetFetchResponseTopics::default();
     let name = if version >= TOPIC_IDS {
-        topic.topic_id = asked.topic_id;
-        let id = Some(asked.topic_id).filter(|id| !id.is_zero());
+        topic.topic_id = requested.topic_id;
+        let id = Some(requested.topic_id).filter(|id| !id.is_zero());
         id.and_then(|id| topics.topic_name(id))
     } else {
-        topic.name = asked.name.clone();
-        Some(asked.name)
+        topic.name = requested.name.clone();
+        Some(requested.name)
     };
-    topic.partitions = asked
+    topic.partitions = requested
         .partition_indexes
         .into_iter()
         .map(|at| match &name {
@@ -182,8 +182,7 @@ fn fetch_topic(
     topic
 }
 
-/// An offset of a deleted topic does not count for a later topic of the same name, when both ids are
-/// known.
+/// A deleted topic's offset does not apply to a recreated topic, provided both ids are known.
 fn is_of_topic(committed: &Committed, id: Uuid) -> bool {
     id.is_zero() || committed.topic_id.is_zero() || committed.topic_id == id
 }
@@ -198,12 +197,12 @@ fn partition(partition_index: i32, committed: Option<&Committed>) -> OffsetFetch
     }
 }
 
-/// The answer in the form of the version: before version 8 it is that of the one group.
+/// Builds the response for `version`. Versions before 8 hold a single group.
 pub(crate) fn in_version(
     version: i16,
     mut groups: Vec<OffsetFetchResponseGroup>,
 ) -> OffsetFetchResponse {
-    if version >= SEVERAL_GROUPS {
+    if version >= BATCHED_GROUPS {
         return OffsetFetchResponse { groups, ..OffsetFetchResponse::default() };
     }
     let Some(group) = groups.pop() else { return OffsetFetchResponse::default() };

@@ -1,5 +1,5 @@
-//! Committed offsets: what the log holds of them, by group, topic and partition. `commit`, `fetch`,
-//! `delete`, `expiry` and `transactional` are the inputs; all of them change the log only, and `replay` brings it here.
+//! Committed offsets by group, topic and partition. The handlers in the submodules only produce
+//! records; the offsets change when those records are replayed.
 
 mod commit;
 mod delete;
@@ -28,15 +28,15 @@ use crate::shard::Topics;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Committed {
     pub offset: i64,
-    /// -1 when the client did not say.
+    /// -1 if the client sent none.
     pub leader_epoch: i32,
     pub metadata: String,
     pub commit_timestamp_ms: i64,
-    /// Only from versions 2 to 4 of OffsetCommit: expires then, whatever the broker's retention.
+    /// Explicit expiry time (OffsetCommit v2 to v4), which overrides the broker's retention.
     pub expire_timestamp_ms: Option<i64>,
-    /// The topic that it was committed for; zero in records of older releases.
+    /// The topic id at commit time. Zero in older record versions.
     pub topic_id: Uuid,
-    /// Where its record lies.
+    /// The log offset of the commit record.
     pub record_offset: Offset,
 }
 
@@ -47,10 +47,10 @@ type ByTopic = BTreeMap<Arc<str>, ByPartition>;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Offsets {
     by_group: BTreeMap<Arc<str>, ByTopic>,
-    /// Topics that were seen to exist, with their ids: only what was seen can be seen to be gone. A
-    /// topic that is not known yet, on a broker whose metadata lags, keeps its offsets.
+    /// Topics observed in the cluster metadata. Only these can be detected as deleted, so a broker
+    /// with stale metadata keeps the offsets of topics it does not know yet.
     seen_topics: BTreeMap<Arc<str>, Uuid>,
-    /// Of transactions that are not decided.
+    /// Offsets of open transactions.
     pub(crate) pending: transactional::Pending,
 }
 
@@ -64,8 +64,8 @@ impl Offsets {
         self.by_group.get(group)?.get(topic)?.get(&partition)
     }
 
-    /// Takes in a record. Offsets of a group that is not known make an empty one: its members assign
-    /// partitions to themselves.
+    /// Applies an offset record. An unknown group is created empty, which supports consumers that
+    /// assign partitions manually.
     pub(crate) fn replay(
         &mut self,
         groups: &mut Groups,
@@ -111,23 +111,23 @@ impl Offsets {
         }
     }
 
-    /// Tombstones for all offsets of a group, those of open transactions too.
+    /// Tombstones for all offsets of a group, including pending transactional ones.
     pub(crate) fn tombstones(&self, group: &str) -> Vec<Record> {
-        let mut places = self.pending.of_group(group);
+        let mut keys = self.pending.of_group(group);
         for (topic, partitions) in self.by_group.get(group).into_iter().flatten() {
-            places.extend(partitions.keys().map(|at| (&**topic, *at)));
+            keys.extend(partitions.keys().map(|at| (&**topic, *at)));
         }
-        let each = places.into_iter();
+        let each = keys.into_iter();
         each.map(|(topic, partition)| tombstone(group, topic, partition)).collect()
     }
 
-    /// Whether there is an offset to take back, of a transaction that is not decided or not.
+    /// Whether the partition has a committed or pending offset.
     fn has(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.get(group, topic, partition).is_some() || self.pending.has(group, topic, partition)
     }
 
-    /// Notes which of the topics with offsets exist.
-    pub(crate) fn see_topics(&mut self, topics: &dyn Topics) {
+    /// Records the current ids of the topics that have offsets.
+    pub(crate) fn record_seen_topics(&mut self, topics: &dyn Topics) {
         let names: Vec<Arc<str>> =
             self.by_group.values().flat_map(|by_topic| by_topic.keys().cloned()).collect();
         let known =
@@ -136,7 +136,7 @@ impl Offsets {
     }
 }
 
-/// The id of a group; one that is not known is made, empty.
+/// Returns the shared group id, creating an empty group if necessary.
 fn group_of(groups: &mut Groups, group: &str, timestamp_ms: i64) -> Arc<str> {
     if let Some((id, _)) = groups.get_key_value(group) {
         return id.clone();
@@ -146,7 +146,7 @@ fn group_of(groups: &mut Groups, group: &str, timestamp_ms: i64) -> Arc<str> {
     id
 }
 
-/// The record that takes an offset back.
+/// The tombstone that deletes an offset.
 fn tombstone(group: &str, topic: &str, partition: i32) -> Record {
     let key = OffsetCommitKey { group: group.to_owned(), topic: topic.to_owned(), partition };
     Record::OffsetCommit(key, None)

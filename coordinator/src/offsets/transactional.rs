@@ -1,9 +1,9 @@
-//! TxnOffsetCommit (KIP-98, KIP-447): offsets that belong to a transaction. They are written at once, count
-//! from its commit marker on, and are gone with its abort marker.
+//! TxnOffsetCommit handling (KIP-98, KIP-447). Offsets are written immediately, take effect at the
+//! commit marker and are discarded at the abort marker.
 //!
-//! Versions: 3 names the member, so that one that has lost its partitions is refused; 6 names topics by id.
-//! A producer that names no member is believed. Until the marker comes, whoever asks for stable offsets is
-//! told UNSTABLE_OFFSET_COMMIT, and such an offset does not expire.
+//! Version 3 identifies the member, so that one that lost its partitions is fenced. Version 6 uses
+//! topic ids. Requests without a member skip member validation. Until the marker arrives, the
+//! offset does not expire and `require_stable` fetches get `UNSTABLE_OFFSET_COMMIT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,9 @@ use protocol::messages::{
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 
 use super::Offsets;
-use super::commit::{Accepted, AnswerTopics, TOPIC_IDS, accept_partitions, record_of};
+use super::commit::{Accepted, ResponseBuilder, TOPIC_IDS, accept_partitions, record_of};
 use crate::group::{GroupKind, Groups};
-use crate::shard::{Call, Scope};
+use crate::shard::{Call, Context};
 
 /// The first version with topic ids.
 const TXN_TOPIC_IDS: i16 = 6;
@@ -30,52 +30,57 @@ const TXN_TOPIC_IDS: i16 = 6;
 const WITHOUT_TOPIC_IDS: i16 = 9;
 
 /// Group, topic, partition.
-type Place = (String, String, i32);
+type OffsetKey = (String, String, i32);
 
-/// Offsets of transactions that are not decided.
+/// Offsets of open transactions.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Pending {
-    by_producer: BTreeMap<ProducerId, BTreeMap<Place, (OffsetCommitValue, Offset)>>,
-    /// The producers with offsets of each partition of each group.
+    by_producer: BTreeMap<ProducerId, BTreeMap<OffsetKey, (OffsetCommitValue, Offset)>>,
+    /// Producers with a pending offset, by group and partition.
     by_group: BTreeMap<String, BTreeMap<(String, i32), BTreeSet<ProducerId>>>,
 }
 
 impl Pending {
-    fn insert(&mut self, producer: ProducerId, place: Place, value: (OffsetCommitValue, Offset)) {
-        let (group, topic, partition) = place.clone();
+    fn insert(
+        &mut self,
+        producer: ProducerId,
+        offset_key: OffsetKey,
+        value: (OffsetCommitValue, Offset),
+    ) {
+        let (group, topic, partition) = offset_key.clone();
         let partitions = self.by_group.entry(group).or_default();
         partitions.entry((topic, partition)).or_default().insert(producer);
-        self.by_producer.entry(producer).or_default().insert(place, value);
+        self.by_producer.entry(producer).or_default().insert(offset_key, value);
     }
 
-    /// Whether a transaction that is not decided has an offset for this partition.
+    /// Whether the partition has a pending offset.
     pub(crate) fn has(&self, group: &str, topic: &str, partition: i32) -> bool {
         let partitions = self.by_group.get(group);
         partitions.is_some_and(|found| found.contains_key(&(topic.to_owned(), partition)))
     }
 
-    /// Whether one has an offset for any partition of the group.
+    /// Whether the group has any pending offset.
     pub(crate) fn has_group(&self, group: &str) -> bool {
         self.by_group.contains_key(group)
     }
 
-    /// The partitions of a group that have such offsets.
+    /// The group's partitions with pending offsets.
     pub(crate) fn of_group(&self, group: &str) -> BTreeSet<(&str, i32)> {
         let partitions = self.by_group.get(group).into_iter().flat_map(BTreeMap::keys);
         partitions.map(|(topic, partition)| (topic.as_str(), *partition)).collect()
     }
 
-    /// A tombstone takes such offsets back, too: they do not come with a later marker.
+    /// Applies a tombstone, so that a later commit marker cannot restore the offset.
     pub(super) fn remove(&mut self, group: &str, topic: &str, partition: i32) {
         let Some(partitions) = self.by_group.get_mut(group) else { return };
         let producers = partitions.remove(&(topic.to_owned(), partition));
         if partitions.is_empty() {
             self.by_group.remove(group);
         }
-        let place = (group.to_owned(), topic.to_owned(), partition);
+        let offset_key = (group.to_owned(), topic.to_owned(), partition);
         for producer in producers.into_iter().flatten() {
             if let Some(offsets) = self.by_producer.get_mut(&producer) {
-                offsets.remove(&place);
+                offsets.remove(&offset_key);
                 if offsets.is_empty() {
                     self.by_producer.remove(&producer);
                 }
@@ -83,8 +88,8 @@ impl Pending {
         }
     }
 
-    /// A marker decides on all of a producer's.
-    fn take(&mut self, producer: ProducerId) -> BTreeMap<Place, (OffsetCommitValue, Offset)> {
+    /// Removes and returns all pending offsets of a producer.
+    fn take(&mut self, producer: ProducerId) -> BTreeMap<OffsetKey, (OffsetCommitValue, Offset)> {
         let offsets = self.by_producer.remove(&producer).unwrap_or_default();
         for (group, topic, partition) in offsets.keys() {
             let Some(partitions) = self.by_group.get_mut(group) else { continue };
@@ -104,7 +109,7 @@ impl Pending {
 }
 
 impl Offsets {
-    /// Takes in a record of a transaction. Its group exists from then on.
+    /// Applies a transactional offset record, creating the group if necessary.
     pub(crate) fn replay_transactional(
         &mut self,
         groups: &mut Groups,
@@ -117,13 +122,13 @@ impl Offsets {
             return self.replay(groups, key, None, offset);
         };
         super::group_of(groups, &key.group, value.commit_timestamp);
-        let place = (key.group.clone(), key.topic.clone(), key.partition);
-        self.pending.insert(producer, place, (value.clone(), offset));
+        let offset_key = (key.group.clone(), key.topic.clone(), key.partition);
+        self.pending.insert(producer, offset_key, (value.clone(), offset));
     }
 
-    /// Takes in a marker: the producer's offsets count now, or never. Gives the groups they were for.
+    /// Commits or discards the producer's pending offsets and returns the affected groups.
     ///
-    /// A commit outside of transactions that was written after one of them has the last word.
+    /// A committed offset that is later in the log takes precedence.
     pub(crate) fn end_transaction(
         &mut self,
         groups: &mut Groups,
@@ -144,29 +149,29 @@ impl Offsets {
     }
 }
 
-/// TxnOffsetCommit.
+/// Handles TxnOffsetCommit.
 pub(crate) fn txn_commit(
     groups: &Groups,
     offsets: &mut Offsets,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: TxnOffsetCommitRequest,
 ) {
     let producer = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let version = if call.version >= TXN_TOPIC_IDS { TOPIC_IDS } else { WITHOUT_TOPIC_IDS };
     let mut commit = as_commit(request);
-    let mut answer = AnswerTopics::new(version);
-    let accepted = accept_partitions(scope, version, &mut commit, &mut answer);
-    let refused = check_member(groups, &commit, &accepted).err();
+    let mut builder = ResponseBuilder::new(version);
+    let accepted = accept_partitions(context, version, &mut commit, &mut builder);
+    let member_error = check_member(groups, &commit, &accepted).err();
     let mut records = Vec::new();
     for topic in &accepted {
-        if refused.is_none() {
+        if member_error.is_none() {
             offsets.seen_topics.insert(topic.name.as_str().into(), topic.id);
         }
         for partition in &topic.partitions {
-            let record = match refused {
+            let record = match member_error {
                 Some(error) => Err(error),
-                None => record_of(scope, &commit, topic, partition),
+                None => record_of(context, &commit, topic, partition),
             };
             let error = record.map_or_else(
                 |error| error,
@@ -175,14 +180,14 @@ pub(crate) fn txn_commit(
                     ErrorCode::None
                 },
             );
-            answer.add(&topic.name, topic.id, partition.partition_index, error);
+            builder.add(&topic.name, topic.id, partition.partition_index, error);
         }
     }
-    let response = as_answer(answer);
+    let response = to_txn_response(builder);
     if records.is_empty() {
-        scope.output.answer(call.token, response);
+        context.output.respond(call.token, response);
     } else {
-        scope.output.write_transactional(records, producer, call, response);
+        context.output.write_transactional(records, producer, call, response);
     }
 }
 
@@ -193,11 +198,11 @@ fn check_member(
 ) -> Result<(), ErrorCode> {
     let (id, generation) = (commit.member_id.as_str(), commit.generation_id_or_member_epoch);
     let instance_id = commit.group_instance_id.as_deref();
-    let names_nobody = generation < 0 && id.is_empty() && instance_id.is_none();
+    let has_no_member = generation < 0 && id.is_empty() && instance_id.is_none();
     match groups.get(&*commit.group_id).map(|group| &group.kind) {
         None if generation < 0 => Ok(()),
         None => Err(ErrorCode::IllegalGeneration),
-        Some(_) if names_nobody => Ok(()),
+        Some(_) if has_no_member => Ok(()),
         Some(GroupKind::Classic(group)) => group.check_txn_commit(id, instance_id, generation),
         Some(GroupKind::Consumer(group)) => {
             let checked =
@@ -210,7 +215,7 @@ fn check_member(
                     })
                 });
             checked.map_err(|error| match error {
-                // Producers know no epochs of members.
+                // Producers do not understand member epoch errors.
                 ErrorCode::StaleMemberEpoch => ErrorCode::IllegalGeneration,
                 other => other,
             })
@@ -218,7 +223,7 @@ fn check_member(
     }
 }
 
-/// The same commit as one outside of transactions names it.
+/// Converts the request to the equivalent OffsetCommit.
 fn as_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     let topics = request.topics.into_iter().map(|topic| OffsetCommitRequestTopic {
         name: topic.name,
@@ -247,8 +252,8 @@ fn as_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     }
 }
 
-fn as_answer(answer: AnswerTopics) -> TxnOffsetCommitResponse {
-    let topics = answer.into_response().topics.into_iter();
+fn to_txn_response(builder: ResponseBuilder) -> TxnOffsetCommitResponse {
+    let topics = builder.into_response().topics.into_iter();
     let topics = topics.map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,

@@ -1,17 +1,17 @@
-//! The broker's settings for groups, as plain values. Defaults are Kafka's.
+//! Group coordinator configuration, with Kafka's defaults.
 
 use std::time::Duration;
 
 /// `group.consumer.migration.policy`: whether a group may change its protocol while it has members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MigrationPolicy {
-    /// Never.
+    /// No online migration.
     Disabled,
-    /// A classic group becomes a consumer group when a member joins it with the new protocol.
+    /// A classic group becomes a consumer group when a KIP-848 member joins.
     Upgrade,
-    /// A consumer group becomes a classic one when the last member of the new protocol leaves.
+    /// A consumer group becomes a classic group when its last KIP-848 member leaves.
     Downgrade,
-    /// Both.
+    /// Both upgrade and downgrade.
     Bidirectional,
 }
 
@@ -27,10 +27,10 @@ impl MigrationPolicy {
     }
 }
 
-/// What the broker's config says about groups. Each field names its key.
+/// The broker configs that apply to groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardConfig {
-    /// `group.max.size`: members of a classic group.
+    /// `group.max.size`: the member limit of a classic group.
     pub max_size: usize,
     /// `group.initial.rebalance.delay.ms`
     pub initial_rebalance_delay: Duration,
@@ -38,8 +38,8 @@ pub struct ShardConfig {
     pub min_session_timeout: Duration,
     /// `group.max.session.timeout.ms`
     pub max_session_timeout: Duration,
-    /// How long a member id that was handed out with MEMBER_ID_REQUIRED stays good, and a joined
-    /// member may be silent before its first heartbeat. Kafka has no key for it.
+    /// How long a new member's first JoinGroup may stay pending before the member is removed. Kafka
+    /// has no config key for this.
     pub new_member_timeout: Duration,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
@@ -47,7 +47,7 @@ pub struct ShardConfig {
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval: Duration,
-    /// Whether `group.coordinator.rebalance.protocols` names `consumer`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `consumer`.
     pub consumer_protocol_enabled: bool,
     /// `group.consumer.migration.policy`
     pub migration_policy: MigrationPolicy,

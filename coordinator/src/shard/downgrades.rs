@@ -1,13 +1,13 @@
-//! Which groups were made classic (KIP-848's downgrade) and have not rebalanced since, as the log tells it.
+//! Detects, during loading, groups that were downgraded to classic (KIP-848) and have not
+//! rebalanced since.
 //!
-//! The rebalance that a downgrade begins is in no record: it ends with the next generation's. A failover in
-//! between would leave the partitions of the members that went without a reader until something else makes
-//! the group rebalance. Kafka 4.4.0 leaves it at that; here, whoever loads the partition begins the rebalance
-//! anew.
+//! The rebalance that follows a downgrade is not persisted until the next generation is written. A
+//! failover in between would leave the departed members' partitions unassigned until some other
+//! rebalance. Kafka 4.4.0 has this gap; here the new coordinator restarts the rebalance.
 //!
-//! A downgrade is one batch, in which the classic group's record follows the tombstone of the consumer
-//! group's epoch. Any later record of the classic group ends it. In a log that was cleaned the tombstone may
-//! be gone; that takes longer than `delete.retention.ms`, and no rebalance does.
+//! A downgrade is one batch in which the classic group record directly follows the consumer group's
+//! epoch tombstone. Any later classic group record completes it. Compaction removes the tombstone
+//! only after `delete.retention.ms`, which is longer than any rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,16 +15,16 @@ use protocol::Offset;
 
 use crate::record::Record;
 
-/// What was seen of it while loading.
+/// Downgrades observed during loading.
 #[derive(Debug, Default)]
 pub(super) struct Downgrades {
-    /// Where the epochs of consumer groups ended last.
+    /// The offset of each consumer group's latest epoch tombstone.
     ended: BTreeMap<String, Offset>,
     unfinished: BTreeSet<String>,
 }
 
 impl Downgrades {
-    /// Takes in a record that is loaded.
+    /// Observes a loaded record.
     pub(super) fn replay(&mut self, record: &Record, offset: Offset) {
         match record {
             Record::ConsumerGroupMetadata(key, None) => {
@@ -42,7 +42,7 @@ impl Downgrades {
         }
     }
 
-    /// The groups that have still to rebalance; all is forgotten.
+    /// Returns the groups that still need a rebalance and resets the tracker.
     pub(super) fn finish(&mut self) -> BTreeSet<String> {
         std::mem::take(self).unfinished
     }

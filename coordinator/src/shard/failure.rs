@@ -1,4 +1,4 @@
-//! Errors: what clients see of a failed append, and any answer turned into its error.
+//! Maps append errors to client errors and builds error responses.
 
 use protocol::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatResponse, LeaveGroupResponse, ListGroupsResponse,
@@ -6,7 +6,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use super::refusal::empty_answer;
+use super::empty_response::empty_response;
 use crate::classic::{join_error, sync_error};
 
 /// The error that a client sees when an append to the coordinator's partition fails with `error`.
@@ -24,15 +24,15 @@ pub fn append_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// The answer with `error` in the place of what it says; answers that name topics or groups name them
-/// still. For hosts whose answer waits for the high watermark when the leadership is lost.
+/// Converts a response into an error response for the same topics or groups. The host uses this
+/// when it loses leadership while a response awaits the high watermark.
 pub fn fail_response(version: i16, response: ResponseBody, error: ErrorCode) -> ResponseBody {
     let error_code = error.code();
     match response {
         ResponseBody::OffsetCommit(mut response) => {
             for topic in &mut response.topics {
                 for partition in &mut topic.partitions {
-                    // What was refused for itself stays refused for that.
+                    // Preserve partition-specific errors.
                     if partition.error_code == 0 {
                         partition.error_code = error_code;
                     }
@@ -112,7 +112,7 @@ pub fn fail_response(version: i16, response: ResponseBody, error: ErrorCode) -> 
     }
 }
 
-/// Before version 8 an error is that of the whole answer, before version 2 that of each partition.
+/// Versions 2 to 7 have a top-level error code. Earlier versions report errors per partition.
 fn fail_old_fetch(
     version: i16,
     mut response: OffsetFetchResponse,
@@ -135,12 +135,12 @@ fn fail_old_fetch(
     response
 }
 
-/// The answer that refuses a whole request of a group API; `None` for other APIs. For hosts that are
-/// not the coordinator, or not yet.
-pub fn refuse_request(
+/// Builds an error response for a group API request, or returns `None` for other APIs. The host
+/// uses this when it is not the coordinator or is still loading.
+pub fn reject_request(
     version: i16,
     request: &RequestBody,
     error: ErrorCode,
 ) -> Option<ResponseBody> {
-    empty_answer(version, request).map(|answer| fail_response(version, answer, error))
+    empty_response(version, request).map(|response| fail_response(version, response, error))
 }

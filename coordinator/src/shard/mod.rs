@@ -1,13 +1,13 @@
-//! The shard: the groups of one partition of `__consumer_offsets`, and the entry points the host
-//! calls. See the head of the crate for the contract.
+//! The group state of one `__consumer_offsets` partition and its entry points. The crate docs
+//! describe the host contract.
 
 mod config;
+mod context;
 mod downgrades;
+mod empty_response;
 mod failure;
 mod list;
 mod output;
-mod refusal;
-mod scope;
 mod timers;
 mod topics;
 
@@ -18,12 +18,12 @@ use protocol::{ErrorCode, Offset, ProducerId};
 use replication::time::{Instant, Now};
 
 pub use config::{MigrationPolicy, ShardConfig};
+pub use context::Caller;
+pub(crate) use context::{Call, Context};
 use downgrades::Downgrades;
-pub use failure::{append_error, fail_response, refuse_request};
-pub(crate) use output::Then;
-pub use output::{Answer, Output, Token, Write};
-pub use scope::Caller;
-pub(crate) use scope::{Call, Scope};
+pub use failure::{append_error, fail_response, reject_request};
+pub(crate) use output::Continuation;
+pub use output::{Output, Response, Token, Write};
 pub(crate) use timers::{TimerKey, Timers};
 pub use topics::Topics;
 
@@ -34,10 +34,10 @@ use crate::offsets::{self, Offsets};
 use crate::random::Random;
 use crate::record::Record;
 
-/// Answers to JoinGroup, OffsetCommit and the like in this version are good in the others too.
+/// An error response built for this version can be encoded in every version.
 const FITS_ALL_VERSIONS: i16 = 6;
 
-/// The groups whose id falls on one partition of `__consumer_offsets`.
+/// The groups whose ids hash to one `__consumer_offsets` partition.
 #[derive(Debug)]
 pub struct Shard {
     config: ShardConfig,
@@ -46,14 +46,14 @@ pub struct Shard {
     groups: Groups,
     offsets: Offsets,
     is_loaded: bool,
-    /// Only while it is loaded.
+    /// Used only during loading.
     downgrades: Downgrades,
     /// The last offset of the partition that was replayed or written.
     written: Option<Offset>,
 }
 
 impl Shard {
-    /// An empty shard. `seed` is what the ids of its members are made from.
+    /// Creates an empty shard. `seed` determines the generated member ids.
     pub fn new(config: ShardConfig, seed: u64) -> Shard {
         Shard {
             config,
@@ -67,12 +67,12 @@ impl Shard {
         }
     }
 
-    /// Other settings from now on; what runs already keeps the times it has.
+    /// Replaces the configuration. Running timers keep their deadlines.
     pub fn set_config(&mut self, config: ShardConfig) {
         self.config = config;
     }
 
-    /// Loading: takes in one record of the partition. `timestamp_ms` is the record's.
+    /// Applies one record during loading. `timestamp_ms` is the record's timestamp.
     pub fn replay(&mut self, record: &Record, offset: Offset, timestamp_ms: i64) {
         self.written = Some(offset);
         if !self.is_loaded {
@@ -96,7 +96,7 @@ impl Shard {
         }
     }
 
-    /// Loading: takes in one record of a producer's transaction. Only offsets are ever written so.
+    /// Applies one transactional record during loading. Only offset commits can be transactional.
     pub fn replay_transactional(&mut self, producer: ProducerId, record: &Record, offset: Offset) {
         self.written = Some(offset);
         if let Record::OffsetCommit(key, value) = record {
@@ -105,8 +105,7 @@ impl Shard {
         }
     }
 
-    /// A marker ends a producer's transaction: while loading, or when it has just been written at
-    /// `offset`.
+    /// Applies the transaction marker at `offset`, during loading or right after its append.
     pub fn on_marker(&mut self, producer: ProducerId, commit: bool, offset: Offset) {
         self.written = Some(offset);
         for id in self.offsets.end_transaction(&mut self.groups, producer, commit) {
@@ -116,40 +115,40 @@ impl Shard {
         }
     }
 
-    /// The type and the state of every group, by the names of ListGroups.
+    /// The type and state of every group, as reported by ListGroups.
     pub fn group_states(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         self.groups.values().map(|group| (group.type_name(), group.state_name()))
     }
 
-    /// The whole partition was replayed: sessions of the members begin anew.
+    /// Finishes loading and restarts all member sessions.
     pub fn on_loaded(&mut self, topics: &dyn Topics, now: Now) -> Output {
         self.is_loaded = true;
-        self.offsets.see_topics(topics);
+        self.offsets.record_seen_topics(topics);
         let unfinished = self.downgrades.finish();
         let next = now.monotonic + self.config.offsets_retention_check_interval;
         self.timers.set(TimerKey::OffsetExpiry, next);
-        self.with_scope(topics, now, |groups, _, scope| {
-            classic::on_loaded(groups, scope, &unfinished);
-            consumer::on_loaded(groups, scope);
+        self.with_scope(topics, now, |groups, _, context| {
+            classic::on_loaded(groups, context, &unfinished);
+            consumer::on_loaded(groups, context);
         })
     }
 
-    /// Leadership is lost, or the shard is given up. Everything that waits inside the shard is
-    /// answered NOT_COORDINATOR. The shard must not be used afterwards.
+    /// Fails all pending requests with `NOT_COORDINATOR` when the shard is unloaded. The shard must
+    /// not be used afterwards.
     #[must_use]
-    pub fn on_unloaded(&mut self) -> Vec<Answer> {
+    pub fn on_unloaded(&mut self) -> Vec<Response> {
         self.timers.clear();
         classic::on_unloaded(&mut self.groups)
     }
 
-    /// A request of one of the APIs OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete, JoinGroup, SyncGroup,
-    /// Heartbeat, LeaveGroup, DescribeGroups, ListGroups, DeleteGroups, ConsumerGroupHeartbeat,
-    /// ConsumerGroupDescribe. Of requests that name several groups the host gives each shard those
-    /// that are its own, and joins the answers.
+    /// Handles OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete, JoinGroup, SyncGroup,
+    /// Heartbeat, LeaveGroup, DescribeGroups, ListGroups, DeleteGroups, ConsumerGroupHeartbeat or
+    /// ConsumerGroupDescribe. The host splits multi-group requests by shard and merges the
+    /// responses.
     ///
     /// # Panics
     ///
-    /// On a request of another API.
+    /// If the request belongs to any other API.
     pub fn on_request(
         &mut self,
         token: Token,
@@ -160,12 +159,12 @@ impl Shard {
         now: Now,
     ) -> Output {
         let call = Call { token, caller, version };
-        self.with_scope(topics, now, |groups, offsets, scope| {
-            dispatch(groups, offsets, scope, call, request);
+        self.with_scope(topics, now, |groups, offsets, context| {
+            dispatch(groups, offsets, context, call, request);
         })
     }
 
-    /// The records of this write are in the log, from `base_offset` on, not yet committed.
+    /// Applies a write that was appended at `base_offset` but is not yet committed.
     pub fn on_written(
         &mut self,
         write: Write,
@@ -182,19 +181,19 @@ impl Shard {
                 }
             }
         }
-        self.with_scope(topics, now, |groups, _, scope| {
+        self.with_scope(topics, now, |groups, _, context| {
             match write.then {
-                Then::Classic(then) => classic::on_written(groups, scope, then),
-                Then::Consumer(then) => consumer::on_written(groups, scope, then),
-                Then::Nothing => {}
+                Continuation::Classic(then) => classic::on_written(groups, context, then),
+                Continuation::Consumer(then) => consumer::on_written(groups, context, then),
+                Continuation::Nothing => {}
             }
-            for (token, response) in write.answers {
-                scope.output.answer_seen(token, response, scope.written);
+            for (token, response) in write.responses {
+                context.output.respond_after_commit(token, response, context.written);
             }
         })
     }
 
-    /// The records of this write are not in the log, none of them. `error` is that of the append.
+    /// Handles an append that failed with `error` and wrote no records.
     pub fn on_write_failed(
         &mut self,
         write: Write,
@@ -203,35 +202,39 @@ impl Shard {
         now: Now,
     ) -> Output {
         let error = append_error(error);
-        self.with_scope(topics, now, |groups, _, scope| {
+        self.with_scope(topics, now, |groups, _, context| {
             match write.then {
-                Then::Classic(then) => classic::on_write_failed(groups, scope, then, error),
-                Then::Consumer(then) => consumer::on_write_failed(groups, scope, then, error),
-                Then::Nothing => {}
+                Continuation::Classic(then) => {
+                    classic::on_write_failed(groups, context, then, error)
+                }
+                Continuation::Consumer(then) => {
+                    consumer::on_write_failed(groups, context, then, error)
+                }
+                Continuation::Nothing => {}
             }
-            for (token, response) in write.answers {
-                // Of the answers to writes only JoinGroup's differ, and this form fits all versions.
+            for (token, response) in write.responses {
+                // Of the responses that await a write, only JoinGroup's depends on the version.
                 let response = fail_response(FITS_ALL_VERSIONS, response, error);
-                scope.output.answer(token, response);
+                context.output.respond(token, response);
             }
         })
     }
 
-    /// Everything that is due: sessions, rebalances, expiry of offsets.
+    /// Fires all due session, rebalance and offset expiration timers.
     pub fn on_tick(&mut self, topics: &dyn Topics, now: Now) -> Output {
-        let least = Duration::from_millis(1);
-        let expiry_interval = self.config.offsets_retention_check_interval.max(least);
-        self.with_scope(topics, now, |groups, offsets, scope| {
-            while let Some(key) = scope.timers.pop_due(now.monotonic) {
+        let min = Duration::from_millis(1);
+        let expiry_interval = self.config.offsets_retention_check_interval.max(min);
+        self.with_scope(topics, now, |groups, offsets, context| {
+            while let Some(key) = context.timers.pop_due(now.monotonic) {
                 match key {
                     TimerKey::OffsetExpiry => {
-                        offsets::expire(groups, offsets, scope);
-                        scope.timers.set(key, now.monotonic + expiry_interval);
+                        offsets::expire(groups, offsets, context);
+                        context.timers.set(key, now.monotonic + expiry_interval);
                     }
                     TimerKey::ClassicJoin { .. }
                     | TimerKey::ClassicSync { .. }
-                    | TimerKey::ClassicMember { .. } => classic::on_timer(groups, scope, &key),
-                    other => consumer::on_timer(groups, scope, other),
+                    | TimerKey::ClassicMember { .. } => classic::on_timer(groups, context, &key),
+                    other => consumer::on_timer(groups, context, other),
                 }
             }
         })
@@ -242,15 +245,15 @@ impl Shard {
         self.timers.next()
     }
 
-    /// Topics or partitions came or went. Deleted topics lose their offsets.
+    /// Handles a topic metadata change by deleting the offsets of deleted topics. Consumer groups
+    /// detect the change on their next heartbeat.
     pub fn on_topics_changed(&mut self, topics: &dyn Topics, now: Now) -> Output {
-        self.with_scope(topics, now, |groups, offsets, scope| {
-            offsets::on_topics_changed(offsets, scope);
-            consumer::on_topics_changed(groups, scope);
+        self.with_scope(topics, now, |_, offsets, context| {
+            offsets::on_topics_changed(offsets, context);
         })
     }
 
-    /// The groups, to look at.
+    /// Exposes the groups to tests.
     #[cfg(test)]
     pub(crate) fn groups(&self) -> &Groups {
         &self.groups
@@ -260,10 +263,10 @@ impl Shard {
         &mut self,
         topics: &dyn Topics,
         now: Now,
-        work: impl FnOnce(&mut Groups, &mut Offsets, &mut Scope<'_>),
+        work: impl FnOnce(&mut Groups, &mut Offsets, &mut Context<'_>),
     ) -> Output {
         let mut output = Output::default();
-        let mut scope = Scope {
+        let mut context = Context {
             config: &self.config,
             topics,
             now,
@@ -272,7 +275,7 @@ impl Shard {
             output: &mut output,
             written: self.written,
         };
-        work(&mut self.groups, &mut self.offsets, &mut scope);
+        work(&mut self.groups, &mut self.offsets, &mut context);
         output
     }
 }
@@ -280,35 +283,37 @@ impl Shard {
 fn dispatch(
     groups: &mut Groups,
     offsets: &mut Offsets,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     call: Call<'_>,
     request: RequestBody,
 ) {
     match request {
         RequestBody::OffsetCommit(request) => {
-            offsets::commit(groups, offsets, scope, call, request);
+            offsets::commit(groups, offsets, context, call, request);
         }
         RequestBody::TxnOffsetCommit(request) => {
-            offsets::txn_commit(groups, offsets, scope, call, request);
+            offsets::txn_commit(groups, offsets, context, call, request);
         }
-        RequestBody::OffsetFetch(request) => offsets::fetch(groups, offsets, scope, call, request),
+        RequestBody::OffsetFetch(request) => {
+            offsets::fetch(groups, offsets, context, call, request)
+        }
         RequestBody::OffsetDelete(request) => {
-            offsets::delete_offsets(groups, offsets, scope, call, request);
+            offsets::delete_offsets(groups, offsets, context, call, request);
         }
         RequestBody::DeleteGroups(request) => {
-            offsets::delete_groups(groups, offsets, scope, call, request);
+            offsets::delete_groups(groups, offsets, context, call, request);
         }
-        RequestBody::JoinGroup(request) => classic::join(groups, scope, call, request),
-        RequestBody::SyncGroup(request) => classic::sync(groups, scope, call, request),
-        RequestBody::Heartbeat(request) => classic::heartbeat(groups, scope, call, request),
-        RequestBody::LeaveGroup(request) => classic::leave(groups, scope, call, request),
-        RequestBody::DescribeGroups(request) => classic::describe(groups, scope, call, request),
-        RequestBody::ListGroups(request) => list::list(groups, scope, call, request),
+        RequestBody::JoinGroup(request) => classic::join(groups, context, call, request),
+        RequestBody::SyncGroup(request) => classic::sync(groups, context, call, request),
+        RequestBody::Heartbeat(request) => classic::heartbeat(groups, context, call, request),
+        RequestBody::LeaveGroup(request) => classic::leave(groups, context, call, request),
+        RequestBody::DescribeGroups(request) => classic::describe(groups, context, call, request),
+        RequestBody::ListGroups(request) => list::list(groups, context, call, request),
         RequestBody::ConsumerGroupHeartbeat(request) => {
-            consumer::heartbeat(groups, scope, call, request);
+            consumer::heartbeat(groups, context, call, request);
         }
         RequestBody::ConsumerGroupDescribe(request) => {
-            consumer::describe(groups, scope, call, request);
+            consumer::describe(groups, context, call, request);
         }
         other => panic!("{} is not an API of the group coordinator", other.api_key()),
     }

@@ -1,4 +1,4 @@
-//! What a shard gives back: records to append, and answers with the offset they must wait for.
+//! A shard's output: records to append and responses to send.
 
 use protocol::messages::ResponseBody;
 use protocol::{Offset, ProducerEpoch, ProducerId};
@@ -8,57 +8,57 @@ use crate::classic;
 use crate::consumer;
 use crate::record::Record;
 
-/// Names a request until it is answered. The host chooses it; no two that wait may be equal.
+/// Identifies a pending request. Chosen by the host, and unique among pending requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Token(pub u64);
 
-/// The answer to a request.
+/// A response and the condition for sending it.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Answer {
-    /// The request.
+pub struct Response {
+    /// Identifies the request.
     pub token: Token,
-    /// What answers it.
+    /// The response body.
     pub response: ResponseBody,
-    /// The answer was made from what the partition holds up to here; it is sent when the high
-    /// watermark is beyond this offset.
+    /// The last log offset that the response reflects. The host delays the response until the high
+    /// watermark passes it.
     pub seen: Option<Offset>,
 }
 
-/// Records to append as one batch. Comes back with [`crate::Shard::on_written`] or
-/// [`crate::Shard::on_write_failed`].
+/// Records to append as one batch. The host passes the write back to [`crate::Shard::on_written`]
+/// or [`crate::Shard::on_write_failed`].
 #[derive(Debug)]
-#[must_use = "a write that is dropped leaves its requests without an answer"]
+#[must_use = "dropping a write leaves its requests without a response"]
 pub struct Write {
-    /// The records, never none.
+    /// The records. Never empty.
     pub records: Vec<Record>,
-    /// Whose transaction the batch belongs to, if it belongs to one.
+    /// The producer, if the batch is transactional.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
-    /// The answers that say the records are written.
-    pub(crate) answers: Vec<(Token, ResponseBody)>,
-    /// What follows besides the answers.
-    pub(crate) then: Then,
+    /// Responses that await this write.
+    pub(crate) responses: Vec<(Token, ResponseBody)>,
+    /// The action to run after the append.
+    pub(crate) then: Continuation,
 }
 
-/// What follows a write, besides its answers, when it is done or has failed.
+/// The action to run when an append succeeds or fails, besides responding.
 #[derive(Debug, Default)]
-pub(crate) enum Then {
-    /// Nothing.
+pub(crate) enum Continuation {
+    /// No further action.
     #[default]
     Nothing,
-    /// A classic group goes on.
-    Classic(classic::Then),
-    /// A consumer group goes on.
-    Consumer(consumer::Then),
+    /// Resumes a classic group operation.
+    Classic(classic::Continuation),
+    /// Resumes a consumer group operation.
+    Consumer(consumer::Continuation),
 }
 
-/// What the host must do, writes first.
+/// Effects for the host to apply, writes first.
 #[derive(Debug, Default)]
-#[must_use = "writes and answers are lost when an output is dropped"]
+#[must_use = "dropping an output loses its writes and responses"]
 pub struct Output {
     /// Batches to append, in this order.
     pub writes: Vec<Write>,
-    /// Answers that need no record.
-    pub answers: Vec<Answer>,
+    /// Responses that need no further append.
+    pub answers: Vec<Response>,
 }
 
 impl Output {
@@ -67,33 +67,33 @@ impl Output {
         self.writes.is_empty() && self.answers.is_empty()
     }
 
-    /// Answers now.
-    pub(crate) fn answer(&mut self, token: Token, response: impl Into<ResponseBody>) {
-        self.answer_seen(token, response, None);
+    /// Responds immediately.
+    pub(crate) fn respond(&mut self, token: Token, response: impl Into<ResponseBody>) {
+        self.respond_after_commit(token, response, None);
     }
 
-    /// Answers when what was read up to `seen` is committed.
-    pub(crate) fn answer_seen(
+    /// Responds once the log is committed through `seen`.
+    pub(crate) fn respond_after_commit(
         &mut self,
         token: Token,
         response: impl Into<ResponseBody>,
         seen: Option<Offset>,
     ) {
-        self.answers.push(Answer { token, response: response.into(), seen });
+        self.answers.push(Response { token, response: response.into(), seen });
     }
 
-    /// Writes records, then answers one request.
+    /// Appends records, then responds.
     pub(crate) fn write(
         &mut self,
         records: Vec<Record>,
         call: Call<'_>,
         response: impl Into<ResponseBody>,
     ) {
-        let answers = vec![(call.token, response.into())];
-        self.writes.push(Write { records, producer: None, answers, then: Then::Nothing });
+        let responses = vec![(call.token, response.into())];
+        self.writes.push(Write { records, producer: None, responses, then: Continuation::Nothing });
     }
 
-    /// Writes records of a producer's transaction, then answers one request.
+    /// Appends records in a producer's transaction, then responds.
     pub(crate) fn write_transactional(
         &mut self,
         records: Vec<Record>,
@@ -101,13 +101,13 @@ impl Output {
         call: Call<'_>,
         response: impl Into<ResponseBody>,
     ) {
-        let answers = vec![(call.token, response.into())];
+        let responses = vec![(call.token, response.into())];
         let producer = Some(producer);
-        self.writes.push(Write { records, producer, answers, then: Then::Nothing });
+        self.writes.push(Write { records, producer, responses, then: Continuation::Nothing });
     }
 
-    /// Writes records that nobody waits for.
-    pub(crate) fn write_unasked(&mut self, records: Vec<Record>, then: Then) {
-        self.writes.push(Write { records, producer: None, answers: Vec::new(), then });
+    /// Appends records, then runs `then`. No response is attached.
+    pub(crate) fn write_then(&mut self, records: Vec<Record>, then: Continuation) {
+        self.writes.push(Write { records, producer: None, responses: Vec::new(), then });
     }
 }

@@ -1,34 +1,34 @@
-//! The shard's timers: one time for each key, the earliest first, equal times in the order of the keys.
+//! Keyed timers that fire in deadline order, with ties broken by key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use replication::time::Instant;
 
-/// What a timer is for.
+/// Identifies a timer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum TimerKey {
-    /// Look for offsets that have expired, in all groups.
+    /// Periodic offset expiration check.
     OffsetExpiry,
-    /// The classic group's rebalance has waited long enough for its members to join.
+    /// Deadline of a classic group's join phase.
     ClassicJoin { group: Arc<str> },
-    /// The classic group's members have had the time to ask for their assignment.
+    /// Deadline for a classic group's members to send SyncGroup.
     ClassicSync { group: Arc<str> },
-    /// The member of the classic group (joined or only given an id) has been silent too long.
+    /// Session timeout of a classic group's member or pending member.
     ClassicMember { group: Arc<str>, member: Arc<str> },
-    /// The member of the consumer group has been silent too long.
+    /// Session timeout of a consumer group member.
     ConsumerSession { group: Arc<str>, member: Arc<str> },
-    /// The member of the consumer group takes too long to give up partitions.
+    /// Deadline for a consumer group member to revoke partitions.
     ConsumerRebalance { group: Arc<str>, member: Arc<str> },
-    /// The classic member of the consumer group has not joined again in time.
+    /// Deadline for a classic member of a consumer group to rejoin.
     ConsumerJoin { group: Arc<str>, member: Arc<str> },
-    /// The classic member of the consumer group has not asked for its assignment in time.
+    /// Deadline for a classic member of a consumer group to send SyncGroup.
     ConsumerSync { group: Arc<str>, member: Arc<str> },
-    /// The consumer group's regular expressions are to be resolved again.
+    /// Refresh of a consumer group's regular expressions.
     ConsumerRegex { group: Arc<str> },
 }
 
-/// Times by key and keys by time.
+/// Timers indexed by key and by deadline.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Timers {
     at: BTreeMap<TimerKey, Instant>,
@@ -36,7 +36,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Sets the key's time, instead of the one it had.
+    /// Sets or replaces the key's deadline.
     pub(crate) fn set(&mut self, key: TimerKey, at: Instant) {
         if let Some(before) = self.at.insert(key.clone(), at) {
             self.queue.remove(&(before, key.clone()));
@@ -44,24 +44,24 @@ impl Timers {
         self.queue.insert((at, key));
     }
 
-    /// Forgets the key.
+    /// Cancels the timer, if set.
     pub(crate) fn cancel(&mut self, key: &TimerKey) {
         if let Some(at) = self.at.remove(key) {
             self.queue.remove(&(at, key.clone()));
         }
     }
 
-    /// The time of the key, if it is set.
+    /// The key's deadline, if set.
     pub(crate) fn get(&self, key: &TimerKey) -> Option<Instant> {
         self.at.get(key).copied()
     }
 
-    /// The earliest time.
+    /// The earliest deadline.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// Takes out the earliest key whose time has come.
+    /// Removes and returns the earliest due timer.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<TimerKey> {
         if self.next()? > now {
             return None;
@@ -71,7 +71,7 @@ impl Timers {
         Some(key)
     }
 
-    /// Forgets all.
+    /// Cancels all timers.
     pub(crate) fn clear(&mut self) {
         *self = Timers::default();
     }
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_come_due_in_order_and_a_later_time_replaces_the_earlier() {
+    fn timers_fire_in_order_and_can_be_rescheduled() {
         let mut timers = Timers::default();
         timers.set(join("a"), at(10));
         timers.set(join("b"), at(5));

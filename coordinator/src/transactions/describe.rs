@@ -1,4 +1,4 @@
-//! DescribeTransactions and ListTransactions (KIP-664): what is committed, to look at.
+//! DescribeTransactions and ListTransactions (KIP-664), served from committed state.
 
 use std::collections::BTreeSet;
 
@@ -8,55 +8,56 @@ use super::transaction::{Transaction, TransactionState};
 use super::{Entry, TransactionShard};
 use crate::pattern::Pattern;
 
-/// Which transactions are listed.
+/// The filters of a ListTransactions request.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
-    /// In one of these states; `None` for any.
+    /// States to include. `None` matches all.
     pub states: Option<BTreeSet<TransactionState>>,
-    /// Of one of these producers; empty for any.
+    /// Producer ids to include. Empty matches all.
     pub producer_ids: BTreeSet<ProducerId>,
-    /// Open for longer than so many milliseconds; negative for any.
+    /// Include only transactions that started more than this long ago. Negative matches all.
     pub longer_than_ms: i64,
-    /// Whose id matches; made by [`ListFilter::with_pattern`].
+    /// Pattern for the transactional id. Set with [`ListFilter::with_pattern`].
     pub pattern: Option<Pattern>,
 }
 
-/// A pattern that is no regular expression.
+/// The pattern is not a valid regular expression.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not a regular expression")]
+#[error("invalid regular expression")]
 pub struct BadPattern;
 
 impl ListFilter {
-    /// Only ids that match as a whole.
+    /// Restricts the listing to transactional ids that fully match `pattern`.
     ///
     /// # Errors
-    /// When the pattern cannot be read.
+    /// If the pattern does not compile.
     pub fn with_pattern(mut self, pattern: &str) -> Result<ListFilter, BadPattern> {
         self.pattern = Some(Pattern::compile(pattern).map_err(|_| BadPattern)?);
         Ok(self)
     }
 }
 
-/// One line of the list.
+/// One ListTransactions result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionListing {
     /// The transactional id.
     pub id: String,
-    /// Its producer.
+    /// The current producer id.
     pub producer_id: ProducerId,
-    /// Where it stands.
+    /// The transaction state.
     pub state: TransactionState,
 }
 
 impl TransactionShard {
-    /// What is known of an id; nothing before its first record is committed.
+    /// The state of a transactional id, or `None` until its first record is committed.
     pub fn describe(&self, id: &str) -> Option<&Transaction> {
-        self.entries.get(id).map(|entry| &entry.current).filter(|found| is_begun(found))
+        self.entries.get(id).map(|entry| &entry.current).filter(|found| is_initialized(found))
     }
 
-    /// The transactions that pass the filter, by id.
+    /// The transactions that match the filter, sorted by id.
     pub fn list(&self, filter: &ListFilter, now_ms: i64) -> Vec<TransactionListing> {
-        let listed = self.entries.iter().filter(|(id, entry)| passes(filter, id, entry, now_ms));
+        let listed =
+            self.entries.iter().filter(|(id, entry)| matches_filter(filter, id, entry, now_ms));
         let lines = listed.map(|(id, entry)| TransactionListing {
             id: id.clone(),
             producer_id: entry.current.producer_id,
@@ -66,13 +67,13 @@ impl TransactionShard {
     }
 }
 
-fn is_begun(transaction: &Transaction) -> bool {
+fn is_initialized(transaction: &Transaction) -> bool {
     transaction.producer_epoch != protocol::ProducerEpoch::NONE
 }
 
-fn passes(filter: &ListFilter, id: &str, entry: &Entry, now_ms: i64) -> bool {
+fn matches_filter(filter: &ListFilter, id: &str, entry: &Entry, now_ms: i64) -> bool {
     let current = &entry.current;
-    is_begun(current)
+    is_initialized(current)
         && filter.states.as_ref().is_none_or(|states| states.contains(&current.state))
         && (filter.producer_ids.is_empty() || filter.producer_ids.contains(&current.producer_id))
         && (filter.longer_than_ms < 0

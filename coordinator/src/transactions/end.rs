@@ -1,28 +1,29 @@
-//! EndTxn: the decision to commit or to abort.
+//! EndTxn handling.
 //!
-//! Up to version 4 a transaction ends in the epoch it ran in, and a repeated request is answered by the
-//! state. From version 5 on (transaction version 2, KIP-890) the epoch is raised with the decision, so
-//! that nothing of the ended transaction can be taken for a part of the next one; the answer carries the
-//! next epoch, and a repeated request is known by its epoch. An abort of nothing is then a good request:
-//! it only raises the epoch.
+//! Through version 4 the epoch is unchanged, and retries are recognized by the transaction state.
+//! From version 5 (transaction version 2, KIP-890) ending a transaction bumps the epoch, so that
+//! delayed requests cannot leak into the next transaction. The response carries the new epoch, and
+//! retries are recognized by the old one. Aborting without an open transaction is then valid and
+//! only bumps the epoch.
 
 use protocol::{ErrorCode, ProducerEpoch, ProducerId};
 use replication::time::Now;
 
 use super::transaction::{Transaction, TransactionState, next_epoch};
 use super::{
-    Entry, ProducerIdAndEpoch, TransactionShard, TxnAnswer, TxnOutput, TxnRequest, WantsId,
+    Entry, PendingProducerId, ProducerIdAndEpoch, TransactionShard, TxnOutput, TxnRequest,
+    TxnResponse,
 };
 use crate::shard::Token;
 
-/// What a request to end leads to.
+/// The result of validating an EndTxn request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
-    /// The decision is to be written.
+enum EndAction {
+    /// Write PrepareCommit or PrepareAbort.
     Prepare,
-    /// It was done before: the same answer again.
+    /// The request is a retry: repeat the response.
     Repeated,
-    Refuse(ErrorCode),
+    Reject(ErrorCode),
 }
 
 impl TransactionShard {
@@ -31,78 +32,80 @@ impl TransactionShard {
         token: Token,
         id: &str,
         request: TxnRequest,
-        given: Option<ProducerId>,
+        allocated: Option<ProducerId>,
         now: Now,
         output: &mut TxnOutput,
     ) {
         let TxnRequest::End { producer, commit, raises_epoch } = request else { return };
-        let verdict = match self.entries.get(id) {
-            _ if id.is_empty() => Verdict::Refuse(ErrorCode::InvalidRequest),
-            None => Verdict::Refuse(ErrorCode::InvalidProducerIdMapping),
-            Some(entry) if raises_epoch => judge_raising(entry, producer, commit),
-            Some(entry) => judge(entry, producer, commit),
+        let action = match self.entries.get(id) {
+            _ if id.is_empty() => EndAction::Reject(ErrorCode::InvalidRequest),
+            None => EndAction::Reject(ErrorCode::InvalidProducerIdMapping),
+            Some(entry) if raises_epoch => validate_end_v2(entry, producer, commit),
+            Some(entry) => validate_end(entry, producer, commit),
         };
         let Some(current) = self.entries.get(id).map(|entry| &entry.current) else {
-            let error = if let Verdict::Refuse(error) = verdict { error } else { return };
-            return output.answers.push((token, TxnAnswer::producer(error)));
+            let error = if let EndAction::Reject(error) = action { error } else { return };
+            return output.answers.push((token, TxnResponse::producer(error)));
         };
-        match verdict {
-            Verdict::Refuse(error) => output.answers.push((token, TxnAnswer::producer(error))),
-            Verdict::Repeated => output.answers.push((token, answer_of(current))),
-            Verdict::Prepare if raises_epoch && current.is_epoch_exhausted() && given.is_none() => {
-                output.wants_id.push(WantsId { token, id: id.to_owned(), request });
+        match action {
+            EndAction::Reject(error) => output.answers.push((token, TxnResponse::producer(error))),
+            EndAction::Repeated => output.answers.push((token, response_for(current))),
+            EndAction::Prepare
+                if raises_epoch && current.is_epoch_exhausted() && allocated.is_none() =>
+            {
+                output.wants_id.push(PendingProducerId { token, id: id.to_owned(), request });
             }
-            Verdict::Prepare => {
-                let next_id = match given {
-                    Some(given) if current.is_epoch_exhausted() => given,
+            EndAction::Prepare => {
+                let next_id = match allocated {
+                    Some(allocated) if current.is_epoch_exhausted() => allocated,
                     _ => ProducerId::NONE,
                 };
                 let next = current.prepared(commit, raises_epoch, next_id, now.wall_clock_ms);
-                let answer = answer_of(&next.completed(now.wall_clock_ms));
-                self.write(id, next, Some((token, answer)), output);
+                let response = response_for(&next.completed(now.wall_clock_ms));
+                self.write(id, next, Some((token, response)), output);
             }
         }
     }
 }
 
-/// Tells the producer who it is from now on.
-fn answer_of(transaction: &Transaction) -> TxnAnswer {
+/// A success response with the producer id and epoch to use next.
+fn response_for(transaction: &Transaction) -> TxnResponse {
     let producer =
         ProducerIdAndEpoch { id: transaction.producer_id, epoch: transaction.producer_epoch };
-    TxnAnswer::Producer { error: ErrorCode::None, producer }
+    TxnResponse::Producer { error: ErrorCode::None, producer }
 }
 
-fn judge(entry: &Entry, producer: ProducerIdAndEpoch, commit: bool) -> Verdict {
+fn validate_end(entry: &Entry, producer: ProducerIdAndEpoch, commit: bool) -> EndAction {
     let current = &entry.current;
     if current.producer_id != producer.id {
-        return Verdict::Refuse(ErrorCode::InvalidProducerIdMapping);
+        return EndAction::Reject(ErrorCode::InvalidProducerIdMapping);
     }
     if current.producer_epoch != producer.epoch {
-        return Verdict::Refuse(ErrorCode::ProducerFenced);
+        return EndAction::Reject(ErrorCode::ProducerFenced);
     }
     if entry.is_writing {
-        return Verdict::Refuse(ErrorCode::ConcurrentTransactions);
+        return EndAction::Reject(ErrorCode::ConcurrentTransactions);
     }
     match (current.state, commit) {
-        (TransactionState::Ongoing, _) => Verdict::Prepare,
+        (TransactionState::Ongoing, _) => EndAction::Prepare,
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => {
-            Verdict::Repeated
+            EndAction::Repeated
         }
         (TransactionState::PrepareCommit, true) | (TransactionState::PrepareAbort, false) => {
-            Verdict::Refuse(ErrorCode::ConcurrentTransactions)
+            EndAction::Reject(ErrorCode::ConcurrentTransactions)
         }
-        _ => Verdict::Refuse(ErrorCode::InvalidTxnState),
+        _ => EndAction::Reject(ErrorCode::InvalidTxnState),
     }
 }
 
-fn judge_raising(entry: &Entry, producer: ProducerIdAndEpoch, commit: bool) -> Verdict {
+fn validate_end_v2(entry: &Entry, producer: ProducerIdAndEpoch, commit: bool) -> EndAction {
     let current = &entry.current;
-    // First of all: a producer may go on as who it was told it will be before that is in force.
+    // Checked first, because the producer may use its new id and epoch before they take effect.
     if entry.is_busy() {
-        return Verdict::Refuse(ErrorCode::ConcurrentTransactions);
+        return EndAction::Reject(ErrorCode::ConcurrentTransactions);
     }
-    // The request again, whose first answer was lost. Where the last end did not raise the epoch it was
-    // another start that did, and who names the epoch before is fenced.
+    // Detect a retry after a lost response. If the last EndTxn did not bump the epoch, another
+    // InitProducerId did, and the previous epoch is fenced.
     let repeated_with_new_id = current.raises_epoch
         && current.previous_producer_id == producer.id
         && Transaction::is_last_epoch(producer.epoch)
@@ -114,19 +117,19 @@ fn judge_raising(entry: &Entry, producer: ProducerIdAndEpoch, commit: bool) -> V
         matches!(current.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort);
     let is_repeated = is_complete && (repeated_with_new_id || repeated_with_epoch);
     if current.producer_id != producer.id && !repeated_with_new_id {
-        return Verdict::Refuse(ErrorCode::InvalidProducerIdMapping);
+        return EndAction::Reject(ErrorCode::InvalidProducerIdMapping);
     }
     if current.producer_epoch != producer.epoch && !is_repeated {
-        return Verdict::Refuse(ErrorCode::ProducerFenced);
+        return EndAction::Reject(ErrorCode::ProducerFenced);
     }
     match (current.state, commit) {
-        (TransactionState::Ongoing, _) => Verdict::Prepare,
+        (TransactionState::Ongoing, _) => EndAction::Prepare,
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false)
             if is_repeated =>
         {
-            Verdict::Repeated
+            EndAction::Repeated
         }
-        (_, false) if !is_repeated => Verdict::Prepare,
-        _ => Verdict::Refuse(ErrorCode::InvalidTxnState),
+        (_, false) if !is_repeated => EndAction::Prepare,
+        _ => EndAction::Reject(ErrorCode::InvalidTxnState),
     }
 }

@@ -1,5 +1,5 @@
-//! The markers of a transaction that is decided: one for each of its partitions, sent again until it is
-//! written, then the record that says that all are.
+//! Sends a marker to each partition of a prepared transaction, retries until all are written, then
+//! records the completion.
 
 use std::collections::BTreeSet;
 
@@ -16,49 +16,49 @@ pub struct Marker {
     pub id: String,
     /// The producer whose transaction ends.
     pub producer_id: ProducerId,
-    /// In this epoch.
+    /// The producer epoch to write in the marker.
     pub producer_epoch: ProducerEpoch,
     /// Commit rather than abort.
     pub commit: bool,
-    /// Where.
+    /// The destination partition.
     pub partition: TxnPartition,
-    /// Whether the epoch was raised for it (transaction version 2).
+    /// Whether ending the transaction bumped the epoch (transaction version 2).
     pub raises_epoch: bool,
 }
 
-/// What became of a marker.
+/// The result of sending a marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MarkerOutcome {
-    /// It is written, or there is nobody left to write it for.
+    /// The marker was written or is no longer needed.
     Done,
-    /// It may not be written; to be tried again.
+    /// The marker may not have been written and must be retried.
     Retry,
-    /// The leader has heard of a later coordinator or producer. Then this one is about to hear of it, too;
-    /// if it does not, the marker is tried again, so that no transaction hangs for ever.
+    /// The leader knows a newer coordinator or producer epoch. This coordinator should soon learn
+    /// of it too. Otherwise the marker is retried, so that the transaction cannot hang.
     Fenced,
 }
 
 /// The markers of one transaction.
 #[derive(Debug, Default)]
 pub(super) struct Markers {
-    /// Not written yet.
-    left: BTreeSet<TxnPartition>,
-    /// Of these, those that nobody is at work on.
+    /// Partitions whose marker is not yet written.
+    remaining: BTreeSet<TxnPartition>,
+    /// The subset of `remaining` with no request in flight.
     unsent: BTreeSet<TxnPartition>,
 }
 
 impl TransactionShard {
-    /// The decision is committed: all markers are due.
+    /// Starts sending markers once the prepare record is committed.
     pub(super) fn begin_markers(&mut self, id: &str, now: Now, output: &mut TxnOutput) {
         if let Some(entry) = self.entries.get_mut(id) {
-            let left = entry.current.partitions.clone();
-            entry.markers = Some(Markers { unsent: left.clone(), left });
-            self.go_on(id, now, output);
+            let remaining = entry.current.partitions.clone();
+            entry.markers = Some(Markers { unsent: remaining.clone(), remaining });
+            self.advance_markers(id, now, output);
         }
     }
 
-    /// Sends what is not sent; when nothing is left, writes that the transaction is complete.
-    pub(super) fn go_on(&mut self, id: &str, now: Now, output: &mut TxnOutput) {
+    /// Sends unsent markers, or writes the completion record if none remain.
+    pub(super) fn advance_markers(&mut self, id: &str, now: Now, output: &mut TxnOutput) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(markers) = &mut entry.markers else { return };
         let current = &entry.current;
@@ -73,13 +73,13 @@ impl TransactionShard {
                 raises_epoch: current.raises_epoch,
             });
         }
-        if markers.left.is_empty() && !entry.is_writing {
+        if markers.remaining.is_empty() && !entry.is_writing {
             let next = current.completed(now.wall_clock_ms);
             self.write(id, next, None, output);
         }
     }
 
-    /// What became of a marker that was to be sent.
+    /// Handles the result of sending a marker.
     pub fn on_marker(&mut self, marker: &Marker, outcome: MarkerOutcome, now: Now) -> TxnOutput {
         let mut output = TxnOutput::default();
         let Some(entry) = self.entries.get_mut(&marker.id) else { return output };
@@ -88,9 +88,9 @@ impl TransactionShard {
         let Some(markers) = entry.markers.as_mut().filter(|_| is_current) else { return output };
         match outcome {
             MarkerOutcome::Done => {
-                markers.left.remove(&marker.partition);
-                if markers.left.is_empty() {
-                    self.go_on(&marker.id, now, &mut output);
+                markers.remaining.remove(&marker.partition);
+                if markers.remaining.is_empty() {
+                    self.advance_markers(&marker.id, now, &mut output);
                 }
             }
             MarkerOutcome::Retry | MarkerOutcome::Fenced => {
@@ -98,7 +98,7 @@ impl TransactionShard {
                     MarkerOutcome::Fenced => self.config.fenced_pause,
                     _ => self.config.retry_pause,
                 };
-                if markers.left.contains(&marker.partition) {
+                if markers.remaining.contains(&marker.partition) {
                     markers.unsent.insert(marker.partition.clone());
                     let at = now.monotonic + pause;
                     let next = self.retries.entry(marker.id.clone()).or_insert(at);

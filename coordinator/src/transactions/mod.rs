@@ -1,25 +1,27 @@
-//! The transaction coordinator (KIP-98, KIP-360, KIP-890): the transactional ids of one partition of
-//! `__transaction_state` as a replayed state machine. Pure: values and time in, records, markers and
-//! answers out.
+//! The transaction coordinator (KIP-98, KIP-360, KIP-890) for one `__transaction_state` partition.
+//! It does no I/O: it takes requests and the current time, and returns records, markers and
+//! responses.
 //!
-//! # The contract with the host
+//! # Host contract
 //!
-//! The host keeps one lock per shard, and under it:
+//! The host holds one lock per shard and makes these calls under it:
 //!
-//! 1. **Loading.** Every record of the partition goes through [`TransactionShard::replay`], then
-//!    [`TransactionShard::on_loaded`] goes on with what was decided and not completed.
-//! 2. **An input** gives a [`TxnOutput`]. Each [`TxnWrite`] in it is appended as one batch. When the high
-//!    watermark is beyond it, [`TransactionShard::on_committed`] brings it into force; when it is not in
-//!    the log, [`TransactionShard::on_write_failed`] takes it back. A write whose fate is open stays open:
-//!    its id answers CONCURRENT_TRANSACTIONS, so no decision is ever made from what may be lost.
-//! 3. **Markers** go to the leaders of their partitions, each once; what became of each comes back by
+//! 1. **Loading.** Pass every record to [`TransactionShard::replay`], then call
+//!    [`TransactionShard::on_loaded`] to resume prepared transactions.
+//! 2. **Inputs** return a [`TxnOutput`]. Append each [`TxnWrite`] as one batch. Call
+//!    [`TransactionShard::on_committed`] when the high watermark passes it, or
+//!    [`TransactionShard::on_write_failed`] if it is not in the log. While the outcome is unknown,
+//!    requests for that id get `CONCURRENT_TRANSACTIONS`, so no decision rests on state that may be
+//!    lost.
+//! 3. **Markers.** Send each marker once to its partition leader and report the result with
 //!    [`TransactionShard::on_marker`].
-//! 4. **Producer ids**: for each [`WantsId`] the host gets one, and calls [`TransactionShard::on_producer_id`].
-//! 5. **Time.** [`TransactionShard::on_tick`] is called when [`TransactionShard::next_deadline`] has come.
-//! 6. **Leadership lost.** The shard is dropped; the host answers who waits NOT_COORDINATOR.
+//! 4. **Producer ids.** Allocate one for each [`PendingProducerId`] and call
+//!    [`TransactionShard::on_producer_id`].
+//! 5. **Timers.** Call [`TransactionShard::on_tick`] at [`TransactionShard::next_deadline`].
+//! 6. **Leadership loss.** Drop the shard and fail pending requests with `NOT_COORDINATOR`.
 //!
-//! Invariant: an id has at most one write under way, and a transaction that is prepared is completed with
-//! the same outcome by every later leader.
+//! Invariants: a transactional id has at most one write in flight, and every later leader completes
+//! a prepared transaction with the same outcome.
 
 mod describe;
 mod end;
@@ -42,15 +44,17 @@ pub use describe::{BadPattern, ListFilter, TransactionListing};
 pub use markers::{Marker, MarkerOutcome};
 pub use transaction::{Transaction, TransactionState, TxnPartition};
 
+#[doc(hidden)]
+pub use crate::compat::transactions::*;
 use crate::record::RecordError;
 use crate::shard::{Token, append_error};
 use markers::Markers;
-use record::RAISING_VERSION;
+use record::EPOCH_BUMP_VERSION;
 
-/// So many ids expire in one step: others wait for the same lock.
-const MOST_EXPIRED: usize = 1000;
+/// Bounds how long expiration holds the shard's lock.
+const MAX_EXPIRED_PER_TICK: usize = 1000;
 
-/// What of the broker's configuration the coordinator obeys.
+/// The broker configs that apply to transactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`.
@@ -61,9 +65,9 @@ pub struct TransactionConfig {
     pub abort_interval: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiry_interval: Duration,
-    /// How long to wait before a marker, or a record that ends a transaction, is tried again.
+    /// Backoff before retrying a marker or a completion record.
     pub retry_pause: Duration,
-    /// How long to wait before a marker is tried again whose leader knows a later coordinator or producer.
+    /// Backoff before retrying a marker after [`MarkerOutcome::Fenced`].
     pub fenced_pause: Duration,
 }
 
@@ -80,27 +84,27 @@ impl Default for TransactionConfig {
     }
 }
 
-/// A producer as it names itself.
+/// A producer's identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerIdAndEpoch {
-    /// Its id.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
 impl ProducerIdAndEpoch {
-    /// None.
+    /// The sentinel for no producer.
     pub const NONE: ProducerIdAndEpoch =
         ProducerIdAndEpoch { id: ProducerId::NONE, epoch: ProducerEpoch::NONE };
 }
 
-/// What the coordinator is asked.
+/// A request to the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TxnRequest {
     /// InitProducerId.
     Init {
-        /// Who the producer was before, if it says so (KIP-360).
+        /// The producer's current id and epoch, if supplied (KIP-360).
         expected: Option<ProducerIdAndEpoch>,
         /// `transaction.timeout.ms` of the producer.
         timeout_ms: i32,
@@ -111,10 +115,10 @@ pub enum TxnRequest {
         producer: ProducerIdAndEpoch,
         /// The partitions.
         partitions: Vec<TxnPartition>,
-        /// Whether it raises its epoch with every transaction.
+        /// Whether the epoch is bumped after every transaction (transaction version 2).
         raises_epoch: bool,
     },
-    /// AddPartitionsToTxn that only asks (KIP-890).
+    /// AddPartitionsToTxn with `verify_only` (KIP-890).
     Verify {
         /// The producer.
         producer: ProducerIdAndEpoch,
@@ -127,58 +131,58 @@ pub enum TxnRequest {
         producer: ProducerIdAndEpoch,
         /// Commit rather than abort.
         commit: bool,
-        /// Version 5 and above: the answer carries the next epoch.
+        /// Set from version 5: the epoch is bumped and returned in the response.
         raises_epoch: bool,
     },
 }
 
-/// What the coordinator answers.
+/// A response from the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum TxnAnswer {
-    /// To InitProducerId and EndTxn.
+pub enum TxnResponse {
+    /// The response to InitProducerId or EndTxn.
     Producer {
-        /// 0, or why not.
+        /// The error code, `NONE` on success.
         error: ErrorCode,
-        /// The producer from now on.
+        /// The producer id and epoch to use next.
         producer: ProducerIdAndEpoch,
     },
-    /// To the others, in the request's order.
+    /// Per-partition results of adding or verifying partitions, in request order.
     Partitions(Vec<(TxnPartition, ErrorCode)>),
 }
 
-impl TxnAnswer {
-    fn producer(error: ErrorCode) -> TxnAnswer {
-        TxnAnswer::Producer { error, producer: ProducerIdAndEpoch::NONE }
+impl TxnResponse {
+    fn producer(error: ErrorCode) -> TxnResponse {
+        TxnResponse::Producer { error, producer: ProducerIdAndEpoch::NONE }
     }
 
-    /// A refusal of the whole request.
-    pub fn refuse(request: &TxnRequest, error: ErrorCode) -> TxnAnswer {
+    /// Builds a response that fails the whole request with `error`.
+    pub fn reject(request: &TxnRequest, error: ErrorCode) -> TxnResponse {
         match request {
-            TxnRequest::Init { .. } | TxnRequest::End { .. } => TxnAnswer::producer(error),
+            TxnRequest::Init { .. } | TxnRequest::End { .. } => TxnResponse::producer(error),
             TxnRequest::AddPartitions { partitions, .. }
-            | TxnRequest::Verify { partitions, .. } => TxnAnswer::all(partitions, error),
+            | TxnRequest::Verify { partitions, .. } => TxnResponse::all(partitions, error),
         }
     }
 
-    fn all(partitions: &[TxnPartition], error: ErrorCode) -> TxnAnswer {
-        TxnAnswer::Partitions(partitions.iter().map(|at| (at.clone(), error)).collect())
+    fn all(partitions: &[TxnPartition], error: ErrorCode) -> TxnResponse {
+        TxnResponse::Partitions(partitions.iter().map(|at| (at.clone(), error)).collect())
     }
 
-    /// The same answer as a failure.
+    /// Converts this response into an error response.
     #[must_use]
-    pub fn failed(self, error: ErrorCode) -> TxnAnswer {
+    pub fn failed(self, error: ErrorCode) -> TxnResponse {
         match self {
-            TxnAnswer::Producer { .. } => TxnAnswer::producer(error),
-            TxnAnswer::Partitions(partitions) => {
-                TxnAnswer::Partitions(partitions.into_iter().map(|(at, _)| (at, error)).collect())
+            TxnResponse::Producer { .. } => TxnResponse::producer(error),
+            TxnResponse::Partitions(partitions) => {
+                TxnResponse::Partitions(partitions.into_iter().map(|(at, _)| (at, error)).collect())
             }
         }
     }
 }
 
-/// A request that needs a producer id first.
+/// A request suspended until the host allocates a producer id.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WantsId {
+pub struct PendingProducerId {
     token: Token,
     id: String,
     request: TxnRequest,
@@ -186,52 +190,52 @@ pub struct WantsId {
 
 /// A record to append.
 #[derive(Debug)]
-#[must_use = "a write that is dropped leaves its id busy for ever"]
+#[must_use = "dropping a write blocks its transactional id forever"]
 pub struct TxnWrite {
     id: String,
     next: Option<Transaction>,
-    /// The answers that wait for it.
-    answers: Vec<(Token, TxnAnswer)>,
+    /// Responses that await the commit.
+    responses: Vec<(Token, TxnResponse)>,
 }
 
 impl TxnWrite {
-    /// The bytes of the record's key and value.
+    /// Encodes the record's key and value.
     ///
     /// # Errors
-    /// When the record cannot be written.
+    /// If the record cannot be serialized.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), RecordError> {
         record::encode(&self.id, self.next.as_ref())
     }
 
-    /// Takes the answers out, as failures: whoever waits is told so, and the write stays open.
-    pub fn give_up_answers(&mut self, error: ErrorCode) -> Vec<(Token, TxnAnswer)> {
-        let answers = std::mem::take(&mut self.answers).into_iter();
-        answers.map(|(token, answer)| (token, answer.failed(error))).collect()
+    /// Removes the waiting responses and fails them with `error`. The write stays in flight.
+    pub fn fail_responses(&mut self, error: ErrorCode) -> Vec<(Token, TxnResponse)> {
+        let responses = std::mem::take(&mut self.responses).into_iter();
+        responses.map(|(token, response)| (token, response.failed(error))).collect()
     }
 }
 
-/// What the host must do.
+/// Effects for the host to apply.
 #[derive(Debug, Default)]
-#[must_use = "writes, markers and answers are lost when an output is dropped"]
+#[must_use = "dropping an output loses its writes, markers and responses"]
 pub struct TxnOutput {
     /// Records to append, each as a batch of its own.
     pub writes: Vec<TxnWrite>,
-    /// Answers that wait for nothing.
-    pub answers: Vec<(Token, TxnAnswer)>,
+    /// Responses to send immediately.
+    pub answers: Vec<(Token, TxnResponse)>,
     /// Markers to send.
     pub markers: Vec<Marker>,
     /// Requests that need a producer id.
-    pub wants_id: Vec<WantsId>,
+    pub wants_id: Vec<PendingProducerId>,
 }
 
-/// A transactional id.
+/// The in-memory state of a transactional id.
 #[derive(Debug)]
 struct Entry {
-    /// As it is committed.
+    /// The committed state.
     current: Transaction,
-    /// Whether a record of it is under way.
+    /// Whether a write is in flight.
     is_writing: bool,
-    /// While it is prepared.
+    /// Marker progress while the transaction is prepared.
     markers: Option<Markers>,
 }
 
@@ -240,7 +244,7 @@ impl Entry {
         Entry { current, is_writing: false, markers: None }
     }
 
-    /// Whether the next step has to wait.
+    /// Whether the next state transition must wait.
     fn is_busy(&self) -> bool {
         self.is_writing || self.current.state.is_prepared()
     }
@@ -251,16 +255,16 @@ impl Entry {
 pub struct TransactionShard {
     config: TransactionConfig,
     entries: BTreeMap<String, Entry>,
-    /// Ids with markers or a last record to try again.
+    /// Retry deadlines for markers and completion records, by transactional id.
     retries: BTreeMap<String, Instant>,
     next_abort: Option<Instant>,
     next_expiry: Option<Instant>,
     /// Whether the cluster is at transaction version 2.
-    raises_epochs: bool,
+    bumps_epochs: bool,
 }
 
 impl TransactionShard {
-    /// An empty one, to be loaded.
+    /// Creates an empty shard, ready for loading.
     pub fn new(config: TransactionConfig) -> TransactionShard {
         TransactionShard {
             config,
@@ -268,20 +272,20 @@ impl TransactionShard {
             retries: BTreeMap::new(),
             next_abort: None,
             next_expiry: None,
-            raises_epochs: false,
+            bumps_epochs: false,
         }
     }
 
-    /// The cluster's `transaction.version`: from 2 on what the coordinator aborts by itself raises the epoch
-    /// as a producer's end does (KIP-890).
+    /// Sets the cluster's `transaction.version`. From version 2, coordinator-initiated aborts bump
+    /// the epoch in the same way as EndTxn (KIP-890).
     pub fn set_version(&mut self, version: i16) {
-        self.raises_epochs = version >= RAISING_VERSION;
+        self.bumps_epochs = version >= EPOCH_BUMP_VERSION;
     }
 
-    /// Loading: takes in a record of the partition.
+    /// Applies one record during loading.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If the record cannot be decoded.
     pub fn replay(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), RecordError> {
         match record::decode(key, value)? {
             None => {}
@@ -295,7 +299,7 @@ impl TransactionShard {
         Ok(())
     }
 
-    /// The whole partition was replayed, and is committed: what was decided goes on.
+    /// Finishes loading and resumes prepared transactions. All replayed records must be committed.
     pub fn on_loaded(&mut self, now: Now) -> TxnOutput {
         self.next_abort = Some(now.monotonic + self.config.abort_interval);
         self.next_expiry = Some(now.monotonic + self.config.expiry_interval);
@@ -308,7 +312,7 @@ impl TransactionShard {
         output
     }
 
-    /// Takes a request about the transactional id `id`.
+    /// Handles a request for the transactional id `id`.
     pub fn on_request(
         &mut self,
         token: Token,
@@ -333,8 +337,8 @@ impl TransactionShard {
                 );
             }
             TxnRequest::Verify { producer, partitions } => {
-                let answer = self.verify(id, producer, &partitions);
-                output.answers.push((token, answer));
+                let response = self.verify(id, producer, &partitions);
+                output.answers.push((token, response));
             }
             request @ TxnRequest::End { .. } => {
                 self.end(token, id, request, None, now, &mut output);
@@ -343,30 +347,32 @@ impl TransactionShard {
         output
     }
 
-    /// A producer id is there, or there is none.
+    /// Resumes a request with the result of producer id allocation.
     pub fn on_producer_id(
         &mut self,
-        wants: WantsId,
-        given: Result<ProducerId, ErrorCode>,
+        pending: PendingProducerId,
+        allocated: Result<ProducerId, ErrorCode>,
         now: Now,
     ) -> TxnOutput {
         let mut output = TxnOutput::default();
-        let WantsId { token, id, request } = wants;
-        match (given, request) {
+        let PendingProducerId { token, id, request } = pending;
+        match (allocated, request) {
             (Err(error), request) => {
-                output.answers.push((token, TxnAnswer::refuse(&request, error)));
+                output.answers.push((token, TxnResponse::reject(&request, error)));
             }
-            (Ok(given), request @ TxnRequest::Init { .. }) => {
-                self.init(token, &id, request, Some(given), now, &mut output);
+            (Ok(allocated), request @ TxnRequest::Init { .. }) => {
+                self.init(token, &id, request, Some(allocated), now, &mut output);
             }
-            (Ok(given), request) => self.end(token, &id, request, Some(given), now, &mut output),
+            (Ok(allocated), request) => {
+                self.end(token, &id, request, Some(allocated), now, &mut output)
+            }
         }
         output
     }
 
-    /// The record of this write is committed.
+    /// Applies a write whose record is committed.
     pub fn on_committed(&mut self, write: TxnWrite, now: Now) -> TxnOutput {
-        let mut output = TxnOutput { answers: write.answers, ..TxnOutput::default() };
+        let mut output = TxnOutput { answers: write.responses, ..TxnOutput::default() };
         let Some(next) = write.next else {
             self.entries.remove(&write.id);
             return output;
@@ -380,27 +386,27 @@ impl TransactionShard {
         output
     }
 
-    /// The record of this write is not in the log; `error` is that of the append.
+    /// Handles an append that failed with `error` and wrote nothing.
     pub fn on_write_failed(
         &mut self,
         mut write: TxnWrite,
         error: ErrorCode,
         now: Now,
     ) -> TxnOutput {
-        let answers = write.give_up_answers(append_error(error));
+        let responses = write.fail_responses(append_error(error));
         if let Some(entry) = self.entries.get_mut(&write.id) {
             entry.is_writing = false;
             if entry.markers.is_some() {
-                // The markers are written: the record that says so must follow.
+                // The markers are written, so the completion record must be retried.
                 self.retries.insert(write.id.clone(), now.monotonic + self.config.retry_pause);
             } else if entry.current.producer_epoch == ProducerEpoch::NONE {
                 self.entries.remove(&write.id);
             }
         }
-        TxnOutput { answers, ..TxnOutput::default() }
+        TxnOutput { answers: responses, ..TxnOutput::default() }
     }
 
-    /// Everything that is due: retries, transactions that took too long, ids that expired.
+    /// Runs due retries, transaction timeouts and transactional id expiration.
     pub fn on_tick(&mut self, now: Now) -> TxnOutput {
         let mut output = TxnOutput::default();
         let is_due = |at: &Instant| *at <= now.monotonic;
@@ -408,11 +414,11 @@ impl TransactionShard {
         let due: Vec<String> = due.map(|(id, _)| id.clone()).collect();
         for id in due {
             self.retries.remove(&id);
-            self.go_on(&id, now, &mut output);
+            self.advance_markers(&id, now, &mut output);
         }
         if self.next_abort.as_ref().is_some_and(is_due) {
             self.next_abort = Some(now.monotonic + self.config.abort_interval);
-            self.abort_late(now, &mut output);
+            self.abort_timed_out(now, &mut output);
         }
         if self.next_expiry.as_ref().is_some_and(is_due) {
             self.next_expiry = Some(now.monotonic + self.config.expiry_interval);
@@ -427,50 +433,50 @@ impl TransactionShard {
         retry.into_iter().chain(self.next_abort).chain(self.next_expiry).min()
     }
 
-    /// Transactions that took longer than their producers allowed are aborted, and their producers fenced.
-    fn abort_late(&mut self, now: Now, output: &mut TxnOutput) {
+    /// Aborts transactions that exceeded their timeout and fences their producers.
+    fn abort_timed_out(&mut self, now: Now, output: &mut TxnOutput) {
         for (id, entry) in &mut self.entries {
             let current = &entry.current;
             let deadline = current.start_ms.saturating_add(i64::from(current.timeout_ms));
-            let is_late =
+            let timed_out =
                 current.state == TransactionState::Ongoing && deadline < now.wall_clock_ms;
-            if is_late && !entry.is_writing {
+            if timed_out && !entry.is_writing {
                 entry.is_writing = true;
-                let next = Some(entry.current.fenced(self.raises_epochs, now.wall_clock_ms));
-                output.writes.push(TxnWrite { id: id.clone(), next, answers: Vec::new() });
+                let next = Some(entry.current.fenced(self.bumps_epochs, now.wall_clock_ms));
+                output.writes.push(TxnWrite { id: id.clone(), next, responses: Vec::new() });
             }
         }
     }
 
-    /// Ids that nobody used for long are forgotten; when they are many, some now and the others soon.
+    /// Deletes idle transactional ids, spreading a large backlog over several ticks.
     fn expire(&mut self, now: Now, output: &mut TxnOutput) {
         let expiration = i64::try_from(self.config.id_expiration.as_millis()).unwrap_or(i64::MAX);
         for (id, entry) in &mut self.entries {
-            if output.writes.len() >= MOST_EXPIRED {
+            if output.writes.len() >= MAX_EXPIRED_PER_TICK {
                 self.next_expiry = Some(now.monotonic + self.config.retry_pause);
                 break;
             }
-            let at_rest = !entry.is_busy() && entry.current.state != TransactionState::Ongoing;
+            let is_idle = !entry.is_busy() && entry.current.state != TransactionState::Ongoing;
             let idle_ms = now.wall_clock_ms.saturating_sub(entry.current.last_update_ms);
-            if at_rest && idle_ms >= expiration {
+            if is_idle && idle_ms >= expiration {
                 entry.is_writing = true;
-                output.writes.push(TxnWrite { id: id.clone(), next: None, answers: Vec::new() });
+                output.writes.push(TxnWrite { id: id.clone(), next: None, responses: Vec::new() });
             }
         }
     }
 
-    /// Makes a step of an id that is not busy.
+    /// Starts a state transition. The id must have no write in flight.
     fn write(
         &mut self,
         id: &str,
         next: Transaction,
-        answer: Option<(Token, TxnAnswer)>,
+        response: Option<(Token, TxnResponse)>,
         output: &mut TxnOutput,
     ) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.is_writing = true;
         }
-        let answers = answer.into_iter().collect();
-        output.writes.push(TxnWrite { id: id.to_owned(), next: Some(next), answers });
+        let responses = response.into_iter().collect();
+        output.writes.push(TxnWrite { id: id.to_owned(), next: Some(next), responses });
     }
 }

@@ -1,11 +1,11 @@
-//! AddPartitionsToTxn and AddOffsetsToTxn: partitions join a transaction before anything is written to
-//! them; and the question whether they have (KIP-890), which a leader asks before it takes a batch.
+//! AddPartitionsToTxn and AddOffsetsToTxn handling. A partition must be added to the transaction
+//! before it is written to, which its leader verifies before appending (KIP-890).
 
 use protocol::ErrorCode;
 use replication::time::Now;
 
 use super::transaction::{TransactionState, TxnPartition};
-use super::{ProducerIdAndEpoch, TransactionShard, TxnAnswer, TxnOutput};
+use super::{ProducerIdAndEpoch, TransactionShard, TxnOutput, TxnResponse};
 use crate::shard::Token;
 
 impl TransactionShard {
@@ -21,18 +21,18 @@ impl TransactionShard {
         output: &mut TxnOutput,
     ) {
         if let Err(error) = self.check_add(id, producer) {
-            return output.answers.push((token, TxnAnswer::all(&partitions, error)));
+            return output.answers.push((token, TxnResponse::all(&partitions, error)));
         }
-        let answer = TxnAnswer::all(&partitions, ErrorCode::None);
+        let response = TxnResponse::all(&partitions, ErrorCode::None);
         let Some(entry) = self.entries.get(id) else { return };
         let current = &entry.current;
         let is_known = current.state == TransactionState::Ongoing
             && partitions.iter().all(|at| current.partitions.contains(at));
         if is_known {
-            return output.answers.push((token, answer));
+            return output.answers.push((token, response));
         }
         let next = current.with_partitions(&partitions, raises_epoch, now.wall_clock_ms);
-        self.write(id, next, Some((token, answer)), output);
+        self.write(id, next, Some((token, response)), output);
     }
 
     fn check_add(&self, id: &str, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
@@ -40,11 +40,11 @@ impl TransactionShard {
             return Err(ErrorCode::InvalidRequest);
         }
         let entry = self.entries.get(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
-        let is_awaited = entry.current.is_awaited(producer.id);
-        if entry.current.producer_id != producer.id && !is_awaited {
+        let is_next_producer_id = entry.current.is_next_producer_id(producer.id);
+        if entry.current.producer_id != producer.id && !is_next_producer_id {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
-        if entry.current.producer_epoch != producer.epoch && !is_awaited {
+        if entry.current.producer_epoch != producer.epoch && !is_next_producer_id {
             return Err(ErrorCode::ProducerFenced);
         }
         if entry.is_busy() {
@@ -58,15 +58,15 @@ impl TransactionShard {
         id: &str,
         producer: ProducerIdAndEpoch,
         partitions: &[TxnPartition],
-    ) -> TxnAnswer {
+    ) -> TxnResponse {
         if id.is_empty() {
-            return TxnAnswer::all(partitions, ErrorCode::InvalidRequest);
+            return TxnResponse::all(partitions, ErrorCode::InvalidRequest);
         }
         let Some(entry) = self.entries.get(id) else {
-            return TxnAnswer::all(partitions, ErrorCode::InvalidProducerIdMapping);
+            return TxnResponse::all(partitions, ErrorCode::InvalidProducerIdMapping);
         };
         let current = &entry.current;
-        let refused = if current.producer_id != producer.id {
+        let rejected = if current.producer_id != producer.id {
             Some(ErrorCode::InvalidProducerIdMapping)
         } else if current.producer_epoch != producer.epoch {
             Some(ErrorCode::ProducerFenced)
@@ -75,15 +75,15 @@ impl TransactionShard {
         } else {
             None
         };
-        if let Some(error) = refused {
-            return TxnAnswer::all(partitions, error);
+        if let Some(error) = rejected {
+            return TxnResponse::all(partitions, error);
         }
-        let answer = partitions.iter().map(|at| {
+        let response = partitions.iter().map(|at| {
             let is_in =
                 current.state == TransactionState::Ongoing && current.partitions.contains(at);
             let error = if is_in { ErrorCode::None } else { ErrorCode::TransactionAbortable };
             (at.clone(), error)
         });
-        TxnAnswer::Partitions(answer.collect())
+        TxnResponse::Partitions(response.collect())
     }
 }

@@ -1,4 +1,4 @@
-//! The records of `__transaction_state`: a transactional id, and what is known of it or a tombstone.
+//! Encoding and decoding of `__transaction_state` records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ use protocol::{ProducerEpoch, ProducerId};
 use super::transaction::{Transaction, TransactionState};
 use crate::record::{RecordError, decode_value, prefixed, split};
 
-/// The number of the only kind of key.
+/// The only known record type.
 const KEY_NUMBER: i16 = 0;
 /// The version that has the fields of KIP-890.
 const VALUE_VERSION: i16 = 1;
-/// The transaction version from which on a producer raises its epoch with every transaction.
-pub(super) const RAISING_VERSION: i16 = 2;
+/// The first transaction version that bumps the epoch after every transaction.
+pub(super) const EPOCH_BUMP_VERSION: i16 = 2;
 
-/// The bytes of key and value; without a transaction a tombstone.
+/// Encodes a record, or a tombstone if `transaction` is `None`.
 ///
 /// # Errors
-/// When a name is too long to be written.
+/// If a string is too long to encode.
 pub(super) fn encode(
     id: &str,
     transaction: Option<&Transaction>,
@@ -52,15 +52,16 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
             .then(|| topics.collect()),
         transaction_last_update_timestamp_ms: transaction.last_update_ms,
         transaction_start_timestamp_ms: transaction.start_ms,
-        client_transaction_version: if transaction.raises_epoch { RAISING_VERSION } else { 0 },
+        client_transaction_version: if transaction.raises_epoch { EPOCH_BUMP_VERSION } else { 0 },
         ..TransactionLogValue::default()
     }
 }
 
-/// Reads a record: the id, and its transaction unless it is a tombstone. `None` for other kinds of keys.
+/// Decodes a transactional id and its state (`None` for a tombstone). Returns `None` for unknown
+/// record types.
 ///
 /// # Errors
-/// When the bytes are no such record.
+/// If the record is malformed.
 pub(super) fn decode(
     key: Bytes,
     value: Option<Bytes>,
@@ -91,7 +92,7 @@ pub(super) fn decode(
         partitions,
         start_ms: value.transaction_start_timestamp_ms,
         last_update_ms: value.transaction_last_update_timestamp_ms,
-        raises_epoch: value.client_transaction_version >= RAISING_VERSION,
+        raises_epoch: value.client_transaction_version >= EPOCH_BUMP_VERSION,
     };
     Ok(Some((key.transactional_id, Some(transaction))))
 }

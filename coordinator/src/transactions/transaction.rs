@@ -1,19 +1,19 @@
-//! One transactional id: its producer, its state, and every step that the state may take.
+//! The state of one transactional id and its transitions.
 //!
-//! A step gives the transaction as it will be; it comes into force when its record is committed, so what
-//! is in memory is never more than what a later leader would read.
+//! A transition returns the next state, which takes effect when its record is committed. Memory is
+//! therefore never ahead of what a later leader would load.
 //!
-//! | from | to | by |
+//! | From | To | Trigger |
 //! |---|---|---|
 //! | Empty, CompleteCommit, CompleteAbort | Empty | InitProducerId |
 //! | Empty, CompleteCommit, CompleteAbort, Ongoing | Ongoing | AddPartitionsToTxn |
-//! | Ongoing | PrepareCommit, PrepareAbort | EndTxn, a timeout, another producer's InitProducerId |
-//! | Empty, CompleteCommit, CompleteAbort | PrepareAbort | an abort of nothing, which raises the epoch (KIP-890) |
-//! | PrepareCommit | CompleteCommit | the last marker is written |
-//! | PrepareAbort | CompleteAbort | the last marker is written |
+//! | Ongoing | PrepareCommit, PrepareAbort | EndTxn, timeout, another producer's InitProducerId |
+//! | Empty, CompleteCommit, CompleteAbort | PrepareAbort | Abort that only bumps the epoch (KIP-890) |
+//! | PrepareCommit | CompleteCommit | Last marker written |
+//! | PrepareAbort | CompleteAbort | Last marker written |
 //!
-//! Kafka's Dead and PrepareEpochFence are never in a log: there the first is a tombstone on its way, the
-//! second a PrepareAbort on its way; here both are a write that is under way.
+//! Kafka never persists its Dead and PrepareEpochFence states. They correspond to an in-flight
+//! tombstone and an in-flight PrepareAbort here.
 
 use std::collections::BTreeSet;
 
@@ -22,19 +22,19 @@ use protocol::{ProducerEpoch, ProducerId};
 /// A topic's name and a partition's index.
 pub type TxnPartition = (String, i32);
 
-/// Epochs from this one on are not given to producers: the last one is kept for fencing.
+/// The highest epoch granted to a producer. `i16::MAX` is reserved for fencing.
 const LAST_EPOCH_FOR_USE: i16 = i16::MAX - 1;
 
-/// Where a transaction stands.
+/// The lifecycle state of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransactionState {
-    /// A producer, and no transaction yet.
+    /// The producer is initialized and has not started a transaction.
     Empty,
     /// Partitions were added.
     Ongoing,
-    /// It will be committed, whatever happens.
+    /// The commit is final and its markers are being written.
     PrepareCommit,
-    /// It will be aborted, whatever happens.
+    /// The abort is final and its markers are being written.
     PrepareAbort,
     /// All commit markers are written.
     CompleteCommit,
@@ -43,7 +43,7 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// All of them.
+    /// Every state.
     pub const ALL: [TransactionState; 6] = [
         TransactionState::Empty,
         TransactionState::Ongoing,
@@ -53,7 +53,7 @@ impl TransactionState {
         TransactionState::CompleteAbort,
     ];
 
-    /// Kafka's name.
+    /// The state's name in Kafka's APIs.
     pub fn name(self) -> &'static str {
         match self {
             TransactionState::Empty => "Empty",
@@ -65,7 +65,7 @@ impl TransactionState {
         }
     }
 
-    /// The number in records.
+    /// The state id stored in records.
     pub(crate) fn to_i8(self) -> i8 {
         match self {
             TransactionState::Empty => 0,
@@ -77,46 +77,46 @@ impl TransactionState {
         }
     }
 
-    /// The state that a record's number names.
+    /// Parses a stored state id.
     pub(crate) fn from_i8(number: i8) -> Option<TransactionState> {
         TransactionState::ALL.into_iter().find(|state| state.to_i8() == number)
     }
 
-    /// Whether markers are due.
+    /// Whether the outcome is decided but the transaction is not yet complete.
     pub fn is_prepared(self) -> bool {
         matches!(self, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
 }
 
-/// What the coordinator knows of one transactional id.
+/// The metadata of one transactional id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transaction {
     /// The producer.
     pub producer_id: ProducerId,
-    /// The one it had before its epochs were used up.
+    /// The producer id before the last epoch exhaustion.
     pub previous_producer_id: ProducerId,
-    /// The one it has when the transaction that is ending is complete.
+    /// The producer id to rotate to when the prepared transaction completes.
     pub next_producer_id: ProducerId,
-    /// Its epoch; -1 before the first InitProducerId is done.
+    /// The producer epoch, or -1 until the first InitProducerId completes.
     pub producer_epoch: ProducerEpoch,
-    /// The epoch before, so that a repeated request is known; not in the log.
+    /// The previous epoch, for recognizing retries. Not persisted.
     pub last_producer_epoch: ProducerEpoch,
-    /// How long a transaction may take, in milliseconds.
+    /// The transaction timeout.
     pub timeout_ms: i32,
-    /// Where it stands.
+    /// The transaction state.
     pub state: TransactionState,
     /// The partitions that markers must be written to.
     pub partitions: BTreeSet<TxnPartition>,
-    /// When the transaction began, in milliseconds since 1970; -1 for none.
+    /// The transaction's start as Unix time, or -1 if there is none.
     pub start_ms: i64,
-    /// When the last record was written, in milliseconds since 1970.
+    /// The Unix time of the last state change.
     pub last_update_ms: i64,
-    /// Whether its producer raises the epoch with every transaction (transaction version 2, KIP-890).
+    /// Whether the epoch is bumped after every transaction (transaction version 2, KIP-890).
     pub raises_epoch: bool,
 }
 
 impl Transaction {
-    /// A new one, before its first record.
+    /// The initial state, before the first record.
     pub(crate) fn new(producer_id: ProducerId, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
             producer_id,
@@ -133,23 +133,23 @@ impl Transaction {
         }
     }
 
-    /// Whether the next epoch would be the one kept for fencing.
+    /// Whether another bump would reach the epoch reserved for fencing.
     pub(crate) fn is_epoch_exhausted(&self) -> bool {
         self.producer_epoch.get() >= LAST_EPOCH_FOR_USE
     }
 
-    /// Whether a producer is the one that was told, with the decision, whom it goes on as: it is known
-    /// from the completion on, and has to wait until then.
-    pub(crate) fn is_awaited(&self, id: ProducerId) -> bool {
+    /// Whether EndTxn has returned `id` as the next producer id. It becomes usable when the
+    /// transaction completes.
+    pub(crate) fn is_next_producer_id(&self, id: ProducerId) -> bool {
         id != ProducerId::NONE && self.next_producer_id == id
     }
 
-    /// Whether an epoch that a producer names was the last it could have.
+    /// Whether `epoch` is exhausted.
     pub(crate) fn is_last_epoch(epoch: ProducerEpoch) -> bool {
         epoch.get() >= LAST_EPOCH_FOR_USE
     }
 
-    /// A producer starts over in the next epoch, or repeats its start (`epoch` is what it gets).
+    /// The state after InitProducerId, or a retry of it, grants `epoch`.
     pub(crate) fn with_epoch(
         &self,
         epoch: ProducerEpoch,
@@ -169,7 +169,7 @@ impl Transaction {
         }
     }
 
-    /// A producer whose epochs are used up goes on under another id.
+    /// The state after rotating the producer id on epoch exhaustion.
     pub(crate) fn with_producer_id(
         &self,
         id: ProducerId,
@@ -185,7 +185,7 @@ impl Transaction {
         }
     }
 
-    /// Partitions are added; the first ones begin the transaction.
+    /// The state after adding partitions, which starts a transaction if none is open.
     pub(crate) fn with_partitions(
         &self,
         partitions: &[TxnPartition],
@@ -204,8 +204,8 @@ impl Transaction {
         next
     }
 
-    /// The decision: commit or abort. Under transaction version 2 the epoch is raised with it, and a
-    /// producer whose epochs are used up is given `next_id`.
+    /// The PrepareCommit or PrepareAbort state. Transaction version 2 bumps the epoch and, on
+    /// exhaustion, schedules a rotation to `next_id`.
     pub(crate) fn prepared(
         &self,
         commit: bool,
@@ -233,8 +233,8 @@ impl Transaction {
         }
     }
 
-    /// The decision to abort what a producer left behind that is fenced by it. Under transaction version 2
-    /// it may go on in the epoch after, if nobody else has started meanwhile.
+    /// The PrepareAbort state that fences the current producer. In transaction version 2 that
+    /// producer can reinitialize unless another has done so first.
     pub(crate) fn fenced(&self, raises_epoch: bool, now_ms: i64) -> Transaction {
         let last = if raises_epoch { self.producer_epoch } else { ProducerEpoch::NONE };
         Transaction {
@@ -245,7 +245,7 @@ impl Transaction {
         }
     }
 
-    /// All markers are written.
+    /// The state after all markers are written.
     pub(crate) fn completed(&self, now_ms: i64) -> Transaction {
         let rotates = self.next_producer_id != ProducerId::NONE;
         Transaction {
@@ -267,7 +267,7 @@ impl Transaction {
     }
 }
 
-/// The epoch after this one; the last one stays.
+/// Bumps an epoch, saturating at `i16::MAX`.
 pub(crate) fn next_epoch(epoch: ProducerEpoch) -> ProducerEpoch {
     ProducerEpoch(epoch.get().saturating_add(1))
 }

@@ -1,6 +1,6 @@
-//! Members of both protocols in one group that goes up and down between them (KIP-848, "online
-//! migration"): no partition is read twice, epochs and generations do not go back, the log makes the
-//! same group, and left alone everybody reads its share.
+//! Online migration (KIP-848) with classic and consumer protocol members in one group. Checks
+//! exclusive partition ownership, monotonic epochs and generations, replay equivalence and
+//! convergence.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -25,9 +25,9 @@ use crate::shard::{ShardConfig, Token, Topics};
 
 const TOPICS: [(&str, i32); 2] = [("a", 3), ("b", 4)];
 
-/// What a classic client does next.
+/// A classic client's protocol phase.
 #[derive(Clone, PartialEq, Debug, Default)]
-enum Turn {
+enum Phase {
     #[default]
     Join,
     Joining(Token),
@@ -36,12 +36,12 @@ enum Turn {
     Heartbeat,
 }
 
-/// An eager client of the classic protocol: it gives everything up before it joins again.
+/// A classic client that rebalances eagerly, revoking all partitions before it rejoins.
 #[derive(Clone, Debug, Default)]
 struct Classic {
     id: String,
     generation: i32,
-    turn: Turn,
+    turn: Phase,
     owned: Owned,
     alive: bool,
 }
@@ -49,7 +49,7 @@ struct Classic {
 fn versioned(message: &impl Message) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(1);
-    bytes.put(message.to_bytes(1).expect("a message that can be written"));
+    bytes.put(message.to_bytes(1).expect("an encodable message"));
     bytes.freeze()
 }
 
@@ -58,9 +58,9 @@ impl Classic {
         *self = Classic { alive: true, ..Classic::default() };
     }
 
-    fn again(&mut self) {
+    fn rejoin(&mut self) {
         self.owned.clear();
-        self.turn = Turn::Join;
+        self.turn = Phase::Join;
     }
 
     fn step(&mut self, host: &mut Host) {
@@ -68,20 +68,20 @@ impl Classic {
             return;
         }
         match std::mem::take(&mut self.turn) {
-            Turn::Join => {
+            Phase::Join => {
                 let (token, response) = host.send(5, self.join());
                 self.joined(token, response);
             }
-            Turn::Joining(token) => self.joined(token, host.take_answer(token)),
-            Turn::Sync(joined) => {
+            Phase::Joining(token) => self.joined(token, host.take_response(token)),
+            Phase::Sync(joined) => {
                 let (token, response) = host.send(3, self.sync(&joined));
                 self.synced(host, token, response);
             }
-            Turn::Syncing(token) => {
-                let response = host.take_answer(token);
+            Phase::Syncing(token) => {
+                let response = host.take_response(token);
                 self.synced(host, token, response);
             }
-            Turn::Heartbeat => self.heartbeat(host),
+            Phase::Heartbeat => self.heartbeat(host),
         }
     }
 
@@ -107,7 +107,7 @@ impl Classic {
 
     fn joined(&mut self, token: Token, response: Option<ResponseBody>) {
         let Some(response) = response else {
-            self.turn = Turn::Joining(token);
+            self.turn = Phase::Joining(token);
             return;
         };
         let ResponseBody::JoinGroup(response) = response else { panic!("{response:?}") };
@@ -115,17 +115,17 @@ impl Classic {
             ErrorCode::None => {
                 self.id.clone_from(&response.member_id);
                 self.generation = response.generation_id;
-                self.turn = Turn::Sync(Box::new(response));
+                self.turn = Phase::Sync(Box::new(response));
             }
             ErrorCode::MemberIdRequired => {
                 self.id = response.member_id;
-                self.turn = Turn::Join;
+                self.turn = Phase::Join;
             }
             error => self.failed(error),
         }
     }
 
-    /// A leader of a classic group shares everything out.
+    /// Builds SyncGroup. A leader assigns the partitions round-robin.
     fn sync(&self, joined: &JoinGroupResponse) -> SyncGroupRequest {
         let mut shares: BTreeMap<&str, Vec<(&str, i32)>> = BTreeMap::new();
         let members: Vec<&str> = joined.members.iter().map(|m| m.member_id.as_str()).collect();
@@ -158,7 +158,7 @@ impl Classic {
 
     fn synced(&mut self, host: &Host, token: Token, response: Option<ResponseBody>) {
         let Some(response) = response else {
-            self.turn = Turn::Syncing(token);
+            self.turn = Phase::Syncing(token);
             return;
         };
         let ResponseBody::SyncGroup(SyncGroupResponse { error_code, mut assignment, .. }) =
@@ -168,7 +168,7 @@ impl Classic {
         };
         match ErrorCode::from_code(error_code) {
             ErrorCode::None => {
-                self.turn = Turn::Heartbeat;
+                self.turn = Phase::Heartbeat;
                 if assignment.is_empty() {
                     return;
                 }
@@ -192,7 +192,7 @@ impl Classic {
         };
         let (_, response) = host.send(3, request);
         let Some(ResponseBody::Heartbeat(response)) = response else { panic!("{response:?}") };
-        self.turn = Turn::Heartbeat;
+        self.turn = Phase::Heartbeat;
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {}
             error => self.failed(error),
@@ -204,10 +204,10 @@ impl Classic {
             ErrorCode::RebalanceInProgress
             | ErrorCode::IllegalGeneration
             | ErrorCode::CoordinatorNotAvailable
-            | ErrorCode::NotCoordinator => self.again(),
+            | ErrorCode::NotCoordinator => self.rejoin(),
             ErrorCode::UnknownMemberId => {
                 self.id.clear();
-                self.again();
+                self.rejoin();
             }
             other => panic!("{other:?}"),
         }
@@ -259,16 +259,16 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-struct World {
+struct Harness {
     host: Host,
     classic: Vec<Classic>,
     consumers: Vec<Client>,
-    made: u32,
+    members_created: u32,
     generation: i32,
 }
 
-impl World {
-    fn new() -> World {
+impl Harness {
+    fn new() -> Harness {
         let mut cluster = Cluster::default();
         for (name, count) in TOPICS {
             cluster.put(name, count);
@@ -278,16 +278,16 @@ impl World {
             consumer_assignment_interval: Duration::ZERO,
             ..ShardConfig::default()
         };
-        World {
+        Harness {
             host: Host::new(config, cluster),
             classic: vec![Classic::default(); 3],
             consumers: vec![Client::new(None, &["a", "b"]); 2],
-            made: 0,
+            members_created: 0,
             generation: 0,
         }
     }
 
-    fn happen(&mut self, event: &Event) {
+    fn apply(&mut self, event: &Event) {
         let host = &mut self.host;
         match *event {
             Event::Classic(client) => self.classic[client].step(host),
@@ -299,18 +299,18 @@ impl World {
             Event::DieClassic(client) => self.classic[client] = Classic::default(),
             Event::Consumer(client) => self.consumers[client].heartbeat(host, true, true),
             Event::StartConsumer(client) if !self.consumers[client].alive => {
-                self.made += 1;
-                self.consumers[client].restart(format!("m{}", self.made));
+                self.members_created += 1;
+                self.consumers[client].restart(format!("m{}", self.members_created));
                 self.consumers[client].heartbeat(host, true, true);
             }
             Event::StartConsumer(_) => {}
             Event::LeaveConsumer(client) => self.consumers[client].leave(host, -1),
             Event::DieConsumer(client) => self.consumers[client].die(),
-            Event::Pass(ms) => host.pass(Duration::from_millis(u64::from(ms))),
+            Event::Pass(ms) => host.advance(Duration::from_millis(u64::from(ms))),
             Event::FailWrite => host.fail_next = true,
             Event::Reload => {
                 host.reload();
-                // A classic generation is in the log once it has its assignment, not before.
+                // A classic generation is persisted only with its assignment.
                 self.generation = 0;
             }
         }
@@ -335,31 +335,31 @@ impl World {
         let consumers = self.consumers.iter().filter(|c| c.alive).map(|c| (&c.id, &c.owned));
         for (id, has) in classic.chain(consumers).filter(|(id, _)| members.contains(*id)) {
             for partition in has {
-                assert!(owned.insert(*partition), "{partition:?} is read twice, by {id} too");
+                assert!(owned.insert(*partition), "{partition:?} has a second owner, {id}");
             }
         }
         if members.is_empty() {
             self.generation = 0;
         } else {
-            assert!(generation >= self.generation, "the group went back");
+            assert!(generation >= self.generation, "group epoch decreased");
             self.generation = generation;
         }
     }
 
-    fn calm_down(&mut self) {
+    fn converge(&mut self) {
         self.host.fail_next = false;
         for _ in 0..70 {
             for client in 0..self.classic.len() {
                 for _ in 0..2 {
-                    self.happen(&Event::Classic(client));
+                    self.apply(&Event::Classic(client));
                     self.check();
                 }
             }
             for client in 0..self.consumers.len() {
-                self.happen(&Event::Consumer(client));
+                self.apply(&Event::Consumer(client));
                 self.check();
             }
-            self.host.pass(Duration::from_secs(1));
+            self.host.advance(Duration::from_secs(1));
         }
         self.host.assert_replay_equals_live();
         let classic = self.classic.iter().filter(|c| c.alive).map(|c| (&c.id, &c.owned));
@@ -367,57 +367,57 @@ impl World {
         let alive: Vec<_> = classic.chain(consumers).collect();
         let (members, _) = self.members();
         let ids: BTreeSet<String> = alive.iter().map(|(id, _)| (*id).clone()).collect();
-        assert_eq!(members, ids, "only those that are alive are members");
+        assert_eq!(members, ids, "members must be exactly the live clients");
         if !alive.is_empty() {
             let read: usize = alive.iter().map(|(_, owned)| owned.len()).sum();
-            assert_eq!(read, 7, "every partition has its reader");
+            assert_eq!(read, 7, "every partition must have an owner");
             let is_consumer = self.host.group(GROUP).is_some();
             assert_eq!(is_consumer, self.consumers.iter().any(|client| client.alive));
         }
     }
 }
 
-/// The last member of the new protocol leaves, and the rebalance that this begins is lost with its
-/// coordinator: the next one begins it anew, so that what the member read has a reader again.
+/// The last KIP-848 member leaves, and a failover interrupts the resulting rebalance. The new
+/// coordinator must restart it to reassign that member's partitions.
 #[test]
-fn a_downgrade_whose_rebalance_is_cut_by_a_failover_is_rebalanced_by_who_loads_it() {
-    let mut world = World::new();
-    world.happen(&Event::StartConsumer(0));
+fn downgrade_rebalance_resumes_after_failover() {
+    let mut harness = Harness::new();
+    harness.apply(&Event::StartConsumer(0));
     for client in 0..2 {
-        world.happen(&Event::StartClassic(client));
+        harness.apply(&Event::StartClassic(client));
     }
-    world.calm_down();
-    world.happen(&Event::LeaveConsumer(0));
-    assert!(world.host.group(GROUP).is_none(), "a classic group");
-    let records = world.host.log.len();
+    harness.converge();
+    harness.apply(&Event::LeaveConsumer(0));
+    assert!(harness.host.group(GROUP).is_none(), "a classic group");
+    let records = harness.host.log.len();
     for _ in 0..2 {
-        world.happen(&Event::Reload);
+        harness.apply(&Event::Reload);
     }
-    let state = |world: &World| {
-        let group = world.host.shard.groups().get(GROUP).and_then(|group| group.as_classic());
+    let state = |harness: &Harness| {
+        let group = harness.host.shard.groups().get(GROUP).and_then(|group| group.as_classic());
         group.map(|group| group.state_name().to_owned())
     };
-    assert_eq!(state(&world).as_deref(), Some("PreparingRebalance"));
-    assert_eq!(world.host.log.len(), records, "loading writes nothing");
-    world.calm_down();
-    // It is done with: whoever loads the group now leaves it alone.
-    world.happen(&Event::Reload);
-    assert_eq!(state(&world).as_deref(), Some("Stable"));
+    assert_eq!(state(&harness).as_deref(), Some("PreparingRebalance"));
+    assert_eq!(harness.host.log.len(), records, "loading writes nothing");
+    harness.converge();
+    // The rebalance has completed, so another load must not repeat it.
+    harness.apply(&Event::Reload);
+    assert_eq!(state(&harness).as_deref(), Some("Stable"));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(100)))]
 
     #[test]
-    fn members_of_both_protocols_share_a_group_that_goes_up_and_down(
+    fn mixed_group_stays_consistent_across_upgrades_and_downgrades(
         events in prop::collection::vec(event(), 1..150),
     ) {
-        let mut world = World::new();
+        let mut harness = Harness::new();
         for event in &events {
-            world.happen(event);
-            world.check();
-            world.host.assert_replay_equals_live();
+            harness.apply(event);
+            harness.check();
+            harness.host.assert_replay_equals_live();
         }
-        world.calm_down();
+        harness.converge();
     }
 }

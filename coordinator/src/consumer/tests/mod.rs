@@ -1,5 +1,4 @@
-//! Consumer groups through the shard's own entry points: what Kafka answered to the same requests, and
-//! what holds for any sequence of them.
+//! Test harness that drives consumer groups through the shard's public entry points.
 
 mod kafka;
 mod mixed;
@@ -16,14 +15,16 @@ use replication::time::{Instant, Now};
 
 use super::group::ConsumerGroup;
 use crate::record::Record;
-use crate::shard::{Answer, Caller, Output, Shard, ShardConfig, Token, Topics};
+use crate::shard::{Caller, Output, Response, Shard, ShardConfig, Token, Topics};
 
-/// How many random histories to try: `PROPTEST_CASES`, or these.
-pub(super) fn cases(usual: u32) -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
+/// The number of property test cases: `PROPTEST_CASES` if set, otherwise `default`.
+pub(super) fn cases(default: u32) -> u32 {
+    let Some(text) = std::env::var_os("PROPTEST_CASES") else { return default };
+    let count = text.to_str().and_then(|text| text.parse().ok()).filter(|count| *count > 0);
+    count.unwrap_or_else(|| panic!("PROPTEST_CASES must be a positive integer, got {text:?}"))
 }
 
-/// Topics by name: id and partitions.
+/// Fake cluster metadata.
 #[derive(Clone, Default)]
 pub(super) struct Cluster {
     pub topics: BTreeMap<String, (Uuid, i32)>,
@@ -33,7 +34,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Adds a topic, or gives it more partitions.
+    /// Creates a topic or sets its partition count.
     pub(super) fn put(&mut self, name: &str, partitions: i32) {
         let mut id = [0; 16];
         id[..name.len()].copy_from_slice(name.as_bytes());
@@ -72,7 +73,7 @@ impl Topics for Cluster {
     }
 }
 
-/// A shard and a log that takes everything at once, or refuses it.
+/// A shard with an in-memory log whose appends commit or fail immediately.
 pub(super) struct Host {
     pub shard: Shard,
     pub config: ShardConfig,
@@ -81,7 +82,7 @@ pub(super) struct Host {
     pub log: Vec<Record>,
     /// The next write fails.
     pub fail_next: bool,
-    answers: BTreeMap<Token, ResponseBody>,
+    responses: BTreeMap<Token, ResponseBody>,
     next_token: u64,
     loads: u64,
 }
@@ -98,13 +99,13 @@ impl Host {
             now,
             log: Vec::new(),
             fail_next: false,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             next_token: 0,
             loads: 1,
         }
     }
 
-    /// Sends a request; `None` while its answer is awaited.
+    /// Sends a request. The response is `None` if it is delayed.
     pub(super) fn send(
         &mut self,
         version: i16,
@@ -116,16 +117,16 @@ impl Host {
         let output =
             self.shard.on_request(token, &caller, version, request.into(), &self.cluster, self.now);
         self.perform(output);
-        (token, self.answers.remove(&token))
+        (token, self.responses.remove(&token))
     }
 
-    /// The answer to a request that had to wait.
-    pub(super) fn take_answer(&mut self, token: Token) -> Option<ResponseBody> {
-        self.answers.remove(&token)
+    /// Takes a delayed response, if it has arrived.
+    pub(super) fn take_response(&mut self, token: Token) -> Option<ResponseBody> {
+        self.responses.remove(&token)
     }
 
-    /// Lets time pass, with everything that comes due on the way.
-    pub(super) fn pass(&mut self, time: Duration) {
+    /// Advances the clock, firing timers at their deadlines.
+    pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now.monotonic + time;
         while let Some(at) = self.shard.next_deadline().filter(|at| *at <= end) {
             self.set_clock(at.max(self.now.monotonic));
@@ -138,7 +139,8 @@ impl Host {
     fn set_clock(&mut self, at: Instant) {
         let passed = at.since(self.now.monotonic);
         self.now.monotonic = at;
-        self.now.wall_clock_ms += i64::try_from(passed.as_millis()).expect("a short time");
+        self.now.wall_clock_ms +=
+            i64::try_from(passed.as_millis()).expect("a duration that fits in i64");
     }
 
     fn perform(&mut self, output: Output) {
@@ -156,16 +158,16 @@ impl Host {
                     self.shard.on_written(write, base, ms, &self.cluster, self.now)
                 });
             }
-            for Answer { token, response, seen } in output.answers {
+            for Response { token, response, seen } in output.answers {
                 assert!(seen.is_none_or(|seen| seen.0 < self.log.len() as i64));
-                assert!(self.answers.insert(token, response).is_none(), "two answers");
+                assert!(self.responses.insert(token, response).is_none(), "duplicate response");
             }
         }
     }
 
-    /// Another broker takes over: the log is loaded, everything soft is lost.
+    /// Simulates a failover: reloads the log and loses all soft state.
     pub(super) fn reload(&mut self) {
-        self.answers.extend(self.shard.on_unloaded().into_iter().map(|a| (a.token, a.response)));
+        self.responses.extend(self.shard.on_unloaded().into_iter().map(|a| (a.token, a.response)));
         self.loads += 1;
         self.shard = loaded(&self.config, self.loads, &self.log);
         let output = self.shard.on_loaded(&self.cluster, self.now);
@@ -176,7 +178,7 @@ impl Host {
         self.shard.groups().get(id)?.as_consumer()
     }
 
-    /// The hard state of all consumer groups is what the log says, compacted or not.
+    /// Asserts that replaying the log, compacted or not, reproduces the live consumer groups.
     pub(super) fn assert_replay_equals_live(&self) {
         let live = consumer_groups(&self.shard);
         let replayed = loaded(&self.config, 0, &self.log);
@@ -186,23 +188,24 @@ impl Host {
     }
 }
 
-/// A shard that has read these records.
+/// Builds a shard by replaying `log`.
 fn loaded(config: &ShardConfig, seed: u64, log: &[Record]) -> Shard {
     let mut shard = Shard::new(config.clone(), seed);
     for (at, record) in (0..).zip(log) {
-        let (key, value) = record.encode().expect("a record that can be written");
-        let read = Record::decode(key, value).expect("a readable record").expect("a known kind");
+        let (key, value) = record.encode().expect("an encodable record");
+        let read =
+            Record::decode(key, value).expect("a decodable record").expect("a known record type");
         assert_eq!(read, *record);
         shard.replay(&read, Offset(at), 0);
     }
     shard
 }
 
-/// What the cleaner leaves: the last record of each key, and no tombstones.
+/// Compacts the log to the last record of each key, without tombstones.
 fn compacted(log: &[Record]) -> Vec<Record> {
     let mut last: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
     for (at, record) in log.iter().enumerate() {
-        let (key, _) = record.encode().expect("a record that can be written");
+        let (key, _) = record.encode().expect("an encodable record");
         last.insert(key.to_vec(), at);
     }
     let mut kept: Vec<usize> = last.into_values().collect();
@@ -213,7 +216,7 @@ fn compacted(log: &[Record]) -> Vec<Record> {
         .collect()
 }
 
-/// The consumer groups without what is soft.
+/// The consumer groups with soft state cleared.
 fn consumer_groups(shard: &Shard) -> BTreeMap<Arc<str>, ConsumerGroup> {
     shard
         .groups()

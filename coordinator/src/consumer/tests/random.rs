@@ -1,7 +1,6 @@
-//! Random members of one group: they join, leave, are slow, lose answers, die; topics come, grow and
-//! go; writes fail; the shard moves to another broker. Whatever happens: no partition is owned twice,
-//! epochs do not go back, the log makes the same group; and left alone, the group comes to rest with
-//! every partition given out.
+//! Property test of a consumer group under membership churn, slow clients, lost responses, topic
+//! changes, failed writes and failovers. Checks exclusive partition ownership, monotonic epochs,
+//! replay equivalence and convergence to a complete assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,23 +21,23 @@ const PATTERNS: [&str; 3] = ["a.*", "b|c", ".*"];
 
 pub(super) type Owned = BTreeSet<(Uuid, i32)>;
 
-/// A client of the new protocol, as the Java client behaves: it reports what it owns, gives up what it
-/// is told to, in its own time, and takes what it is given.
+/// A KIP-848 client modeled on the Java consumer. It reports its owned partitions, revokes
+/// asynchronously and adopts new assignments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
     pub id: String,
     instance_id: Option<String>,
-    /// Zero while it has to join.
+    /// Zero until the client has joined.
     epoch: i32,
     topics: Vec<String>,
     regex: String,
     assignor: Option<String>,
     pub owned: Owned,
-    told: Owned,
-    /// It has to say again what it subscribes to.
-    tell_subscription: bool,
-    /// An answer was lost: it has to say everything again, and is told everything again.
-    tell_all: bool,
+    assigned: Owned,
+    /// Whether the next heartbeat must include the subscription.
+    send_subscription: bool,
+    /// Set after a lost response. A full request makes the coordinator resend the assignment.
+    send_full_request: bool,
     pub alive: bool,
 }
 
@@ -60,7 +59,7 @@ impl Client {
             topics: std::mem::take(&mut self.topics),
             regex: std::mem::take(&mut self.regex),
             assignor: self.assignor.take(),
-            tell_subscription: true,
+            send_subscription: true,
             alive: true,
             ..Client::default()
         };
@@ -73,7 +72,7 @@ impl Client {
             at if at < PATTERNS.len() => PATTERNS[at].to_owned(),
             _ => String::new(),
         };
-        self.tell_subscription = true;
+        self.send_subscription = true;
     }
 
     pub(super) fn leave(&mut self, host: &mut Host, epoch: i32) {
@@ -90,51 +89,51 @@ impl Client {
         self.die();
     }
 
-    pub(super) fn heartbeat(&mut self, host: &mut Host, diligent: bool, answered: bool) {
+    pub(super) fn heartbeat(&mut self, host: &mut Host, revokes: bool, delivered: bool) {
         if !self.alive {
             return;
         }
-        if diligent {
-            self.owned = self.owned.intersection(&self.told).copied().collect();
+        if revokes {
+            self.owned = self.owned.intersection(&self.assigned).copied().collect();
         }
         let joins = self.epoch == 0;
-        let all = joins || self.tell_all;
-        let tells = all || self.tell_subscription;
+        let all = joins || self.send_full_request;
+        let sends_subscription = all || self.send_subscription;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: self.id.clone(),
             member_epoch: self.epoch,
             instance_id: self.instance_id.clone(),
             rebalance_timeout_ms: if all { 5000 } else { -1 },
-            subscribed_topic_names: tells.then(|| self.topics.clone()),
-            subscribed_topic_regex: tells.then(|| self.regex.clone()),
+            subscribed_topic_names: sends_subscription.then(|| self.topics.clone()),
+            subscribed_topic_regex: sends_subscription.then(|| self.regex.clone()),
             server_assignor: self.assignor.clone(),
-            topic_partitions: (all || diligent).then(|| reported(&self.owned)),
+            topic_partitions: (all || revokes).then(|| reported(&self.owned)),
             ..Default::default()
         };
         let response = send(host, request);
-        self.tell_all = !answered;
-        if answered {
+        self.send_full_request = !delivered;
+        if delivered {
             self.take(response);
         }
     }
 
-    /// Takes an answer in.
+    /// Applies a heartbeat response.
     fn take(&mut self, response: ConsumerGroupHeartbeatResponse) {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 self.epoch = response.member_epoch;
-                self.tell_subscription = false;
+                self.send_subscription = false;
                 if let Some(assignment) = response.assignment {
-                    self.told = assignment
+                    self.assigned = assignment
                         .topic_partitions
                         .iter()
                         .flat_map(|topic| topic.partitions.iter().map(|at| (topic.topic_id, *at)))
                         .collect();
                 }
-                // All that is to go must be gone before anything is taken.
-                if self.owned.is_subset(&self.told) {
-                    self.owned.clone_from(&self.told);
+                // Revocation must finish before new partitions are adopted.
+                if self.owned.is_subset(&self.assigned) {
+                    self.owned.clone_from(&self.assigned);
                 }
             }
             ErrorCode::FencedMemberEpoch
@@ -142,13 +141,13 @@ impl Client {
             | ErrorCode::GroupIdNotFound => {
                 self.epoch = 0;
                 self.owned.clear();
-                self.told.clear();
+                self.assigned.clear();
             }
-            // Another process has its instance id: it ends.
+            // Another process owns the instance id, which is fatal.
             ErrorCode::FencedInstanceId => self.die(),
-            // The coordinator could not write, or its predecessor is still there; it tries again.
+            // The write failed or the previous incarnation is still a member, so retry.
             ErrorCode::CoordinatorNotAvailable | ErrorCode::UnreleasedInstanceId => {
-                self.tell_all = true;
+                self.send_full_request = true;
             }
             other => panic!("{other:?}: {:?}", response.error_message),
         }
@@ -158,23 +157,23 @@ impl Client {
 fn send(host: &mut Host, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
     match host.send(1, request).1 {
         Some(ResponseBody::ConsumerGroupHeartbeat(response)) => response,
-        other => panic!("not an answer to a heartbeat: {other:?}"),
+        other => panic!("expected a heartbeat response, got {other:?}"),
     }
 }
 
-/// One thing that happens.
+/// One step of a random history.
 #[derive(Clone, Debug)]
 enum Event {
-    /// The client does its duty: gives up, takes, reports.
+    /// The client revokes, heartbeats and adopts its assignment.
     Heartbeat(usize),
-    /// It says that it is there, but gives nothing up.
+    /// The client heartbeats without revoking.
     Slow(usize),
-    /// Its answer is lost on the way.
+    /// The heartbeat response is lost.
     Lost(usize),
     Leave(usize),
     LeaveForAWhile(usize),
     Die(usize),
-    /// The process starts again, with nothing; a static one with a new member id.
+    /// The client restarts with a new member id and no partitions.
     Restart(usize),
     Subscribe(usize, u8),
     Grow(u8, u8),
@@ -203,16 +202,16 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-struct World {
+struct Harness {
     host: Host,
     clients: Vec<Client>,
-    made: u32,
+    members_created: u32,
     epochs: (i32, i32),
     member_epochs: BTreeMap<String, i32>,
 }
 
-impl World {
-    fn new(interval_ms: u64) -> World {
+impl Harness {
+    fn new(interval_ms: u64) -> Harness {
         let mut cluster = Cluster::default();
         cluster.put("a", 3);
         cluster.put("b", 2);
@@ -226,16 +225,16 @@ impl World {
                 ..Client::new((number % 3 == 0).then(|| format!("i{number}")), &["a", "b"])
             })
             .collect();
-        World {
+        Harness {
             host: Host::new(config, cluster),
             clients,
-            made: 0,
+            members_created: 0,
             epochs: (0, 0),
             member_epochs: BTreeMap::new(),
         }
     }
 
-    fn happen(&mut self, event: &Event) {
+    fn apply(&mut self, event: &Event) {
         match *event {
             Event::Heartbeat(client) => self.clients[client].heartbeat(&mut self.host, true, true),
             Event::Slow(client) => self.clients[client].heartbeat(&mut self.host, false, true),
@@ -247,8 +246,8 @@ impl World {
             Event::LeaveForAWhile(_) => {}
             Event::Die(client) => self.clients[client].die(),
             Event::Restart(client) => {
-                self.made += 1;
-                self.clients[client].restart(format!("m{}", self.made));
+                self.members_created += 1;
+                self.clients[client].restart(format!("m{}", self.members_created));
             }
             Event::Subscribe(client, what) => self.clients[client].subscribe(what),
             Event::Grow(topic, partitions) => self.grow(topic, i32::from(partitions)),
@@ -256,7 +255,7 @@ impl World {
                 self.host.cluster.topics.remove(TOPICS[usize::from(topic)]);
                 self.host.cluster.version += 1;
             }
-            Event::Pass(ms) => self.host.pass(Duration::from_millis(u64::from(ms))),
+            Event::Pass(ms) => self.host.advance(Duration::from_millis(u64::from(ms))),
             Event::FailWrite => self.host.fail_next = true,
             Event::Reload => self.host.reload(),
         }
@@ -278,7 +277,10 @@ impl World {
             }
             let before = self.member_epochs.insert(id.to_string(), member.epoch);
             let away = member.epoch == -2 || before == Some(-2);
-            assert!(away || before.is_none_or(|before| before <= member.epoch), "{id} went back");
+            assert!(
+                away || before.is_none_or(|before| before <= member.epoch),
+                "epoch of {id} decreased"
+            );
         }
         let mut owned = BTreeSet::new();
         let known = |client: &&Client| group.member(&client.id).is_some();
@@ -288,20 +290,20 @@ impl World {
             }
         }
         let epochs = (group.epoch, group.assignment_epoch);
-        assert!(epochs.0 >= self.epochs.0 && epochs.1 >= self.epochs.1, "the group went back");
+        assert!(epochs.0 >= self.epochs.0 && epochs.1 >= self.epochs.1, "group epoch decreased");
         assert!(epochs.1 <= epochs.0);
         self.epochs = epochs;
     }
 
-    /// Everybody does its duty for longer than any timeout.
-    fn calm_down(&mut self) {
+    /// Runs all clients without faults for longer than any timeout, then checks convergence.
+    fn converge(&mut self) {
         self.host.fail_next = false;
         for _ in 0..90 {
             for client in 0..self.clients.len() {
                 self.clients[client].heartbeat(&mut self.host, true, true);
                 self.check();
             }
-            self.host.pass(Duration::from_secs(1));
+            self.host.advance(Duration::from_secs(1));
         }
         self.host.assert_replay_equals_live();
         let alive: Vec<&Client> = self.clients.iter().filter(|client| client.alive).collect();
@@ -309,7 +311,7 @@ impl World {
             assert!(alive.is_empty());
             return;
         };
-        assert_eq!(group.members().len(), alive.len(), "only those that are alive are members");
+        assert_eq!(group.members().len(), alive.len(), "members must be exactly the live clients");
         if alive.is_empty() {
             return assert_eq!(group.state_name(), "Empty");
         }
@@ -321,7 +323,7 @@ impl World {
             .filter_map(|name| self.host.cluster.topics.get(name))
             .flat_map(|(id, count)| (0..*count).map(|at| (*id, at)))
             .collect();
-        assert_eq!(given, wanted, "every partition of every subscribed topic has its reader");
+        assert_eq!(given, wanted, "every subscribed partition must have an owner");
     }
 }
 
@@ -344,19 +346,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(100)))]
 
     #[test]
-    fn no_partition_has_two_owners_and_the_group_comes_to_rest(
+    fn ownership_is_exclusive_and_the_group_converges(
         events in prop::collection::vec(event(), 1..120),
         interval_ms in prop_oneof![Just(0u64), Just(1000)],
     ) {
-        let mut world = World::new(interval_ms);
+        let mut harness = Harness::new(interval_ms);
         for client in 0..3 {
-            world.happen(&Event::Restart(client));
+            harness.apply(&Event::Restart(client));
         }
         for event in &events {
-            world.happen(event);
-            world.check();
-            world.host.assert_replay_equals_live();
+            harness.apply(event);
+            harness.check();
+            harness.host.assert_replay_equals_live();
         }
-        world.calm_down();
+        harness.converge();
     }
 }

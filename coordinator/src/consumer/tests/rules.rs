@@ -1,4 +1,4 @@
-//! Single rules of the consumer group protocol, each by the smallest sequence that shows it.
+//! Minimal example tests of the consumer group protocol.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ fn host(config: ShardConfig) -> Host {
     Host::new(config, cluster)
 }
 
-fn at_once() -> ShardConfig {
+fn no_delays() -> ShardConfig {
     ShardConfig {
         initial_rebalance_delay: Duration::ZERO,
         consumer_assignment_interval: Duration::ZERO,
@@ -80,8 +80,8 @@ fn classic_join(host: &mut Host, member: &str) -> JoinGroupResponse {
         ..Default::default()
     };
     let (token, response) = host.send(5, request);
-    host.pass(Duration::from_millis(1));
-    match response.or_else(|| host.take_answer(token)) {
+    host.advance(Duration::from_millis(1));
+    match response.or_else(|| host.take_response(token)) {
         Some(ResponseBody::JoinGroup(response)) => response,
         other => panic!("{other:?}"),
     }
@@ -96,14 +96,14 @@ fn with_classic_member(config: ShardConfig) -> Host {
 }
 
 #[test]
-fn a_classic_group_is_upgraded_only_if_the_policy_says_so() {
+fn upgrade_follows_the_migration_policy() {
     for (policy, expected) in [
         (MigrationPolicy::Disabled, ErrorCode::GroupIdNotFound),
         (MigrationPolicy::Downgrade, ErrorCode::GroupIdNotFound),
         (MigrationPolicy::Upgrade, ErrorCode::None),
         (MigrationPolicy::Bidirectional, ErrorCode::None),
     ] {
-        let mut host = with_classic_member(ShardConfig { migration_policy: policy, ..at_once() });
+        let mut host = with_classic_member(ShardConfig { migration_policy: policy, ..no_delays() });
         assert_eq!(error(&send(&mut host, joining("m1"))), expected, "{policy:?}");
         assert_eq!(host.group("g").is_some(), expected == ErrorCode::None);
         host.assert_replay_equals_live();
@@ -111,11 +111,11 @@ fn a_classic_group_is_upgraded_only_if_the_policy_says_so() {
 }
 
 #[test]
-fn a_group_goes_back_to_the_classic_protocol_only_if_the_policy_says_so() {
+fn downgrade_follows_the_migration_policy() {
     for (policy, downgraded) in
         [(MigrationPolicy::Upgrade, false), (MigrationPolicy::Bidirectional, true)]
     {
-        let mut host = with_classic_member(ShardConfig { migration_policy: policy, ..at_once() });
+        let mut host = with_classic_member(ShardConfig { migration_policy: policy, ..no_delays() });
         send(&mut host, joining("m1"));
         assert_eq!(error(&send(&mut host, heartbeat("m1", -1))), ErrorCode::None);
         assert_eq!(host.group("g").is_none(), downgraded, "{policy:?}");
@@ -128,15 +128,15 @@ fn classic_members_may_not_join_a_consumer_group_when_migration_is_disabled() {
         (MigrationPolicy::Disabled, ErrorCode::InconsistentGroupProtocol),
         (MigrationPolicy::Upgrade, ErrorCode::MemberIdRequired),
     ] {
-        let mut host = host(ShardConfig { migration_policy: policy, ..at_once() });
+        let mut host = host(ShardConfig { migration_policy: policy, ..no_delays() });
         send(&mut host, joining("m1"));
         assert_eq!(classic_join(&mut host, "").error_code, expected.code(), "{policy:?}");
     }
 }
 
 #[test]
-fn a_full_group_takes_nobody_but_who_replaces_a_member() {
-    let mut host = host(ShardConfig { consumer_max_size: 1, ..at_once() });
+fn full_group_accepts_only_static_replacements() {
+    let mut host = host(ShardConfig { consumer_max_size: 1, ..no_delays() });
     let instance_id = Some("i".to_owned());
     let static_member = |id: &str| ConsumerGroupHeartbeatRequest {
         instance_id: instance_id.clone(),
@@ -152,47 +152,47 @@ fn a_full_group_takes_nobody_but_who_replaces_a_member() {
 }
 
 #[test]
-fn sessions_and_heartbeats_follow_the_groups_own_config_within_the_brokers_bounds() {
-    let mut host = host(at_once());
+fn group_configs_are_clamped_to_broker_bounds() {
+    let mut host = host(no_delays());
     host.cluster.configs.insert("consumer.session.timeout.ms".to_owned(), "50000".to_owned());
     host.cluster.configs.insert("consumer.heartbeat.interval.ms".to_owned(), "99999".to_owned());
     assert_eq!(send(&mut host, joining("m1")).heartbeat_interval_ms, 15_000);
-    host.pass(Duration::from_millis(49_999));
+    host.advance(Duration::from_millis(49_999));
     assert_eq!(host.group("g").expect("a group").state_name(), "Stable");
-    host.pass(Duration::from_millis(1));
+    host.advance(Duration::from_millis(1));
     assert_eq!(host.group("g").expect("a group").state_name(), "Empty");
 }
 
 #[test]
-fn members_whose_sessions_end_together_are_thrown_out_one_after_the_other() {
-    let mut host = host(at_once());
+fn simultaneously_expired_members_are_fenced_sequentially() {
+    let mut host = host(no_delays());
     for member in ["m1", "m2", "m3"] {
         send(&mut host, joining(member));
     }
     let epoch = host.group("g").expect("a group").epoch;
-    host.pass(Duration::from_secs(46));
+    host.advance(Duration::from_secs(46));
     let group = host.group("g").expect("a group");
     assert_eq!((group.state_name(), group.epoch), ("Empty", epoch + 3));
     host.assert_replay_equals_live();
 }
 
 #[test]
-fn a_target_assignment_stands_for_the_assignment_interval() {
+fn target_assignment_is_kept_for_the_assignment_interval() {
     let mut host = host(ShardConfig::default());
     let first = send(&mut host, joining("m1"));
     assert_eq!(partitions(&first), [0, 1, 2, 3]);
     let second = send(&mut host, joining("m2"));
     assert_eq!((error(&second), second.member_epoch), (ErrorCode::None, 2));
     assert_eq!(host.group("g").expect("a group").state_name(), "Assigning");
-    host.pass(Duration::from_millis(999));
+    host.advance(Duration::from_millis(999));
     assert!(send(&mut host, heartbeat("m1", 2)).assignment.is_none());
-    host.pass(Duration::from_millis(1));
+    host.advance(Duration::from_millis(1));
     assert_eq!(partitions(&send(&mut host, heartbeat("m1", 2))), [0, 1]);
 }
 
 #[test]
-fn new_partitions_are_given_out_with_the_next_heartbeat_of_anybody() {
-    let mut host = host(at_once());
+fn new_partitions_are_assigned_on_the_next_heartbeat() {
+    let mut host = host(no_delays());
     let epoch = send(&mut host, joining("m1")).member_epoch;
     host.cluster.put("a", 6);
     let next = send(&mut host, heartbeat("m1", epoch));
@@ -203,22 +203,22 @@ fn new_partitions_are_given_out_with_the_next_heartbeat_of_anybody() {
 }
 
 #[test]
-fn a_write_that_fails_changes_nothing_and_the_next_one_makes_up_for_it() {
-    let mut host = host(at_once());
+fn failed_write_leaves_state_unchanged_and_can_be_retried() {
+    let mut host = host(no_delays());
     host.fail_next = true;
-    let refused = send(&mut host, joining("m1"));
-    assert_eq!(error(&refused), ErrorCode::CoordinatorNotAvailable);
+    let rejected = send(&mut host, joining("m1"));
+    assert_eq!(error(&rejected), ErrorCode::CoordinatorNotAvailable);
     assert!(host.group("g").is_none());
     assert_eq!(partitions(&send(&mut host, joining("m1"))), [0, 1, 2, 3]);
     host.fail_next = true;
     send(&mut host, heartbeat("m1", -1));
-    host.pass(Duration::from_secs(46));
-    assert!(host.group("g").expect("a group").is_empty(), "its session went on");
+    host.advance(Duration::from_secs(46));
+    assert!(host.group("g").expect("a group").is_empty(), "the session must still expire");
 }
 
 #[test]
 fn a_member_of_version_0_gets_its_id_from_the_coordinator() {
-    let mut host = host(at_once());
+    let mut host = host(no_delays());
     let (_, response) = host.send(0, joining(""));
     let Some(ResponseBody::ConsumerGroupHeartbeat(response)) = response else {
         panic!("{response:?}")
@@ -229,8 +229,8 @@ fn a_member_of_version_0_gets_its_id_from_the_coordinator() {
 }
 
 #[test]
-fn partitions_that_a_member_gave_up_may_come_back_to_it_before_anybody_has_them() {
-    let mut host = host(at_once());
+fn revoked_partitions_can_return_to_the_same_member() {
+    let mut host = host(no_delays());
     send(&mut host, joining("m1"));
     send(&mut host, joining("m2"));
     assert_eq!(partitions(&send(&mut host, heartbeat("m1", 2))), [0, 1]);
@@ -238,7 +238,7 @@ fn partitions_that_a_member_gave_up_may_come_back_to_it_before_anybody_has_them(
     let (id, _) = host.cluster.topics["a"];
     let owned =
         vec![TopicPartitions { topic_id: id, partitions: vec![0, 1], ..Default::default() }];
-    let given_up =
+    let revoked =
         ConsumerGroupHeartbeatRequest { topic_partitions: Some(owned), ..heartbeat("m1", 2) };
-    assert_eq!(partitions(&send(&mut host, given_up)), [0, 1, 2, 3]);
+    assert_eq!(partitions(&send(&mut host, revoked)), [0, 1, 2, 3]);
 }

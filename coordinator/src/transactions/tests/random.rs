@@ -1,6 +1,6 @@
-//! Random histories of one transactional id: requests of several producers, commits that are late, markers
-//! that fail, leaders that change. The model knows only the last producer that was told its epoch, and
-//! what it was told of its transactions.
+//! Property tests for one transactional id with competing producers, delayed commits, marker
+//! failures and failovers. The model tracks only the epochs returned to clients and the markers
+//! sent.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ enum Step {
     Markers(bool),
     Wait(u16),
     FailOver { loses: bool },
-    Refuse(bool),
+    Reject(bool),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -31,17 +31,17 @@ fn step() -> impl Strategy<Value = Step> {
         4 => any::<bool>().prop_map(Step::Markers),
         1 => (0..20_000_u16).prop_map(Step::Wait),
         1 => any::<bool>().prop_map(|loses| Step::FailOver { loses }),
-        1 => any::<bool>().prop_map(Step::Refuse),
+        1 => any::<bool>().prop_map(Step::Reject),
     ]
 }
 
-/// What the markers of one transaction say: commit or abort.
+/// Whether each transaction's markers commit or abort.
 type Outcomes = BTreeMap<(ProducerId, ProducerEpoch), bool>;
 
-fn play(steps: &[Step], raises_epoch: bool) {
+fn run(steps: &[Step], raises_epoch: bool) {
     let mut host = Host::new();
     let output = host.shard.on_loaded(host.now);
-    host.carry_out(output);
+    host.apply_output(output);
     let mut known = producer(-1, -1);
     let mut newest = BTreeMap::new();
     for step in steps {
@@ -74,41 +74,44 @@ fn play(steps: &[Step], raises_epoch: bool) {
             }
             Step::FailOver { loses } => {
                 if *loses {
-                    // What was not committed is not in the new leader's log.
+                    // The new leader lacks the uncommitted records.
                     host.log.truncate(host.log.len() - host.open.len());
                 }
                 host.fail_over();
                 None
             }
-            Step::Refuse(refuses) => {
-                host.refuses = *refuses;
+            Step::Reject(rejects_appends) => {
+                host.rejects_appends = *rejects_appends;
                 None
             }
         };
         if let Some(request) = request {
             host.send(TX, request);
         }
-        assert!(host.open.len() <= 1, "two records of one id are under way");
-        for (_, answer) in std::mem::take(&mut host.answers) {
-            if let TxnAnswer::Producer { error: ErrorCode::None, producer: told } = answer {
-                // Epochs that were told never go back.
-                let before = newest.insert(told.id, told.epoch);
-                assert!(before.is_none_or(|before| before <= told.epoch), "{before:?} {told:?}");
-                known = told;
+        assert!(host.open.len() <= 1, "two writes in flight for one transactional id");
+        for (_, response) in std::mem::take(&mut host.responses) {
+            if let TxnResponse::Producer { error: ErrorCode::None, producer: granted } = response {
+                // Granted epochs never decrease.
+                let before = newest.insert(granted.id, granted.epoch);
+                assert!(
+                    before.is_none_or(|before| before <= granted.epoch),
+                    "{before:?} {granted:?}"
+                );
+                known = granted;
             }
         }
     }
     check_markers(&host, raises_epoch);
-    host.refuses = false;
+    host.rejects_appends = false;
     for _ in 0..4 {
         host.wait(Duration::from_secs(11));
         host.settle();
     }
-    let rests = host.shard.describe(TX).is_none_or(|found| !found.state.is_prepared());
-    assert!(rests, "a decision is never completed: {:?}", host.shard.describe(TX));
+    let is_complete = host.shard.describe(TX).is_none_or(|found| !found.state.is_prepared());
+    assert!(is_complete, "prepared transaction never completed: {:?}", host.shard.describe(TX));
 }
 
-/// Under version 2 an epoch has one transaction, and all of its markers say the same.
+/// In transaction version 2 each epoch has one transaction, so all its markers must agree.
 fn check_markers(host: &Host, raises_epoch: bool) {
     if !raises_epoch {
         return;
@@ -123,12 +126,12 @@ fn check_markers(host: &Host, raises_epoch: bool) {
 
 proptest! {
     #[test]
-    fn one_decision_per_epoch_survives_everything(steps in prop::collection::vec(step(), 0..120)) {
-        play(&steps, true);
+    fn each_epoch_has_one_outcome_under_faults(steps in prop::collection::vec(step(), 0..120)) {
+        run(&steps, true);
     }
 
     #[test]
-    fn producers_of_version_1_are_never_sent_back(steps in prop::collection::vec(step(), 0..120)) {
-        play(&steps, false);
+    fn v1_producer_epochs_never_decrease(steps in prop::collection::vec(step(), 0..120)) {
+        run(&steps, false);
     }
 }

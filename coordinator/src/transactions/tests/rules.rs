@@ -1,21 +1,21 @@
-//! One rule at a time.
+//! Example-based tests of the transaction state machine.
 
 use super::*;
 
 #[test]
-fn every_start_gets_a_higher_epoch_and_the_answer_waits_until_it_is_committed() {
+fn init_bumps_the_epoch_and_responds_after_commit() {
     let mut host = Host::new();
     let token = host.send(TX, TxnRequest::Init { expected: None, timeout_ms: 1 });
     assert_eq!(host.take(token), None);
     assert_eq!(error_of(&host.init(None)), ErrorCode::ConcurrentTransactions);
-    assert_eq!(host.take(token), Some(told(1001, 0)));
-    assert_eq!(host.init(None), told(1001, 1));
+    assert_eq!(host.take(token), Some(granted(1001, 0)));
+    assert_eq!(host.init(None), granted(1001, 1));
     host.fail_over();
-    assert_eq!(host.init(None), told(1001, 2));
+    assert_eq!(host.init(None), granted(1001, 2));
 }
 
 #[test]
-fn names_and_timeouts_are_checked() {
+fn init_validates_id_and_timeout() {
     let mut host = Host::new();
     for (id, timeout_ms, error) in [
         ("", 1, ErrorCode::InvalidRequest),
@@ -23,20 +23,20 @@ fn names_and_timeouts_are_checked() {
         (TX, 900_001, ErrorCode::InvalidTransactionTimeout),
         (TX, 900_000, ErrorCode::None),
     ] {
-        let answer = host.ask(id, TxnRequest::Init { expected: None, timeout_ms });
-        assert_eq!(error_of(&answer), error, "{id:?} {timeout_ms}");
+        let response = host.call(id, TxnRequest::Init { expected: None, timeout_ms });
+        assert_eq!(error_of(&response), error, "{id:?} {timeout_ms}");
     }
 }
 
 /// KIP-360.
 #[test]
-fn a_producer_that_names_its_epoch_goes_on_once_and_an_older_one_is_fenced() {
+fn init_with_current_epoch_bumps_once_and_fences_older_epochs() {
     let mut host = Host::new();
     let first = host.started();
-    assert_eq!(host.init(Some(first)), told(1001, 1));
-    // The answer was lost: the same question has the same answer.
-    assert_eq!(host.init(Some(first)), told(1001, 1));
-    assert_eq!(host.init(Some(producer(1001, 1))), told(1001, 2));
+    assert_eq!(host.init(Some(first)), granted(1001, 1));
+    // A retry after a lost response gets the same result.
+    assert_eq!(host.init(Some(first)), granted(1001, 1));
+    assert_eq!(host.init(Some(producer(1001, 1))), granted(1001, 2));
     assert_eq!(error_of(&host.init(Some(first))), ErrorCode::ProducerFenced);
     assert_eq!(error_of(&host.init(Some(producer(7, 2)))), ErrorCode::ProducerFenced);
 }
@@ -44,68 +44,68 @@ fn a_producer_that_names_its_epoch_goes_on_once_and_an_older_one_is_fenced() {
 #[test]
 fn a_transaction_is_committed_by_markers_to_all_its_partitions() {
     let mut host = Host::new();
-    let it = host.started();
-    assert_eq!(host.add(it, &[0]), ErrorCode::None);
-    assert_eq!(host.add(it, &[0, 3]), ErrorCode::None);
+    let current = host.started();
+    assert_eq!(host.add(current, &[0]), ErrorCode::None);
+    assert_eq!(host.add(current, &[0, 3]), ErrorCode::None);
     assert_eq!(host.state(), TransactionState::Ongoing);
-    assert_eq!(host.end(it, true, false), told(1001, 0));
+    assert_eq!(host.end(current, true, false), granted(1001, 0));
     assert_eq!(host.state(), TransactionState::PrepareCommit);
     let sent: Vec<_> =
         host.markers.iter().map(|m| (m.partition.1, m.commit, m.producer_epoch.get())).collect();
     assert_eq!(sent, [(0, true, 0), (3, true, 0)]);
-    assert_eq!(host.add(it, &[0]), ErrorCode::ConcurrentTransactions);
-    assert_eq!(error_of(&host.end(it, true, false)), ErrorCode::ConcurrentTransactions);
+    assert_eq!(host.add(current, &[0]), ErrorCode::ConcurrentTransactions);
+    assert_eq!(error_of(&host.end(current, true, false)), ErrorCode::ConcurrentTransactions);
     host.settle();
     assert_eq!(host.state(), TransactionState::CompleteCommit);
-    assert_eq!(host.end(it, true, false), told(1001, 0));
-    assert_eq!(error_of(&host.end(it, false, false)), ErrorCode::InvalidTxnState);
-    assert_eq!(host.add(it, &[1]), ErrorCode::None);
-    assert_eq!(host.end(it, false, false), told(1001, 0));
+    assert_eq!(host.end(current, true, false), granted(1001, 0));
+    assert_eq!(error_of(&host.end(current, false, false)), ErrorCode::InvalidTxnState);
+    assert_eq!(host.add(current, &[1]), ErrorCode::None);
+    assert_eq!(host.end(current, false, false), granted(1001, 0));
     host.settle();
     assert_eq!(host.state(), TransactionState::CompleteAbort);
 }
 
 #[test]
-fn strangers_and_older_epochs_are_refused() {
+fn wrong_producer_id_or_epoch_is_rejected() {
     let mut host = Host::new();
-    let it = host.started();
-    assert_eq!(error_of(&host.end(it, true, false)), ErrorCode::InvalidTxnState);
-    for (who, error) in [
+    let current = host.started();
+    assert_eq!(error_of(&host.end(current, true, false)), ErrorCode::InvalidTxnState);
+    for (sender, error) in [
         (producer(9, 0), ErrorCode::InvalidProducerIdMapping),
         (producer(1001, 1), ErrorCode::ProducerFenced),
     ] {
-        assert_eq!(host.add(who, &[0]), error);
-        assert_eq!(error_of(&host.end(who, true, false)), error);
-        assert_eq!(error_of(&host.end(who, true, true)), error);
+        assert_eq!(host.add(sender, &[0]), error);
+        assert_eq!(error_of(&host.end(sender, true, false)), error);
+        assert_eq!(error_of(&host.end(sender, true, true)), error);
     }
-    let request = TxnRequest::End { producer: it, commit: true, raises_epoch: false };
-    let error = error_of(&host.ask("other", request.clone()));
+    let request = TxnRequest::End { producer: current, commit: true, raises_epoch: false };
+    let error = error_of(&host.call("other", request.clone()));
     assert_eq!(error, ErrorCode::InvalidProducerIdMapping);
-    assert_eq!(error_of(&host.ask("", request)), ErrorCode::InvalidRequest);
+    assert_eq!(error_of(&host.call("", request)), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn who_starts_while_a_transaction_is_open_aborts_it_and_asks_again() {
+fn init_aborts_an_open_transaction_and_must_be_retried() {
     let mut host = Host::new();
     let old = host.started();
     host.add(old, &[0]);
     assert_eq!(error_of(&host.init(None)), ErrorCode::ConcurrentTransactions);
     assert_eq!(host.state(), TransactionState::PrepareAbort);
-    // The marker's epoch fences what the old producer still has on its way.
+    // The marker's epoch fences the old producer's in-flight requests.
     assert_eq!(host.markers[0].producer_epoch, ProducerEpoch(1));
     assert_eq!(error_of(&host.init(None)), ErrorCode::ConcurrentTransactions);
     host.settle();
-    assert_eq!(host.init(None), told(1001, 2));
+    assert_eq!(host.init(None), granted(1001, 2));
     assert_eq!(error_of(&host.end(old, true, false)), ErrorCode::ProducerFenced);
 }
 
 #[test]
-fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
+fn timed_out_transaction_is_aborted_and_its_producer_fenced() {
     let mut host = Host::new();
     let output = host.shard.on_loaded(host.now);
-    host.carry_out(output);
-    let it = host.started();
-    host.add(it, &[0]);
+    host.apply_output(output);
+    let current = host.started();
+    host.add(current, &[0]);
     host.wait(Duration::from_secs(60));
     host.commit();
     assert_eq!(host.state(), TransactionState::Ongoing);
@@ -113,14 +113,14 @@ fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
     host.settle();
     assert_eq!(host.state(), TransactionState::CompleteAbort);
     assert_eq!(host.sent.len(), 1);
-    assert_eq!(error_of(&host.end(it, true, false)), ErrorCode::ProducerFenced);
+    assert_eq!(error_of(&host.end(current, true, false)), ErrorCode::ProducerFenced);
 }
 
 #[test]
-fn ids_that_nobody_used_for_a_week_are_forgotten_unless_a_transaction_is_open() {
+fn idle_transactional_id_expires_after_a_week() {
     let mut host = Host::new();
     let output = host.shard.on_loaded(host.now);
-    host.carry_out(output);
+    host.apply_output(output);
     host.started();
     host.wait(Duration::from_secs(7 * 24 * 3600));
     host.settle();
@@ -131,18 +131,18 @@ fn ids_that_nobody_used_for_a_week_are_forgotten_unless_a_transaction_is_open() 
 }
 
 #[test]
-fn a_decision_survives_every_leader_and_markers_are_sent_again() {
+fn prepared_transaction_survives_failover_and_resends_markers() {
     let mut host = Host::new();
-    let it = host.started();
-    host.add(it, &[0, 1]);
-    host.end(it, true, false);
+    let current = host.started();
+    host.add(current, &[0, 1]);
+    host.end(current, true, false);
     host.fail_over();
     assert_eq!(host.markers.len(), 2);
     host.end_markers(MarkerOutcome::Retry);
     assert!(host.markers.is_empty());
     host.wait(Duration::from_millis(100));
     assert_eq!(host.markers.len(), 2);
-    // Another coordinator has taken over: this one leaves it to that.
+    // A fenced coordinator backs off in favor of its successor.
     host.end_markers(MarkerOutcome::Fenced);
     host.wait(Duration::from_secs(1));
     assert!(host.markers.is_empty());
@@ -150,19 +150,19 @@ fn a_decision_survives_every_leader_and_markers_are_sent_again() {
 }
 
 #[test]
-fn a_record_that_cannot_be_written_changes_nothing() {
+fn failed_append_leaves_state_unchanged() {
     let mut host = Host::new();
-    let it = host.started();
-    host.refuses = true;
-    assert_eq!(host.add(it, &[0]), ErrorCode::CoordinatorNotAvailable);
+    let current = host.started();
+    host.rejects_appends = true;
+    assert_eq!(host.add(current, &[0]), ErrorCode::CoordinatorNotAvailable);
     assert_eq!(host.state(), TransactionState::Empty);
-    host.refuses = false;
-    host.add(it, &[0]);
-    host.end(it, true, false);
-    host.refuses = true;
+    host.rejects_appends = false;
+    host.add(current, &[0]);
+    host.end(current, true, false);
+    host.rejects_appends = true;
     host.end_markers(MarkerOutcome::Done);
     assert_eq!(host.state(), TransactionState::PrepareCommit);
-    host.refuses = false;
+    host.rejects_appends = false;
     host.wait(Duration::from_millis(100));
     host.settle();
     assert_eq!(host.state(), TransactionState::CompleteCommit);
@@ -170,30 +170,30 @@ fn a_record_that_cannot_be_written_changes_nothing() {
 
 /// KIP-890.
 #[test]
-fn with_version_2_every_end_raises_the_epoch_and_a_repeated_end_is_known_by_it() {
+fn v2_end_txn_bumps_the_epoch_and_recognizes_retries() {
     let mut host = Host::new();
     let first = host.started();
     host.add(first, &[0]);
-    assert_eq!(host.end(first, true, true), told(1001, 1));
+    assert_eq!(host.end(first, true, true), granted(1001, 1));
     assert_eq!(host.markers[0].producer_epoch, ProducerEpoch(1));
     host.settle();
-    assert_eq!(host.end(first, true, true), told(1001, 1));
+    assert_eq!(host.end(first, true, true), granted(1001, 1));
     assert_eq!(error_of(&host.end(first, false, true)), ErrorCode::InvalidTxnState);
     let second = producer(1001, 1);
     assert_eq!(error_of(&host.end(second, true, true)), ErrorCode::InvalidTxnState);
-    // What is late of the first transaction cannot end the second.
+    // A delayed request from the first transaction cannot end the second.
     host.add(second, &[0]);
     assert_eq!(error_of(&host.end(first, true, true)), ErrorCode::ProducerFenced);
     assert_eq!(host.add(first, &[1]), ErrorCode::ProducerFenced);
-    assert_eq!(host.end(second, false, true), told(1001, 2));
+    assert_eq!(host.end(second, false, true), granted(1001, 2));
 }
 
 /// KIP-890.
 #[test]
-fn an_abort_of_nothing_raises_the_epoch() {
+fn abort_without_open_transaction_bumps_the_epoch() {
     let mut host = Host::new();
-    let it = host.started();
-    assert_eq!(host.end(it, false, true), told(1001, 1));
+    let current = host.started();
+    assert_eq!(host.end(current, false, true), granted(1001, 1));
     host.settle();
     assert_eq!(host.state(), TransactionState::CompleteAbort);
     assert!(host.sent.is_empty());
@@ -201,54 +201,54 @@ fn an_abort_of_nothing_raises_the_epoch() {
 
 /// KIP-360, KIP-890.
 #[test]
-fn a_producer_whose_epochs_are_used_up_goes_on_under_another_id() {
+fn epoch_exhaustion_rotates_the_producer_id() {
     let mut host = Host::new();
-    let it = host.started();
+    let current = host.started();
     let entry = host.shard.entries.get_mut(TX).unwrap();
     entry.current.producer_epoch = ProducerEpoch(i16::MAX - 1);
-    let last = ProducerIdAndEpoch { epoch: ProducerEpoch(i16::MAX - 1), ..it };
+    let last = ProducerIdAndEpoch { epoch: ProducerEpoch(i16::MAX - 1), ..current };
     assert_eq!(host.add(last, &[0]), ErrorCode::None);
-    assert_eq!(host.end(last, true, true), told(1002, 0));
+    assert_eq!(host.end(last, true, true), granted(1002, 0));
     let marker = &host.markers[0];
-    assert_eq!((marker.producer_id, marker.producer_epoch.get()), (it.id, i16::MAX));
+    assert_eq!((marker.producer_id, marker.producer_epoch.get()), (current.id, i16::MAX));
     host.fail_over();
     host.settle();
-    assert_eq!(host.end(last, true, true), told(1002, 0));
+    assert_eq!(host.end(last, true, true), granted(1002, 0));
     let entry = host.shard.entries.get_mut(TX).unwrap();
     entry.current.producer_epoch = ProducerEpoch(i16::MAX - 1);
     let last = producer(1002, i16::MAX - 1);
-    assert_eq!(host.init(Some(last)), told(1003, 0));
-    assert_eq!(host.init(Some(last)), told(1003, 0));
-    assert_eq!(host.init(None), told(1003, 1));
+    assert_eq!(host.init(Some(last)), granted(1003, 0));
+    assert_eq!(host.init(Some(last)), granted(1003, 0));
+    assert_eq!(host.init(None), granted(1003, 1));
 }
 
 /// KIP-890.
 #[test]
-fn a_leader_learns_whether_a_partition_is_in_the_transaction() {
+fn verify_reports_whether_a_partition_is_in_the_transaction() {
     let mut host = Host::new();
-    let it = host.started();
-    let ask = |host: &mut Host, who, at| {
+    let current = host.started();
+    let call = |host: &mut Host, sender, at| {
         let partitions = vec![("t".to_owned(), at)];
-        error_of(&host.ask(TX, TxnRequest::Verify { producer: who, partitions }))
+        error_of(&host.call(TX, TxnRequest::Verify { producer: sender, partitions }))
     };
-    assert_eq!(ask(&mut host, it, 0), ErrorCode::TransactionAbortable);
-    host.add(it, &[0]);
-    assert_eq!(ask(&mut host, it, 0), ErrorCode::None);
-    assert_eq!(ask(&mut host, it, 1), ErrorCode::TransactionAbortable);
-    assert_eq!(ask(&mut host, producer(1001, 5), 0), ErrorCode::ProducerFenced);
-    assert_eq!(ask(&mut host, producer(5, 0), 0), ErrorCode::InvalidProducerIdMapping);
-    host.end(it, true, false);
-    assert_eq!(ask(&mut host, it, 0), ErrorCode::ConcurrentTransactions);
+    assert_eq!(call(&mut host, current, 0), ErrorCode::TransactionAbortable);
+    host.add(current, &[0]);
+    assert_eq!(call(&mut host, current, 0), ErrorCode::None);
+    assert_eq!(call(&mut host, current, 1), ErrorCode::TransactionAbortable);
+    assert_eq!(call(&mut host, producer(1001, 5), 0), ErrorCode::ProducerFenced);
+    assert_eq!(call(&mut host, producer(5, 0), 0), ErrorCode::InvalidProducerIdMapping);
+    host.end(current, true, false);
+    assert_eq!(call(&mut host, current, 0), ErrorCode::ConcurrentTransactions);
     host.settle();
-    assert_eq!(ask(&mut host, it, 0), ErrorCode::TransactionAbortable);
+    assert_eq!(call(&mut host, current, 0), ErrorCode::TransactionAbortable);
 }
 
 #[test]
 fn lists_are_filtered() {
     let mut host = Host::new();
-    let it = host.started();
-    host.ask("other", TxnRequest::Init { expected: None, timeout_ms: 1 });
-    host.add(it, &[0]);
+    let current = host.started();
+    host.call("other", TxnRequest::Init { expected: None, timeout_ms: 1 });
+    host.add(current, &[0]);
     let all = ListFilter { longer_than_ms: -1, ..ListFilter::default() };
     let ids = |host: &Host, filter: &ListFilter, later_ms: i64| {
         let lines = host.shard.list(filter, host.now.wall_clock_ms + later_ms);
@@ -268,17 +268,17 @@ fn lists_are_filtered() {
     assert_eq!(ids(&host, &open, 501), [TX]);
 }
 
-/// KIP-890: while the markers of the last epoch are out, the producer is told to wait and not that nobody
-/// knows it.
+/// While the last epoch's markers are in flight, the new producer id gets a retriable error instead
+/// of `INVALID_PRODUCER_ID_MAPPING` (KIP-890).
 #[test]
-fn a_producer_that_was_told_its_next_id_waits_until_the_end_is_complete() {
+fn rotated_producer_id_waits_for_completion() {
     let mut host = Host::new();
-    let it = host.started();
+    let current = host.started();
     host.shard.entries.get_mut(TX).unwrap().current.producer_epoch = ProducerEpoch(i16::MAX - 1);
-    let last = ProducerIdAndEpoch { epoch: ProducerEpoch(i16::MAX - 1), ..it };
+    let last = ProducerIdAndEpoch { epoch: ProducerEpoch(i16::MAX - 1), ..current };
     host.add(last, &[0]);
     let next = producer(1002, 0);
-    assert_eq!(host.end(last, true, true), told(1002, 0));
+    assert_eq!(host.end(last, true, true), granted(1002, 0));
     assert_eq!(host.add(next, &[0]), ErrorCode::ConcurrentTransactions);
     assert_eq!(error_of(&host.end(next, false, true)), ErrorCode::ConcurrentTransactions);
     assert_eq!(error_of(&host.init(Some(next))), ErrorCode::ConcurrentTransactions);
@@ -286,45 +286,45 @@ fn a_producer_that_was_told_its_next_id_waits_until_the_end_is_complete() {
     assert_eq!(host.add(next, &[0]), ErrorCode::None);
 }
 
-/// KIP-360: a producer in it could not be fenced.
+/// A producer with the maximum epoch could not be fenced (KIP-360).
 #[test]
-fn nobody_is_given_the_epoch_that_is_kept_for_fencing() {
+fn fencing_epoch_is_never_granted() {
     let mut host = Host::new();
     host.shard.set_version(2);
-    let it = host.started();
+    let current = host.started();
     host.shard.entries.get_mut(TX).unwrap().current.producer_epoch = ProducerEpoch(i16::MAX - 1);
-    let last = ProducerIdAndEpoch { epoch: ProducerEpoch(i16::MAX - 1), ..it };
+    let last = ProducerIdAndEpoch { epoch: ProducerEpoch(i16::MAX - 1), ..current };
     host.add(last, &[0]);
     assert_eq!(error_of(&host.init(None)), ErrorCode::ConcurrentTransactions);
     host.settle();
     assert_eq!(error_of(&host.init(Some(last))), ErrorCode::ProducerFenced);
-    assert_eq!(host.init(None), told(1002, 0));
+    assert_eq!(host.init(None), granted(1002, 0));
 }
 
 #[test]
-fn a_stranger_is_refused_for_what_it_is_also_while_the_id_is_busy() {
+fn identity_errors_take_precedence_over_concurrent_transactions() {
     let mut host = Host::new();
-    let it = host.started();
-    host.add(it, &[0]);
-    host.end(it, true, false);
-    for (who, error) in [
+    let current = host.started();
+    host.add(current, &[0]);
+    host.end(current, true, false);
+    for (sender, error) in [
         (producer(9, 0), ErrorCode::InvalidProducerIdMapping),
         (producer(1001, 1), ErrorCode::ProducerFenced),
-        (it, ErrorCode::ConcurrentTransactions),
+        (current, ErrorCode::ConcurrentTransactions),
     ] {
-        assert_eq!(host.add(who, &[0]), error);
-        assert_eq!(error_of(&host.end(who, true, false)), error);
+        assert_eq!(host.add(sender, &[0]), error);
+        assert_eq!(error_of(&host.end(sender, true, false)), error);
     }
-    // The decision is made: the other one is refused for good.
-    assert_eq!(error_of(&host.end(it, false, false)), ErrorCode::InvalidTxnState);
+    // Once the commit is prepared, an abort fails permanently.
+    assert_eq!(error_of(&host.end(current, false, false)), ErrorCode::InvalidTxnState);
 }
 
 #[test]
-fn a_marker_that_a_leader_refuses_for_a_later_coordinator_is_tried_again_if_there_is_none() {
+fn fenced_marker_is_retried_if_no_coordinator_takes_over() {
     let mut host = Host::new();
-    let it = host.started();
-    host.add(it, &[0]);
-    host.end(it, true, false);
+    let current = host.started();
+    host.add(current, &[0]);
+    host.end(current, true, false);
     host.end_markers(MarkerOutcome::Fenced);
     host.wait(Duration::from_secs(9));
     assert!(host.markers.is_empty());
@@ -334,58 +334,58 @@ fn a_marker_that_a_leader_refuses_for_a_later_coordinator_is_tried_again_if_ther
 }
 
 #[test]
-fn many_ids_expire_in_steps() {
+fn expiration_backlog_is_spread_over_ticks() {
     let mut host = Host::new();
-    for at in 0..MOST_EXPIRED + 5 {
+    for at in 0..MAX_EXPIRED_PER_TICK + 5 {
         let token = Token(1_000_000 + at as u64);
         let request = TxnRequest::Init { expected: None, timeout_ms: 1 };
         let output = host.shard.on_request(token, &format!("{at}"), request, host.now);
-        host.carry_out(output);
+        host.apply_output(output);
     }
     host.commit();
     let output = host.shard.on_loaded(host.now);
-    host.carry_out(output);
+    host.apply_output(output);
     host.wait(Duration::from_secs(8 * 24 * 3600));
-    assert_eq!(host.open.len(), MOST_EXPIRED);
+    assert_eq!(host.open.len(), MAX_EXPIRED_PER_TICK);
     host.commit();
     host.wait(Duration::from_millis(100));
     assert_eq!(host.open.len(), 5);
 }
 
-/// KIP-890, as Kafka 4.4.0 answers.
+/// Matches Kafka 4.4.0 (KIP-890).
 #[test]
-fn under_version_2_a_producer_whose_transaction_was_aborted_may_go_on_if_nobody_else_has() {
+fn v2_aborted_producer_can_reinitialize_unless_replaced() {
     for (version, error) in [(1, ErrorCode::ProducerFenced), (2, ErrorCode::None)] {
         let mut host = Host::new();
         host.shard.set_version(version);
-        let it = host.started();
-        host.add(it, &[0]);
+        let current = host.started();
+        host.add(current, &[0]);
         assert_eq!(error_of(&host.init(None)), ErrorCode::ConcurrentTransactions);
         host.settle();
-        assert_eq!(error_of(&host.init(Some(it))), error);
+        assert_eq!(error_of(&host.init(Some(current))), error);
         host.init(None);
-        assert_eq!(error_of(&host.init(Some(it))), ErrorCode::ProducerFenced);
+        assert_eq!(error_of(&host.init(Some(current))), ErrorCode::ProducerFenced);
     }
 }
 
-/// KIP-890: its answer came when the decision was written, before the markers were.
+/// EndTxn returns after the prepare record, before the markers are written (KIP-890).
 #[test]
-fn a_producer_that_ends_its_next_transaction_before_the_last_is_complete_waits() {
+fn end_txn_waits_for_the_previous_transaction_to_complete() {
     let mut host = Host::new();
-    let it = host.started();
-    host.add(it, &[0]);
-    assert_eq!(host.end(it, true, true), told(1001, 1));
+    let current = host.started();
+    host.add(current, &[0]);
+    assert_eq!(host.end(current, true, true), granted(1001, 1));
     let next = producer(1001, 1);
     for commit in [true, false] {
         assert_eq!(error_of(&host.end(next, commit, true)), ErrorCode::ConcurrentTransactions);
     }
     host.settle();
-    assert_eq!(host.end(next, false, true), told(1001, 2));
+    assert_eq!(host.end(next, false, true), granted(1001, 2));
 }
 
-/// KIP-890: an epoch that its end did not raise was raised by another start.
+/// If EndTxn did not bump the epoch, another InitProducerId did (KIP-890).
 #[test]
-fn a_repeated_end_is_only_known_of_producers_that_raise_their_epoch() {
+fn previous_epoch_counts_as_a_retry_only_after_v2_end_txn() {
     for (epoch, next, error) in [
         (0, producer(1001, 1), ErrorCode::ProducerFenced),
         (i16::MAX - 1, producer(1002, 0), ErrorCode::InvalidProducerIdMapping),
@@ -393,7 +393,7 @@ fn a_repeated_end_is_only_known_of_producers_that_raise_their_epoch() {
         let mut host = Host::new();
         host.started();
         host.shard.entries.get_mut(TX).unwrap().current.producer_epoch = ProducerEpoch(epoch);
-        assert_eq!(host.init(None), told(next.id.get(), next.epoch.get()));
+        assert_eq!(host.init(None), granted(next.id.get(), next.epoch.get()));
         assert_eq!(host.add(next, &[0]), ErrorCode::None);
         assert_eq!(error_of(&host.end(next, true, false)), ErrorCode::None);
         host.settle();

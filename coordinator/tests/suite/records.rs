@@ -1,5 +1,5 @@
-//! The records of `__consumer_offsets` against the bytes that Kafka writes: each known key and value of
-//! the golden file, read and written again, and what is not known skipped.
+//! Round-trips `__consumer_offsets` records against golden bytes from Kafka, and checks unknown and
+//! malformed records.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use coordinator::{Record, RecordError};
 use serde_json::Value;
 
-/// A line of the golden file: message, record number, version, case, bytes.
+/// One line of the golden file.
 struct Golden {
     message: String,
     key: i16,
@@ -17,19 +17,14 @@ struct Golden {
     bytes: Bytes,
 }
 
-fn golden() -> Option<Vec<Golden>> {
+fn golden() -> Vec<Golden> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../shared/golden/group-coordinator-records.jsonl");
-    let Ok(text) = std::fs::read_to_string(&path) else {
-        eprintln!("SKIPPED: {} is not there", path.display());
-        return None;
-    };
+        .join("../testdata/golden/group-coordinator-records.jsonl");
+    let text = std::fs::read_to_string(&path)
+        .unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()));
     let lines = text.lines().map(|line| {
         let line: Value = serde_json::from_str(line).expect("a line of JSON");
-        let hex = line["hex"].as_str().expect("hex").as_bytes();
-        let digit = |c: u8| (c as char).to_digit(16).expect("a hex digit") as u8;
-        let bytes: Vec<u8> =
-            hex.chunks(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect();
+        let bytes = hex::decode(line["hex"].as_str().expect("hex")).expect("valid hex");
         let number = |name: &str| i16::try_from(line[name].as_i64().expect(name)).expect(name);
         Golden {
             message: line["message"].as_str().expect("message").to_owned(),
@@ -39,7 +34,7 @@ fn golden() -> Option<Vec<Golden>> {
             bytes: bytes.into(),
         }
     });
-    Some(lines.collect())
+    lines.collect()
 }
 
 fn prefixed(prefix: i16, body: &[u8]) -> Bytes {
@@ -53,7 +48,7 @@ const KNOWN: [i16; 10] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 16];
 
 #[test]
 fn every_known_record_is_read_and_written_byte_for_byte() {
-    let Some(lines) = golden() else { return };
+    let lines = golden();
     let keys: BTreeMap<i16, Bytes> = lines
         .iter()
         .filter(|line| line.message.ends_with("Key") && line.case == "filled")
@@ -80,18 +75,18 @@ fn every_known_record_is_read_and_written_byte_for_byte() {
             assert_eq!(written, value, "{what}");
             values += 1;
         } else {
-            // An older version than Kafka 4.4 writes: what it holds must survive being written anew.
+            // Kafka 4.4 writes a different version, so check that the contents survive re-encoding.
             let again = Record::decode(written_key, Some(written)).expect(&what).expect(&what);
             assert_eq!(again.encode().expect(&what), record.encode().expect(&what), "{what}");
         }
     }
-    // Filled and empty values of each kind in its present version; those of OffsetCommit that have no
-    // expiry time, and version 1 where they have.
+    // Expect a filled and an empty value per record type in its written version, which is 1 for an
+    // OffsetCommit with an expiry time.
     assert!(values >= 18, "only {values} values were compared");
 }
 
 #[test]
-fn kinds_that_are_not_known_are_skipped_with_their_tombstones() {
+fn unknown_record_types_and_their_tombstones_are_skipped() {
     for number in [9, 10, 17, 25, 999, -1] {
         let key = prefixed(number, b"\0\x02s1");
         assert_eq!(Record::decode(key.clone(), None), Ok(None));
@@ -100,7 +95,7 @@ fn kinds_that_are_not_known_are_skipped_with_their_tombstones() {
 }
 
 #[test]
-fn broken_records_are_errors_and_do_not_panic() {
+fn malformed_records_fail_without_panicking() {
     assert_eq!(Record::decode(Bytes::new(), None), Err(RecordError::NoKey));
     let key = prefixed(2, b"\0\x01g");
     let unknown = Record::decode(key.clone(), Some(prefixed(9, b"")));
@@ -110,10 +105,10 @@ fn broken_records_are_errors_and_do_not_panic() {
         Err(RecordError::Decode(_))
     ));
     assert!(matches!(Record::decode(prefixed(2, b"\0\x05g"), None), Err(RecordError::Decode(_))));
-    let Some(lines) = golden() else { return };
+    let lines = golden();
     for line in lines.iter().filter(|line| line.message.ends_with("Value")) {
-        for cut in 0..line.bytes.len() {
-            let value = prefixed(line.version, &line.bytes[..cut]);
+        for length in 0..line.bytes.len() {
+            let value = prefixed(line.version, &line.bytes[..length]);
             let _ = Record::decode(prefixed(line.key, b"\0\x01g"), Some(value));
         }
     }

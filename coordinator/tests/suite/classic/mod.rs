@@ -1,17 +1,15 @@
-//! The classic group protocol, call by call as Kafka 4.4.0 answers: the expected answers were taken from
-//! it with the same requests.
+//! Classic group protocol tests. Expected responses were recorded from Kafka 4.4.0 with the same
+//! requests.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod failures;
 mod joining;
 mod leaving;
-mod statics;
+mod static_members;
 mod syncing;
 mod timeouts;
 
+use crate::common::Harness;
 use bytes::Bytes;
-use common::World;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::offset_commit_request::{
@@ -23,12 +21,12 @@ use protocol::messages::{
     LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest, SyncGroupResponse,
 };
 
-/// The group of most tests.
+/// The default group id.
 pub(crate) const G: &str = "g";
 /// A subscription to topic t1.
 pub(crate) const T1: &[u8] = b"\0\0\0\0\0\x01\0\x02t1\xff\xff\xff\xff";
 
-/// A JoinGroup of a consumer with 10 s of session and rebalance timeout, offering `range`.
+/// A consumer's JoinGroup with the `range` protocol and 10 s session and rebalance timeouts.
 pub(crate) fn joining(member: &str) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: G.into(),
@@ -36,18 +34,18 @@ pub(crate) fn joining(member: &str) -> JoinGroupRequest {
         rebalance_timeout_ms: 10_000,
         member_id: member.into(),
         protocol_type: "consumer".into(),
-        protocols: offers(&["range"]),
+        protocols: supported_protocols(&["range"]),
         ..Default::default()
     }
 }
 
-pub(crate) fn offers(names: &[&str]) -> Vec<JoinGroupRequestProtocol> {
-    let offers = names.iter().map(|name| JoinGroupRequestProtocol {
+pub(crate) fn supported_protocols(names: &[&str]) -> Vec<JoinGroupRequestProtocol> {
+    let supported_protocols = names.iter().map(|name| JoinGroupRequestProtocol {
         name: (*name).to_owned(),
         metadata: Bytes::from_static(T1),
         ..Default::default()
     });
-    offers.collect()
+    supported_protocols.collect()
 }
 
 pub(crate) fn joining_static(member: &str, instance: &str) -> JoinGroupRequest {
@@ -76,18 +74,18 @@ pub(crate) fn syncing(
 }
 
 pub(crate) trait Steps {
-    /// An id for a new dynamic member.
+    /// Obtains an id for a new dynamic member.
     fn new_id(&mut self) -> String;
-    /// Members with these ids join together; their answers, in the same order.
+    /// Joins the members concurrently and returns their responses in order.
     fn join_all(&mut self, members: &[&str]) -> Vec<JoinGroupResponse>;
-    /// The leader assigns each member its own id in capitals; then all ask for theirs.
+    /// Syncs all members. Each assignment is the member's id in upper case.
     fn sync_all(&mut self, generation: i32, joined: &[JoinGroupResponse]);
-    /// A stable group with so many dynamic members: generation 1, the leader first.
+    /// Forms a stable group in generation 1 and returns its dynamic members, leader first.
     fn stable(&mut self, size: usize) -> Vec<String>;
     fn joined(&mut self, token: u64) -> Option<JoinGroupResponse>;
     fn synced(&mut self, token: u64) -> Option<SyncGroupResponse>;
     /// The error code of a heartbeat.
-    fn beat(&mut self, generation: i32, member: &str) -> i16;
+    fn heartbeat(&mut self, generation: i32, member: &str) -> i16;
     /// The error code of a commit.
     fn commit(&mut self, generation: i32, member: &str) -> i16;
     /// The error codes of a LeaveGroup.
@@ -97,7 +95,7 @@ pub(crate) trait Steps {
     fn state(&mut self) -> String;
 }
 
-impl Steps for World {
+impl Steps for Harness {
     fn new_id(&mut self) -> String {
         let response = self.call(9, joining(""));
         assert_eq!(response.error_code, 79);
@@ -106,7 +104,7 @@ impl Steps for World {
 
     fn join_all(&mut self, members: &[&str]) -> Vec<JoinGroupResponse> {
         let tokens: Vec<u64> = members.iter().map(|id| self.send(9, joining(id))).collect();
-        self.pass_ms(2000);
+        self.advance_ms(2000);
         tokens.into_iter().map(|token| self.joined(token).expect("joined")).collect()
     }
 
@@ -144,7 +142,7 @@ impl Steps for World {
         self.take::<SyncGroupRequest>(5, token)
     }
 
-    fn beat(&mut self, generation: i32, member: &str) -> i16 {
+    fn heartbeat(&mut self, generation: i32, member: &str) -> i16 {
         let request = HeartbeatRequest {
             group_id: G.into(),
             generation_id: generation,

@@ -1,4 +1,4 @@
-//! What the code of the groups is handed with every input.
+//! The context passed to request and timer handlers.
 
 use protocol::Offset;
 use replication::time::Now;
@@ -6,40 +6,41 @@ use replication::time::Now;
 use super::{Output, ShardConfig, Timers, Token, Topics};
 use crate::random::Random;
 
-/// Who sent a request.
+/// The identity of the requesting client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Caller {
-    /// `client.id` of the request's header; empty when it has none.
+    /// `client.id` from the request header, or empty if absent.
     pub client_id: String,
-    /// The peer's address as Kafka writes it: `/127.0.0.1`.
+    /// The peer address in Kafka's format, such as `/127.0.0.1`.
     pub client_host: String,
 }
 
-/// A request besides its body.
+/// Request metadata.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call<'a> {
-    /// Names the request.
+    /// Identifies the request.
     pub token: Token,
-    /// Who sent it.
+    /// The requesting client.
     pub caller: &'a Caller,
     /// The version of the request.
     pub version: i16,
 }
 
-/// The surroundings of one input.
-pub(crate) struct Scope<'a> {
+/// The shard resources available while handling one input.
+pub(crate) struct Context<'a> {
     /// The broker's settings.
     pub config: &'a ShardConfig,
     /// The cluster's topics.
     pub topics: &'a dyn Topics,
     /// The time of the input.
     pub now: Now,
-    /// Where member ids come from.
+    /// The member id generator.
     pub random: &'a mut Random,
     /// The shard's timers.
     pub timers: &'a mut Timers,
-    /// What the input leads to.
+    /// Collects writes and responses.
     pub output: &'a mut Output,
-    /// The last offset written in the shard; readers of several groups, or of none, have seen it.
+    /// The shard's last written offset. Responses about multiple or missing groups wait for it to
+    /// commit.
     pub written: Option<Offset>,
 }

@@ -1,19 +1,17 @@
-//! A host for one shard: a log in memory, a clock that the test moves, and topics by hand. Records go
-//! through their bytes, so that every test tries the codec too. Answers that wait for the high watermark
-//! are given at once, unless the test holds the watermark back.
-
-#![allow(dead_code)] // each test file uses its own part
+//! A test host for one shard, with an in-memory log, a manual clock and fake topic metadata.
+//! Records are encoded and decoded, so every test exercises the codec. Appends commit immediately
+//! unless the test pins the high watermark.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use coordinator::{
-    Answer, Caller, Output, Record, Shard, ShardConfig, Token, Topics, Write, fail_response,
+    Caller, Output, Record, Response, Shard, ShardConfig, Token, Topics, Write, fail_response,
 };
 use protocol::{ErrorCode, Offset, Request, RequestBody, ResponseBody, Uuid};
 use replication::time::{Instant, Now};
 
-/// Where the wall clock of the tests begins.
+/// The origin of the test wall clock.
 pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
 
 /// Topics with their ids and partition counts.
@@ -68,7 +66,7 @@ impl Topics for TestTopics {
 }
 
 /// One shard with its host.
-pub(crate) struct World {
+pub(crate) struct Harness {
     pub shard: Shard,
     pub config: ShardConfig,
     pub topics: TestTopics,
@@ -76,48 +74,48 @@ pub(crate) struct World {
     /// Sizes of the batches, in order.
     pub batches: Vec<usize>,
     pub clock: Duration,
-    pub answers: BTreeMap<u64, ResponseBody>,
-    pub parked: Vec<Answer>,
-    /// Answers wait for this offset to be passed; `None` lets all pass.
+    pub responses: BTreeMap<u64, ResponseBody>,
+    pub delayed: Vec<Response>,
+    /// The pinned high watermark. With `None`, every append commits immediately.
     pub high_watermark: Option<i64>,
-    /// The next writes fail with these, in order; `None` lets one pass.
+    /// Outcomes of the next writes, in order. `None` is a success.
     pub failures: VecDeque<Option<ErrorCode>>,
-    /// Groups of which something could not be written that the shard keeps all the same.
+    /// Groups whose in-memory state may differ from the log after a failed write.
     pub unwritten: BTreeSet<String>,
     pub seed: u64,
     next_token: u64,
 }
 
 /// An initial rebalance delay of 300 ms and topic `t1` with two partitions.
-pub(crate) fn world() -> World {
-    World::new(ShardConfig {
+pub(crate) fn harness() -> Harness {
+    Harness::new(ShardConfig {
         initial_rebalance_delay: Duration::from_millis(300),
         ..ShardConfig::default()
     })
 }
 
-impl World {
-    pub fn new(config: ShardConfig) -> World {
+impl Harness {
+    pub fn new(config: ShardConfig) -> Harness {
         let mut topics = TestTopics::default();
         topics.create("t1", 1, 2);
-        let mut world = World {
+        let mut harness = Harness {
             shard: Shard::new(config.clone(), 1),
             config,
             topics,
             log: Vec::new(),
             batches: Vec::new(),
             clock: Duration::from_secs(1),
-            answers: BTreeMap::new(),
-            parked: Vec::new(),
+            responses: BTreeMap::new(),
+            delayed: Vec::new(),
             high_watermark: None,
             failures: VecDeque::new(),
             unwritten: BTreeSet::new(),
             seed: 1,
             next_token: 0,
         };
-        let output = world.shard.on_loaded(&world.topics, world.now());
-        world.carry_out(output);
-        world
+        let output = harness.shard.on_loaded(&harness.topics, harness.now());
+        harness.apply_output(output);
+        harness
     }
 
     pub fn now(&self) -> Now {
@@ -125,10 +123,10 @@ impl World {
     }
 
     pub fn now_ms(&self) -> i64 {
-        EPOCH_MS + i64::try_from(self.clock.as_millis()).expect("a short test")
+        EPOCH_MS + i64::try_from(self.clock.as_millis()).expect("a time that fits in i64")
     }
 
-    /// Sends a request; its answer may come later.
+    /// Sends a request without waiting for the response.
     pub fn send(&mut self, version: i16, request: impl Into<RequestBody>) -> u64 {
         self.send_as("client", version, request)
     }
@@ -139,7 +137,7 @@ impl World {
         version: i16,
         request: impl Into<RequestBody>,
     ) -> u64 {
-        // Through bytes, as a client's request comes; every request must be one that can be written.
+        // Round-trip the request so that it holds only what a client can send in this version.
         let request: RequestBody = request.into();
         let bytes = request.to_bytes(version).expect("a request of this version");
         let request = RequestBody::from_bytes(request.api_key(), version, bytes).expect("readable");
@@ -150,26 +148,26 @@ impl World {
         let now = self.now();
         let output =
             self.shard.on_request(Token(token), &caller, version, request, &self.topics, now);
-        self.carry_out(output);
+        self.apply_output(output);
         token
     }
 
-    /// Sends a request that is answered at once.
+    /// Sends a request and expects an immediate response.
     pub fn call<R: Request>(&mut self, version: i16, request: R) -> R::Response {
         let token = self.send(version, request);
-        self.take::<R>(version, token).expect("an answer at once")
+        self.take::<R>(version, token).expect("an immediate response")
     }
 
-    /// The answer to an earlier request, if it is there; it must be one that can be written.
+    /// Takes a request's response, if any, and round-trips it through the codec.
     pub fn take<R: Request>(&mut self, version: i16, token: u64) -> Option<R::Response> {
-        let response = self.answers.remove(&token)?;
-        let bytes = response.to_bytes(version).expect("an answer of this version");
+        let response = self.responses.remove(&token)?;
+        let bytes = response.to_bytes(version).expect("a response encodable in this version");
         let response = ResponseBody::from_bytes(R::KEY, version, bytes).expect("readable");
         R::Response::try_from(response).ok()
     }
 
-    /// Lets time pass; timers come at their times.
-    pub fn pass_ms(&mut self, ms: u64) {
+    /// Advances the clock, firing timers at their deadlines.
+    pub fn advance_ms(&mut self, ms: u64) {
         let end = self.clock + Duration::from_millis(ms);
         while let Some(Instant(at)) = self.shard.next_deadline() {
             if at > end {
@@ -177,25 +175,25 @@ impl World {
             }
             self.clock = self.clock.max(at);
             let output = self.shard.on_tick(&self.topics, self.now());
-            self.carry_out(output);
+            self.apply_output(output);
         }
         self.clock = end;
     }
 
     pub fn topics_changed(&mut self) {
         let output = self.shard.on_topics_changed(&self.topics, self.now());
-        self.carry_out(output);
+        self.apply_output(output);
     }
 
-    /// What a host does with an output.
-    pub fn carry_out(&mut self, output: Output) {
+    /// Applies an output according to the host contract.
+    pub fn apply_output(&mut self, output: Output) {
         let mut writes: VecDeque<Write> = VecDeque::new();
         let mut next = Some(output);
         loop {
             if let Some(output) = next.take() {
                 writes.extend(output.writes);
-                for answer in output.answers {
-                    self.deliver(answer);
+                for outgoing in output.answers {
+                    self.deliver(outgoing);
                 }
             }
             let Some(write) = writes.pop_front() else { return };
@@ -212,11 +210,11 @@ impl World {
             self.unwritten.extend(groups);
             return self.shard.on_write_failed(write, error, &self.topics, now);
         }
-        let base = Offset(i64::try_from(self.log.len()).expect("a short log"));
+        let base = Offset(i64::try_from(self.log.len()).expect("a log length that fits in i64"));
         self.batches.push(write.records.len());
         for record in &write.records {
-            let (key, value) = record.encode().expect("a record that can be written");
-            let read = Record::decode(key, value).expect("readable").expect("of a known kind");
+            let (key, value) = record.encode().expect("an encodable record");
+            let read = Record::decode(key, value).expect("readable").expect("a known record type");
             assert_eq!(read, *record);
             if matches!(read, Record::GroupMetadata(..)) {
                 self.unwritten.remove(record.group());
@@ -226,46 +224,46 @@ impl World {
         self.shard.on_written(write, base, now.wall_clock_ms, &self.topics, now)
     }
 
-    fn deliver(&mut self, answer: Answer) {
-        let waits = match (self.high_watermark, answer.seen) {
+    fn deliver(&mut self, outgoing: Response) {
+        let waits = match (self.high_watermark, outgoing.seen) {
             (Some(high_watermark), Some(seen)) => seen.get() >= high_watermark,
             _ => false,
         };
         if waits {
-            self.parked.push(answer);
+            self.delayed.push(outgoing);
         } else {
-            let before = self.answers.insert(answer.token.0, answer.response);
-            assert!(before.is_none(), "a second answer to {:?}", answer.token);
+            let before = self.responses.insert(outgoing.token.0, outgoing.response);
+            assert!(before.is_none(), "duplicate response to {:?}", outgoing.token);
         }
     }
 
     pub fn set_high_watermark(&mut self, high_watermark: Option<i64>) {
         self.high_watermark = high_watermark;
-        for answer in std::mem::take(&mut self.parked) {
-            self.deliver(answer);
+        for outgoing in std::mem::take(&mut self.delayed) {
+            self.deliver(outgoing);
         }
     }
 
-    /// Another broker takes over: a new shard from the log.
+    /// Rebuilds the shard from the log, as a new leader would.
     pub fn reload(&mut self) {
-        for answer in self.shard.on_unloaded() {
-            self.deliver(answer);
+        for outgoing in self.shard.on_unloaded() {
+            self.deliver(outgoing);
         }
         self.seed += 1;
         self.shard = replayed(&self.log, self.config.clone(), self.seed);
         let output = self.shard.on_loaded(&self.topics, self.now());
-        self.carry_out(output);
+        self.apply_output(output);
     }
 
-    /// The leader fails: what is not committed is lost, and who waited for it is told that another
-    /// broker coordinates.
+    /// Simulates a leader failure: uncommitted records are lost and delayed responses fail with
+    /// `NOT_COORDINATOR`.
     pub fn fail_over(&mut self) {
         if let Some(high_watermark) = self.high_watermark {
             self.log.truncate(usize::try_from(high_watermark).expect("an offset"));
         }
-        for answer in std::mem::take(&mut self.parked) {
-            let response = fail_response(9, answer.response, ErrorCode::NotCoordinator);
-            self.deliver(Answer { response, seen: None, ..answer });
+        for outgoing in std::mem::take(&mut self.delayed) {
+            let response = fail_response(9, outgoing.response, ErrorCode::NotCoordinator);
+            self.deliver(Response { response, seen: None, ..outgoing });
         }
         self.unwritten.clear();
         self.reload();
@@ -277,7 +275,7 @@ impl World {
     }
 }
 
-/// A shard that has read these records.
+/// Builds a shard by replaying `log`.
 pub(crate) fn replayed(log: &[(Record, i64)], config: ShardConfig, seed: u64) -> Shard {
     let mut shard = Shard::new(config, seed);
     for (at, (record, timestamp_ms)) in (0..).zip(log) {

@@ -1,8 +1,6 @@
-//! Offsets that belong to transactions (KIP-98, KIP-447): what they change, and when.
+//! Visibility and deletion of transactional offsets (KIP-98, KIP-447).
 
-mod common;
-
-use common::{World, world};
+use crate::common::{Harness, harness};
 use coordinator::{Record, Shard};
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -38,12 +36,12 @@ fn commit(producer: i64, offset: i64) -> TxnOffsetCommitRequest {
     }
 }
 
-fn error_of(world: &mut World, request: TxnOffsetCommitRequest) -> i16 {
-    world.call(3, request).topics[0].partitions[0].error_code
+fn error_of(harness: &mut Harness, request: TxnOffsetCommitRequest) -> i16 {
+    harness.call(3, request).topics[0].partitions[0].error_code
 }
 
 /// The offset of the group, or the error of its partition.
-fn offset(world: &mut World, require_stable: bool) -> Result<i64, i16> {
+fn offset(harness: &mut Harness, require_stable: bool) -> Result<i64, i16> {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: "g".into(),
@@ -57,42 +55,42 @@ fn offset(world: &mut World, require_stable: bool) -> Result<i64, i16> {
         require_stable,
         ..Default::default()
     };
-    let found = world.call(8, request).groups.remove(0).topics.remove(0).partitions.remove(0);
+    let found = harness.call(8, request).groups.remove(0).topics.remove(0).partitions.remove(0);
     if found.error_code == 0 { Ok(found.committed_offset) } else { Err(found.error_code) }
 }
 
-fn end(world: &mut World, producer: i64, commit: bool) {
-    let at = Offset(i64::try_from(world.log.len()).unwrap());
-    world.shard.on_marker(ProducerId(producer), commit, at);
+fn end(harness: &mut Harness, producer: i64, commit: bool) {
+    let at = Offset(i64::try_from(harness.log.len()).unwrap());
+    harness.shard.on_marker(ProducerId(producer), commit, at);
 }
 
 #[test]
-fn an_offset_of_a_transaction_counts_from_its_commit_marker_on() {
-    let mut world = world();
-    assert_eq!(error_of(&mut world, commit(5, 70)), 0);
-    assert_eq!(offset(&mut world, false), Ok(-1));
+fn commit_marker_makes_the_offset_visible() {
+    let mut harness = harness();
+    assert_eq!(error_of(&mut harness, commit(5, 70)), 0);
+    assert_eq!(offset(&mut harness, false), Ok(-1));
     let unstable = ErrorCode::UnstableOffsetCommit.code();
-    assert_eq!(offset(&mut world, true), Err(unstable));
-    end(&mut world, 6, true);
-    assert_eq!(offset(&mut world, true), Err(unstable));
-    end(&mut world, 5, true);
-    assert_eq!(offset(&mut world, true), Ok(70));
+    assert_eq!(offset(&mut harness, true), Err(unstable));
+    end(&mut harness, 6, true);
+    assert_eq!(offset(&mut harness, true), Err(unstable));
+    end(&mut harness, 5, true);
+    assert_eq!(offset(&mut harness, true), Ok(70));
 }
 
 #[test]
-fn an_offset_of_a_transaction_is_gone_with_its_abort_marker() {
-    let mut world = world();
-    error_of(&mut world, commit(5, 70));
-    end(&mut world, 5, true);
-    error_of(&mut world, commit(5, 80));
-    end(&mut world, 5, false);
-    assert_eq!(offset(&mut world, true), Ok(70));
+fn abort_marker_discards_the_offset() {
+    let mut harness = harness();
+    error_of(&mut harness, commit(5, 70));
+    end(&mut harness, 5, true);
+    error_of(&mut harness, commit(5, 80));
+    end(&mut harness, 5, false);
+    assert_eq!(offset(&mut harness, true), Ok(70));
 }
 
 #[test]
-fn a_later_commit_outside_of_transactions_has_the_last_word() {
-    let mut world = world();
-    error_of(&mut world, commit(5, 70));
+fn later_non_transactional_commit_wins() {
+    let mut harness = harness();
+    error_of(&mut harness, commit(5, 70));
     let plain = OffsetCommitRequest {
         group_id: "g".into(),
         generation_id_or_member_epoch: -1,
@@ -107,97 +105,97 @@ fn a_later_commit_outside_of_transactions_has_the_last_word() {
         }],
         ..Default::default()
     };
-    world.call(8, plain);
-    end(&mut world, 5, true);
-    assert_eq!(offset(&mut world, true), Ok(90));
+    harness.call(8, plain);
+    end(&mut harness, 5, true);
+    assert_eq!(offset(&mut harness, true), Ok(90));
 }
 
 #[test]
-fn a_new_leader_learns_the_same_from_the_log() {
-    let mut world = world();
-    error_of(&mut world, commit(5, 70));
-    error_of(&mut world, commit(6, 80));
-    let mut shard = Shard::new(world.config.clone(), 9);
-    for (at, (record, _)) in (0..).zip(&world.log) {
+fn replay_restores_transactional_offsets() {
+    let mut harness = harness();
+    error_of(&mut harness, commit(5, 70));
+    error_of(&mut harness, commit(6, 80));
+    let mut shard = Shard::new(harness.config.clone(), 9);
+    for (at, (record, _)) in (0..).zip(&harness.log) {
         assert!(matches!(record, Record::OffsetCommit(..)));
         shard.replay_transactional(ProducerId(5 + at), record, Offset(at));
     }
     shard.on_marker(ProducerId(6), false, Offset(2));
     shard.on_marker(ProducerId(5), true, Offset(3));
-    let output = shard.on_loaded(&world.topics, world.now());
-    world.shard = shard;
-    world.carry_out(output);
-    assert_eq!(offset(&mut world, true), Ok(70));
+    let output = shard.on_loaded(&harness.topics, harness.now());
+    harness.shard = shard;
+    harness.apply_output(output);
+    assert_eq!(offset(&mut harness, true), Ok(70));
 }
 
 /// KIP-447.
 #[test]
-fn a_member_that_is_none_may_not_commit_and_who_names_none_is_believed() {
-    let mut world = world();
+fn unknown_member_is_rejected_and_memberless_commit_is_accepted() {
+    let mut harness = harness();
     let of_generation = TxnOffsetCommitRequest {
         generation_id_or_member_epoch: 3,
         member_id: "m".into(),
         ..commit(5, 70)
     };
-    let error = error_of(&mut world, of_generation.clone());
+    let error = error_of(&mut harness, of_generation.clone());
     assert_eq!(error, ErrorCode::IllegalGeneration.code());
-    error_of(&mut world, commit(5, 70));
-    end(&mut world, 5, true);
-    let error = error_of(&mut world, of_generation);
+    error_of(&mut harness, commit(5, 70));
+    end(&mut harness, 5, true);
+    let error = error_of(&mut harness, of_generation);
     assert_eq!(error, ErrorCode::UnknownMemberId.code());
-    assert_eq!(error_of(&mut world, commit(5, 71)), 0);
+    assert_eq!(error_of(&mut harness, commit(5, 71)), 0);
 }
 
 #[test]
-fn a_group_exists_from_its_first_offset_on_decided_or_not() {
-    let mut world = world();
-    error_of(&mut world, commit(5, 70));
-    let listed = |world: &mut World| world.call(4, ListGroupsRequest::default()).groups.len();
-    assert_eq!(listed(&mut world), 1);
-    end(&mut world, 5, false);
-    assert_eq!(listed(&mut world), 1);
+fn pending_offset_creates_the_group() {
+    let mut harness = harness();
+    error_of(&mut harness, commit(5, 70));
+    let listed = |harness: &mut Harness| harness.call(4, ListGroupsRequest::default()).groups.len();
+    assert_eq!(listed(&mut harness), 1);
+    end(&mut harness, 5, false);
+    assert_eq!(listed(&mut harness), 1);
 }
 
 #[test]
-fn what_was_deleted_does_not_come_back_with_the_commit_marker() {
+fn commit_marker_does_not_restore_deleted_offsets() {
     for deletes_group in [true, false] {
-        let mut world = world();
-        error_of(&mut world, commit(5, 70));
-        error_of(&mut world, commit(6, 80));
+        let mut harness = harness();
+        error_of(&mut harness, commit(5, 70));
+        error_of(&mut harness, commit(6, 80));
         let error_code = if deletes_group {
             let request =
                 DeleteGroupsRequest { groups_names: vec!["g".into()], ..Default::default() };
-            world.call(2, request).results[0].error_code
+            harness.call(2, request).results[0].error_code
         } else {
             let partitions = vec![OffsetDeleteRequestPartition::default()];
             let topic = OffsetDeleteRequestTopic { name: "t1".into(), partitions };
             let topics = vec![topic];
             let request = OffsetDeleteRequest { group_id: "g".into(), topics };
-            world.call(0, request).topics[0].partitions[0].error_code
+            harness.call(0, request).topics[0].partitions[0].error_code
         };
         assert_eq!(error_code, 0);
-        assert_eq!(offset(&mut world, true), Ok(-1), "nothing is undecided any more");
-        end(&mut world, 5, true);
-        end(&mut world, 6, true);
-        assert_eq!(offset(&mut world, true), Ok(-1));
+        assert_eq!(offset(&mut harness, true), Ok(-1), "no offset may remain pending");
+        end(&mut harness, 5, true);
+        end(&mut harness, 6, true);
+        assert_eq!(offset(&mut harness, true), Ok(-1));
     }
 }
 
-/// Work for the square of them would keep the shard's other groups waiting for minutes.
+/// Quadratic behavior here would block the shard's other groups for minutes.
 #[test]
-fn thousands_of_groups_with_offsets_of_one_transaction_are_deleted_at_once() {
-    let mut world = world();
-    error_of(&mut world, commit(5, 70));
-    let Record::OffsetCommit(key, value) = world.log[0].0.clone() else { panic!("an offset") };
+fn one_request_deletes_30_000_groups_with_pending_offsets() {
+    let mut harness = harness();
+    error_of(&mut harness, commit(5, 70));
+    let Record::OffsetCommit(key, value) = harness.log[0].0.clone() else { panic!("an offset") };
     let groups_names: Vec<String> = (0..30_000).map(|at| format!("g{at}")).collect();
     for group in &groups_names {
         let key = OffsetCommitKey { group: group.clone(), ..key.clone() };
         let record = Record::OffsetCommit(key, value.clone());
-        world.shard.replay_transactional(ProducerId(5), &record, Offset(1));
+        harness.shard.replay_transactional(ProducerId(5), &record, Offset(1));
     }
-    let response = world.call(2, DeleteGroupsRequest { groups_names, ..Default::default() });
+    let response = harness.call(2, DeleteGroupsRequest { groups_names, ..Default::default() });
     assert!(response.results.iter().all(|result| result.error_code == 0));
-    // The others are still to be decided.
-    end(&mut world, 5, true);
-    assert_eq!(offset(&mut world, true), Ok(70));
+    // The remaining group's offset is still pending.
+    end(&mut harness, 5, true);
+    assert_eq!(offset(&mut harness, true), Ok(70));
 }

@@ -1,4 +1,4 @@
-//! For each request of a group API the answer that names what it names, and says nothing of it.
+//! Skeleton responses that echo a request's groups, topics and partitions.
 
 use protocol::messages::consumer_group_describe_response::DescribedGroup as ConsumerGroup;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -21,8 +21,8 @@ use protocol::messages::{
 };
 use protocol::{RequestBody, ResponseBody};
 
-/// The answer's frame; `None` for APIs that are not the coordinator's.
-pub(super) fn empty_answer(version: i16, request: &RequestBody) -> Option<ResponseBody> {
+/// Builds the skeleton response, or returns `None` if the request is not a group API.
+pub(super) fn empty_response(version: i16, request: &RequestBody) -> Option<ResponseBody> {
     Some(match request {
         RequestBody::OffsetCommit(request) => of_commit(request).into(),
         RequestBody::TxnOffsetCommit(request) => of_txn_commit(request).into(),

@@ -1,11 +1,11 @@
-//! Groups that change their protocol while they have members (KIP-848, "online migration"), as
-//! `group.consumer.migration.policy` allows.
+//! Online migration between group protocols (KIP-848), subject to
+//! `group.consumer.migration.policy`.
 //!
-//! Up: a member joins a classic group of consumers with the new protocol. The classic members come
-//! along with what they own; generation and epoch are one number. Down: the last member of the new
-//! protocol leaves a group with classic members. They come along the same way, and rebalance.
+//! A classic group is upgraded when a KIP-848 member joins. Its members keep their partitions, and
+//! the generation becomes the epoch. A consumer group is downgraded when its last KIP-848 member
+//! leaves; the classic members keep their partitions and rebalance.
 //!
-//! Either way the log gets the tombstones of the old kind and the records of the new in one write.
+//! Both directions write the old group's tombstones and the new group's records in one batch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,42 +20,42 @@ use protocol::{Decoder, ErrorCode, Message};
 
 use super::base;
 use super::draft::Draft;
-use super::fault::Fault;
+use super::error::ApiError;
 use super::group::ConsumerGroup;
 use super::member::{Member, Owned, owned_since};
 use super::records::Records;
-use super::{Then, subscription, timers};
+use super::{Continuation, subscription, timers};
 use crate::assignor::Partitions;
-use crate::classic::{self, ClassicGroup, NewMember, Offer};
+use crate::classic::{self, ClassicGroup, NewMember, SupportedProtocol};
 use crate::record::Record;
-use crate::shard::{Scope, Token, Topics};
+use crate::shard::{Context, Token, Topics};
 
-/// Puts the records into the draft that make a consumer group of the classic one.
+/// Adds the records that convert a classic group into a consumer group.
 pub(super) fn upgrade(
     draft: &mut Draft<'_>,
     classic: &ClassicGroup,
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     group_id: &Arc<str>,
-) -> Result<(), Fault> {
-    let refused = |reason: &str| {
-        Fault::new(
+) -> Result<(), ApiError> {
+    let rejected = |reason: &str| {
+        ApiError::new(
             ErrorCode::GroupIdNotFound,
             format!("Cannot upgrade classic group {group_id} to consumer group because {reason}."),
         )
     };
-    if !scope.config.migration_policy.upgrades() {
-        return Err(refused("online upgrade is disabled"));
+    if !context.config.migration_policy.upgrades() {
+        return Err(rejected("online upgrade is disabled"));
     }
     if !classic.is_consumer() {
-        return Err(refused("the group does not use the consumer embedded protocol"));
+        return Err(rejected("the group does not use the consumer embedded protocol"));
     }
-    if classic.size() > scope.config.consumer_max_size {
-        return Err(refused("the group size exceeds the consumer group maximum size"));
+    if classic.size() > context.config.consumer_max_size {
+        return Err(rejected("the group size exceeds the consumer group maximum size"));
     }
     let mut members: Vec<(Arc<str>, Member, Partitions)> = Vec::new();
     for member in classic.members() {
         let (converted, owned) =
-            upgraded(member, classic, scope.topics).map_err(|problem| refused(problem.reason()))?;
+            upgraded(member, classic, context.topics).map_err(|error| rejected(error.reason()))?;
         members.push((member.id.clone(), converted, owned));
     }
     let epoch = classic.generation;
@@ -63,7 +63,7 @@ pub(super) fn upgrade(
     draft.extend(classic.tombstones(group_id));
     draft.extend(members.iter().map(|(id, member, _)| records.member(id, member)));
     let names = draft.group().subscribed_topics();
-    let hash = subscription::metadata_hash(names.iter().map(String::as_str), scope.topics);
+    let hash = subscription::metadata_hash(names.iter().map(String::as_str), context.topics);
     draft.push(records.epoch(epoch, hash));
     draft.extend(members.iter().map(|(id, _, owned)| records.target(id, owned)));
     draft.push(records.target_epoch(epoch, 0));
@@ -71,18 +71,18 @@ pub(super) fn upgrade(
     Ok(())
 }
 
-/// Why a classic member cannot come along.
+/// The reason a classic member cannot be converted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Problem {
+enum UpgradeError {
     Malformed,
     CustomAssignor,
 }
 
-impl Problem {
+impl UpgradeError {
     fn reason(self) -> &'static str {
         match self {
-            Problem::Malformed => "the embedded consumer protocol is malformed",
-            Problem::CustomAssignor => {
+            UpgradeError::Malformed => "the embedded consumer protocol is malformed",
+            UpgradeError::CustomAssignor => {
                 "an unsupported custom assignor is in use. Please refer to the documentation or \
                  switch to a default assignor before re-attempting the upgrade"
             }
@@ -94,15 +94,15 @@ fn upgraded(
     member: &classic::Member,
     group: &ClassicGroup,
     topics: &dyn Topics,
-) -> Result<(Member, Partitions), Problem> {
+) -> Result<(Member, Partitions), UpgradeError> {
     let chosen = group.protocol.as_deref();
-    let offer = member
+    let supported = member
         .protocols
         .iter()
-        .find(|offer| Some(offer.name.as_str()) == chosen)
+        .find(|supported| Some(supported.name.as_str()) == chosen)
         .or(member.protocols.first())
-        .ok_or(Problem::Malformed)?;
-    let subscribed = read_subscription(&offer.metadata).ok_or(Problem::Malformed)?;
+        .ok_or(UpgradeError::Malformed)?;
+    let subscribed = read_subscription(&supported.metadata).ok_or(UpgradeError::Malformed)?;
     let owned = read_assignment(&member.assignment, topics)?;
     let epoch = group.generation;
     let converted = Member {
@@ -116,7 +116,10 @@ fn upgraded(
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         classic: Some(classic_metadata(
             member.session_timeout_ms,
-            member.protocols.iter().map(|offer| (offer.name.clone(), offer.metadata.clone())),
+            member
+                .protocols
+                .iter()
+                .map(|supported| (supported.name.clone(), supported.metadata.clone())),
         )),
         assigned: owned_since(&owned, epoch),
         ..Member::default()
@@ -124,7 +127,7 @@ fn upgraded(
     Ok((converted, owned))
 }
 
-/// What is kept of a classic member besides the rest.
+/// Builds the metadata stored only for classic members.
 pub(super) fn classic_metadata(
     session_timeout_ms: i32,
     protocols: impl Iterator<Item = (String, Bytes)>,
@@ -135,8 +138,8 @@ pub(super) fn classic_metadata(
     ClassicMemberMetadata { session_timeout_ms, supported_protocols, ..Default::default() }
 }
 
-/// The subscription in a classic member's metadata: an int16, its version, then the fields. A version
-/// from the future is read as the newest known; what follows is left alone.
+/// Decodes a subscription prefixed with an int16 version. Newer versions are decoded as the latest
+/// known one, ignoring trailing bytes.
 pub(super) fn read_subscription(bytes: &Bytes) -> Option<ConsumerProtocolSubscription> {
     let (version, rest) = versioned(bytes)?;
     let version = version.min(*ConsumerProtocolSubscription::VERSIONS.end());
@@ -152,17 +155,17 @@ fn versioned(bytes: &Bytes) -> Option<(i16, Bytes)> {
     (version >= 0).then_some((version, rest))
 }
 
-/// What a classic assignment gives, of the topics that exist. No bytes at all: nothing.
-fn read_assignment(bytes: &Bytes, topics: &dyn Topics) -> Result<Partitions, Problem> {
+/// Decodes a classic assignment, dropping unknown topics. Empty input is an empty assignment.
+fn read_assignment(bytes: &Bytes, topics: &dyn Topics) -> Result<Partitions, UpgradeError> {
     if bytes.is_empty() {
         return Ok(Partitions::new());
     }
-    let (version, rest) = versioned(bytes).ok_or(Problem::Malformed)?;
+    let (version, rest) = versioned(bytes).ok_or(UpgradeError::Malformed)?;
     let version = version.min(*ConsumerProtocolAssignment::VERSIONS.end());
     let assignment = ConsumerProtocolAssignment::decode(&mut Decoder::new(rest), version)
-        .map_err(|_| Problem::Malformed)?;
+        .map_err(|_| UpgradeError::Malformed)?;
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
-        return Err(Problem::CustomAssignor);
+        return Err(UpgradeError::CustomAssignor);
     }
     let mut partitions = Partitions::new();
     for topic in assignment.assigned_partitions {
@@ -173,8 +176,7 @@ fn read_assignment(bytes: &Bytes, topics: &dyn Topics) -> Result<Partitions, Pro
     Ok(partitions)
 }
 
-/// What a member of a consumer group owns, as a classic assignment in the version that its client
-/// speaks.
+/// Encodes a member's assignment in the consumer protocol version that its client uses.
 pub(super) fn write_assignment(member: &Member, topics: &dyn Topics) -> Bytes {
     let version = member
         .classic
@@ -194,15 +196,15 @@ pub(super) fn write_assignment(member: &Member, topics: &dyn Topics) -> Bytes {
     let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
     let mut bytes = BytesMut::new();
     bytes.put_i16(version);
-    // Every version has all of these fields; a topic's name that came from the cluster fits.
+    // Encoding cannot fail: all versions have these fields, and valid topic names fit.
     bytes.put(assignment.to_bytes(version).unwrap_or_default());
     bytes.freeze()
 }
 
-/// The records that make a classic group of what is left without these members, if that is to be.
+/// Returns the downgrade records if removing `leaving` makes the group eligible.
 pub(super) fn downgrade_without(
     group: &ConsumerGroup,
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     leaving: &[&str],
 ) -> Option<Vec<Record>> {
@@ -210,38 +212,38 @@ pub(super) fn downgrade_without(
     let left = || group.members().iter().filter(|(id, _)| !leaving.contains(&***id));
     let size = left().count();
     let all_classic = left().all(|(_, member)| member.is_classic());
-    if size == 0 || !all_classic || !may_downgrade(scope, size) {
+    if size == 0 || !all_classic || !may_downgrade(context, size) {
         return None;
     }
     let mut records = group.tombstones(group_id);
-    records.push(classic_record(left(), group.epoch, scope, group_id));
+    records.push(classic_record(left(), group.epoch, context, group_id));
     for id in group.members().keys() {
-        timers::cancel(scope, group_id, id);
+        timers::cancel(context, group_id, id);
     }
     Some(records)
 }
 
-/// Whether the group becomes a classic one when this static member, of the new protocol and the last
-/// of it, is replaced by a classic one.
+/// Whether replacing this static member with a classic one removes the last KIP-848 member and
+/// downgrades the group.
 pub(super) fn downgrades_when_replaced(
     group: &ConsumerGroup,
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     replaced: &Member,
 ) -> bool {
     !replaced.is_classic()
         && group.classic_members() + 1 == group.members().len()
-        && may_downgrade(scope, group.members().len())
+        && may_downgrade(context, group.members().len())
 }
 
-fn may_downgrade(scope: &Scope<'_>, size: usize) -> bool {
-    scope.config.migration_policy.downgrades() && size <= scope.config.max_size
+fn may_downgrade(context: &Context<'_>, size: usize) -> bool {
+    context.config.migration_policy.downgrades() && size <= context.config.max_size
 }
 
 /// The record of a classic group with these members.
 pub(super) fn classic_record<'m>(
     members: impl Iterator<Item = (&'m Arc<str>, &'m Member)>,
     generation: i32,
-    scope: &Scope<'_>,
+    context: &Context<'_>,
     group_id: &Arc<str>,
 ) -> Record {
     let mut group = ClassicGroup { generation, ..ClassicGroup::default() };
@@ -250,7 +252,7 @@ pub(super) fn classic_record<'m>(
         let protocols = classic
             .supported_protocols
             .iter()
-            .map(|protocol| Offer {
+            .map(|protocol| SupportedProtocol {
                 name: protocol.name.clone(),
                 metadata: protocol.metadata.clone(),
             })
@@ -263,27 +265,27 @@ pub(super) fn classic_record<'m>(
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             session_timeout_ms: classic.session_timeout_ms,
             protocols,
-            assignment: write_assignment(member, scope.topics),
+            assignment: write_assignment(member, context.topics),
         };
         group.add(new, classic::CONSUMER, None);
     }
-    group.move_to(classic::State::Stable, scope.now.wall_clock_ms);
+    group.move_to(classic::State::Stable, context.now.wall_clock_ms);
     group.protocol = group.select_protocol();
     classic::of_group(group_id, &group)
 }
 
 /// Writes a downgrade; the classic group then rebalances.
 pub(super) fn write_downgrade(
-    scope: &mut Scope<'_>,
+    context: &mut Context<'_>,
     group_id: &Arc<str>,
     records: Vec<Record>,
-    answers: Vec<(Token, ResponseBody)>,
+    responses: Vec<(Token, ResponseBody)>,
 ) {
-    let then = Then::Downgraded { group: group_id.clone(), rebalance: true };
-    base::write_then(scope, records, answers, then);
+    let then = Continuation::Downgraded { group: group_id.clone(), rebalance: true };
+    base::write_then(context, records, responses, then);
 }
 
-/// The partitions that a classic client says it owns.
+/// The partitions that a classic client reports as owned.
 pub(super) fn owned_of(
     subscription: &ConsumerProtocolSubscription,
     topics: &dyn Topics,

@@ -1,21 +1,20 @@
-//! Random histories of clients that join, sync, commit, leave and fall silent, of coordinators that fail
-//! with and without loss of what was not committed, and of appends that fail. After every step: one
-//! generation has one assignment and nothing in it two owners; generations do not go back; who reads an
-//! offset reads the last one acknowledged or a later one; the log alone gives the state that the shard
-//! has; and in the end no request is without its answer.
+//! Model-based tests of classic groups under random client requests, timeouts, failed appends and
+//! failovers that may lose uncommitted records.
+//!
+//! Checked after every step: a generation has one assignment with exclusive ownership, generations
+//! never decrease, a fetch returns the last acknowledged offset or a later one, and replaying the
+//! log reproduces the shard's state. By the end, every request must have a response.
 
-#[path = "../common/mod.rs"]
-mod common;
+mod consumer_protocol;
 mod model;
-mod subscribers;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::common::{Harness, TestTopics, replayed};
 use bytes::Bytes;
-use common::{TestTopics, World, replayed};
 use coordinator::{Caller, Shard, ShardConfig, Token};
-use model::{Fate, GroupModel};
+use model::{GroupModel, Outcome};
 use proptest::prelude::*;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
@@ -32,34 +31,34 @@ use protocol::{ErrorCode, RequestBody, ResponseBody};
 use replication::time::Now;
 
 const GROUPS: [&str; 2] = ["a", "b"];
-/// `group.max.size`: fewer than there are clients. Static members that stay away from a rebalance are kept
-/// beyond it, as Kafka does, until the group is loaded again.
+/// `group.max.size`, lower than the client count. As in Kafka, static members that miss a rebalance
+/// can exceed it until the group is reloaded.
 const MAX_SIZE: usize = 3;
 
-/// A client as a consumer library would be, if it did its steps in any order.
+/// A consumer client that sends its requests in arbitrary order.
 #[derive(Default, Debug)]
 struct Client {
     group: usize,
     instance: Option<String>,
     member: String,
     generation: i32,
-    /// The members it must assign to, if it leads.
+    /// The members to assign if this client is the leader.
     to_assign: Vec<String>,
 }
 
-/// What a request was, until its answer comes.
+/// A request awaiting its response.
 #[derive(Debug)]
-enum Asked {
-    /// With the era of its group, as for a sync.
+enum Pending {
+    /// Joins and syncs record the group incarnation that they were sent to.
     Join {
         client: usize,
-        era: u32,
+        incarnation: u32,
     },
     Sync {
         client: usize,
         generation: i32,
         member: String,
-        era: u32,
+        incarnation: u32,
     },
     Heartbeat {
         client: usize,
@@ -118,9 +117,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 struct History {
-    world: World,
+    harness: Harness,
     clients: Vec<Client>,
-    asked: BTreeMap<u64, Asked>,
+    pending: BTreeMap<u64, Pending>,
     groups: [GroupModel; 2],
     counter: i64,
 }
@@ -140,18 +139,18 @@ impl History {
             ..Client::default()
         });
         History {
-            world: World::new(config),
+            harness: Harness::new(config),
             clients: clients.collect(),
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             groups: Default::default(),
             counter: 0,
         }
     }
 
-    fn send(&mut self, version: i16, request: impl Into<RequestBody>, asked: Asked) -> u64 {
-        // Remembered before it is sent: the answer may be there at once.
-        let token = self.world.send(version, request);
-        self.asked.insert(token, asked);
+    fn send(&mut self, version: i16, request: impl Into<RequestBody>, pending: Pending) -> u64 {
+        // Even an immediate response stays queued until `process_responses` runs.
+        let token = self.harness.send(version, request);
+        self.pending.insert(token, pending);
         token
     }
 
@@ -176,38 +175,39 @@ impl History {
             }
             Step::CommitOutside { group } => self.commit(group, -1, String::new(), None),
             Step::Read { group } => {
-                let asked = OffsetFetchRequestGroup {
+                let requested = OffsetFetchRequestGroup {
                     group_id: GROUPS[group].into(),
                     topics: None,
                     ..Default::default()
                 };
-                let request = OffsetFetchRequest { groups: vec![asked], ..Default::default() };
-                self.send(9, request, Asked::Read { group });
+                let request = OffsetFetchRequest { groups: vec![requested], ..Default::default() };
+                self.send(9, request, Pending::Read { group });
             }
             Step::Delete { group } => {
                 let names = vec![GROUPS[group].to_owned()];
                 let request = DeleteGroupsRequest { groups_names: names, ..Default::default() };
-                let token = self.send(2, request, Asked::Delete { group });
-                let refused = matches!(self.world.answers.get(&token),
-                    Some(ResponseBody::DeleteGroups(answer)) if answer.results[0].error_code != 0);
-                if !refused {
-                    self.groups[group].asks_to_delete(token);
+                let token = self.send(2, request, Pending::Delete { group });
+                let rejected = matches!(self.harness.responses.get(&token),
+                    Some(ResponseBody::DeleteGroups(body)) if body.results[0].error_code != 0);
+                if !rejected {
+                    self.groups[group].record_delete(token);
                 }
             }
-            Step::Pass { ms } => self.world.pass_ms(ms),
-            Step::FailWrite => self.world.failures.push_back(Some(ErrorCode::NotEnoughReplicas)),
-            Step::HoldWatermark if self.world.high_watermark.is_none() => {
-                let end = i64::try_from(self.world.log.len()).expect("a short log");
-                self.world.set_high_watermark(Some(end));
+            Step::Pass { ms } => self.harness.advance_ms(ms),
+            Step::FailWrite => self.harness.failures.push_back(Some(ErrorCode::NotEnoughReplicas)),
+            Step::HoldWatermark if self.harness.high_watermark.is_none() => {
+                let end =
+                    i64::try_from(self.harness.log.len()).expect("a log length that fits in i64");
+                self.harness.set_high_watermark(Some(end));
             }
             Step::HoldWatermark => {}
-            Step::ReleaseWatermark => self.world.set_high_watermark(None),
+            Step::ReleaseWatermark => self.harness.set_high_watermark(None),
             Step::FailOver => {
-                self.world.fail_over();
-                self.world.set_high_watermark(None);
+                self.harness.fail_over();
+                self.harness.set_high_watermark(None);
             }
         }
-        self.hear();
+        self.process_responses();
         self.compare_with_log();
     }
 
@@ -231,8 +231,8 @@ impl History {
             protocols: protocols.collect(),
             ..Default::default()
         };
-        let era = self.groups[self.clients[client].group].era;
-        self.send(9, request, Asked::Join { client, era });
+        let incarnation = self.groups[self.clients[client].group].incarnation;
+        self.send(9, request, Pending::Join { client, incarnation });
     }
 
     fn sync(&mut self, client: usize) {
@@ -257,8 +257,8 @@ impl History {
             ..Default::default()
         };
         let (generation, member) = (own.generation, own.member.clone());
-        let era = self.groups[own.group].era;
-        self.send(4, request, Asked::Sync { client, generation, member, era });
+        let incarnation = self.groups[own.group].incarnation;
+        self.send(4, request, Pending::Sync { client, generation, member, incarnation });
     }
 
     fn heartbeat(&mut self, client: usize) {
@@ -270,7 +270,7 @@ impl History {
             group_instance_id: own.instance.clone(),
             ..Default::default()
         };
-        self.send(4, request, Asked::Heartbeat { client });
+        self.send(4, request, Pending::Heartbeat { client });
     }
 
     fn leave(&mut self, client: usize) {
@@ -285,7 +285,7 @@ impl History {
             members: vec![member],
             ..Default::default()
         };
-        self.send(5, request, Asked::Leave);
+        self.send(5, request, Pending::Leave);
     }
 
     fn commit(&mut self, group: usize, generation: i32, member: String, instance: Option<String>) {
@@ -308,29 +308,29 @@ impl History {
             topics: vec![topic],
             ..Default::default()
         };
-        let token = self.send(9, request, Asked::Commit { group });
-        self.groups[group].asks_to_commit(token, partition, offset);
+        let token = self.send(9, request, Pending::Commit { group });
+        self.groups[group].record_commit(token, partition, offset);
     }
 
-    /// Takes the answers in.
-    fn hear(&mut self) {
-        for (token, response) in std::mem::take(&mut self.world.answers) {
-            let asked = self.asked.remove(&token).expect("an answer to a request");
-            match (asked, response) {
-                (Asked::Join { client, era }, ResponseBody::JoinGroup(answer)) => {
+    /// Feeds all available responses to the clients and the model.
+    fn process_responses(&mut self) {
+        for (token, response) in std::mem::take(&mut self.harness.responses) {
+            let pending = self.pending.remove(&token).expect("a pending request");
+            match (pending, response) {
+                (Pending::Join { client, incarnation }, ResponseBody::JoinGroup(body)) => {
                     let own = &mut self.clients[client];
-                    match ErrorCode::from_code(answer.error_code) {
+                    match ErrorCode::from_code(body.error_code) {
                         ErrorCode::None => {
-                            if era == self.groups[own.group].era {
-                                self.groups[own.group].joins(answer.generation_id);
+                            if incarnation == self.groups[own.group].incarnation {
+                                self.groups[own.group].check_generation(body.generation_id);
                             }
-                            own.member = answer.member_id;
-                            own.generation = answer.generation_id;
-                            let listed = answer.members.into_iter().map(|m| m.member_id);
+                            own.member = body.member_id;
+                            own.generation = body.generation_id;
+                            let listed = body.members.into_iter().map(|m| m.member_id);
                             own.to_assign =
-                                if answer.skip_assignment { Vec::new() } else { listed.collect() };
+                                if body.skip_assignment { Vec::new() } else { listed.collect() };
                         }
-                        ErrorCode::MemberIdRequired => own.member = answer.member_id,
+                        ErrorCode::MemberIdRequired => own.member = body.member_id,
                         ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
                             own.member = String::new();
                         }
@@ -338,104 +338,107 @@ impl History {
                     }
                 }
                 (
-                    Asked::Sync { client, generation, member, era },
-                    ResponseBody::SyncGroup(answer),
+                    Pending::Sync { client, generation, member, incarnation },
+                    ResponseBody::SyncGroup(body),
                 ) => {
                     let own = &self.clients[client];
-                    if answer.error_code == 0 && era == self.groups[own.group].era {
-                        let text = String::from_utf8_lossy(&answer.assignment).into_owned();
+                    if body.error_code == 0 && incarnation == self.groups[own.group].incarnation {
+                        let text = String::from_utf8_lossy(&body.assignment).into_owned();
                         let owner = own.instance.clone().unwrap_or(member);
-                        self.groups[own.group].is_assigned(generation, &owner, &text);
+                        self.groups[own.group].record_assignment(generation, &owner, &text);
                     }
                 }
-                (Asked::Heartbeat { client }, ResponseBody::Heartbeat(answer)) => {
-                    if matches!(answer.error_code, 25 | 82) {
+                (Pending::Heartbeat { client }, ResponseBody::Heartbeat(body)) => {
+                    if matches!(body.error_code, 25 | 82) {
                         self.clients[client].member = String::new();
                     }
                 }
-                (Asked::Commit { group }, ResponseBody::OffsetCommit(answer)) => {
-                    let fate = fate(answer.topics[0].partitions[0].error_code);
-                    self.groups[group].learns(token, fate);
+                (Pending::Commit { group }, ResponseBody::OffsetCommit(body)) => {
+                    let outcome = outcome(body.topics[0].partitions[0].error_code);
+                    self.groups[group].record_outcome(token, outcome);
                 }
-                (Asked::Delete { group }, ResponseBody::DeleteGroups(answer)) => {
-                    self.groups[group].learns(token, fate(answer.results[0].error_code));
+                (Pending::Delete { group }, ResponseBody::DeleteGroups(body)) => {
+                    self.groups[group].record_outcome(token, outcome(body.results[0].error_code));
                 }
-                (Asked::Read { group }, ResponseBody::OffsetFetch(answer)) => {
-                    let answered = &answer.groups[0];
-                    if answered.error_code == 0 {
+                (Pending::Read { group }, ResponseBody::OffsetFetch(body)) => {
+                    let fetched = &body.groups[0];
+                    if fetched.error_code == 0 {
                         for partition in 0..2 {
-                            let found = answered
+                            let found = fetched
                                 .topics
                                 .iter()
                                 .flat_map(|topic| &topic.partitions)
                                 .find(|found| found.partition_index == partition);
                             let offset = found.map_or(-1, |found| found.committed_offset);
-                            self.groups[group].reads(partition, offset);
+                            self.groups[group].check_read(partition, offset);
                         }
                     }
                 }
-                (Asked::Leave, ResponseBody::LeaveGroup(_)) => {}
-                (asked, response) => panic!("{asked:?} was answered with {response:?}"),
+                (Pending::Leave, ResponseBody::LeaveGroup(_)) => {}
+                (pending, response) => panic!("unexpected response to {pending:?}: {response:?}"),
             }
         }
     }
 
-    /// The log, read by another shard, gives what this one says of groups that are not in between.
+    /// Asserts that replaying the log reproduces all offsets and every group that is not
+    /// rebalancing.
     fn compare_with_log(&mut self) {
-        let mut other = replayed(&self.world.log, self.world.config.clone(), 0);
-        let _ = other.on_loaded(&self.world.topics, self.world.now());
+        let mut other = replayed(&self.harness.log, self.harness.config.clone(), 0);
+        let _ = other.on_loaded(&self.harness.topics, self.harness.now());
         for group in GROUPS {
-            let (topics, now) = (&self.world.topics, self.world.now());
+            let (topics, now) = (&self.harness.topics, self.harness.now());
             let describe = |shard: &mut Shard| {
                 let request =
                     DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() };
-                let asked = OffsetFetchRequestGroup {
+                let requested = OffsetFetchRequestGroup {
                     group_id: group.to_owned(),
                     topics: None,
                     ..Default::default()
                 };
-                let offsets = OffsetFetchRequest { groups: vec![asked], ..Default::default() };
-                let described = ask(shard, topics, now, 6, request.into());
-                (described, ask(shard, topics, now, 9, offsets.into()))
+                let offsets = OffsetFetchRequest { groups: vec![requested], ..Default::default() };
+                let described = query(shard, topics, now, 6, request.into());
+                (described, query(shard, topics, now, 9, offsets.into()))
             };
-            let live = describe(&mut self.world.shard);
+            let live = describe(&mut self.harness.shard);
             let read = describe(&mut other);
             assert_eq!(live.1, read.1, "offsets of {group}");
-            let ResponseBody::DescribeGroups(described) = &live.0 else { panic!("another answer") };
+            let ResponseBody::DescribeGroups(described) = &live.0 else {
+                panic!("unexpected response type")
+            };
             let is_settled =
                 matches!(described.groups[0].group_state.as_str(), "Stable" | "Empty" | "Dead");
-            // Who loads a group that is too large rebalances it at once.
+            // An oversized group starts rebalancing as soon as it is loaded.
             let fits = described.groups[0].members.len() <= MAX_SIZE;
-            if is_settled && fits && !self.world.unwritten.contains(group) {
+            if is_settled && fits && !self.harness.unwritten.contains(group) {
                 assert_eq!(live.0, read.0, "group {group}");
             }
         }
     }
 
     fn end(mut self) {
-        self.world.failures.clear();
-        self.world.set_high_watermark(None);
+        self.harness.failures.clear();
+        self.harness.set_high_watermark(None);
         for _ in 0..60 {
-            self.world.pass_ms(1000);
-            self.hear();
+            self.harness.advance_ms(1000);
+            self.process_responses();
         }
-        assert!(self.asked.is_empty(), "without an answer: {:?}", self.asked);
+        assert!(self.pending.is_empty(), "requests without a response: {:?}", self.pending);
         for group in 0..2 {
             self.take(Step::Read { group });
         }
     }
 }
 
-/// A write that failed is not there; a coordinator that was lost may have written.
-fn fate(error: i16) -> Fate {
+/// Classifies a result. After `NOT_COORDINATOR` the write may exist; after other errors it cannot.
+fn outcome(error: i16) -> Outcome {
     match ErrorCode::from_code(error) {
-        ErrorCode::None => Fate::Done,
-        ErrorCode::NotCoordinator => Fate::Unknown,
-        _ => Fate::Refused,
+        ErrorCode::None => Outcome::Acknowledged,
+        ErrorCode::NotCoordinator => Outcome::Unknown,
+        _ => Outcome::Rejected,
     }
 }
 
-fn ask(
+fn query(
     shard: &mut Shard,
     topics: &TestTopics,
     now: Now,
@@ -445,7 +448,7 @@ fn ask(
     let caller = Caller { client_id: "model".into(), client_host: "/127.0.0.1".into() };
     let output = shard.on_request(Token(u64::MAX), &caller, version, request, topics, now);
     assert!(output.writes.is_empty());
-    output.answers.into_iter().next().expect("an answer").response
+    output.answers.into_iter().next().expect("a response").response
 }
 
 fn run(steps: Vec<Step>) {
@@ -456,23 +459,25 @@ fn run(steps: Vec<Step>) {
     history.end();
 }
 
-/// How many random histories to try: `PROPTEST_CASES`, or these.
-fn cases(usual: u32) -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
+/// The number of property test cases: `PROPTEST_CASES` if set, otherwise `default`.
+fn cases(default: u32) -> u32 {
+    let Some(text) = std::env::var_os("PROPTEST_CASES") else { return default };
+    let count = text.to_str().and_then(|text| text.parse().ok()).filter(|count| *count > 0);
+    count.unwrap_or_else(|| panic!("PROPTEST_CASES must be a positive integer, got {text:?}"))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: cases(300), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_history_keeps_what_the_clients_were_told(steps in steps()) {
+    fn classic_histories_satisfy_the_model(steps in steps()) {
         run(steps);
     }
 }
 
-/// The answer to a sync waits for the log, and comes when the group is another one of the same name.
+/// A delayed SyncGroup response arrives after the group was deleted and recreated.
 #[test]
-fn an_assignment_of_a_group_that_was_deleted_meanwhile_says_nothing_of_the_new_one() {
+fn assignment_of_a_deleted_group_does_not_apply_to_its_successor() {
     run(vec![
         Step::Join { client: 3, offer: 0 },
         Step::Pass { ms: 100 },
@@ -486,7 +491,7 @@ fn an_assignment_of_a_group_that_was_deleted_meanwhile_says_nothing_of_the_new_o
 }
 
 #[test]
-fn the_histories_reach_what_they_are_about() {
+fn harness_reaches_delayed_responses_and_failover() {
     let mut history = History::new();
     for _ in 0..3 {
         for client in 0..3 {
@@ -501,7 +506,7 @@ fn the_histories_reach_what_they_are_about() {
     history.take(Step::HoldWatermark);
     history.take(Step::Commit { client: 0 });
     history.take(Step::Read { group: 0 });
-    assert_eq!(history.asked.len(), 2, "{:?}", history.asked);
+    assert_eq!(history.pending.len(), 2, "{:?}", history.pending);
     history.take(Step::FailOver);
     history.take(Step::Read { group: 0 });
     assert!(history.clients[..3].iter().all(|client| client.generation >= 1));

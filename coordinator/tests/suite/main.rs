@@ -1,0 +1,9 @@
+//! Integration tests that drive the group coordinator through its public API.
+
+mod classic;
+mod common;
+mod expiry;
+mod histories;
+mod offsets;
+mod records;
+mod transactional;
