@@ -153,7 +153,7 @@ impl Simulation {
                     }),
                 };
                 let outbox = process.outbox.clone();
-                let reply = Box::new(move |outcome| outbox.push(Action::Answer(rpc, outcome)));
+                let reply = Box::new(move |outcome| outbox.push(Action::Respond(rpc, outcome)));
                 broker::handlers::handle(&process.broker, context, body, reply);
             }
             RpcRequest::Call { client, version, body } => {

@@ -42,7 +42,7 @@ pub(super) enum Action {
     /// Tick the broker no later than this.
     WakeBy(Instant),
     /// Complete the Kafka request with this RPC id.
-    Answer(u64, Outcome),
+    Respond(u64, Outcome),
     /// Cancel the fetcher request with this RPC id.
     Abandon(u64),
 }

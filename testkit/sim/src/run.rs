@@ -12,6 +12,8 @@ mod io_faults;
 mod options;
 mod perform;
 mod plan;
+#[cfg(test)]
+mod regressions;
 mod shrink;
 mod transactions;
 

@@ -205,7 +205,7 @@ impl Simulation {
                         process.peer_calls.insert(rpc, reply);
                     }
                 }
-                Action::Answer(rpc, outcome) => {
+                Action::Respond(rpc, outcome) => {
                     let Some(process) = self.process(id) else {
                         continue;
                     };

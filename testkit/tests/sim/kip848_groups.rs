@@ -213,12 +213,12 @@ fn instance_id_cannot_be_reused_before_its_session_expires() -> Result<()> {
 }
 
 /// Replaces the members one by one with members of the other protocol. The coordinator is killed
-/// shortly after replacement number `dies_in`.
+/// shortly after replacement number `crash_at`.
 fn roll(
     simulation: &mut Simulation,
     members: &[u32],
     to_new: bool,
-    (dies_in, after): (usize, Duration),
+    (crash_at, after): (usize, Duration),
 ) -> Result<(Vec<u32>, NodeId)> {
     let mut replaced = Vec::new();
     let mut killed = None;
@@ -229,7 +229,7 @@ fn roll(
             false => simulation.add_member(classic()),
         };
         replaced.push(new);
-        if at == dies_in {
+        if at == crash_at {
             simulation.run_for(after)?;
             killed = Some(kill_coordinator(simulation)?);
         }
@@ -239,24 +239,24 @@ fn roll(
     Ok((replaced, killed.context("no coordinator was killed")?))
 }
 
-fn migrate_and_back(seed: u64, dies_in: usize) -> Result<()> {
+fn migrate_and_back(seed: u64, crash_at: usize) -> Result<()> {
     let mut simulation = small(seed)?;
     let classics: Vec<u32> = (0..3).map(|_| simulation.add_member(classic())).collect();
     wait_until_assigned(&mut simulation)?;
     wait_for_commits(&mut simulation, 20)?;
-    let dies = (dies_in, Duration::from_millis(17 * (seed % 12)));
-    let (new, killed) = roll(&mut simulation, &classics, true, dies)?;
+    let crash = (crash_at, Duration::from_millis(17 * (seed % 12)));
+    let (new, killed) = roll(&mut simulation, &classics, true, crash)?;
     finish(&mut simulation, Some(killed))?;
-    let (_, killed) = roll(&mut simulation, &new, false, dies)?;
+    let (_, killed) = roll(&mut simulation, &new, false, crash)?;
     finish(&mut simulation, Some(killed))
 }
 
 #[test]
 fn group_upgrades_and_downgrades_across_failovers() -> Result<()> {
     for seed in 0..24 {
-        let dies_in = seed as usize % 3;
-        migrate_and_back(seed, dies_in).with_context(|| {
-            format!("seed {seed}, coordinator killed during replacement {dies_in}")
+        let crash_at = seed as usize % 3;
+        migrate_and_back(seed, crash_at).with_context(|| {
+            format!("seed {seed}, coordinator killed during replacement {crash_at}")
         })?;
     }
     Ok(())

@@ -206,8 +206,8 @@ fn t10_response_from_an_earlier_epoch_of_the_same_leader_is_dropped() -> Result<
     simulation.create_topic("other", &[&[1, 2]], &[])?;
     write(&mut simulation, 1, -1, 2)?;
     healthy(&mut simulation)?;
-    let answers = Kind::Response(ApiKey::Fetch);
-    let late = simulation.hold(answers, Some(NodeId(1)), Some(NodeId(2)));
+    let responses = Kind::Response(ApiKey::Fetch);
+    let late = simulation.hold(responses, Some(NodeId(1)), Some(NodeId(2)));
     write(&mut simulation, 1, 1, 2)?;
     until(&mut simulation, "a held response", |simulation| simulation.network.held(late) > 0)?;
     // Removing b3 from the replica set bumps the epoch while b1 stays leader.
@@ -217,7 +217,7 @@ fn t10_response_from_an_earlier_epoch_of_the_same_leader_is_dropped() -> Result<
             .replica(NodeId(2), TOPIC, 0)
             .is_some_and(|facts| facts.leader_epoch.get() == 1 && facts.leader == NodeId(1))
     })?;
-    let newer = simulation.hold(answers, Some(NodeId(1)), Some(NodeId(2)));
+    let newer = simulation.hold(responses, Some(NodeId(1)), Some(NodeId(2)));
     simulation.release(late);
     simulation.run_for(Duration::from_millis(50))?;
     assert_eq!(offsets(&simulation, 2).1, 2, "the stale response was appended");

@@ -139,11 +139,12 @@ fn h05_follower_joins_only_after_reaching_the_leader_epoch_start() -> Result<()>
     assert_eq!((offsets(&simulation, 2), offsets(&simulation, 3)), ((3, 4), (3, 3)));
     simulation.crash(NodeId(1), CrashKind::KeepPageCache)?;
     simulation.network.discard(alter);
-    let answers = simulation.hold(Kind::Response(ApiKey::Fetch), Some(NodeId(2)), Some(NodeId(3)));
+    let responses =
+        simulation.hold(Kind::Response(ApiKey::Fetch), Some(NodeId(2)), Some(NodeId(3)));
     let from = simulation.event_count();
     assert_eq!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?, NodeId(2));
     until(&mut simulation, "b3 fetches from b2", |simulation| {
-        simulation.network.held(answers) > 0
+        simulation.network.held(responses) > 0
     })?;
     simulation.run_for(Duration::from_millis(500))?;
     // b3's log end, 3, has reached b2's high watermark but not its epoch start offset.
@@ -153,7 +154,7 @@ fn h05_follower_joins_only_after_reaching_the_leader_epoch_start() -> Result<()>
         _ => None,
     });
     assert!(proposed.is_empty(), "{proposed:?}");
-    simulation.release(answers);
+    simulation.release(responses);
     simulation.wait_for_isr(TOPIC, 0, &[2, 3])
 }
 

@@ -255,11 +255,11 @@ fn h05_a_replica_that_joins_below_the_epochs_start_lacks_what_was_committed() {
         write(simulation, 1, -1, 1)?;
         ensure!(offsets(simulation, 2) == (3, 4), "{:?}", offsets(simulation, 2));
         kill(simulation, 1)?;
-        let answers = simulation.hold(FETCHED, Some(NodeId(2)), Some(NodeId(3)));
+        let responses = simulation.hold(FETCHED, Some(NodeId(2)), Some(NodeId(3)));
         simulation.start(NodeId(3))?;
         until_led(simulation, 2)?;
         pass(simulation, 1500)?;
-        simulation.release(answers);
+        simulation.release(responses);
         simulation.wait_for_isr(TOPIC, 0, &[2, 3])
     };
     let bug = Bug::JoinsBelowEpochStart;

@@ -1,90 +1,43 @@
 //! Tests that a replica gets no role until its partition directory would survive a power loss.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use controller::ImageDelta;
 use protocol::{NodeId, TopicId, TopicPartition, Uuid};
-use storage::{DirEntry, Disk, DynDisk, Identity, OpenMode, RealDisk, RealFile};
+use storage::memory::SimDisk;
+use storage::{DynDisk, Identity};
 
 use crate::core::log_manager::{OpenReplicas, open_dirs};
 use crate::core::replica_manager::ReplicaManager;
 use crate::handlers::testing::TestBroker;
 
-/// A real disk whose directory syncs can be made to fail with EMFILE.
-#[derive(Clone, Debug, Default)]
-struct ExhaustibleDisk {
-    is_exhausted: Arc<AtomicBool>,
-}
-
-impl Disk for ExhaustibleDisk {
-    type File = RealFile;
-
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
-        RealDisk.open(path, mode)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        RealDisk.rename(from, to)
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_file(path)
-    }
-
-    fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_dir(path)
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        RealDisk.list(dir)
-    }
-
-    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        RealDisk.create_dir_all(dir)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if self.is_exhausted.load(Ordering::Relaxed) {
-            // EMFILE
-            return Err(io::Error::from_raw_os_error(24));
-        }
-        RealDisk.sync_dir(dir)
-    }
-
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        RealDisk.exists(path)
-    }
-}
+const LOG_DIR: &str = "/data";
 
 struct Fixture {
     broker: TestBroker,
-    disk: ExhaustibleDisk,
-    dir: tempfile::TempDir,
+    disk: SimDisk,
     replicas: Arc<ReplicaManager>,
 }
 
 impl Fixture {
     /// A replica manager with no topics.
     fn new() -> Fixture {
-        let (broker, disk) = (TestBroker::new(), ExhaustibleDisk::default());
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let replicas = open(&broker, &disk, dir.path());
-        Fixture { broker, disk, dir, replicas }
+        let (broker, disk) = (TestBroker::new(), SimDisk::default());
+        let replicas = open(&broker, &disk);
+        Fixture { broker, disk, replicas }
     }
 
     fn crash_and_restart(self) -> Fixture {
-        let Fixture { broker, disk, dir, replicas } = self;
+        let Fixture { broker, disk, replicas } = self;
         // Releases the directory lock.
         drop(replicas);
-        let replicas = open(&broker, &disk, dir.path());
-        Fixture { broker, disk, dir, replicas }
+        let replicas = open(&broker, &disk);
+        Fixture { broker, disk, replicas }
     }
 
     fn set_exhausted(&self, is_exhausted: bool) {
-        self.disk.is_exhausted.store(is_exhausted, Ordering::Relaxed);
+        self.disk.refuse_dir_syncs(is_exhausted);
     }
 
     /// Applies the current metadata as if partition 0 of `topic` had just changed.
@@ -100,10 +53,10 @@ impl Fixture {
     }
 }
 
-fn open(broker: &TestBroker, disk: &ExhaustibleDisk, dir: &Path) -> Arc<ReplicaManager> {
+fn open(broker: &TestBroker, disk: &SimDisk) -> Arc<ReplicaManager> {
     let identity = Identity { cluster_id: "test-cluster".into(), node_id: NodeId(1) };
     let disk = &DynDisk::new(disk.clone());
-    let dirs = open_dirs(disk, &[dir.into()], &identity, || Uuid([9; 16])).expect("opened");
+    let dirs = open_dirs(disk, &[LOG_DIR.into()], &identity, || Uuid([9; 16])).expect("opened");
     let open = OpenReplicas { disk, dirs, recovery_threads: 1 };
     let known = &broker.core.replicas;
     ReplicaManager::open(open, known.config.clone(), known.host.clone()).expect("loaded")
@@ -119,7 +72,7 @@ fn new_replica_gets_no_role_until_its_directory_is_durable() {
     fixture.apply(topic);
     fixture.replicas.on_tick();
     assert!(!fixture.is_leader("t"), "the directory is still not synced");
-    assert!(!fixture.replicas.logs().has_dir_failed(fixture.dir.path()));
+    assert!(!fixture.replicas.logs().has_dir_failed(Path::new(LOG_DIR)));
     fixture.set_exhausted(false);
     fixture.replicas.on_tick();
     assert!(fixture.is_leader("t"), "retried without new metadata");

@@ -1,0 +1,106 @@
+//! Regression tests for failures found by random runs. Their events are listed explicitly, so that
+//! changes to the generator do not alter them.
+
+mod scripts;
+
+use std::time::Duration;
+
+use super::{RunPlan, Script, play};
+
+#[track_caller]
+fn assert_passes(script: &Script, plan: &RunPlan) {
+    if let Err(failure) = play(script, plan) {
+        panic!("{}", failure.whole);
+    }
+}
+
+/// Within one step, a fetch lets the leader commit and acknowledge a record, and reading the
+/// response fails its only disk. The checker must still count the record as committed (INV-I2).
+#[test]
+fn commit_in_a_leaders_final_step_is_observed() {
+    assert_passes(&scripts::commit_then_disk_failure(), &RunPlan::default());
+}
+
+/// In its final step the leader first applies an ISR expansion, which satisfies
+/// `min.insync.replicas` and lets the high watermark advance (H06).
+#[test]
+fn commit_in_a_leaders_final_step_uses_the_isr_of_that_step() {
+    assert_passes(&scripts::isr_expansion_then_disk_failure(), &RunPlan::default());
+}
+
+/// The only ISR member appends, commits and loses its disk within one step (INV-I2, INV-I6).
+#[test]
+fn append_in_a_leaders_final_step_is_observed() {
+    let plan = RunPlan { transactions: 2, ..RunPlan::default() };
+    assert_passes(&scripts::append_then_disk_failure_with_transactions(), &plan);
+    let plan = RunPlan { racks: true, ..RunPlan::default() };
+    assert_passes(&scripts::append_then_disk_failure_with_racks(), &plan);
+}
+
+/// A segment swap makes the checker reread the whole log, including a batch with an injected bit
+/// flip.
+#[test]
+fn checker_ignores_injected_bit_flips_after_compaction() {
+    let plan = RunPlan { cleaning: true, ..RunPlan::default() };
+    assert_passes(&scripts::compaction_with_bit_flip(), &plan);
+}
+
+/// A broker hits its failed disk late and exits, losing its ISR membership and eligibility (C06). A
+/// power loss on the last member would be a second data loss, so it must be skipped.
+#[test]
+fn latent_disk_fault_counts_as_a_crash() {
+    assert_passes(&scripts::latent_disk_fault_then_power_loss(), &RunPlan::default());
+}
+
+/// A broker has closed its replicas while its controller is still handing over. They neither lead
+/// nor follow, so the fetcher invariant (INV-I12) does not apply.
+#[test]
+fn replicas_closed_by_shutdown_count_as_down() {
+    assert_passes(&scripts::shutdown_during_handover(), &RunPlan::default());
+    assert_passes(&scripts::shutdown_during_handover_variant(), &RunPlan::default());
+}
+
+/// A request waiting for the transaction coordinator must not keep a stopped broker alive.
+#[test]
+fn exit_with_a_pending_transaction_releases_the_directory_lock() {
+    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    assert_passes(&scripts::exit_with_pending_transaction(), &plan);
+}
+
+/// A non-idempotent producer's first attempt arrives after its acknowledged retry. Compacting the
+/// retry away is not data loss (INV-I15).
+#[test]
+fn compaction_may_replace_a_record_with_its_late_duplicate() {
+    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    assert_passes(&scripts::late_duplicate_with_compaction(), &plan);
+}
+
+/// Replication cannot preserve records that only one disk ever had.
+#[test]
+fn bit_flip_spares_a_leader_that_could_commit_alone() {
+    assert_passes(&scripts::bit_flip_on_sole_copy(), &RunPlan::default());
+}
+
+/// A broker that has not learned its epoch cannot prove a clean shutdown and loses its eligibility
+/// (C06).
+#[test]
+fn shutdown_during_registration_counts_as_unclean() {
+    assert_passes(&scripts::shutdown_during_registration(), &RunPlan::default());
+}
+
+/// An earlier lost heartbeat fences the leader just after its only follower would have lost data.
+#[test]
+fn power_loss_is_skipped_while_another_broker_may_be_fenced() {
+    let plan = RunPlan { duration: Duration::from_secs(20), ..RunPlan::default() };
+    assert_passes(&scripts::lost_heartbeat_then_power_loss(), &plan);
+}
+
+/// A commit's first attempt arrives during a later transaction with the same epoch (KIP-890).
+#[test]
+fn late_end_txn_breaks_atomicity_without_epoch_bumps() {
+    let script = scripts::late_end_txn();
+    let plan = RunPlan { transactions: 2, ..RunPlan::default() };
+    assert_passes(&script, &plan);
+    let late = RunPlan { late_ends: true, ..plan };
+    assert_eq!(play(&script, &late).expect_err("atomicity is violated").by, "X2");
+}
