@@ -242,7 +242,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Returns the current position in the event stream, for [`Self::since`].
+    /// Returns the current position in the event stream, for [`Self::events_since`].
     pub fn mark(&mut self) -> Result<usize> {
         self.flush()?;
         Ok(self.events.len())
@@ -250,7 +250,7 @@ impl<'a> Runner<'a> {
 
     /// Returns the text of `node`'s events of these kinds since `mark`. Node 0 is the controller.
     /// Complete only with [`Capability::Events`].
-    pub fn since(&mut self, mark: usize, node: Node, kinds: &[&str]) -> Result<Vec<String>> {
+    pub fn events_since(&mut self, mark: usize, node: Node, kinds: &[&str]) -> Result<Vec<String>> {
         self.flush()?;
         let since = self.events.iter().skip(mark);
         let of_kind = since.filter(|event| event.node == node && kinds.contains(&event.kind));

@@ -28,7 +28,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let offset = runner.produce(-1, &["b"])?;
     runner.assert_eq("the new leader continues at the next offset", &offset, &3)?;
     if runner.can(Capability::Events) {
-        let changes = runner.since(before, 0, &["LeaderElected", "IsrChanged"])?;
+        let changes = runner.events_since(before, 0, &["LeaderElected", "IsrChanged"])?;
         let has_left = changes.iter().all(|change| !change.contains('3'));
         runner.assert("b3 did not rejoin the ISR during its shutdown", has_left)?;
     }

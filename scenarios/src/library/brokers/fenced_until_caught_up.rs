@@ -31,7 +31,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let metadata = runner.hold(Message::Metadata, None, Some(3))?;
     runner.start(3)?;
     runner.run_for(Duration::from_secs(2))?;
-    let unfenced = runner.since(back, 0, &["BrokerUnfenced"])?;
+    let unfenced = runner.events_since(back, 0, &["BrokerUnfenced"])?;
     runner.assert_eq("b3 is running but fenced", &unfenced.len(), &0)?;
     let live = runner.live_brokers(1)?;
     runner.assert_eq("Metadata responses omit b3", &live, &vec![1, 2])?;
@@ -41,7 +41,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.until_isr(&[1, 2, 3])?;
     runner.until_live(1, &[1, 2, 3])?;
     if runner.can(Capability::Events) {
-        let unfenced = runner.since(back, 0, &["BrokerUnfenced"])?;
+        let unfenced = runner.events_since(back, 0, &["BrokerUnfenced"])?;
         runner.assert_eq(
             "b3 is unfenced once its metadata has caught up",
             &unfenced,

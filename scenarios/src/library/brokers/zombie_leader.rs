@@ -16,7 +16,7 @@ use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "C01",
-    rules: &["C01", "E01", "T05", "H06", "H07", "I11"],
+    rules: &["C01", "E01", "T05", "H06", "H07", "INV-I11"],
     title: "a leader isolated from the controllers is replaced and cannot commit",
     replicas: &[2, 3, 1],
     configs: &[("min.insync.replicas", "1")],

@@ -28,7 +28,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let before = runner.mark()?;
     runner.fail_over(3, 3)?;
     if runner.can(Capability::Events) {
-        let recovered = runner.since(before, 3, &["LogRecovered"])?;
+        let recovered = runner.events_since(before, 3, &["LogRecovered"])?;
         runner.assert_eq(
             "recovery finds eight records and a checkpointed high watermark of 4",
             &recovered,

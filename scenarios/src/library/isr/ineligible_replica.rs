@@ -38,7 +38,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let before = runner.mark()?;
     runner.release(proposal)?;
     runner.until_high_watermark(1, 4)?;
-    let rejected = runner.since(before, 1, &["IsrRejected"])?;
+    let rejected = runner.events_since(before, 1, &["IsrRejected"])?;
     runner.assert_eq(
         "the controller rejects the proposal, so b1 stops waiting for b3",
         &rejected,

@@ -49,7 +49,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.release(metadata)?;
     runner.until_held(responses)?;
     if runner.can(Capability::Events) {
-        let requested = runner.since(led, 4, &["FollowerProgressed"])?;
+        let requested = runner.events_since(led, 4, &["FollowerProgressed"])?;
         runner.assert_eq(
             "b5 fetches from the new leader at offset 3",
             &requested,
@@ -63,7 +63,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         &(leader.high_watermark, leader.log_end, follower.log_end),
         &(3, 4, 3),
     )?;
-    let proposed = runner.since(led, 4, &["IsrProposed"])?;
+    let proposed = runner.events_since(led, 4, &["IsrProposed"])?;
     runner.assert_eq("b4 does not propose an ISR expansion", &proposed.len(), &0)?;
     let isr = runner.partition()?.isr;
     runner.assert_eq("b5 is not in the ISR", &isr, &vec![4])?;

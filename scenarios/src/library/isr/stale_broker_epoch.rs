@@ -47,7 +47,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         actual.error_code,
         ErrorCode::NotLeaderOrFollower,
     )?;
-    let progress = runner.since(before, 1, &["FollowerProgressed"])?;
+    let progress = runner.events_since(before, 1, &["FollowerProgressed"])?;
     runner.assert_eq(
         "the rejected fetch does not count as follower progress",
         &progress.len(),

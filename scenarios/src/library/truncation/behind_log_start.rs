@@ -39,7 +39,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.until_isr(&[1, 2])?;
     runner.until_high_watermark(2, 20)?;
     if runner.can(Capability::Events) {
-        let emptied = runner.since(back, 2, &["TruncatedFully"])?;
+        let emptied = runner.events_since(back, 2, &["TruncatedFully"])?;
         runner.assert_eq(
             "b2 discards its log and restarts at the log start offset",
             &emptied,

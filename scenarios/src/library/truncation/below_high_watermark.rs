@@ -40,7 +40,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         runner.assert_eq(&format!("b{node} has m0 and m2"), &log, &records(&["m0", "m2"]))?;
     }
     if runner.can(Capability::Events) {
-        let truncations = runner.since(rejoin, 4, &["Truncated"])?;
+        let truncations = runner.events_since(rejoin, 4, &["Truncated"])?;
         runner.assert_eq(
             "b4 truncates once, to the point of divergence",
             &truncations,

@@ -36,7 +36,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.until_isr(&[1, 2, 3])?;
     runner.until_high_watermark(2, 3)?;
     if runner.can(Capability::Events) {
-        let reported = runner.since(healed, 2, &["Truncated", "HighWatermarkMoved"])?;
+        let reported = runner.events_since(healed, 2, &["Truncated", "HighWatermarkMoved"])?;
         runner.assert_eq(
             "b2 truncates before it advances its high watermark",
             &reported.first().map(String::as_str),

@@ -49,7 +49,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let back = runner.mark()?;
     runner.heal()?;
     runner.until_isr(&[3, 4, 5])?;
-    let truncations = runner.since(back, 4, &["Truncated"])?;
+    let truncations = runner.events_since(back, 4, &["Truncated"])?;
     runner.assert_eq(
         "b4 truncates the records that b3 dropped",
         &truncations,

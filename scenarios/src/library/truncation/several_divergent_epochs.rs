@@ -36,13 +36,13 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.until_isr(&[4, 5])?;
     runner.until_log_end(5, 15)?;
     if runner.can(Capability::Events) {
-        let truncations = runner.since(rejoin, 5, &["Truncated"])?;
+        let truncations = runner.events_since(rejoin, 5, &["Truncated"])?;
         runner.assert_eq(
             "b5 truncates one epoch at a time",
             &truncations,
             &vec!["truncate 16->14".into(), "truncate 14->12".into(), "truncate 12->10".into()],
         )?;
-        let progress = runner.since(rejoin, 4, &["FollowerProgressed"])?;
+        let progress = runner.events_since(rejoin, 4, &["FollowerProgressed"])?;
         runner.assert_eq(
             "b4 records no progress for b5 until the logs agree",
             &progress.first().map(String::as_str),

@@ -39,7 +39,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     // b2 may receive the new metadata slightly later.
     runner.pass_heartbeats()?;
     if runner.can(Capability::Events) {
-        let followed = runner.since(moved, 2, &["BecameFollower"])?;
+        let followed = runner.events_since(moved, 2, &["BecameFollower"])?;
         runner.assert_eq(
             "b2 restarts fetching in the new epoch",
             &followed,
