@@ -99,7 +99,10 @@ class Feed(threading.Thread):
 
     def run(self):
         while not self.stopped.wait(0.25):
-            self.add(2 * PARTITIONS)
+            # A backlog on a busy machine would only take more CPU time from the brokers.
+            self.producer.poll(0)
+            if len(self.producer) <= PARTITIONS:
+                self.add(2 * PARTITIONS)
 
     def stop(self):
         self.stopped.set()

@@ -50,10 +50,10 @@ fn run_on_highwater(suite: &Suite) -> Result<Responses> {
 /// The online checker must be able to read everything the cases wrote, and find no violation.
 fn check_invariants(suite: &Suite, bootstrap: &str) -> Result<()> {
     let mut watcher = Watcher::new(bootstrap, []);
-    watcher.look()?;
+    watcher.poll()?;
     // Reread from the start, so that every batch is compared with the first pass.
-    watcher.forget_places();
-    let report = watcher.look()?;
+    watcher.reset_cursors();
+    let report = watcher.poll()?;
     ensure!(report.violations.is_empty(), "{bootstrap}: {:?}", report.violations);
     ensure!(
         suite.is_filtered() || report.batches_compared > 0,

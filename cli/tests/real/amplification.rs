@@ -79,7 +79,7 @@ fn a_transaction_requested_repeatedly_is_described_once() {
     cluster.create_topic("t", &[&[1]], &[]).expect("a topic");
     let mut client = cluster.client(1).expect("a client");
     let started = cluster.wait_for("a coordinator", |_| {
-        client.call(3, find_coordinator_request(CoordinatorType::Transaction, "x"))?;
+        client.call(4, find_coordinator_request(CoordinatorType::Transaction, "x"))?;
         let started = client.call(4, init_producer_id_request(Some("x")))?;
         Ok(if started.error_code == 0 { Ok(started) } else { Err(format!("{started:?}")) })
     });

@@ -93,7 +93,7 @@ fn checking_survives_record_deletion_and_the_loss_of_the_bootstrap_broker() {
     let _permit = permit::shared();
     let mut cluster = start();
     let mut watcher = Watcher::new(&cluster.address(3), []);
-    watcher.look().expect("a first look");
+    watcher.poll().expect("a first look");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     produce(&mut producer, 5);
     let request = delete_records_request(TOPIC, 0, 2);
@@ -102,7 +102,7 @@ fn checking_survives_record_deletion_and_the_loss_of_the_bootstrap_broker() {
     assert_eq!(deleted.topics[0].partitions[0].low_watermark, 2);
     cluster.kill(3).expect("killed");
     let compared = cluster.wait_for("the three batches to be compared", |_| {
-        let report = watcher.look()?;
+        let report = watcher.poll()?;
         Ok(if report.batches_compared >= 3 { Ok(()) } else { Err(format!("{report:?}")) })
     });
     compared.expect("the two remaining replicas are compared");

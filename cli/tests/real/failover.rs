@@ -52,7 +52,7 @@ impl Load {
                 producer.send(value.as_bytes(), TIMEOUT).expect("acknowledged in time");
                 number += 1;
                 counter.store(number, Ordering::SeqCst);
-                std::thread::sleep(Duration::from_millis(10));
+                std::thread::sleep(Duration::from_millis(20));
             }
             producer.history
         });

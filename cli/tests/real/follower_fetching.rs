@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use testkit::metrics::MetricsPage;
-use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId, free_ports};
 
 use crate::support::certificates::Certificates;
 use crate::support::clients::kcat;
 use crate::support::process::stdout_of;
-use crate::support::{TIMEOUT, cluster, kafka, permit};
+use crate::support::topics::produce;
+use crate::support::{cluster, kafka, permit};
 
 const SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const RACKS: [&str; 3] = ["a", "b", "c"];
@@ -47,16 +47,13 @@ fn serving_nodes(metrics: &BTreeMap<NodeId, String>, topic: &str) -> Vec<NodeId>
 /// Creates a fully replicated topic led by node 1, and returns its records as lines.
 fn topic_with_records(cluster: &mut Cluster, topic: &str) -> String {
     cluster.create_topic(topic, &[&[1, 2, 3]], &[]).expect("a topic");
-    let mut producer = RetryingProducer::new(&cluster.bootstrap(), topic, 0).expect("a producer");
-    let mut expected = String::new();
-    for number in 0..RECORDS {
-        let value = format!("record {number}");
-        producer.send(value.as_bytes(), TIMEOUT).expect("an acknowledgement");
-        expected.push_str(&value);
-        expected.push('\n');
+    let mut client = cluster.client(1).expect("a client");
+    let values: Vec<String> = (0..RECORDS).map(|number| format!("record {number}")).collect();
+    for batch in values.chunks(20) {
+        produce(&mut client, topic, 0, &batch.iter().map(String::as_bytes).collect::<Vec<_>>());
     }
     cluster.wait_for_isr(topic, 0, &[1, 2, 3]).expect("all in sync");
-    expected
+    values.join("\n") + "\n"
 }
 
 #[test]

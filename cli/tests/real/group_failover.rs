@@ -75,7 +75,7 @@ impl CommitStream {
                 last += 1;
                 counter.store(last as usize, Ordering::SeqCst);
                 // Leave CPU time for the other clusters.
-                std::thread::sleep(Duration::from_millis(10));
+                std::thread::sleep(Duration::from_millis(25));
             }
             last
         });
@@ -152,9 +152,10 @@ fn commits_survive(scenario: Option<&str>) {
     let _permit = permit::shared();
     let mut cluster = single_coordinator_cluster(5 << 20);
     let bootstrap = cluster.bootstrap();
+    let members = scenario.map(|scenario| Members::start(&bootstrap, scenario));
     let outside = CommitStream::without_member(&bootstrap, "outside");
     let member = CommitStream::of_a_member(&bootstrap, "member");
-    let members = scenario.map(|scenario| Members::start(&bootstrap, scenario));
+
     for _ in 0..2 {
         outside.wait_for_more(50);
         member.wait_for_more(50);
@@ -382,10 +383,11 @@ fn a_rebalance_survives_coordinator_failover_in_every_phase() {
     }
 }
 
-/// Lengthens the offsets log with pipelined commits, one batch each.
+/// Lengthens the offsets log by one batch per commit. Concurrent connections let followers
+/// replicate many commits per fetch.
 fn fill(cluster: &Cluster, commits: i64) {
     let leader = cluster.leader(OFFSETS, 0).expect("a leader");
-    let mut client = cluster.client(leader).expect("a client");
+    let mut clients: Vec<_> = (0..100).map(|_| cluster.client(leader).expect("a client")).collect();
     let request = |offset| OffsetCommitRequest {
         group_id: "filler".into(),
         generation_id_or_member_epoch: -1,
@@ -400,19 +402,15 @@ fn fill(cluster: &Cluster, commits: i64) {
         }],
         ..OffsetCommitRequest::default()
     };
-    let mut in_flight = 0;
-    for offset in 1..=commits {
-        client.send(8, request(offset).into()).expect("sent");
-        in_flight += 1;
-        if in_flight == 100 {
-            for _ in 0..in_flight {
-                client.read_frame().expect("a response");
-            }
-            in_flight = 0;
+    let offsets: Vec<i64> = (1..commits).collect();
+    // The highest offset goes alone, so that it is the last one in the log.
+    for round in offsets.chunks(clients.len()).chain([&[commits][..]]) {
+        for (client, offset) in clients.iter_mut().zip(round) {
+            client.send(8, request(*offset).into()).expect("sent");
         }
-    }
-    for _ in 0..in_flight {
-        client.read_frame().expect("a response");
+        for client in &mut clients[..round.len()] {
+            client.read_frame().expect("a response");
+        }
     }
 }
 

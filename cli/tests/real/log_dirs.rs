@@ -109,7 +109,7 @@ fn values(cluster: &mut Cluster) -> Vec<Vec<u8>> {
 #[test]
 fn i01_a_broker_keeps_the_logs_of_topics_unknown_to_the_cluster() {
     let _permit = permit::shared();
-    let mut cluster = cluster().brokers(1).start().expect("a node");
+    let mut cluster = cluster().fast_failover().brokers(1).start().expect("a node");
     cluster.create_topic(TOPIC, &[&[1]], &[]).expect("a topic");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     producer.send(b"kept", TIMEOUT).expect("acknowledged");

@@ -18,7 +18,9 @@ const WITHIN_SECOND_BYTES: u64 = 1254;
 /// Starts a node that recovers these segments, optionally truncated, after a crash.
 fn node_with(files: &[(&str, Option<u64>)]) -> (Cluster, Client, Topic) {
     let golden = workspace_root().join(format!("testdata/golden/logdir/{TOPIC}-0"));
-    let (mut cluster, client, topic) = one_node(TOPIC, 1, &[]);
+    // The restart waits for the old session to expire.
+    let settings = [("broker.session.timeout.ms", "3000"), ("broker.heartbeat.interval.ms", "300")];
+    let (mut cluster, client, topic) = one_node(TOPIC, 1, &settings);
     drop(client);
     cluster.kill(1).expect("killed");
     let dir = cluster.data_dir(1).join(format!("{TOPIC}-0"));
