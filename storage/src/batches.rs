@@ -1,4 +1,4 @@
-//! From a batch to what the log's other parts need to know of it.
+//! Extracts producer state and transaction index entries from record batches.
 
 use protocol::Offset;
 use protocol::records::{BatchError, BatchView, EndTransactionMarker, ReadBuffer};
@@ -6,11 +6,10 @@ use replication::producer_state::{self, BatchKind, CompletedTransaction, Produce
 
 use crate::txn_index::AbortedTransaction;
 
-/// Records of one batch never take more memory than this when they are decompressed.
+/// Limit on the decompressed size of one batch.
 pub(crate) const MAX_RECORDS_BYTES: usize = 1 << 30;
 
-/// The producer's side of a batch that stands, or will stand, at `base_offset`; `None` when it has
-/// no producer id.
+/// The producer metadata of a batch at `base_offset`, or `None` if it has no producer id.
 pub(crate) fn producer_batch(
     view: &BatchView<'_>,
     base_offset: Offset,

@@ -1,15 +1,17 @@
-//! Kafka's small text files. Each is replaced as a whole: written to `<name>.tmp`, synced, renamed
-//! over the old one, the folder synced; a crash leaves the old or the new content, never a mix.
+//! Checkpoint and metadata files, in Kafka's text formats.
 //!
-//! | file | where | lines after version 0 and the count |
+//! Each file is replaced atomically: write `<name>.tmp`, sync it, rename it, then sync the
+//! directory. A crash leaves either the old or the new content.
+//!
+//! | file | location | lines after the version (0) and entry count |
 //! |---|---|---|
 //! | `leader-epoch-checkpoint` | partition | `epoch start_offset` |
 //! | `replication-offset-checkpoint` (high watermarks) | log dir | `topic partition offset` |
-//! | `recovery-point-offset-checkpoint` | log dir | the same |
-//! | `log-start-offset-checkpoint` | log dir | the same |
-//! | `cleaner-offset-checkpoint` | log dir | the same |
+//! | `recovery-point-offset-checkpoint` | log dir | `topic partition offset` |
+//! | `log-start-offset-checkpoint` | log dir | `topic partition offset` |
+//! | `cleaner-offset-checkpoint` | log dir | `topic partition offset` |
 //!
-//! `meta.properties`, `partition.metadata` and `.kafka_cleanshutdown` have forms of their own.
+//! `meta.properties`, `partition.metadata` and `.kafka_cleanshutdown` have their own formats.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,28 +28,29 @@ pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 /// Name of the file with the log start offsets that lie inside a segment.
 pub const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
-/// Name of the file in which the log cleaner keeps how far it got.
+/// Name of the file with the log cleaner's progress.
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// Name of a partition's file with its leader epochs.
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 /// Name of a partition's file with its topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// Name of the file that says whose a log directory is.
+/// Name of the file that identifies a log directory's cluster and node.
 pub const META_PROPERTIES: &str = "meta.properties";
-/// Name of the file that a clean stop leaves behind.
+/// Name of the clean shutdown marker.
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-/// Offsets by partition, as the checkpoints of a log directory hold them.
+/// The contents of an offset checkpoint.
 pub type PartitionOffsets = BTreeMap<TopicPartition, Offset>;
 
 /// Replaces `dir/name` by `content`, durably.
 pub fn write_atomically<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8]) -> Result<()> {
-    put(disk, dir, name, content)?;
+    replace_file(disk, dir, name, content)?;
     disk.sync_dir(dir).at("sync", dir)
 }
 
-/// The same without the last step: a crash may bring the old content back until the folder is synced.
-fn put<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8]) -> Result<()> {
+/// Replaces the file without syncing `dir`. Until that is synced, a crash may restore the old
+/// content.
+fn replace_file<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8]) -> Result<()> {
     let path = dir.join(name);
     let temporary = dir.join(format!("{name}.tmp"));
     let file = disk.open(&temporary, OpenMode::Truncate).at("create", &temporary)?;
@@ -56,7 +59,7 @@ fn put<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8]) -> Result<()> 
     disk.rename(&temporary, &path).at("rename", &temporary)
 }
 
-/// Reads a text file whole; `None` when it is absent.
+/// Reads a text file, or returns `None` if it does not exist.
 pub(crate) fn read_text<D: Disk>(disk: &D, path: &Path) -> Result<Option<String>> {
     let file = match disk.open(path, OpenMode::Read) {
         Ok(file) => file,
@@ -78,7 +81,7 @@ fn malformed(path: &Path, line: usize, reason: &str) -> LogError {
     }
 }
 
-/// Lines of a checkpoint, given to `parse` one by one; an absent or empty file has none.
+/// Calls `parse` with the fields of each entry. A missing or empty file has no entries.
 fn read_checkpoint<D: Disk>(
     disk: &D,
     path: &Path,
@@ -97,7 +100,7 @@ fn read_checkpoint<D: Disk>(
     let expected: usize = lines
         .next()
         .and_then(|(_, count)| count.trim().parse().ok())
-        .ok_or_else(|| malformed(path, 1, "no count"))?;
+        .ok_or_else(|| malformed(path, 1, "missing entry count"))?;
     let mut found = 0;
     for (number, line) in lines {
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -105,15 +108,15 @@ fn read_checkpoint<D: Disk>(
         found += 1;
     }
     if found != expected {
-        return Err(malformed(path, 1, &format!("{expected} entries announced, {found} found")));
+        return Err(malformed(path, 1, &format!("expected {expected} entries, found {found}")));
     }
     Ok(())
 }
 
-/// Reads one of the log directory's offset checkpoints; empty when it is absent.
+/// Reads an offset checkpoint. A missing file is treated as empty.
 ///
 /// # Errors
-/// [`LogError::CorruptFile`] when it does not hold together.
+/// [`LogError::CorruptFile`] if the file is malformed.
 pub fn read_offsets<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<PartitionOffsets> {
     let mut offsets = PartitionOffsets::new();
     read_checkpoint(disk, &dir.join(name), |fields| {
@@ -141,10 +144,10 @@ pub fn write_offsets<D: Disk>(
     write_atomically(disk, dir, name, text.as_bytes())
 }
 
-/// Reads a partition's leader epochs and their start offsets; empty when the file is absent.
+/// Reads a partition's leader epochs and their start offsets. A missing file is treated as empty.
 ///
 /// # Errors
-/// [`LogError::CorruptFile`] when it does not hold together.
+/// [`LogError::CorruptFile`] if the file is malformed.
 pub fn read_leader_epochs<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<(LeaderEpoch, Offset)>> {
     let mut epochs = Vec::new();
     read_checkpoint(disk, &dir.join(LEADER_EPOCHS), |fields| {
@@ -168,10 +171,10 @@ pub fn write_leader_epochs<D: Disk>(
     write_atomically(disk, dir, LEADER_EPOCHS, text.as_bytes())
 }
 
-/// Reads the topic id from `partition.metadata`; `None` when the file is absent.
+/// Reads the topic id from `partition.metadata`, or returns `None` if the file does not exist.
 ///
 /// # Errors
-/// [`LogError::CorruptFile`] when it does not hold together.
+/// [`LogError::CorruptFile`] if the file is malformed.
 pub fn read_topic_id<D: Disk>(disk: &D, dir: &Path) -> Result<Option<TopicId>> {
     let path = dir.join(PARTITION_METADATA);
     let Some(text) = read_text(disk, &path)? else {
@@ -191,16 +194,16 @@ pub fn read_topic_id<D: Disk>(disk: &D, dir: &Path) -> Result<Option<TopicId>> {
     id.map(Some).ok_or_else(|| malformed(&path, 0, "no topic id"))
 }
 
-/// Puts `partition.metadata` in place; the folder is not synced.
-pub(crate) fn put_topic_id<D: Disk>(disk: &D, dir: &Path, topic_id: TopicId) -> Result<()> {
+/// Writes `partition.metadata` without syncing the directory.
+pub(crate) fn write_topic_id<D: Disk>(disk: &D, dir: &Path, topic_id: TopicId) -> Result<()> {
     let text = format!("version: 0\ntopic_id: {topic_id}");
-    put(disk, dir, PARTITION_METADATA, text.as_bytes())
+    replace_file(disk, dir, PARTITION_METADATA, text.as_bytes())
 }
 
-/// `meta.properties`, version 1: whose log directory this is.
+/// The identity of a log directory, as stored in version 1 of `meta.properties`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetaProperties {
-    /// The cluster's id, text of 22 characters as a rule.
+    /// The cluster id, usually 22 characters.
     pub cluster_id: String,
     /// The node that owns the directory.
     pub node_id: NodeId,
@@ -259,15 +262,15 @@ pub fn write_meta_properties<D: Disk>(disk: &D, dir: &Path, meta: &MetaPropertie
     write_atomically(disk, dir, META_PROPERTIES, text.as_bytes())
 }
 
-/// What a clean stop left behind.
+/// The contents of the clean shutdown marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CleanShutdown {
-    /// The broker epoch of the stopped broker; -1 when the file does not say.
+    /// The broker epoch at shutdown, or -1 if the marker has none.
     pub broker_epoch: BrokerEpoch,
 }
 
-/// Reads the marker of a clean stop; `None` when there was none. A marker without a readable
-/// broker epoch still proves a clean stop.
+/// Reads the clean shutdown marker, if present. A marker with an unreadable broker epoch still
+/// counts as a clean shutdown.
 pub fn read_clean_shutdown<D: Disk>(disk: &D, dir: &Path) -> Result<Option<CleanShutdown>> {
     let text = match read_text(disk, &dir.join(CLEAN_SHUTDOWN)) {
         Ok(Some(text)) => text,
@@ -285,13 +288,13 @@ pub fn read_clean_shutdown<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Clean
     Ok(Some(CleanShutdown { broker_epoch }))
 }
 
-/// Writes the marker of a clean stop. Everything else must be on disk before.
+/// Writes the clean shutdown marker. All other data must already be durable.
 pub fn write_clean_shutdown<D: Disk>(disk: &D, dir: &Path, epoch: BrokerEpoch) -> Result<()> {
     let text = format!("{{\"version\":0,\"brokerEpoch\":{epoch}}}");
     write_atomically(disk, dir, CLEAN_SHUTDOWN, text.as_bytes())
 }
 
-/// Removes the marker of a clean stop, durably, before a log may change.
+/// Durably removes the clean shutdown marker. Call this before modifying any log.
 pub fn remove_clean_shutdown<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
     let path = dir.join(CLEAN_SHUTDOWN);
     match disk.remove_file(&path) {

@@ -1,5 +1,5 @@
-//! The settings of one log, as Kafka names them. They are values: a change of a topic's config
-//! replaces the whole [`LogConfig`] and takes effect with the next append or retention pass.
+//! Per-log configuration. A topic config change replaces the whole [`LogConfig`] and takes effect
+//! at the next append or retention pass.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is rolled when a batch is this much newer than its first batch.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: up to this much is taken off `segment_ms`, per segment.
+    /// `segment.jitter.ms`: the maximum per-segment jitter subtracted from `segment_ms`.
     pub segment_jitter_ms: i64,
     /// `segment.index.bytes`: a segment is rolled when an index would exceed this.
     pub segment_index_bytes: usize,
@@ -18,22 +18,23 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `max.message.bytes`: the largest batch a leader appends.
     pub max_message_bytes: usize,
-    /// `retention.ms`; negative keeps records for ever.
+    /// `retention.ms`; negative means no time limit.
     pub retention_ms: i64,
     /// `retention.bytes`; negative does not limit the size.
     pub retention_bytes: i64,
-    /// Whether `cleanup.policy` holds `delete`; otherwise only segments below the log start go.
+    /// Whether `cleanup.policy` includes `delete`. If not, only segments below the log start offset
+    /// are deleted.
     pub delete: bool,
-    /// Whether `cleanup.policy` holds `compact`, so that offsets may be missing between batches.
+    /// Whether `cleanup.policy` includes `compact`, which allows offset gaps between batches.
     pub compact: bool,
-    /// `min.cleanable.dirty.ratio`: the cleaner waits until this part of the log is not cleaned yet.
+    /// `min.cleanable.dirty.ratio`: the dirty fraction above which the log is cleaned.
     pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`: the cleaner leaves younger records alone.
+    /// `min.compaction.lag.ms`: the minimum age at which a record may be compacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: the cleaner does not let older records wait, whatever the ratio; with
-    /// compaction a segment is rolled after this time at the latest.
+    /// `max.compaction.lag.ms`: the age at which a dirty record forces cleaning, regardless of the
+    /// dirty ratio. It also caps the roll interval of a compacted log.
     pub max_compaction_lag_ms: i64,
-    /// `delete.retention.ms`: how long the cleaner keeps tombstones once all before them is cleaned.
+    /// `delete.retention.ms`: how long a tombstone is retained after its first cleaning.
     pub delete_retention_ms: i64,
     /// `file.delete.delay.ms`: how long a removed segment stays on disk as `.deleted`.
     pub file_delete_delay: Duration,
@@ -72,8 +73,8 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// How long a segment takes appends: `segment.ms`, with compaction at most
-    /// `max.compaction.lag.ms`, since only closed segments are cleaned.
+    /// The roll interval: `segment.ms`, capped at `max.compaction.lag.ms` for compacted logs
+    /// because only sealed segments are cleaned.
     pub(crate) fn max_segment_ms(&self) -> i64 {
         if self.compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)

@@ -1,8 +1,9 @@
-//! The offset checkpoints of a log directory: each line is about one partition, by name alone.
+//! Cached access to a log directory's offset checkpoints.
 //!
-//! A partition that is deleted leaves its lines behind until the next write of the files, up to a minute. They say
-//! nothing of a topic that gets the name in the meantime: with the old log start, say, it would be emptied after a
-//! crash. And where a log is cut, what they say of the offsets above the cut is true no more.
+//! Entries are keyed by partition name, without a topic id, and outlive a deleted partition until
+//! the next write, up to a minute later. A recreated topic must not inherit them: a stale log start
+//! offset, for example, would empty its log after a crash. Truncation likewise invalidates offsets
+//! above the new log end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -27,63 +28,62 @@ const NAMES: [&str; 4] = [
 pub(crate) struct DirCheckpoints {
     disk: DynDisk,
     path: PathBuf,
-    /// What the files say, of those that were read or written.
-    known: Mutex<BTreeMap<&'static str, PartitionOffsets>>,
+    /// The contents of each file that has been read or written.
+    cache: Mutex<BTreeMap<&'static str, PartitionOffsets>>,
 }
 
 impl DirCheckpoints {
     pub(crate) fn new(disk: DynDisk, path: PathBuf) -> Self {
-        Self { disk, path, known: Mutex::default() }
+        Self { disk, path, cache: Mutex::default() }
     }
 
-    /// What the file says now, whoever wrote it.
+    /// Reloads the file, bypassing the cache.
     pub(crate) fn read(&self, name: &'static str) -> Result<PartitionOffsets> {
-        self.known.lock().remove(name);
-        self.look(name, PartitionOffsets::clone)
+        self.cache.lock().remove(name);
+        self.with_offsets(name, PartitionOffsets::clone)
     }
 
-    /// Replaces the file, unless it says the same already.
+    /// Replaces the file unless its contents are unchanged.
     pub(crate) fn write(&self, name: &'static str, offsets: &PartitionOffsets) -> Result<()> {
-        let mut known = self.known.lock();
-        if known.get(name) == Some(offsets) {
+        let mut cache = self.cache.lock();
+        if cache.get(name) == Some(offsets) {
             return Ok(());
         }
-        // After a failure nobody knows which of the two the file holds: it is read again.
-        known.remove(name);
+        // A failed write may leave either version, so invalidate the cache first.
+        cache.remove(name);
         checkpoint::write_offsets(&self.disk, &self.path, name, offsets)?;
-        known.insert(name, offsets.clone());
+        cache.insert(name, offsets.clone());
         Ok(())
     }
 
-    /// Before the log of `partition` is made: strikes out what the files say of an earlier one of that name, and
-    /// with it of all others that are gone, since a topic goes and comes back with many partitions.
-    pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<()> {
-        let mut folders = None;
+    /// Removes stale entries for `partition` before its log is created. Entries of other deleted
+    /// partitions are removed in the same write, since a recreated topic usually has many.
+    pub(crate) fn remove_stale(&self, partition: &TopicPartition) -> Result<()> {
+        let mut dirs = None;
         for name in NAMES {
-            if !self.look(name, |offsets| offsets.contains_key(partition))? {
+            if !self.with_offsets(name, |offsets| offsets.contains_key(partition))? {
                 continue;
             }
-            if folders.is_none() {
+            if dirs.is_none() {
                 let entries = self.disk.list(&self.path).at("list", &self.path)?;
-                folders =
-                    Some(entries.into_iter().map(|entry| entry.name).collect::<BTreeSet<_>>());
+                dirs = Some(entries.into_iter().map(|entry| entry.name).collect::<BTreeSet<_>>());
             }
-            let mut offsets = self.look(name, PartitionOffsets::clone)?;
+            let mut offsets = self.with_offsets(name, PartitionOffsets::clone)?;
             offsets.retain(|other, _| {
-                let is_there = |folders: &BTreeSet<_>| folders.contains(&other.to_string());
-                other != partition && folders.as_ref().is_some_and(is_there)
+                let exists = |dirs: &BTreeSet<_>| dirs.contains(&other.to_string());
+                other != partition && dirs.as_ref().is_some_and(exists)
             });
             self.write(name, &offsets)?;
         }
         Ok(())
     }
 
-    /// Before the log of `partition` is cut: no file says more of it than `offset` from then on.
+    /// Caps the partition's entries at `offset`. Must precede truncation.
     pub(crate) fn lower(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
         for name in NAMES {
             let is_above = |at: &Offset| *at > offset;
-            if self.look(name, |offsets| offsets.get(partition).is_some_and(is_above))? {
-                let mut offsets = self.look(name, PartitionOffsets::clone)?;
+            if self.with_offsets(name, |offsets| offsets.get(partition).is_some_and(is_above))? {
+                let mut offsets = self.with_offsets(name, PartitionOffsets::clone)?;
                 offsets.insert(partition.clone(), offset);
                 self.write(name, &offsets)?;
             }
@@ -91,20 +91,24 @@ impl DirCheckpoints {
         Ok(())
     }
 
-    fn look<T>(&self, name: &'static str, at: impl FnOnce(&PartitionOffsets) -> T) -> Result<T> {
-        let mut known = self.known.lock();
-        if !known.contains_key(name) {
-            known.insert(name, self.read_file(name)?);
+    fn with_offsets<T>(
+        &self,
+        name: &'static str,
+        at: impl FnOnce(&PartitionOffsets) -> T,
+    ) -> Result<T> {
+        let mut cache = self.cache.lock();
+        if !cache.contains_key(name) {
+            cache.insert(name, self.read_file(name)?);
         }
-        Ok(at(known.entry(name).or_default()))
+        Ok(at(cache.entry(name).or_default()))
     }
 
-    /// Without the cleaner's file, or when it does not hold together, the cleaner begins again at the logs'
-    /// starts: it does more than it must and nothing wrong.
+    /// A missing or corrupt cleaner checkpoint is treated as empty. Cleaning again from the log
+    /// start costs extra work but is safe.
     fn read_file(&self, name: &str) -> Result<PartitionOffsets> {
         match checkpoint::read_offsets(&self.disk, &self.path, name) {
             Err(error @ LogError::CorruptFile { .. }) if name == checkpoint::CLEANER_OFFSETS => {
-                tracing::warn!(%error, "the cleaner begins again");
+                tracing::warn!(%error, "corrupt cleaner checkpoint; cleaning from the log start");
                 Ok(PartitionOffsets::new())
             }
             read => read,

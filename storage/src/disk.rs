@@ -1,11 +1,11 @@
-//! The seam between a log and the disk. Everything a log does to files goes through [`Disk`] and
-//! [`DiskFile`], so that the simulator can hold files in memory and decide what a crash keeps.
+//! The file system abstraction. All log I/O goes through [`Disk`] and [`DiskFile`], so the
+//! simulator can keep files in memory and control what survives a crash.
 //!
-//! What a crash may lose, and therefore what callers must do:
-//! - bytes and lengths not covered by a [`DiskFile::sync_data`] may be lost, or torn anywhere;
-//! - names (create, rename, remove) not covered by a [`Disk::sync_dir`] of their folder may be
-//!   lost or kept, each on its own;
-//! - a file that was removed or replaced stays whole for everyone who holds a handle (rule F08).
+//! Callers must assume that:
+//! - data and lengths not covered by [`DiskFile::sync_data`] may be lost or torn at any byte;
+//! - creations, renames and removals not covered by [`Disk::sync_dir`] on their directory may each
+//!   be lost independently;
+//! - a removed or replaced file stays readable through open handles (F08).
 
 #[cfg(feature = "host")]
 mod real;
@@ -25,43 +25,43 @@ pub enum OpenMode {
     Read,
     /// Read and write an existing file.
     ReadWrite,
-    /// Read and write; an absent file is created empty, a present one keeps its bytes.
+    /// Read and write, creating the file if needed and keeping existing contents.
     Create,
-    /// Read and write; the file is created or emptied.
+    /// Read and write, creating or truncating the file.
     Truncate,
 }
 
-/// One name in a folder.
+/// A directory entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DirEntry {
-    /// The name, without the folder.
+    /// The file name, without its parent path.
     pub name: String,
-    /// Whether it is a folder itself.
+    /// Whether the entry is a directory.
     pub is_dir: bool,
 }
 
 /// A file system. Cheap to clone; clones see the same files.
 pub trait Disk: Clone + Debug + Send + Sync + 'static {
-    /// Handles of this disk.
+    /// The file handle type.
     type File: DiskFile;
 
     /// Opens `path`; [`io::ErrorKind::NotFound`] when it is absent and the mode does not create it.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Self::File>;
-    /// Renames a file or a folder, replacing a file of the new name.
+    /// Renames a file or directory, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file's name.
+    /// Unlinks a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes an empty folder.
+    /// Removes an empty directory.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
-    /// The names in a folder, sorted; names that are not UTF-8 are left out.
+    /// Lists a directory in sorted order, skipping names that are not UTF-8.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Creates a folder and those above it; succeeds when it is there.
+    /// Creates a directory and its parents. Succeeds if it already exists.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Makes the names in a folder durable.
+    /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Whether a file or folder of that name exists.
+    /// Whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// The room on the volume that holds `path`; `None` for a disk without bounds.
+    /// The capacity of the volume that contains `path`, or `None` if it is unbounded.
     fn space(&self, _path: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
@@ -70,17 +70,17 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
 /// The size of a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
-    /// Bytes that it holds, full and empty.
+    /// Total capacity in bytes.
     pub total_bytes: i64,
     /// Bytes that can still be written.
     pub usable_bytes: i64,
 }
 
-/// An open file. Clones share the file; it stays readable when its name is removed.
+/// An open file. Clones share the handle, which stays readable after the file is unlinked.
 pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     /// Fills `buffer` from `position`; returns less than its length only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Writes all `parts` one after the other from `position`, without joining them first.
+    /// Writes all of `parts` at `position` as a vectored write.
     fn write_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()>;
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -88,7 +88,7 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts or extends (with zeros) to `len` bytes.
+    /// Truncates or zero-extends the file to `len` bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Makes bytes and length durable.
     fn sync_data(&self) -> io::Result<()>;

@@ -1,5 +1,5 @@
-//! What can go wrong in a log, by who must act on it: the disk (the directory goes offline, rule
-//! C08), the request (an error code for one partition), or the bytes of a peer.
+//! Log errors. A disk failure takes the log directory offline (C08), whereas an invalid request or
+//! bad data from a peer fails only one partition's operation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,46 +9,46 @@ use protocol::{LeaderEpoch, Offset};
 /// Result of the operations on one log.
 pub type Result<T, E = LogError> = std::result::Result<T, E>;
 
-/// Everything a log operation may answer other than success.
+/// An error from a log operation.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk failed. The directory that holds `path` must be taken offline
-    /// (KAFKA_STORAGE_ERROR, rule C08); the log must not be used any further. Unless the process had
-    /// no file descriptor left ([`LogError::is_out_of_descriptors`]): then nothing is wrong with the
-    /// disk, and what was asked may be asked again.
+    /// An I/O error (`KAFKA_STORAGE_ERROR`). The log is unusable and its log directory must go
+    /// offline (C08). The exception is file descriptor exhaustion
+    /// ([`LogError::is_out_of_descriptors`]), where the disk is healthy and the operation can be
+    /// retried.
     #[error("{action} {path}: {source}")]
     Storage {
-        /// The file or folder that could not be used.
+        /// The file or directory being accessed.
         path: PathBuf,
-        /// What was being done, as a verb.
+        /// The failed operation, as a verb.
         action: &'static str,
-        /// The operating system's answer.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file holds bytes that cannot be what was written there. Handled like [`LogError::Storage`].
+    /// A file is corrupt. Handled like [`LogError::Storage`].
     #[error("{path} is corrupt at byte {position}: {reason}")]
     CorruptFile {
         /// The damaged file.
         path: PathBuf,
-        /// Where in the file, in bytes.
+        /// The byte position of the corruption.
         position: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         reason: String,
     },
     /// The offset lies outside `[log_start_offset, log_end_offset]` (OFFSET_OUT_OF_RANGE).
     #[error("offset {requested} is outside [{log_start_offset}, {log_end_offset}]")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         requested: Offset,
         /// First offset that may be read.
         log_start_offset: Offset,
         /// End of the log, exclusive.
         log_end_offset: Offset,
     },
-    /// A batch given to append does not hold together (CORRUPT_MESSAGE).
+    /// A batch to append is malformed (`CORRUPT_MESSAGE`).
     #[error("corrupt batch: {0}")]
     CorruptBatch(String),
-    /// A batch is well formed and may not be appended (INVALID_RECORD).
+    /// A batch is well formed but not acceptable (`INVALID_RECORD`).
     #[error("invalid record: {0}")]
     InvalidRecord(String),
     /// A batch larger than `max.message.bytes` (MESSAGE_TOO_LARGE).
@@ -67,7 +67,7 @@ pub enum LogError {
         /// `segment.bytes`.
         limit_bytes: usize,
     },
-    /// A follower got batches that do not continue its log.
+    /// A follower received batches that overlap its log.
     #[error("batch [{first}, {last}] does not continue a log that ends at {log_end_offset}")]
     UnexpectedAppendOffset {
         /// Base offset of the first offending batch.
@@ -91,20 +91,21 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// Whether the directory must be taken offline (rule C08).
+    /// Whether the directory must be taken offline (C08).
     pub fn is_storage_failure(&self) -> bool {
         matches!(self, LogError::Storage { .. } | LogError::CorruptFile { .. })
             && !self.is_out_of_descriptors()
     }
 
-    /// Whether this is about files and not about what was asked: a storage failure, or no descriptor.
-    pub fn is_about_files(&self) -> bool {
+    /// Whether the cause is a storage failure or file descriptor exhaustion, rather than the
+    /// request.
+    pub fn is_file_error(&self) -> bool {
         self.is_storage_failure() || self.is_out_of_descriptors()
     }
 
-    /// Whether a file could not be opened because the process (EMFILE) or the machine (ENFILE) has as
-    /// many open as it may. The log is whole, or says that it must be mended
-    /// ([`Log::is_interrupted`](crate::Log::is_interrupted)).
+    /// Whether the process (EMFILE) or system (ENFILE) ran out of file descriptors. The log remains
+    /// usable unless [`Log::is_interrupted`](crate::Log::is_interrupted) reports that it needs
+    /// repair.
     pub fn is_out_of_descriptors(&self) -> bool {
         matches!(self, LogError::Storage { source, .. } if is_out_of_descriptors(source))
     }

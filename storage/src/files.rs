@@ -1,8 +1,8 @@
-//! How Kafka names the files and folders of a partition.
+//! Kafka's naming scheme for segment files and partition directories.
 
 use protocol::{Offset, TopicId, TopicPartition};
 
-/// A batch file.
+/// A segment's log file.
 pub(crate) const LOG: &str = "log";
 /// An offset index.
 pub(crate) const INDEX: &str = "index";
@@ -10,22 +10,22 @@ pub(crate) const INDEX: &str = "index";
 pub(crate) const TIME_INDEX: &str = "timeindex";
 /// An index of aborted transactions.
 pub(crate) const TXN_INDEX: &str = "txnindex";
-/// A snapshot of the producers' state.
+/// A producer state snapshot.
 pub(crate) const SNAPSHOT: &str = "snapshot";
-/// Added to a file that is to be removed after a delay.
+/// Suffix of a file awaiting delayed removal.
 pub(crate) const DELETED: &str = "deleted";
-/// Added to a file that is being made and counts for nothing until it is renamed.
+/// Suffix of an incomplete file, which recovery discards.
 pub(crate) const TEMPORARY: &str = "tmp";
-/// The same for the files of a segment that the log cleaner makes.
+/// Suffix of an incomplete file written by the log cleaner.
 pub(crate) const CLEANED: &str = "cleaned";
-/// Added to the files of a cleaned segment once they are whole and take the place of others.
+/// Suffix of a complete cleaned file that is being swapped in.
 pub(crate) const SWAP: &str = "swap";
-/// Added to the folder of a partition that is to be removed.
+/// Suffix of a partition directory awaiting removal.
 pub(crate) const DELETE_SUFFIX: &str = "-delete";
 const FUTURE_SUFFIX: &str = "-future";
-/// Added to the folder of a partition that no longer belonged here when the broker started.
+/// Suffix of a partition directory that was not assigned to this broker at startup.
 pub(crate) const STRAY_SUFFIX: &str = "-stray";
-/// Longest folder name that file systems take, in bytes.
+/// The file system limit on name length, in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
 /// `<20 digits>.<extension>`.
@@ -33,7 +33,7 @@ pub(crate) fn file_name(base_offset: Offset, extension: &str) -> String {
     format!("{:020}.{extension}", base_offset.0)
 }
 
-/// The offset of a name like `00000000000000000042.log`, if it is one with that extension.
+/// Parses the offset from a name like `00000000000000000042.log` if it has `extension`.
 pub(crate) fn parse_file_name(name: &str, extension: &str) -> Option<Offset> {
     let digits = name.strip_suffix(extension)?.strip_suffix('.')?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -42,63 +42,60 @@ pub(crate) fn parse_file_name(name: &str, extension: &str) -> Option<Offset> {
     digits.parse().ok().map(Offset)
 }
 
-/// What a folder of a log directory is.
+/// The kind of a log directory's subdirectory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum FolderKind {
+pub(crate) enum DirKind {
     /// A partition in use.
     Partition(TopicPartition),
-    /// A partition that was to be removed when the broker stopped.
+    /// A partition whose removal is pending.
     Deleted,
     /// A replica that was moving in from another directory.
     Future,
-    /// A replica that no longer belonged here when the broker last started.
+    /// A replica that was not assigned to this broker at an earlier startup.
     Stray,
-    /// Not a partition's.
+    /// Not a partition directory.
     Other,
 }
 
-/// Where a controller keeps the metadata quorum's log, in the first log directory or its own.
-pub const METADATA_FOLDER: &str = "__cluster_metadata-0";
+/// The directory name of the controller's metadata log, within the first log directory or a
+/// dedicated one.
+pub const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Tells from its name what a folder is.
-pub(crate) fn folder_kind(name: &str) -> FolderKind {
+/// Classifies a subdirectory by name.
+pub(crate) fn dir_kind(name: &str) -> DirKind {
     if name.ends_with(DELETE_SUFFIX) {
-        return FolderKind::Deleted;
+        return DirKind::Deleted;
     }
     if name.ends_with(FUTURE_SUFFIX) {
-        return FolderKind::Future;
+        return DirKind::Future;
     }
     if name.ends_with(STRAY_SUFFIX) {
-        return FolderKind::Stray;
+        return DirKind::Stray;
     }
     match name.rsplit_once('-') {
         Some((topic, partition)) if !topic.is_empty() => match partition.parse::<u32>() {
             Ok(number) if number <= i32::MAX as u32 => {
-                FolderKind::Partition(TopicPartition::new(topic, number as i32))
+                DirKind::Partition(TopicPartition::new(topic, number as i32))
             }
-            _ => FolderKind::Other,
+            _ => DirKind::Other,
         },
-        _ => FolderKind::Other,
+        _ => DirKind::Other,
     }
 }
 
-/// What makes the folder name of a retired partition its topic's own.
-pub(crate) fn unique_of(topic_id: TopicId) -> String {
+/// The topic id as it appears in deleted and stray directory names.
+pub(crate) fn topic_id_hex(topic_id: TopicId) -> String {
     format!("{:032x}", u128::from_be_bytes(topic_id.0))
 }
 
-/// The folder name of a partition that is in use no more: `topic-partition.<unique>` and `suffix`, the
-/// topic shortened where the name would grow too long.
-pub(crate) fn retired_folder_name(
-    partition: &TopicPartition,
-    unique: &str,
-    suffix: &str,
-) -> String {
+/// Builds `topic-partition.<unique><suffix>` for a deleted or stray partition, shortening the topic
+/// to fit the name limit.
+pub(crate) fn retired_dir_name(partition: &TopicPartition, unique: &str, suffix: &str) -> String {
     let suffix = format!("-{}.{unique}{suffix}", partition.partition);
-    let room = MAX_NAME_BYTES.saturating_sub(suffix.len());
+    let max_topic_bytes = MAX_NAME_BYTES.saturating_sub(suffix.len());
     let mut topic = &*partition.topic;
-    while topic.len() > room {
-        // Topic names are ASCII; a foreign folder's need not be.
+    while topic.len() > max_topic_bytes {
+        // Valid topic names are ASCII, but one parsed from an unknown directory may not be.
         let mut end = topic.len() - 1;
         while !topic.is_char_boundary(end) {
             end -= 1;

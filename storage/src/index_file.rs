@@ -1,38 +1,38 @@
-//! A file of sorted entries of `N` bytes each, the common ground of the offset and time indexes.
+//! A file of sorted `N`-byte entries, shared by the offset and time indexes.
 //!
-//! **No descriptor is kept.** The index of the active segment lives in memory and reaches its file in
-//! groups (every [`PERSIST_EVERY`] entries, at a roll, a flush of a closed segment and a close); the
-//! file is opened for each group and closed behind it, which is one more system call in two megabytes
-//! of batches at Kafka's `index.interval.bytes`, and none for any other append. The index of a sealed
-//! segment takes no memory: a [`IndexReader`] opens the file for one look-up and whatever else the
-//! same read wants to know. So an idle partition has no index open, however many segments it has.
+//! **Indexes hold no file descriptor**, so an idle partition has none open however many segments it
+//! has. The active segment's index lives in memory. It is written every [`PERSIST_EVERY`] entries,
+//! on roll, when a sealed segment is flushed, and on close. Each write reopens the file, about once
+//! per 2 MB of batches at Kafka's default `index.interval.bytes`. A sealed index uses no memory: an
+//! [`IndexReader`] opens it for the lookups of one read.
 //!
-//! Writing late is safe because an index is derived: after an unclean stop, recovery rebuilds it from
-//! the batches. A file that cannot be opened is a failure of the disk like any other (C08).
+//! Delaying writes is safe because recovery rebuilds indexes from the batches after an unclean
+//! shutdown. Failure to open an index is handled like any other disk error (C08).
 
 use std::io;
 
 use crate::disk::DiskFile;
 use crate::dyn_disk::DynFile;
-use crate::place::Place;
+use crate::segment_path::SegmentPath;
 
-/// Entries gathered before they are written.
+/// Number of entries buffered between writes.
 const PERSIST_EVERY: usize = 512;
-/// A search in the file reads the rest at once when this many entries are left.
-const READ_AT_ONCE: usize = 512;
+/// A binary search reads the remaining range in one call once it is this small.
+const BLOCK_ENTRIES: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct IndexFile<const N: usize> {
-    place: Place,
+    path: SegmentPath,
     count: usize,
     persisted: usize,
     resident: Option<Vec<[u8; N]>>,
 }
 
 impl<const N: usize> IndexFile<N> {
-    /// Takes over a file as it is. `None` when it is absent, and when its length is no multiple of `N`.
-    pub(crate) fn open(place: Place) -> io::Result<Option<Self>> {
-        let Some(file) = place.open_if_there()? else {
+    /// Opens an existing index. Returns `None` if it is missing or its length is not a multiple of
+    /// `N`.
+    pub(crate) fn open(path: SegmentPath) -> io::Result<Option<Self>> {
+        let Some(file) = path.open_if_exists()? else {
             return Ok(None);
         };
         let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
@@ -40,42 +40,42 @@ impl<const N: usize> IndexFile<N> {
             return Ok(None);
         }
         let count = length / N;
-        Ok(Some(Self { place, count, persisted: count, resident: None }))
+        Ok(Some(Self { path, count, persisted: count, resident: None }))
     }
 
-    /// Starts over with an empty file.
-    pub(crate) fn create(place: Place) -> io::Result<Self> {
-        place.make()?;
-        Ok(Self { place, count: 0, persisted: 0, resident: Some(Vec::new()) })
+    /// Creates an empty index, truncating any existing file.
+    pub(crate) fn create(path: SegmentPath) -> io::Result<Self> {
+        path.create()?;
+        Ok(Self { path, count: 0, persisted: 0, resident: Some(Vec::new()) })
     }
 
-    /// To be told where the file has gone.
-    pub(crate) fn place_mut(&mut self) -> &mut Place {
-        &mut self.place
+    /// The file's path, to be updated after a rename.
+    pub(crate) fn path_mut(&mut self) -> &mut SegmentPath {
+        &mut self.path
     }
 
-    /// A handle of the file, for a sync.
+    /// Opens the file for syncing.
     pub(crate) fn handle(&self) -> io::Result<DynFile> {
-        self.place.open()
+        self.path.open()
     }
 
     pub(crate) fn count(&self) -> usize {
         self.count
     }
 
-    /// Brings the entries into memory, for an index that will be appended to.
+    /// Loads the entries into memory so that the index can be appended to.
     pub(crate) fn make_resident(&mut self) -> io::Result<()> {
         if self.resident.is_none() {
             let entries = match self.count {
                 0 => Vec::new(),
-                count => read_range(&self.place.open()?, 0, count)?,
+                count => read_range(&self.path.open()?, 0, count)?,
             };
             self.resident = Some(entries);
         }
         Ok(())
     }
 
-    /// Writes what is only in memory and gives the memory back.
+    /// Writes buffered entries and frees the in-memory copy.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         self.persist()?;
         self.resident = None;
@@ -99,7 +99,7 @@ impl<const N: usize> IndexFile<N> {
             && self.persisted < self.count
         {
             let bytes = entries[self.persisted..].as_flattened();
-            self.place.open()?.write_at(&[bytes], (self.persisted * N) as u64)?;
+            self.path.open()?.write_at(&[bytes], (self.persisted * N) as u64)?;
             self.persisted = self.count;
         }
         Ok(())
@@ -115,23 +115,23 @@ impl<const N: usize> IndexFile<N> {
         self.count = count;
         if self.persisted > count {
             self.persisted = count;
-            self.place.open()?.set_len((count * N) as u64)?;
+            self.path.open()?.set_len((count * N) as u64)?;
         }
         Ok(())
     }
 
-    /// Opens the entries for look-ups, unless they are in memory.
+    /// Returns a reader, opening the file unless the entries are in memory.
     pub(crate) fn read(&self) -> io::Result<IndexReader<'_, N>> {
         let entries = match &self.resident {
             Some(entries) => Entries::Memory(entries),
             None if self.count == 0 => Entries::Memory(&[]),
-            None => Entries::File { file: self.place.open()?, block: (0, Vec::new()) },
+            None => Entries::File { file: self.path.open()?, block: (0, Vec::new()) },
         };
         Ok(IndexReader { count: self.count, entries })
     }
 }
 
-/// An index while something is looked up in it.
+/// An index opened for lookups.
 pub(crate) struct IndexReader<'a, const N: usize> {
     count: usize,
     entries: Entries<'a, N>,
@@ -141,7 +141,7 @@ enum Entries<'a, const N: usize> {
     Memory(&'a [[u8; N]]),
     File {
         file: DynFile,
-        /// What was read last, and which entry it begins with.
+        /// The most recently read block, with the index of its first entry.
         block: (usize, Vec<[u8; N]>),
     },
 }
@@ -169,34 +169,34 @@ impl<const N: usize> IndexReader<'_, N> {
         }
     }
 
-    /// How many entries at the front satisfy `holds`, which must be true for a prefix only.
+    /// The number of leading entries that satisfy `predicate`, which must partition the index.
     pub(crate) fn partition_point(
         &mut self,
-        holds: impl Fn(&[u8; N]) -> bool,
+        predicate: impl Fn(&[u8; N]) -> bool,
     ) -> io::Result<usize> {
         let (file, block) = match &mut self.entries {
-            Entries::Memory(entries) => return Ok(entries.partition_point(holds)),
+            Entries::Memory(entries) => return Ok(entries.partition_point(predicate)),
             Entries::File { file, block } => (file, block),
         };
-        // What a read looks up next mostly lies near what it looked up before.
-        let near = block.1.partition_point(&holds);
+        // Successive lookups tend to be close together, so try the cached block first.
+        let near = block.1.partition_point(&predicate);
         let begins = near > 0 || block.0 == 0;
         let ends = near < block.1.len() || block.0 + near == self.count;
         if !block.1.is_empty() && begins && ends {
             return Ok(block.0 + near);
         }
         let (mut low, mut high) = (0, self.count);
-        while high - low > READ_AT_ONCE {
+        while high - low > BLOCK_ENTRIES {
             let middle = low + (high - low) / 2;
             match read_range(file, middle, middle + 1)?.pop() {
-                Some(entry) if holds(&entry) => low = middle + 1,
+                Some(entry) if predicate(&entry) => low = middle + 1,
                 _ => high = middle,
             }
         }
-        // The entries before and behind are those that the caller asks for.
+        // Include the neighbouring entries, which the caller reads next.
         let from = low.saturating_sub(1);
         *block = (from, read_range(file, from, (high + 1).min(self.count))?);
-        Ok(from + block.1.partition_point(holds))
+        Ok(from + block.1.partition_point(predicate))
     }
 }
 

@@ -1,8 +1,15 @@
-//! One partition's log on disk, in Kafka's files and names, behind the [`Disk`] seam.
+//! Partition logs in Kafka's on-disk format.
+//!
+//! - [`Log`] is one partition: segments, indexes, leader epochs and producer state.
+//! - [`LogDir`] is one entry of `log.dirs`. It loads logs and maintains their [`checkpoint`] files.
+//! - [`cleaner`] implements log compaction.
+//! - [`Disk`] abstracts the file system. `RealDisk` (feature `host`) uses the operating system, and
+//!   [`memory::SimDisk`] simulates crashes and I/O faults.
 
 mod batches;
 pub mod checkpoint;
 pub mod cleaner;
+mod compat;
 mod config;
 mod dir_checkpoints;
 pub mod disk;
@@ -15,10 +22,10 @@ pub mod log_dir;
 pub mod memory;
 mod offset_index;
 mod patch;
-mod place;
 mod recent;
 mod scan;
 mod segment;
+mod segment_path;
 mod segment_recover;
 mod slice;
 mod time_index;
@@ -30,18 +37,14 @@ pub use disk::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode};
 pub use disk::{RealDisk, RealFile, watch_syncs};
 pub use dyn_disk::{DynDisk, DynFile};
 pub use error::{LogError, Result, is_out_of_descriptors};
-pub use files::METADATA_FOLDER;
+pub use files::METADATA_DIR;
 pub use log::{
     AppendInfo, BatchTimestamp, Cleanable, FetchDataInfo, FlushTicket, LeaderAppend,
-    LeaderAppendOptions, Log, OpenLog, TimestampAndOffset, remove_folder,
+    LeaderAppendOptions, Log, OpenLog, TimestampAndOffset, remove_partition_dir,
 };
 pub use log_dir::{Identity, LoadOptions, LoadedLogs, LogDir, LogDirError, choose_dir};
 pub use slice::LogSlice;
 pub use txn_index::AbortedTransaction;
 
 #[doc(hidden)]
-impl memory::SimDisk {
-    pub fn fail_folder(&self, dir: &std::path::Path) {
-        self.fail_dir(dir);
-    }
-}
+pub use compat::*;

@@ -1,8 +1,8 @@
-//! One of a broker's `log.dirs`: whose it is, which partitions it holds, and how it was left.
+//! One entry of `log.dirs`: its identity, partitions and shutdown state.
 //!
-//! A directory belongs to one node of one cluster and says so in `meta.properties`; that of another
-//! is refused, since mixing two would destroy both. It is locked while in use. The marker of a clean
-//! stop is removed, durably, before any log may change.
+//! `meta.properties` binds the directory to one node of one cluster. Any other is rejected, since
+//! mixing their data would corrupt both. The directory is locked while in use, and the clean
+//! shutdown marker is durably removed before any log changes.
 
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
@@ -16,14 +16,12 @@ use crate::dir_checkpoints::DirCheckpoints;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError};
-use crate::files::{
-    FolderKind, METADATA_FOLDER, STRAY_SUFFIX, folder_kind, retired_folder_name, unique_of,
-};
-use crate::log::{Log, OpenLog, remove_folder};
+use crate::files::{DirKind, METADATA_DIR, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
+use crate::log::{Log, OpenLog, remove_partition_dir};
 
 const LOCK: &str = ".lock";
 
-/// Who opens the directories.
+/// The cluster and node that a log directory must belong to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// The cluster's id.
@@ -44,12 +42,12 @@ pub enum LogDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// There are files and no `meta.properties`: nobody knows whose they are.
-    #[error("{path} is not empty and has no meta.properties; it holds {found}")]
+    /// The directory has files but no `meta.properties`, so its owner is unknown.
+    #[error("{path} is not empty and has no meta.properties; found {found}")]
     NotFormatted {
         /// The directory.
         path: PathBuf,
-        /// A name found in it.
+        /// One of the entries found.
         found: String,
     },
     /// The directory belongs to another cluster.
@@ -59,7 +57,7 @@ pub enum LogDirError {
         path: PathBuf,
         /// The cluster id in `meta.properties`.
         found: String,
-        /// Our own.
+        /// The id that this node expects.
         expected: String,
     },
     /// The directory belongs to another node of the cluster.
@@ -69,12 +67,12 @@ pub enum LogDirError {
         path: PathBuf,
         /// The node id in `meta.properties`.
         found: NodeId,
-        /// Our own.
+        /// The id that this node expects.
         expected: NodeId,
     },
 }
 
-/// A log directory, formatted, locked and ours.
+/// A formatted log directory, locked by this process.
 #[derive(Debug)]
 pub struct LogDir<D: Disk = DynDisk> {
     disk: DynDisk,
@@ -82,27 +80,27 @@ pub struct LogDir<D: Disk = DynDisk> {
     meta: MetaProperties,
     clean_shutdown: Option<CleanShutdown>,
     checkpoints: DirCheckpoints,
-    /// Holds the lock for as long as it lives.
+    /// Releases the directory lock on drop.
     _lock: DynFile,
     disk_type: PhantomData<fn() -> D>,
 }
 
-/// What a directory held.
+/// The result of [`LogDir::load`].
 #[derive(Debug)]
 pub struct LoadedLogs<D: Disk = DynDisk> {
-    /// The partitions, by name.
+    /// The logs, sorted by directory name.
     pub logs: Vec<Log<D>>,
-    /// Their high watermarks as last written (H12); those that are missing start at the log start.
+    /// Checkpointed high watermarks. Partitions without one start at the log start offset (H12).
     pub high_watermarks: PartitionOffsets,
-    /// Folders of deleted partitions whose removal was completed.
+    /// Directories of deleted partitions that loading removed.
     pub removed: Vec<String>,
-    /// Folders that were left as they are: unknown names, `-future` and `-stray` ones.
+    /// Ignored directories: `-future`, `-stray` and unrecognized names.
     pub left_alone: Vec<String>,
 }
 
-/// How to open the partitions of a directory.
+/// Options for [`LogDir::load`].
 pub struct LoadOptions<'a> {
-    /// The settings of each partition's topic.
+    /// Returns a partition's log configuration.
     pub config_of: &'a (dyn Fn(&TopicPartition) -> LogConfig + Sync),
     /// `num.recovery.threads.per.data.dir`; 1 keeps everything on the caller's thread.
     pub threads: usize,
@@ -165,26 +163,26 @@ impl<D: Disk> LogDir<D> {
         })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Its id (KIP-858).
+    /// The directory id (KIP-858).
     pub fn directory_id(&self) -> Uuid {
         self.meta.directory_id
     }
 
-    /// How the last broker left it; `None` after a crash, and for a new directory.
+    /// The clean shutdown marker found on opening. `None` after a crash or for a new directory.
     pub fn clean_shutdown(&self) -> Option<CleanShutdown> {
         self.clean_shutdown
     }
 
-    /// Opens all partitions, recovering them after an unclean stop, and completes the removal of
-    /// deleted ones. The marker of the clean stop is gone afterwards.
+    /// Removes the clean shutdown marker, finishes pending deletions and opens all logs, recovering
+    /// them after an unclean shutdown.
     ///
     /// # Errors
-    /// A storage failure of any partition: the directory is not usable as a whole.
+    /// A storage failure in any partition makes the whole directory unusable.
     pub fn load(&self, options: LoadOptions<'_>, now: Now) -> Result<LoadedLogs<D>, LogDirError> {
         let starts = self.checkpoints.read(checkpoint::LOG_START_OFFSETS)?;
         let points = self.checkpoints.read(checkpoint::RECOVERY_POINTS)?;
@@ -192,9 +190,9 @@ impl<D: Disk> LogDir<D> {
         let high_watermarks = self.checkpoints.read(checkpoint::HIGH_WATERMARKS)?;
         checkpoint::remove_clean_shutdown(&self.disk, &self.path)?;
         if self.clean_shutdown.is_none() {
-            // A killed process may have made folders of partitions and not got to syncing their names, and
-            // the logs found in them are relied on from now on.
-            self.sync_names()?;
+            // A killed process may have left partition directories unsynced. Make them durable
+            // before relying on their logs.
+            self.sync_dir()?;
         }
         let mut loaded = LoadedLogs {
             logs: Vec::new(),
@@ -207,12 +205,12 @@ impl<D: Disk> LogDir<D> {
             if !entry.is_dir {
                 continue;
             }
-            if entry.name == METADATA_FOLDER {
-                // The controllers' own log; it is theirs to open.
+            if entry.name == METADATA_DIR {
+                // The controller opens the metadata log itself.
                 continue;
             }
-            match folder_kind(&entry.name) {
-                FolderKind::Partition(partition) => {
+            match dir_kind(&entry.name) {
+                DirKind::Partition(partition) => {
                     let offset_in = |known: &PartitionOffsets| {
                         known.get(&partition).copied().unwrap_or(Offset::ZERO)
                     };
@@ -228,12 +226,12 @@ impl<D: Disk> LogDir<D> {
                         topic_partition: partition,
                     });
                 }
-                FolderKind::Deleted => {
-                    remove_folder(&self.disk, &self.path.join(&entry.name))?;
+                DirKind::Deleted => {
+                    remove_partition_dir(&self.disk, &self.path.join(&entry.name))?;
                     loaded.removed.push(entry.name);
                 }
-                FolderKind::Future | FolderKind::Stray | FolderKind::Other => {
-                    tracing::warn!(dir = %self.path.display(), folder = entry.name, "left alone");
+                DirKind::Future | DirKind::Stray | DirKind::Other => {
+                    tracing::warn!(dir = %self.path.display(), folder = entry.name, "skipping directory that is not a live partition");
                     loaded.left_alone.push(entry.name);
                 }
             }
@@ -242,40 +240,42 @@ impl<D: Disk> LogDir<D> {
         Ok(loaded)
     }
 
-    /// Whether a folder of this partition is here: its log, one that was set aside, or what was made of it when
-    /// there was no descriptor left.
+    /// Whether the partition has a directory here: live, stray, or partly created before
+    /// descriptors ran out.
     pub fn holds(&self, partition: &TopicPartition, topic_id: TopicId) -> bool {
-        let folders = [self.path.join(partition.to_string()), self.aside(partition, topic_id)];
-        folders.iter().any(|folder| self.disk.exists(folder).unwrap_or(false))
+        let dirs = [self.path.join(partition.to_string()), self.stray_path(partition, topic_id)];
+        dirs.iter().any(|dir| self.disk.exists(dir).unwrap_or(false))
     }
 
-    /// Where [`Log::set_aside`] puts the log of a partition.
-    fn aside(&self, partition: &TopicPartition, topic_id: TopicId) -> PathBuf {
-        self.path.join(retired_folder_name(partition, &unique_of(topic_id), STRAY_SUFFIX))
+    /// The path to which [`Log::rename_to_stray`] moves a partition.
+    fn stray_path(&self, partition: &TopicPartition, topic_id: TopicId) -> PathBuf {
+        self.path.join(retired_dir_name(partition, &topic_id_hex(topic_id), STRAY_SUFFIX))
     }
 
-    /// Gives a log that was set aside its name again, if there is one and nothing stands in its place.
-    fn take_back(&self, partition: &TopicPartition, topic_id: TopicId) -> Result<(), LogError> {
-        let (aside, dir) = (self.aside(partition, topic_id), self.path.join(partition.to_string()));
-        let is_there = |path: &Path| self.disk.exists(path).at("look at", path);
-        if topic_id.is_zero() || !is_there(&aside)? || is_there(&dir)? {
+    /// Restores the partition's stray directory, if there is one and no live directory exists.
+    fn restore_stray(&self, partition: &TopicPartition, topic_id: TopicId) -> Result<(), LogError> {
+        let (stray_path, dir) =
+            (self.stray_path(partition, topic_id), self.path.join(partition.to_string()));
+        let exists = |path: &Path| self.disk.exists(path).at("stat", path);
+        if topic_id.is_zero() || !exists(&stray_path)? || exists(&dir)? {
             return Ok(());
         }
-        self.disk.rename(&aside, &dir).at("rename", &aside)?;
-        tracing::info!(%partition, %topic_id, "the replica is to be here again: its log is taken back");
+        self.disk.rename(&stray_path, &dir).at("rename", &stray_path)?;
+        tracing::info!(%partition, %topic_id, "restored stray log for reassigned replica");
         Ok(())
     }
 
-    /// Makes the log of a new partition, with its `partition.metadata`; or takes back the one that was set
-    /// aside when this broker found that partition of that topic id on disk and not in its cluster.
+    /// Creates a partition's log and `partition.metadata`, or restores its stray log if the topic
+    /// id matches.
     ///
-    /// Of its names nothing is durable yet, so that many can be made for one sync of the directory:
-    /// before anybody may write to it, [`LogDir::sync_names`] is called. The names in the log's own folder
-    /// are made durable by its first batch, which brings an epoch. A crash before that leaves nothing, or an
-    /// empty log with or without a topic id.
+    /// No directory is synced, so that many new partitions can share one sync. Call
+    /// [`LogDir::sync_dir`] before allowing writes. The partition directory itself is synced by the
+    /// first append, which checkpoints an epoch. An earlier crash leaves no log or an empty one,
+    /// with or without a topic id.
     ///
     /// # Errors
-    /// A storage failure; [`LogError::CorruptFile`] when a folder of another topic id is in the way.
+    /// [`LogError::CorruptFile`] if the directory exists with another topic id, or a storage
+    /// failure.
     pub fn create_log(
         &self,
         partition: &TopicPartition,
@@ -283,8 +283,8 @@ impl<D: Disk> LogDir<D> {
         config: LogConfig,
         now: Now,
     ) -> Result<Log<D>, LogDirError> {
-        self.checkpoints.forget(partition)?;
-        self.take_back(partition, topic_id)?;
+        self.checkpoints.remove_stale(partition)?;
+        self.restore_stray(partition, topic_id)?;
         let open = OpenLog {
             disk: &self.disk,
             dir: self.path.join(partition.to_string()),
@@ -303,51 +303,51 @@ impl<D: Disk> LogDir<D> {
         Ok(log.cast())
     }
 
-    /// Makes the names of the partitions' folders durable.
+    /// Syncs the log directory, making new partition directories durable.
     ///
     /// # Errors
-    /// A storage failure.
-    pub fn sync_names(&self) -> Result<(), LogError> {
+    /// Returns an error on storage failure.
+    pub fn sync_dir(&self) -> Result<(), LogError> {
         self.disk.sync_dir(&self.path).at("sync", &self.path)
     }
 
     /// Writes the high watermarks of the directory's partitions (H12).
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn write_high_watermarks(&self, offsets: &PartitionOffsets) -> Result<(), LogError> {
         self.checkpoints.write(checkpoint::HIGH_WATERMARKS, offsets)
     }
 
-    /// Writes recovery points, as [`Log::recovery_point`] gives them.
+    /// Checkpoints each partition's [`Log::recovery_point`].
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn write_recovery_points(&self, offsets: &PartitionOffsets) -> Result<(), LogError> {
         self.checkpoints.write(checkpoint::RECOVERY_POINTS, offsets)
     }
 
-    /// Writes log start offsets, as [`Log::checkpointed_log_start`] gives them.
+    /// Checkpoints each partition's [`Log::checkpointed_log_start`].
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn write_log_start_offsets(&self, offsets: &PartitionOffsets) -> Result<(), LogError> {
         self.checkpoints.write(checkpoint::LOG_START_OFFSETS, offsets)
     }
 
-    /// Writes how far the cleaner got, as [`Log::cleaner_offset`] gives it.
+    /// Checkpoints each partition's [`Log::cleaner_offset`].
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn write_cleaner_offsets(&self, offsets: &PartitionOffsets) -> Result<(), LogError> {
         self.checkpoints.write(checkpoint::CLEANER_OFFSETS, offsets)
     }
 
-    /// Before the log of `partition` is cut at `offset` or above it: what the checkpoints say of later offsets is
-    /// true no more, and has to be off the disk before anything else is written there.
+    /// Caps the partition's checkpointed offsets at `offset`. Call this before truncating to
+    /// `offset` or above, so that stale checkpoints never apply to rewritten offsets.
     ///
     /// # Errors
-    /// A storage failure; then the log must not be cut.
+    /// After a storage failure, the log must not be truncated.
     pub fn lower_checkpoints(
         &self,
         partition: &TopicPartition,
@@ -356,10 +356,10 @@ impl<D: Disk> LogDir<D> {
         self.checkpoints.lower(partition, offset)
     }
 
-    /// A clean stop: closes the logs, writes all checkpoints and, last, the marker.
+    /// Shuts down cleanly: closes the logs, writes the checkpoints, then writes the marker.
     ///
     /// # Errors
-    /// A storage failure; then there is no marker and the next start recovers.
+    /// After a storage failure there is no marker, so the next startup runs recovery.
     pub fn shut_down<'a>(
         &self,
         logs: impl Iterator<Item = &'a mut Log<D>>,
@@ -381,7 +381,7 @@ impl<D: Disk> LogDir<D> {
     }
 }
 
-/// Index of the directory for a new partition: the one with the fewest, of several the first.
+/// Returns the index of the first directory with the fewest partitions.
 pub fn choose_dir(partition_counts: &[usize]) -> Option<usize> {
     (0..partition_counts.len()).min_by_key(|at| partition_counts[*at])
 }
@@ -392,9 +392,9 @@ fn format(
     identity: &Identity,
     directory_id: Uuid,
 ) -> Result<MetaProperties, LogDirError> {
-    let ours = [LOCK, "lost+found", "meta.properties.tmp"];
+    let allowed = [LOCK, "lost+found", "meta.properties.tmp"];
     let entries = disk.list(path).at("list", path)?;
-    if let Some(found) = entries.into_iter().find(|entry| !ours.contains(&entry.name.as_str())) {
+    if let Some(found) = entries.into_iter().find(|entry| !allowed.contains(&entry.name.as_str())) {
         return Err(LogDirError::NotFormatted { path: path.to_path_buf(), found: found.name });
     }
     let meta = MetaProperties {
@@ -431,19 +431,19 @@ fn open_all(
     if cfg!(not(feature = "host")) || threads <= 1 || work.len() <= 1 {
         return work.into_iter().map(|open| Log::open(open, now)).collect();
     }
-    let share = work.len().div_ceil(threads);
+    let chunk = work.len().div_ceil(threads);
     let mut work = work.into_iter();
-    let shares: Vec<Vec<OpenLog<'_, DynDisk>>> = std::iter::from_fn(|| {
-        let next: Vec<_> = work.by_ref().take(share).collect();
+    let chunks: Vec<Vec<OpenLog<'_, DynDisk>>> = std::iter::from_fn(|| {
+        let next: Vec<_> = work.by_ref().take(chunk).collect();
         (!next.is_empty()).then_some(next)
     })
     .collect();
     std::thread::scope(|scope| {
-        let running: Vec<_> = shares
+        let running: Vec<_> = chunks
             .into_iter()
-            .map(|share| {
+            .map(|chunk| {
                 scope.spawn(move || {
-                    share
+                    chunk
                         .into_iter()
                         .map(|open| Log::open(open, now))
                         .collect::<Result<Vec<_>, _>>()

@@ -1,15 +1,15 @@
-//! `<base>.index`: a sparse map from offset to position. Entries of 8 bytes: the offset relative to
-//! the segment's base (u32) and the position of a batch in the log file (u32).
+//! `<base>.index`: a sparse map from offset to file position. Each 8-byte entry holds an offset
+//! relative to the segment base (u32) and a batch position (u32).
 //!
-//! An entry's offset is the *last* offset of the batch that starts at its position, so a batch that
-//! holds an offset never starts before the position that a look-up of that offset gives.
+//! The offset is the *last* one of the batch at that position, so a lookup never returns a position
+//! after the batch that contains the target.
 
 use std::io;
 
 use protocol::Offset;
 
 use crate::index_file::{IndexFile, IndexReader};
-use crate::place::Place;
+use crate::segment_path::SegmentPath;
 
 /// Bytes of one entry.
 pub(crate) const ENTRY_BYTES: usize = 8;
@@ -20,7 +20,7 @@ pub(crate) struct OffsetIndex {
     entries: IndexFile<ENTRY_BYTES>,
 }
 
-/// An offset and where its batch starts.
+/// An offset and its batch's file position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct OffsetPosition {
     pub(crate) offset: Offset,
@@ -28,11 +28,11 @@ pub(crate) struct OffsetPosition {
 }
 
 impl OffsetIndex {
-    /// Opens an index and checks that its last entries make sense for a log of `log_bytes`;
-    /// `None` asks the caller to rebuild it, also when it is absent.
-    pub(crate) fn open(place: Place, log_bytes: u64) -> io::Result<Option<Self>> {
-        let base_offset = place.base_offset;
-        let Some(entries) = IndexFile::open(place)? else {
+    /// Opens an index and checks its last entries against a log file of `log_bytes`. Returns `None`
+    /// if it is missing or invalid and must be rebuilt.
+    pub(crate) fn open(path: SegmentPath, log_bytes: u64) -> io::Result<Option<Self>> {
+        let base_offset = path.base_offset;
+        let Some(entries) = IndexFile::open(path)? else {
             return Ok(None);
         };
         let index = Self { base_offset, entries };
@@ -45,7 +45,7 @@ impl OffsetIndex {
         if u64::from(last.position) >= log_bytes {
             return Ok(None);
         }
-        // Kafka preallocates the file with zeros, which stay behind after an unclean stop.
+        // Kafka preallocates indexes, so an unclean shutdown leaves trailing zeros.
         let count = index.entries.count();
         if count > 1
             && let Some(before) = reader.get(count - 2)?
@@ -59,8 +59,8 @@ impl OffsetIndex {
         Ok(Some(index))
     }
 
-    pub(crate) fn create(place: Place) -> io::Result<Self> {
-        Ok(Self { base_offset: place.base_offset, entries: IndexFile::create(place)? })
+    pub(crate) fn create(path: SegmentPath) -> io::Result<Self> {
+        Ok(Self { base_offset: path.base_offset, entries: IndexFile::create(path)? })
     }
 
     pub(crate) fn append(&mut self, offset: Offset, position: u32) -> io::Result<()> {
@@ -72,7 +72,7 @@ impl OffsetIndex {
         self.entries.append(entry)
     }
 
-    /// For the look-ups of one read.
+    /// Returns a reader for the lookups of one read.
     pub(crate) fn reader(&self) -> OffsetReader<'_> {
         OffsetReader { index: self, opened: None }
     }
@@ -108,8 +108,7 @@ impl OffsetIndex {
     }
 }
 
-/// Looks offsets and positions up. The file of a sealed segment's index is opened by the first question
-/// and closed with this.
+/// Looks up offsets and positions. A sealed index is opened on first use and closed on drop.
 pub(crate) struct OffsetReader<'a> {
     index: &'a OffsetIndex,
     opened: Option<IndexReader<'a, ENTRY_BYTES>>,
@@ -129,7 +128,8 @@ impl<'a> OffsetReader<'a> {
         }
     }
 
-    /// The offset of the first entry at or after `position`; bounds what a read up to there holds.
+    /// The offset of the first entry at or after `position`: an upper bound for a read that ends
+    /// there.
     pub(crate) fn first_offset_at_or_after(&mut self, position: u64) -> io::Result<Option<Offset>> {
         let base_offset = self.index.base_offset;
         let entries = self.entries()?;

@@ -1,14 +1,14 @@
-//! The last few batches of the active segment, in memory: a consumer or follower that keeps up, and
-//! the high watermark, find their positions without a look at the disk.
+//! Caches the positions of the active segment's latest batches, so that caught-up fetches and high
+//! watermark updates need no disk reads.
 
 use std::collections::VecDeque;
 
 use protocol::Offset;
 
-/// Batches remembered per log.
+/// Batches cached per log.
 const CAPACITY: usize = 128;
 
-/// Where a batch lies in its segment.
+/// A batch's offset range and byte range within its segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BatchLocation {
     pub(crate) base_offset: Offset,
@@ -17,7 +17,7 @@ pub(crate) struct BatchLocation {
     pub(crate) size_bytes: u32,
 }
 
-/// An unbroken run of batches that ends at the segment's end.
+/// A contiguous run of batches at the end of the segment.
 #[derive(Debug, Default)]
 pub(crate) struct RecentBatches(VecDeque<BatchLocation>);
 

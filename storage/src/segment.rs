@@ -1,9 +1,8 @@
-//! One segment: a batch file named by its first offset, with its three indexes.
+//! A log segment: a file of batches, named by its base offset, and its three indexes.
 //!
-//! Kept true at all times: batches stand in offset order; every index entry points to a batch that
-//! is in the file; `next_offset` is one more than the last offset of the last batch. Indexes get an
-//! entry per batch at most, once more than `index.interval.bytes` passed since the last entry, in
-//! exactly the places where Kafka puts them.
+//! Batches are in offset order, every index entry points to a batch in the file, and `next_offset`
+//! follows the last batch. A batch is indexed once more than `index.interval.bytes` have been
+//! written since the previous entry, which yields exactly Kafka's entries.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,21 +17,21 @@ use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result, is_out_of_descriptors};
 use crate::files;
 use crate::offset_index::{OffsetIndex, OffsetReader};
-use crate::place::Place;
 use crate::recent::{BatchLocation, RecentBatches};
 use crate::scan::{HeaderScan, Step};
+use crate::segment_path::SegmentPath;
 use crate::slice::LogSlice;
 use crate::time_index::{TimeIndex, TimestampOffset};
 use crate::txn_index::{AbortedTransaction, TxnIndex};
 
-/// How dense and how large the indexes get.
+/// Index density and size limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndexLimits {
     pub(crate) interval_bytes: u32,
     pub(crate) max_bytes: usize,
 }
 
-/// What the segment must know of a batch it is given.
+/// The batch metadata needed for indexing and rolling.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BatchSummary {
     pub(crate) base_offset: Offset,
@@ -57,9 +56,9 @@ pub(crate) struct Segment {
     pub(crate) disk: DynDisk,
     pub(crate) dir: Arc<Path>,
     pub(crate) base_offset: Offset,
-    /// Behind the names of the files; empty for a segment of the log.
+    /// `.cleaned` or `.swap` during cleaning; empty for a live segment.
     pub(crate) suffix: &'static str,
-    /// Shared with the slices that readers hold; their number is what `Arc` counts.
+    /// Shared with readers' slices, so the reference count shows whether any exist.
     pub(crate) log: Arc<DynFile>,
     pub(crate) size_bytes: u64,
     pub(crate) next_offset: Offset,
@@ -71,14 +70,14 @@ pub(crate) struct Segment {
     /// Largest timestamp of the first batch, from which `segment.ms` counts.
     pub(crate) first_timestamp_ms: Option<i64>,
     pub(crate) recent: RecentBatches,
-    /// Wall clock when this segment was made or opened, for `segment.ms` without timestamps.
+    /// Wall-clock time of creation or opening, used for `segment.ms` if batches have no timestamps.
     pub(crate) created_ms: i64,
-    /// Log and indexes are on disk and will not change any more.
+    /// The log file and indexes are durable and final.
     pub(crate) synced: bool,
 }
 
 impl Segment {
-    /// Makes an empty segment, emptying files of the same names.
+    /// Creates an empty segment, truncating any existing files.
     pub(crate) fn create(
         disk: &DynDisk,
         dir: &Path,
@@ -88,7 +87,7 @@ impl Segment {
         Self::create_as(disk, dir, base_offset, now_ms, "")
     }
 
-    /// The same with `suffix` behind every name: such files count for nothing yet.
+    /// Creates an empty segment whose file names end in `suffix`, so it is not yet part of the log.
     pub(crate) fn create_as(
         disk: &DynDisk,
         dir: &Path,
@@ -96,26 +95,26 @@ impl Segment {
         now_ms: i64,
         suffix: &'static str,
     ) -> Result<Self> {
-        let folder: Arc<Path> = dir.into();
-        let place = |extension| {
-            let (disk, dir) = (disk.clone(), Arc::clone(&folder));
-            Place { disk, dir, base_offset, extension, suffix }
+        let shared_dir: Arc<Path> = dir.into();
+        let file_path = |extension| {
+            let (disk, dir) = (disk.clone(), Arc::clone(&shared_dir));
+            SegmentPath { disk, dir, base_offset, extension, suffix }
         };
-        let (log, txn_index) = (place(files::LOG), place(files::TXN_INDEX));
-        remove_if_there(disk, &txn_index.path())?;
-        let (index, times) = (place(files::INDEX), place(files::TIME_INDEX));
-        let made = OffsetIndex::create(index.clone())
+        let (log, txn_index) = (file_path(files::LOG), file_path(files::TXN_INDEX));
+        remove_if_exists(disk, &txn_index.path())?;
+        let (index, times) = (file_path(files::INDEX), file_path(files::TIME_INDEX));
+        let created = OffsetIndex::create(index.clone())
             .at("create", &index.path())
-            .and_then(|made| {
-                Ok((made, TimeIndex::create(times.clone()).at("create", &times.path())?))
+            .and_then(|created| {
+                Ok((created, TimeIndex::create(times.clone()).at("create", &times.path())?))
             })
-            .and_then(|(index, times)| Ok((index, times, log.make().at("create", &log.path())?)));
-        let (offset_index, time_index, log_file) = match made {
-            Ok(made) => made,
+            .and_then(|(index, times)| Ok((index, times, log.create().at("create", &log.path())?)));
+        let (offset_index, time_index, log_file) = match created {
+            Ok(created) => created,
             Err(error) => {
-                // Left behind, an empty segment would count as the log's end after a clean stop.
+                // A leftover empty segment would define the log end after a clean shutdown.
                 for file in [&log, &index, &times] {
-                    remove_if_there(disk, &file.path())?;
+                    remove_if_exists(disk, &file.path())?;
                 }
                 return Err(error);
             }
@@ -134,7 +133,7 @@ impl Segment {
             created_ms: now_ms,
             synced: false,
             disk: disk.clone(),
-            dir: folder,
+            dir: shared_dir,
             base_offset,
             suffix,
         })
@@ -144,7 +143,7 @@ impl Segment {
         self.base_offset
     }
 
-    /// The end offset, exclusive. Of a sealed segment that was opened and not scanned, an upper bound.
+    /// The exclusive end offset. Only an upper bound for a sealed segment opened without a scan.
     pub(crate) fn next_offset(&self) -> Offset {
         self.next_offset
     }
@@ -157,12 +156,12 @@ impl Segment {
         self.size_bytes
     }
 
-    /// Largest timestamp and the last offset of the batch that brought it; timestamp -1 for none.
+    /// The largest timestamp (-1 if none) and the last offset of its batch.
     pub(crate) fn largest_timestamp(&self) -> TimestampOffset {
         self.largest
     }
 
-    /// The age by which retention judges: the largest timestamp, or else when it was made.
+    /// The timestamp used for retention: the largest one, or else the creation time.
     pub(crate) fn retention_timestamp_ms(&self) -> i64 {
         if self.largest.timestamp_ms >= 0 { self.largest.timestamp_ms } else { self.created_ms }
     }
@@ -171,7 +170,7 @@ impl Segment {
         self.dir.join(files::file_name(self.base_offset, extension) + self.suffix)
     }
 
-    /// Turns an `io::Error` into ours; costs nothing while all is well.
+    /// Returns an `io::Error` mapper that builds the path only on failure.
     pub(crate) fn failed(
         &self,
         action: &'static str,
@@ -180,26 +179,26 @@ impl Segment {
         move |source| LogError::Storage { path: self.path(extension), action, source }
     }
 
-    /// The folder was renamed; the batch file stays open, the indexes are found in the new one.
+    /// Updates paths after the partition directory is renamed. The log file stays open.
     pub(crate) fn set_dir(&mut self, dir: &Arc<Path>) {
         self.dir = Arc::clone(dir);
-        self.follow();
+        self.update_index_paths();
     }
 
-    /// Tells the indexes where their files are now.
-    fn follow(&mut self) {
-        let places = [
-            self.offset_index.file_mut().place_mut(),
-            self.time_index.file_mut().place_mut(),
-            self.txn_index.place_mut(),
+    /// Propagates the directory and suffix to the indexes.
+    fn update_index_paths(&mut self) {
+        let paths = [
+            self.offset_index.file_mut().path_mut(),
+            self.time_index.file_mut().path_mut(),
+            self.txn_index.path_mut(),
         ];
-        for place in places {
-            place.dir = Arc::clone(&self.dir);
-            place.suffix = self.suffix;
+        for file_path in paths {
+            file_path.dir = Arc::clone(&self.dir);
+            file_path.suffix = self.suffix;
         }
     }
 
-    /// Writes batches behind the last one. `parts` are their bytes in order, in any division.
+    /// Appends batches. `parts` holds their bytes in order and may be split anywhere.
     pub(crate) fn append(
         &mut self,
         parts: &[&[u8]],
@@ -209,13 +208,13 @@ impl Segment {
         self.log.write_at(parts, self.size_bytes).map_err(self.failed("append to", files::LOG))?;
         self.synced = false;
         for batch in batches {
-            self.note(batch, limits)?;
+            self.track_batch(batch, limits)?;
         }
         Ok(())
     }
 
-    /// Takes account of a batch whose bytes stand at the current end.
-    pub(crate) fn note(&mut self, batch: &BatchSummary, limits: IndexLimits) -> Result<()> {
+    /// Updates the indexes and end position for a batch already written at the end of the file.
+    pub(crate) fn track_batch(&mut self, batch: &BatchSummary, limits: IndexLimits) -> Result<()> {
         let position = u32::try_from(self.size_bytes).map_err(|_| self.too_large())?;
         if batch.max_timestamp_ms > self.largest.timestamp_ms {
             self.largest =
@@ -225,7 +224,8 @@ impl Segment {
             let indexed = self.index_batch(batch.last_offset, position, limits);
             match indexed {
                 Ok(()) => self.bytes_since_index = 0,
-                // The next batch gets the entry: the batches are written, and an index may be sparser.
+                // The batches are already written and a sparser index is valid, so index the next
+                // batch.
                 Err(error) if is_out_of_descriptors(&error) => {}
                 Err(error) => return Err(self.failed("append to", files::INDEX)(error)),
             }
@@ -246,7 +246,7 @@ impl Segment {
     }
 
     fn index_batch(&mut self, last: Offset, position: u32, limits: IndexLimits) -> io::Result<()> {
-        // The batches of one append may reach the limit between them; then the rest goes unindexed.
+        // A multi-batch append can fill an index. Its remaining batches are not indexed.
         if !self.offset_index.is_full(limits.max_bytes) {
             self.offset_index.append(last, position)?;
         }
@@ -264,10 +264,10 @@ impl Segment {
         }
     }
 
-    /// The file for [`Segment::append_aborted`], made if it is absent.
+    /// Opens or creates the file for [`Segment::append_aborted`].
     pub(crate) fn open_txn_index(&mut self) -> Result<DynFile> {
         let path = self.path(files::TXN_INDEX);
-        self.txn_index.open_or_start().at("open", &path)
+        self.txn_index.open_or_create().at("open", &path)
     }
 
     pub(crate) fn append_aborted(
@@ -282,8 +282,7 @@ impl Segment {
         &self.txn_index
     }
 
-    /// Whether a batch that ends at `last_offset`, is `size_bytes` large and as new as
-    /// `max_timestamp_ms` must go to a new segment.
+    /// Whether `batch` needs a new segment because of size, age, a full index or offset overflow.
     pub(crate) fn should_roll(&self, batch: &BatchSummary, rules: &RollRules) -> bool {
         let waited_ms = match self.first_timestamp_ms {
             Some(first) if first >= 0 => batch.max_timestamp_ms.saturating_sub(first),
@@ -302,7 +301,7 @@ impl Segment {
         self.locate_by(&mut self.offset_index.reader(), offset)
     }
 
-    /// The same, with a reader of this segment's offset index that the caller goes on asking.
+    /// Like [`Segment::locate`], with a reusable reader of this segment's offset index.
     pub(crate) fn locate_by(
         &self,
         index: &mut OffsetReader<'_>,
@@ -333,7 +332,7 @@ impl Segment {
         HeaderScan::new(&*self.log, position, self.size_bytes)
     }
 
-    /// The next header of a scan over bytes that were checked when they came.
+    /// The next header in already validated data, where an invalid batch means corruption.
     pub(crate) fn next_header(
         &self,
         scan: &mut HeaderScan<'_, DynFile>,
@@ -341,16 +340,16 @@ impl Segment {
         match scan.next().map_err(self.failed("read", files::LOG))? {
             Step::Batch(position, header) => Ok(Some((position, header))),
             Step::End => Ok(None),
-            Step::Broken(position, reason) => {
+            Step::Invalid(position, reason) => {
                 Err(LogError::CorruptFile { path: self.path(files::LOG), position, reason })
             }
         }
     }
 
-    /// The bytes `[position, position + len)`, not read yet.
+    /// A lazy view of the bytes `[position, position + len)`.
     pub(crate) fn slice(&self, position: u64, len: usize) -> Arc<LogSlice<DynFile>> {
-        let folder = Arc::clone(&self.dir);
-        Arc::new(LogSlice::new(Arc::clone(&self.log), position, len, folder))
+        let shared_dir = Arc::clone(&self.dir);
+        Arc::new(LogSlice::new(Arc::clone(&self.log), position, len, shared_dir))
     }
 
     /// Reads one batch.
@@ -358,13 +357,13 @@ impl Segment {
         let path = self.path(files::LOG);
         let mut bytes = vec![0; size_bytes];
         if self.log.read_at(&mut bytes, position).at("read", &path)? != size_bytes {
-            let reason = "the file is shorter than it was".to_string();
+            let reason = "unexpected end of file".to_string();
             return Err(LogError::CorruptFile { path, position, reason });
         }
         Ok(bytes.into())
     }
 
-    /// An offset that no batch before `position` reaches.
+    /// An exclusive upper bound on the offsets before `position`.
     pub(crate) fn offset_bound_at(
         &self,
         index: &mut OffsetReader<'_>,
@@ -377,7 +376,7 @@ impl Segment {
         bound.map_err(self.failed("read", files::INDEX))
     }
 
-    /// Whether its files hold nothing.
+    /// Whether the log file and indexes are empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.size_bytes == 0 && self.index_bytes() == [0, 0]
     }
@@ -387,7 +386,7 @@ impl Segment {
         [self.offset_index.size_bytes(), self.time_index.size_bytes()]
     }
 
-    /// Ends the segment: its indexes are complete on file and leave memory.
+    /// Seals the segment, completing its index files and freeing their in-memory copies.
     pub(crate) fn seal(&mut self) -> Result<()> {
         self.synced = false;
         self.finish_indexes()?;
@@ -398,7 +397,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes what the indexes lack, the entry of the largest timestamp included.
+    /// Adds the final time index entry and writes all buffered entries.
     pub(crate) fn finish_indexes(&mut self) -> Result<()> {
         let path = self.path(files::TIME_INDEX);
         let largest = self.largest;
@@ -413,7 +412,7 @@ impl Segment {
         self.time_index.file_mut().persist().at("write", &path)
     }
 
-    /// Makes everything durable, the names aside.
+    /// Syncs the segment's files, but not the directory.
     pub(crate) fn sync(&mut self) -> Result<()> {
         self.persist_indexes()?;
         for file in self.files()? {
@@ -435,7 +434,7 @@ impl Segment {
         Ok(all)
     }
 
-    /// The handle of the batch file.
+    /// A handle to the log file.
     pub(crate) fn log_file(&self) -> DynFile {
         (*self.log).clone()
     }
@@ -448,36 +447,36 @@ impl Segment {
         self.synced = true;
     }
 
-    /// Gives the files another suffix, the batch file first, as Kafka does.
+    /// Changes the files' suffix, renaming the log file first as Kafka does.
     pub(crate) fn rename_suffix(&mut self, suffix: &'static str) -> Result<()> {
-        let from: Vec<PathBuf> = self.present().map(|extension| self.path(extension)).collect();
+        let from: Vec<PathBuf> = self.extensions().map(|extension| self.path(extension)).collect();
         self.suffix = suffix;
-        let to: Vec<PathBuf> = self.present().map(|extension| self.path(extension)).collect();
+        let to: Vec<PathBuf> = self.extensions().map(|extension| self.path(extension)).collect();
         for (from, to) in from.iter().zip(&to) {
             self.disk.rename(from, to).at("rename", from)?;
         }
-        self.follow();
+        self.update_index_paths();
         Ok(())
     }
 
     /// Removes the files.
     pub(crate) fn remove_files(&self) -> Result<()> {
-        for extension in self.present() {
-            remove_if_there(&self.disk, &self.path(extension))?;
+        for extension in self.extensions() {
+            remove_if_exists(&self.disk, &self.path(extension))?;
         }
         Ok(())
     }
 
-    /// The files that the segment has.
-    fn present(&self) -> impl Iterator<Item = &'static str> {
+    /// The extensions of the segment's existing files.
+    fn extensions(&self) -> impl Iterator<Item = &'static str> {
         let txn = (!self.txn_index.is_absent()).then_some(files::TXN_INDEX);
         [files::LOG, files::INDEX, files::TIME_INDEX].into_iter().chain(txn)
     }
 
-    /// Renames the files to `.deleted`; readers keep theirs (rule F08). Gives the new names.
+    /// Renames the files to `.deleted` and returns the new paths. Slices stay readable (F08).
     pub(crate) fn mark_deleted(&self) -> Result<Vec<PathBuf>> {
         let mut renamed = Vec::new();
-        for extension in self.present() {
+        for extension in self.extensions() {
             let path = self.path(extension);
             let mut name = path.clone().into_os_string();
             name.push(".");
@@ -493,7 +492,7 @@ impl Segment {
     }
 }
 
-/// When a segment is full.
+/// The thresholds for rolling a segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RollRules {
     pub(crate) segment_bytes: u32,
@@ -503,8 +502,8 @@ pub(crate) struct RollRules {
     pub(crate) now_ms: i64,
 }
 
-/// Removes a file, content with its absence.
-pub(crate) fn remove_if_there(disk: &impl Disk, path: &Path) -> Result<bool> {
+/// Removes a file. Returns false if it did not exist.
+pub(crate) fn remove_if_exists(disk: &impl Disk, path: &Path) -> Result<bool> {
     match disk.remove_file(path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

@@ -1,8 +1,8 @@
-//! Opening, recovering and cutting a segment.
+//! Segment loading, recovery and truncation.
 //!
-//! After a clean stop a segment is believed: only the ends of its indexes are looked at, and of the
-//! last segment the batches behind the last index entry. After an unclean stop every batch is read
-//! and checked; the first one that does not hold cuts the file there, and the indexes are made anew.
+//! After a clean shutdown, only the index tails are checked, plus the active segment's batches
+//! after its last index entry. After an unclean shutdown, every batch is validated, the file is
+//! truncated at the first invalid one, and the indexes are rebuilt.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
 use crate::offset_index::OffsetIndex;
-use crate::place::Place;
 use crate::recent::BatchLocation;
 use crate::scan::{BatchScan, HeaderScan, Step};
 use crate::segment::{BatchSummary, IndexLimits, Segment};
+use crate::segment_path::SegmentPath;
 use crate::time_index::{TimeIndex, TimestampOffset};
 use crate::txn_index::{AbortedTransaction, TxnIndex};
 
@@ -26,56 +26,56 @@ use crate::txn_index::{AbortedTransaction, TxnIndex};
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) segment: Segment,
-    /// An index was missing or damaged and is empty now: [`Segment::recover`] must run.
+    /// An index was missing or corrupt, so [`Segment::recover`] must rebuild it.
     pub(crate) needs_recovery: bool,
 }
 
-/// Told of every batch that recovery keeps; gives the transaction that the batch aborted, if any.
+/// Called for each recovered batch. Returns the transaction that the batch aborts, if any.
 pub(crate) type OnBatch<'a> =
     &'a mut dyn FnMut(&BatchView<'_>) -> Result<Option<AbortedTransaction>>;
 
 impl Segment {
     /// Opens the files of a segment. `next_offset` stays at the base until it is scanned or set.
     pub(crate) fn open(disk: &DynDisk, dir: &Path, base: Offset, now_ms: i64) -> Result<Opened> {
-        let folder: Arc<Path> = dir.into();
-        let place = |extension| {
-            let (disk, dir) = (disk.clone(), Arc::clone(&folder));
-            Place { disk, dir, base_offset: base, extension, suffix: "" }
+        let shared_dir: Arc<Path> = dir.into();
+        let file_path = |extension| {
+            let (disk, dir) = (disk.clone(), Arc::clone(&shared_dir));
+            SegmentPath { disk, dir, base_offset: base, extension, suffix: "" }
         };
-        let log_path = place(files::LOG).path();
-        let log = place(files::LOG).open().at("open", &log_path)?;
+        let log_path = file_path(files::LOG).path();
+        let log = file_path(files::LOG).open().at("open", &log_path)?;
         let size_bytes = log.len().at("read", &log_path)?;
         if size_bytes > u64::from(u32::MAX) {
             let reason = "a segment cannot be larger than 4 GiB".to_string();
             return Err(LogError::CorruptFile { path: log_path, position: size_bytes, reason });
         }
-        let index_path = place(files::INDEX).path();
+        let index_path = file_path(files::INDEX).path();
         let offset_index =
-            OffsetIndex::open(place(files::INDEX), size_bytes).at("read", &index_path)?;
-        let time_path = place(files::TIME_INDEX).path();
-        let time_index = TimeIndex::open(place(files::TIME_INDEX)).at("read", &time_path)?;
-        let txn_path = place(files::TXN_INDEX).path();
-        let txn_index = TxnIndex::open(place(files::TXN_INDEX)).at("read", &txn_path)?;
+            OffsetIndex::open(file_path(files::INDEX), size_bytes).at("read", &index_path)?;
+        let time_path = file_path(files::TIME_INDEX).path();
+        let time_index = TimeIndex::open(file_path(files::TIME_INDEX)).at("read", &time_path)?;
+        let txn_path = file_path(files::TXN_INDEX).path();
+        let txn_index = TxnIndex::open(file_path(files::TXN_INDEX)).at("read", &txn_path)?;
         let last = match &time_index {
             Some(index) => index.last().at("read", &time_path)?,
             None => None,
         };
-        // A segment with batches has at least the time entry of its end.
+        // A non-empty segment always has a final time index entry.
         let needs_recovery = offset_index.is_none()
             || time_index.is_none()
             || txn_index.is_none()
             || (size_bytes > 0 && last.is_none());
         let offset_index = match offset_index {
             Some(index) => index,
-            None => OffsetIndex::create(place(files::INDEX)).at("create", &index_path)?,
+            None => OffsetIndex::create(file_path(files::INDEX)).at("create", &index_path)?,
         };
         let time_index = match time_index {
             Some(index) => index,
-            None => TimeIndex::create(place(files::TIME_INDEX)).at("create", &time_path)?,
+            None => TimeIndex::create(file_path(files::TIME_INDEX)).at("create", &time_path)?,
         };
         let segment = Segment {
             disk: disk.clone(),
-            dir: folder.clone(),
+            dir: shared_dir.clone(),
             base_offset: base,
             suffix: "",
             log: Arc::new(log),
@@ -83,7 +83,7 @@ impl Segment {
             next_offset: base,
             offset_index,
             time_index,
-            txn_index: txn_index.unwrap_or_else(|| TxnIndex::absent(place(files::TXN_INDEX))),
+            txn_index: txn_index.unwrap_or_else(|| TxnIndex::absent(file_path(files::TXN_INDEX))),
             bytes_since_index: 0,
             largest: last.unwrap_or(TimestampOffset { timestamp_ms: -1, offset: base }),
             first_timestamp_ms: None,
@@ -94,9 +94,8 @@ impl Segment {
         Ok(Opened { segment, needs_recovery })
     }
 
-    /// Makes the segment ready for appends: finds its end and its largest timestamp from the batches
-    /// behind the last index entry. Bytes at the end that are no whole batch are cut off; gives how
-    /// many there were.
+    /// Prepares the segment for appends by scanning from the last index entry for its end offset
+    /// and largest timestamp. Truncates a trailing partial batch and returns the bytes removed.
     pub(crate) fn load_tail(&mut self) -> Result<u64> {
         let index_path = self.path(files::INDEX);
         self.offset_index.file_mut().make_resident().at("read", &index_path)?;
@@ -132,14 +131,14 @@ impl Segment {
                     });
                 }
                 Step::End => break self.size_bytes,
-                Step::Broken(position, reason) => {
-                    tracing::warn!(path = %log_path.display(), position, reason, "cutting the tail");
+                Step::Invalid(position, reason) => {
+                    tracing::warn!(path = %log_path.display(), position, reason, "truncating invalid segment tail");
                     break position;
                 }
             }
         };
-        let cut = self.size_bytes - end;
-        if cut > 0 {
+        let truncated_bytes = self.size_bytes - end;
+        if truncated_bytes > 0 {
             self.set_end(end)?;
             self.size_bytes = end;
             self.synced = false;
@@ -149,26 +148,25 @@ impl Segment {
             Step::Batch(_, header) => Some(header.max_timestamp()),
             _ => None,
         };
-        Ok(cut)
+        Ok(truncated_bytes)
     }
 
-    /// Reads and checks every batch, cuts the file at the first one that does not hold, makes the
-    /// indexes anew. Batches must begin at or after the base and follow one another. Gives the number
-    /// of bytes cut off.
+    /// Validates every batch, truncates at the first invalid one and rebuilds the indexes. Offsets
+    /// must increase from the base offset. Returns the bytes removed.
     pub(crate) fn recover(&mut self, limits: IndexLimits, on_batch: OnBatch<'_>) -> Result<u64> {
         let log_path = self.path(files::LOG);
-        let found = self.log.len().at("read", &log_path)?;
+        let file_bytes = self.log.len().at("read", &log_path)?;
         self.reset_indexes()?;
         self.size_bytes = 0;
         self.next_offset = self.base_offset;
         let log = Arc::clone(&self.log);
-        let mut scan = BatchScan::new(&*log, 0, found);
+        let mut scan = BatchScan::new(&*log, 0, file_bytes);
         loop {
             let (position, reason) = match scan.next().at("read", &log_path)? {
-                Step::Batch(position, view) => match self.out_of_place(&view) {
+                Step::Batch(position, view) => match self.offset_error(&view) {
                     None => {
                         let aborted = on_batch(&view)?;
-                        self.note(&BatchSummary::from(view.header()), limits)?;
+                        self.track_batch(&BatchSummary::from(view.header()), limits)?;
                         if let Some(txn) = aborted {
                             let file = self.open_txn_index()?;
                             self.append_aborted(&file, &txn)?;
@@ -178,29 +176,29 @@ impl Segment {
                     Some(reason) => (position, reason),
                 },
                 Step::End => break,
-                Step::Broken(position, reason) => (position, reason),
+                Step::Invalid(position, reason) => (position, reason),
             };
-            tracing::warn!(path = %log_path.display(), position, reason, "cutting the log here");
+            tracing::warn!(path = %log_path.display(), position, reason, "truncating log at invalid batch");
             break;
         }
-        let cut = found - self.size_bytes;
-        if cut > 0 {
+        let truncated_bytes = file_bytes - self.size_bytes;
+        if truncated_bytes > 0 {
             self.set_end(self.size_bytes)?;
         }
         self.finish_indexes()?;
         self.synced = false;
-        Ok(cut)
+        Ok(truncated_bytes)
     }
 
-    /// Cuts the file for good: were the cut lost in a later crash, what it took would stand behind
-    /// batches that are flushed by then and not looked at again.
+    /// Truncates and syncs the file. If a later crash undid the truncation, the invalid bytes would
+    /// follow flushed batches that recovery no longer checks.
     fn set_end(&self, end: u64) -> Result<()> {
         let path = self.path(files::LOG);
         self.log.set_len(end).at("truncate", &path)?;
         self.log.sync_data().at("sync", &path)
     }
 
-    fn out_of_place(&self, view: &BatchView<'_>) -> Option<String> {
+    fn offset_error(&self, view: &BatchView<'_>) -> Option<String> {
         let at_least = self.next_offset;
         let relative = view.last_offset().distance_from(self.base_offset);
         if view.base_offset() < at_least {
@@ -217,8 +215,8 @@ impl Segment {
         let time_path = self.path(files::TIME_INDEX);
         self.time_index.file_mut().make_resident().at("read", &time_path)?;
         self.time_index.file_mut().truncate(0).at("truncate", &time_path)?;
-        self.txn_index = TxnIndex::absent(self.txn_index.place_mut().clone());
-        crate::segment::remove_if_there(&self.disk, &self.path(files::TXN_INDEX))?;
+        self.txn_index = TxnIndex::absent(self.txn_index.path_mut().clone());
+        crate::segment::remove_if_exists(&self.disk, &self.path(files::TXN_INDEX))?;
         self.bytes_since_index = 0;
         self.largest = TimestampOffset { timestamp_ms: -1, offset: self.base_offset };
         self.first_timestamp_ms = None;
@@ -226,8 +224,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Drops every batch that reaches `offset` or beyond, and gives the end offset that is left:
-    /// `offset`, or the base of a batch that lay across it.
+    /// Removes every batch that ends at or above `offset`. Returns the new end offset: `offset`, or
+    /// the base offset of a straddling batch.
     pub(crate) fn truncate_to(&mut self, offset: Offset) -> Result<Offset> {
         let Some(first_dropped) = self.locate(offset)? else {
             self.load_tail()?;
@@ -239,15 +237,15 @@ impl Segment {
         self.offset_index.truncate_to(end).at("truncate", &index_path)?;
         self.time_index.truncate_to(end).at("truncate", &index_path)?;
         self.txn_index.truncate_to(end).at("truncate", &self.path(files::TXN_INDEX))?;
-        self.cut_log(u64::from(first_dropped.position))?;
+        self.truncate_file(u64::from(first_dropped.position))?;
         self.load_tail()?;
         self.next_offset = end;
         Ok(end)
     }
 
-    /// Cuts the batch file. When a reader still holds a slice of it, the kept bytes move to a new
-    /// file, so that what was promised to the reader stays as it was (rule F08).
-    fn cut_log(&mut self, position: u64) -> Result<()> {
+    /// Truncates the log file. If a reader holds a slice, the retained prefix is copied to a new
+    /// file so that the slice's bytes do not change (F08).
+    fn truncate_file(&mut self, position: u64) -> Result<()> {
         let path = self.path(files::LOG);
         if Arc::strong_count(&self.log) == 1 {
             self.log.set_len(position).at("truncate", &path)?;
@@ -261,8 +259,7 @@ impl Segment {
 
     fn copy_prefix(&self, path: &Path, len: u64) -> Result<DynFile> {
         const COPY_BYTES: u64 = 1 << 20;
-        // A crash leaves a `.tmp` file behind, which counts for nothing. The log cleaner may be
-        // writing a `.cleaned` one of this segment.
+        // Recovery discards `.tmp` files. The `.cleaned` name may be in use by the log cleaner.
         let temporary = self.path(&format!("{}.{}", files::LOG, files::TEMPORARY));
         let copy = self.disk.open(&temporary, OpenMode::Truncate).at("create", &temporary)?;
         let mut position = 0;

@@ -1,6 +1,5 @@
-//! A piece of a batch file that was promised to a reader and not read yet: `sendfile` takes it from
-//! the file, everyone else reads it. It holds the file open, so deletion cannot take its bytes away,
-//! and a truncation that would change them goes to a new file instead (rule F08).
+//! A lazily read region of a log file, sent with `sendfile` or copied on demand. Its bytes survive
+//! deletion, because it holds the file open, and truncation, which switches to a new file (F08).
 
 use std::fs;
 use std::io;
@@ -12,18 +11,18 @@ use protocol::FileRegion;
 
 use crate::disk::DiskFile;
 
-/// Bytes `[position, position + len)` of a batch file.
+/// Bytes `[position, position + len)` of a log file.
 #[derive(Clone, Debug)]
 pub struct LogSlice<F> {
     file: Arc<F>,
     position: u64,
     len: usize,
-    folder: Arc<Path>,
+    dir: Arc<Path>,
 }
 
 impl<F: DiskFile> LogSlice<F> {
-    pub(crate) fn new(file: Arc<F>, position: u64, len: usize, folder: Arc<Path>) -> Self {
-        Self { file, position, len, folder }
+    pub(crate) fn new(file: Arc<F>, position: u64, len: usize, dir: Arc<Path>) -> Self {
+        Self { file, position, len, dir }
     }
 }
 
@@ -45,6 +44,6 @@ impl<F: DiskFile> FileRegion for LogSlice<F> {
     }
 
     fn folder(&self) -> Option<&Path> {
-        Some(&self.folder)
+        Some(&self.dir)
     }
 }

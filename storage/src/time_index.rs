@@ -1,16 +1,16 @@
-//! `<base>.timeindex`: a sparse map from timestamp to offset. Entries of 12 bytes: the largest
-//! timestamp so far (i64, milliseconds) and the last offset of the batch that brought it, relative
-//! to the segment's base (u32). All records after that offset and before the next entry's are older.
+//! `<base>.timeindex`: a sparse map from timestamp to offset. Each 12-byte entry holds the largest
+//! timestamp so far (i64, milliseconds) and the last offset of its batch, relative to the segment
+//! base (u32). No record up to that offset has a larger timestamp.
 //!
-//! When a segment is sealed or closed its last entry is its true maximum; retention and look-ups by
-//! time rely on it.
+//! In a sealed or closed segment, the last entry is the true maximum. Retention and timestamp
+//! lookups rely on this.
 
 use std::io;
 
 use protocol::Offset;
 
 use crate::index_file::IndexFile;
-use crate::place::Place;
+use crate::segment_path::SegmentPath;
 
 /// Bytes of one entry.
 pub(crate) const ENTRY_BYTES: usize = 12;
@@ -29,11 +29,10 @@ pub(crate) struct TimestampOffset {
 }
 
 impl TimeIndex {
-    /// Opens an index; `None` asks the caller to rebuild it because it is absent or its end makes no
-    /// sense.
-    pub(crate) fn open(place: Place) -> io::Result<Option<Self>> {
-        let base_offset = place.base_offset;
-        let Some(entries) = IndexFile::open(place)? else {
+    /// Opens an index. Returns `None` if it is missing or has an invalid tail and must be rebuilt.
+    pub(crate) fn open(path: SegmentPath) -> io::Result<Option<Self>> {
+        let base_offset = path.base_offset;
+        let Some(entries) = IndexFile::open(path)? else {
             return Ok(None);
         };
         let index = Self { base_offset, entries };
@@ -51,11 +50,11 @@ impl TimeIndex {
         Ok(Some(index))
     }
 
-    pub(crate) fn create(place: Place) -> io::Result<Self> {
-        Ok(Self { base_offset: place.base_offset, entries: IndexFile::create(place)? })
+    pub(crate) fn create(path: SegmentPath) -> io::Result<Self> {
+        Ok(Self { base_offset: path.base_offset, entries: IndexFile::create(path)? })
     }
 
-    /// Adds an entry unless the timestamp is not above the last one.
+    /// Adds an entry if its timestamp exceeds the last entry's.
     pub(crate) fn maybe_append(&mut self, timestamp_ms: i64, offset: Offset) -> io::Result<()> {
         if self.last()?.map_or(-1, |last| last.timestamp_ms) >= timestamp_ms {
             return Ok(());

@@ -1,8 +1,9 @@
-//! `<base>.txnindex`: the aborted transactions whose abort marker lies in the segment, so that
-//! read_committed consumers can skip their records (rule F03). Entries of 34 bytes: version (i16,
-//! 0), producer id, first offset, last offset (that of the marker) and the last stable offset once
-//! the transaction was gone. Entries stand in the order of their last offsets. The file exists only
-//! when the segment has an entry; it is opened for each use, as the other indexes are.
+//! `<base>.txnindex`: the transactions whose abort marker is in the segment, so that
+//! `read_committed` consumers can skip their records (F03).
+//!
+//! Each 34-byte entry holds a version (i16, 0), producer id, first offset, marker offset and the
+//! last stable offset after the abort. Entries are sorted by marker offset. The file is created
+//! with its first entry and, like the other indexes, opened on each use.
 
 use std::io;
 
@@ -10,7 +11,7 @@ use protocol::{Offset, ProducerId};
 
 use crate::disk::DiskFile;
 use crate::dyn_disk::DynFile;
-use crate::place::Place;
+use crate::segment_path::SegmentPath;
 
 const ENTRY_BYTES: usize = 34;
 const VERSION: i16 = 0;
@@ -24,7 +25,7 @@ pub struct AbortedTransaction {
     pub first_offset: Offset,
     /// Offset of its abort marker.
     pub last_offset: Offset,
-    /// The last stable offset after the marker: nothing below it is open any more.
+    /// The last stable offset after the abort. No transaction below it is still open.
     pub last_stable_offset: Offset,
 }
 
@@ -55,7 +56,7 @@ impl AbortedTransaction {
     }
 }
 
-/// What a search of one segment's index gave.
+/// The result of searching one segment's index.
 #[derive(Debug, Default)]
 pub(crate) struct Search {
     pub(crate) found: Vec<AbortedTransaction>,
@@ -65,28 +66,28 @@ pub(crate) struct Search {
 
 #[derive(Debug)]
 pub(crate) struct TxnIndex {
-    place: Place,
-    is_there: bool,
+    path: SegmentPath,
+    exists: bool,
     count: usize,
 }
 
 impl TxnIndex {
-    /// No aborted transaction, and no file.
-    pub(crate) fn absent(place: Place) -> Self {
-        Self { place, is_there: false, count: 0 }
+    /// An empty index with no file.
+    pub(crate) fn absent(path: SegmentPath) -> Self {
+        Self { path, exists: false, count: 0 }
     }
 
-    /// Opens an index, which may be absent; `None` asks the caller to rebuild it because entries make no
-    /// sense.
-    pub(crate) fn open(place: Place) -> io::Result<Option<Self>> {
-        let Some(file) = place.open_if_there()? else {
-            return Ok(Some(Self::absent(place)));
+    /// Opens an index, treating a missing file as empty. Returns `None` if it is invalid and must
+    /// be rebuilt.
+    pub(crate) fn open(path: SegmentPath) -> io::Result<Option<Self>> {
+        let Some(file) = path.open_if_exists()? else {
+            return Ok(Some(Self::absent(path)));
         };
         let bytes = file.read_all()?;
         if bytes.len() % ENTRY_BYTES != 0 {
             return Ok(None);
         }
-        let mut last = place.base_offset - 1;
+        let mut last = path.base_offset - 1;
         for entry in bytes.chunks(ENTRY_BYTES) {
             match AbortedTransaction::decode(entry) {
                 Some(txn) if txn.last_offset > last && txn.first_offset <= txn.last_offset => {
@@ -95,20 +96,20 @@ impl TxnIndex {
                 _ => return Ok(None),
             }
         }
-        Ok(Some(Self { place, is_there: true, count: bytes.len() / ENTRY_BYTES }))
+        Ok(Some(Self { path, exists: true, count: bytes.len() / ENTRY_BYTES }))
     }
 
     pub(crate) fn is_absent(&self) -> bool {
-        !self.is_there
+        !self.exists
     }
 
-    /// Opens the file to be appended to; an absent one is made, empty.
-    pub(crate) fn open_or_start(&mut self) -> io::Result<DynFile> {
-        if self.is_there {
-            return self.place.open();
+    /// Opens the file for appending, creating it if needed.
+    pub(crate) fn open_or_create(&mut self) -> io::Result<DynFile> {
+        if self.exists {
+            return self.path.open();
         }
-        let file = self.place.make()?;
-        self.is_there = true;
+        let file = self.path.create()?;
+        self.exists = true;
         self.count = 0;
         Ok(file)
     }
@@ -125,7 +126,7 @@ impl TxnIndex {
             return Ok(Vec::new());
         }
         let mut bytes = vec![0; self.count * ENTRY_BYTES];
-        if self.place.open()?.read_at(&mut bytes, 0)? != bytes.len() {
+        if self.path.open()?.read_at(&mut bytes, 0)? != bytes.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         bytes
@@ -158,19 +159,19 @@ impl TxnIndex {
     pub(crate) fn truncate_to(&mut self, offset: Offset) -> io::Result<()> {
         let keep = self.all()?.iter().take_while(|txn| txn.last_offset < offset).count();
         if keep < self.count {
-            self.place.open()?.set_len((keep * ENTRY_BYTES) as u64)?;
+            self.path.open()?.set_len((keep * ENTRY_BYTES) as u64)?;
             self.count = keep;
         }
         Ok(())
     }
 
-    /// To be told where the file has gone.
-    pub(crate) fn place_mut(&mut self) -> &mut Place {
-        &mut self.place
+    /// The file's path, to be updated after a rename.
+    pub(crate) fn path_mut(&mut self) -> &mut SegmentPath {
+        &mut self.path
     }
 
-    /// A handle of the file, for a sync; `None` when there is no file.
+    /// Opens the file for syncing, if it exists.
     pub(crate) fn handle(&self) -> io::Result<Option<DynFile>> {
-        self.is_there.then(|| self.place.open()).transpose()
+        self.exists.then(|| self.path.open()).transpose()
     }
 }

@@ -14,7 +14,7 @@ use controller::state::ControllerConfig;
 use controller::voters::VoterEndpoint;
 use protocol::{NodeId, Uuid};
 use rand::RngCore;
-use storage::METADATA_FOLDER;
+use storage::METADATA_DIR;
 
 use super::errors::StartError;
 use super::options::NodeOptions;
@@ -50,7 +50,7 @@ impl ControllerStart<'_> {
         let host = HostConfig {
             cluster_id: cluster_id.to_owned(),
             node: self.node(cluster_id, &endpoint.listener)?,
-            folder: config.log.metadata_dir.join(METADATA_FOLDER),
+            folder: config.log.metadata_dir.join(METADATA_DIR),
             peers: peers(config),
             address: if is_dynamic(config) { own_address(config) } else { String::new() },
             clock: self.clock,

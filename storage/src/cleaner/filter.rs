@@ -1,15 +1,15 @@
-//! What cleaning leaves of one batch (KIP-534 for the delete horizons).
+//! Decides which records of a batch survive compaction.
 //!
-//! A record stays when it lies above what the offset map speaks for, or is the last one of its key
-//! there and no tombstone whose time is up. Records without a key, and those of aborted transactions,
-//! go. A batch that lost all its records stays as an empty header when it is the last one of an active
-//! producer, whose sequence and epoch it carries, or the last one of its new segment, so that the
-//! segment ends where it ended: a follower that copies it gets to the same end, and recovery sees that
-//! nothing is missing.
+//! A record is retained if it is beyond the offset map's range, or if it is the latest for its key
+//! and not an expired tombstone. Keyless and aborted records are removed.
 //!
-//! Nothing that stays changes its offset, and no batch its base or last offset. A batch that first
-//! keeps a tombstone, or a marker whose transaction is gone, gets the delete horizon: now plus
-//! `delete.retention.ms`.
+//! A batch that loses all its records keeps its header in two cases. An active producer's last
+//! batch preserves the sequence and epoch. The new segment's last batch preserves the end offset,
+//! so followers reach the same offset and recovery sees no gap.
+//!
+//! Record offsets and batch boundaries never change. The first cleaning to retain a tombstone, or a
+//! marker whose transaction has no data left, sets the batch's delete horizon to the current time
+//! plus `delete.retention.ms` (KIP-534).
 
 use std::collections::BTreeMap;
 
@@ -24,74 +24,74 @@ use super::offset_map::OffsetMap;
 use crate::batches::MAX_RECORDS_BYTES;
 use crate::patch::{self, HeaderBytes};
 
-/// What becomes of a batch.
+/// The result of filtering a batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    /// It stays byte for byte.
+pub(super) enum Retention {
+    /// Copy the batch unchanged.
     Keep,
-    /// These bytes take its place.
+    /// Replace the batch with these bytes.
     Rewrite(Bytes),
-    /// It goes.
+    /// Remove the batch.
     Drop,
 }
 
-/// What is last, of what may be cleaned, of a producer that is not forgotten.
+/// An active producer's last record within the cleanable range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LastRecord {
-    /// Its last data record; `None` when a marker is all that its epoch has.
+    /// `None` if the producer's epoch contains only a marker.
     pub(crate) last_data_offset: Option<Offset>,
     pub(crate) producer_epoch: ProducerEpoch,
 }
 
-/// By what a batch is judged.
+/// The inputs to the retention decision.
 #[derive(Debug)]
-pub(super) struct Rules<'a> {
+pub(super) struct BatchFilter<'a> {
     pub(super) map: &'a OffsetMap,
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: i64,
     pub(super) last_records: &'a BTreeMap<ProducerId, LastRecord>,
-    /// Where the new segment ends, exclusive.
+    /// The new segment's end offset, exclusive.
     pub(super) end_offset: Offset,
 }
 
-/// What the walk over the transactions says of a batch.
+/// A batch's transactional status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Standing {
-    /// Data that counts.
+pub(super) enum BatchStatus {
+    /// Committed or non-transactional data.
     Data,
     /// Data of an aborted transaction.
     Aborted,
     /// A control batch.
     Marker {
-        /// Nothing that it speaks of is left.
-        is_pointless: bool,
+        /// The marker's transaction has no batches left.
+        is_obsolete: bool,
     },
 }
 
-/// Why a batch cannot be judged.
+/// A batch could not be decoded or rebuilt.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FilterError {
     #[error(transparent)]
     Batch(#[from] BatchError),
-    #[error("cannot write the batch anew: {0}")]
+    #[error("cannot rebuild the batch: {0}")]
     Build(#[from] BuildError),
 }
 
-impl Rules<'_> {
-    /// Judges one batch.
-    pub(super) fn judge(
+impl BatchFilter<'_> {
+    /// Filters one batch.
+    pub(super) fn apply(
         &self,
         batch: &BatchView<'_>,
-        standing: Standing,
+        status: BatchStatus,
         buffer: &mut ReadBuffer,
-    ) -> Result<Verdict, FilterError> {
-        let time_is_up = batch.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms);
-        let (all_go, pointless_marker) = match standing {
-            Standing::Data => (false, false),
-            Standing::Aborted => (true, false),
-            Standing::Marker { is_pointless } => (is_pointless && time_is_up, is_pointless),
+    ) -> Result<Retention, FilterError> {
+        let horizon_passed = batch.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms);
+        let (discard_all, obsolete_marker) = match status {
+            BatchStatus::Data => (false, false),
+            BatchStatus::Aborted => (true, false),
+            BatchStatus::Marker { is_obsolete } => (is_obsolete && horizon_passed, is_obsolete),
         };
-        if all_go || batch.count() == 0 {
+        if discard_all || batch.count() == 0 {
             return Ok(self.emptied(batch));
         }
         let records = batch.records(buffer, MAX_RECORDS_BYTES)?;
@@ -99,27 +99,27 @@ impl Rules<'_> {
         let mut has_tombstone = false;
         for record in records.clone() {
             let record = record?;
-            if batch.is_control() || self.stays(&record, time_is_up) {
+            if batch.is_control() || self.retains(&record, horizon_passed) {
                 kept += 1;
                 has_tombstone |= record.value.is_none() && !batch.is_control();
             }
         }
-        let new_horizon = (has_tombstone || pointless_marker) && batch.delete_horizon().is_none();
+        let new_horizon = (has_tombstone || obsolete_marker) && batch.delete_horizon().is_none();
         if kept == 0 {
             return Ok(self.emptied(batch));
         }
         if kept == batch.count() && !new_horizon {
-            return Ok(Verdict::Keep);
+            return Ok(Retention::Keep);
         }
         let horizon = if new_horizon {
             Some(self.now_ms.saturating_add(self.delete_retention_ms.max(0)))
         } else {
             batch.delete_horizon()
         };
-        self.rewrite(batch, records, horizon, time_is_up).map(Verdict::Rewrite)
+        self.rewrite(batch, records, horizon, horizon_passed).map(Retention::Rewrite)
     }
 
-    fn stays(&self, record: &Record<'_>, time_is_up: bool) -> bool {
+    fn retains(&self, record: &Record<'_>, horizon_passed: bool) -> bool {
         if record.offset > self.map.latest_offset() {
             return true;
         }
@@ -127,21 +127,21 @@ impl Rules<'_> {
             return false;
         };
         let is_last = self.map.get(key).is_none_or(|last| record.offset >= last);
-        is_last && (record.value.is_some() || !time_is_up)
+        is_last && (record.value.is_some() || !horizon_passed)
     }
 
-    /// What is left of a batch without records.
-    fn emptied(&self, batch: &BatchView<'_>) -> Verdict {
+    /// Drops a batch with no retained records, or reduces it to its header.
+    fn emptied(&self, batch: &BatchView<'_>) -> Retention {
         if !self.is_last_of_producer(batch) && batch.next_offset() != self.end_offset {
-            return Verdict::Drop;
+            return Retention::Drop;
         }
         if batch.count() == 0 {
-            return Verdict::Keep;
+            return Retention::Keep;
         }
         let mut header: HeaderBytes = [0; BATCH_HEADER_BYTES];
         header.copy_from_slice(&batch.as_bytes()[..BATCH_HEADER_BYTES]);
         patch::set_empty(&mut header);
-        Verdict::Rewrite(Bytes::copy_from_slice(&header))
+        Retention::Rewrite(Bytes::copy_from_slice(&header))
     }
 
     fn is_last_of_producer(&self, batch: &BatchView<'_>) -> bool {
@@ -162,7 +162,7 @@ impl Rules<'_> {
         batch: &BatchView<'_>,
         records: RecordIter<'_>,
         horizon: Option<i64>,
-        time_is_up: bool,
+        horizon_passed: bool,
     ) -> Result<Bytes, FilterError> {
         let mut builder = BatchBuilder::with_capacity(batch.base_offset(), batch.payload().len())
             .leader_epoch(batch.partition_leader_epoch())
@@ -186,7 +186,7 @@ impl Rules<'_> {
         }
         for record in records {
             let record = record?;
-            if batch.is_control() || self.stays(&record, time_is_up) {
+            if batch.is_control() || self.retains(&record, horizon_passed) {
                 let headers = record.headers.map(|header| (header.key, header.value));
                 let Record { offset, timestamp, key, value, .. } = record;
                 builder.append_at(offset, timestamp, key, value, headers)?;

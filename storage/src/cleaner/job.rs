@@ -1,5 +1,5 @@
-//! The steps of one cleaning: a value that remembers where it is, reads closed segments through handles
-//! of its own and writes new ones beside them.
+//! A resumable compaction pass. It reads sealed segments through its own file handles and writes
+//! their replacements to the same directory.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use protocol::records::{BatchView, ReadBuffer};
 use protocol::{Offset, ProducerId};
 
-use super::filter::{LastRecord, Rules, Standing, Verdict};
+use super::filter::{BatchFilter, BatchStatus, LastRecord, Retention};
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
 use crate::batches::MAX_RECORDS_BYTES;
@@ -22,16 +22,16 @@ use crate::scan::{BatchScan, Step};
 use crate::segment::{BatchSummary, IndexLimits, Segment};
 use crate::txn_index::AbortedTransaction;
 
-/// Cleaned batches are gathered to this size before they are written.
+/// Write buffer size for cleaned batches.
 const WRITE_BYTES: usize = 256 * 1024;
-/// Decompressed records leave no more memory than this behind.
+/// Decompression buffer capacity retained between steps.
 const KEPT_BUFFER_BYTES: usize = 1 << 20;
 
-/// A closed segment to clean.
+/// A sealed segment to clean.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     pub(crate) base_offset: Offset,
-    /// Where the next one begins.
+    /// The next segment's base offset.
     pub(crate) end_offset: Offset,
     pub(crate) file: Arc<DynFile>,
     pub(crate) size_bytes: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Source {
     pub(crate) created_ms: i64,
 }
 
-/// All that a cleaning knows of its log.
+/// A snapshot of the log state that a cleaning needs.
 #[derive(Debug)]
 pub(crate) struct Plan<D: Disk> {
     pub(crate) disk: DynDisk,
@@ -58,7 +58,7 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) flush: Option<FlushTicket<D>>,
 }
 
-/// What a cleaning has done so far.
+/// Progress counters for one cleaning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CleaningStats {
     /// Bytes read to build the map.
@@ -67,33 +67,33 @@ pub struct CleaningStats {
     pub map_keys: u64,
     /// Bytes of the segments that were cleaned.
     pub read_bytes: u64,
-    /// Bytes of the segments that took their place.
+    /// Bytes of the replacement segments.
     pub written_bytes: u64,
-    /// Segments before.
+    /// Number of segments replaced.
     pub segments_before: usize,
-    /// Segments after.
+    /// Number of segments installed.
     pub segments_after: usize,
 }
 
-/// What a step did, or what is wanted next.
+/// The result of [`Cleaning::step`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CleaningStep {
     /// This many bytes were read and written; there is more to do.
     Worked(u64),
-    /// A segment is whole: [`crate::Log::install_cleaned`] comes next, under the log's lock.
+    /// A segment is complete. Call [`crate::Log::install_cleaned`] under the log's lock.
     Install,
-    /// All is done: [`crate::Log::complete_cleaning`] comes next.
+    /// The pass is finished. Call [`crate::Log::complete_cleaning`].
     Done,
 }
 
-/// A segment ready to take the place of those it was made from.
+/// A finished segment, ready to replace its sources.
 #[derive(Debug)]
-pub(crate) struct Made {
+pub(crate) struct CleanedSegment {
     pub(crate) sources: Vec<Source>,
     pub(crate) segment: Segment,
 }
 
-/// A segment in the making.
+/// Adjacent source segments being merged into one.
 #[derive(Debug)]
 struct Group {
     sources: Range<usize>,
@@ -102,8 +102,8 @@ struct Group {
     segment: Segment,
     pending: Vec<u8>,
     batches: Vec<BatchSummary>,
-    /// Bytes of the batches that were taken so far.
-    taken_bytes: u64,
+    /// Bytes of the batches retained so far.
+    retained_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -116,7 +116,7 @@ enum Phase {
     Done,
 }
 
-/// One cleaning of one log.
+/// One compaction pass over one log.
 #[derive(Debug)]
 pub struct Cleaning<D: Disk = DynDisk> {
     plan: Plan<D>,
@@ -124,7 +124,7 @@ pub struct Cleaning<D: Disk = DynDisk> {
     end_offset: Offset,
     transactions: Transactions,
     next_offset: Offset,
-    made: Option<Made>,
+    cleaned: Option<CleanedSegment>,
     flushed: bool,
     buffer: ReadBuffer,
     stats: CleaningStats,
@@ -137,7 +137,7 @@ impl<D: Disk> Cleaning<D> {
             end_offset: plan.first_dirty,
             transactions: Transactions::new(&plan.aborted),
             next_offset: Offset::ZERO,
-            made: None,
+            cleaned: None,
             flushed: false,
             buffer: ReadBuffer::new(),
             stats: CleaningStats::default(),
@@ -145,22 +145,22 @@ impl<D: Disk> Cleaning<D> {
         }
     }
 
-    /// Where the clean part will end. Known once the map is built.
+    /// The end offset of the clean section after this pass. Valid once the offset map is built.
     pub fn end_offset(&self) -> Offset {
         self.end_offset
     }
 
-    /// What it has done so far.
+    /// Progress so far.
     pub fn stats(&self) -> CleaningStats {
         self.stats
     }
 
-    /// Does a little, about `max_bytes` of reading. `map` is empty at the first step and this
-    /// cleaning's alone until the end.
+    /// Advances the pass, reading about `max_bytes`. The first step clears `map`, which must not be
+    /// used elsewhere until the pass ends.
     ///
     /// # Errors
-    /// [`LogError::CorruptFile`] when a segment of the log does not hold together: the log cannot be
-    /// cleaned. Else a storage failure. Either way [`Cleaning::abandon`] comes next.
+    /// [`LogError::CorruptFile`] if a segment is corrupt, which makes the log uncleanable, or a
+    /// storage failure. Call [`Cleaning::abandon`] after either.
     pub fn step(&mut self, map: &mut OffsetMap, max_bytes: u64) -> Result<CleaningStep> {
         match std::mem::replace(&mut self.phase, Phase::Done) {
             Phase::Flush => {
@@ -185,31 +185,31 @@ impl<D: Disk> Cleaning<D> {
         }
     }
 
-    /// Removes what is not in place yet. The log itself is whole at any time.
+    /// Deletes any segment that has not been installed. The log stays consistent.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn abandon(self) -> Result<()> {
         if let Phase::Copy(group) = self.phase {
             group.segment.remove_files()?;
         }
-        self.made.map_or(Ok(()), |made| made.segment.remove_files())
+        self.cleaned.map_or(Ok(()), |cleaned| cleaned.segment.remove_files())
     }
 
     pub(crate) fn truncations(&self) -> u64 {
         self.plan.truncations
     }
 
-    /// The flush, the first time that it is asked for after it reached the disk.
+    /// Takes the flush ticket once it has been synced.
     pub(crate) fn flushed(&mut self) -> Option<FlushTicket<D>> {
         if self.flushed { self.plan.flush.take() } else { None }
     }
 
-    pub(crate) fn take_made(&mut self) -> Option<Made> {
-        self.made.take()
+    pub(crate) fn take_cleaned(&mut self) -> Option<CleanedSegment> {
+        self.cleaned.take()
     }
 
-    /// The segment that was made last is in place.
+    /// Records that the latest segment was installed and moves to the next group.
     pub(crate) fn installed(&mut self) {
         if let Phase::Install(range) = &self.phase {
             self.stats.segments_before += range.len();
@@ -231,7 +231,7 @@ impl<D: Disk> Cleaning<D> {
         max_bytes: u64,
     ) -> Result<CleaningStep> {
         let Some(source) = self.plan.sources.get(at).cloned() else {
-            self.map_is_built(map);
+            self.finish_map(map);
             return Ok(CleaningStep::Worked(0));
         };
         let mut scan = BatchScan::new(&*source.file, position, source.size_bytes);
@@ -247,17 +247,20 @@ impl<D: Disk> Cleaning<D> {
                 source: error,
             })?;
             match step {
-                Step::Batch(place, batch) => {
+                Step::Batch(batch_position, batch) => {
                     read += batch.size_in_bytes() as u64;
-                    // The offset is not under the checksum.
+                    // The CRC does not cover the base offset.
                     let next = batch.next_offset();
                     if batch.base_offset() < source.base_offset || next > source.end_offset {
-                        let reason = format!("a batch that ends at {next} is out of place");
-                        return Err(self.corrupt(at, place, reason));
+                        let reason =
+                            format!("batch ending at offset {next} is outside its segment");
+                        return Err(self.corrupt(at, batch_position, reason));
                     }
-                    let noted = self.note_keys(map, &batch);
-                    if !noted.map_err(|error| self.corrupt(at, place, error.to_string()))? {
-                        self.map_is_built(map);
+                    let mapped = self.map_keys(map, &batch);
+                    if !mapped
+                        .map_err(|error| self.corrupt(at, batch_position, error.to_string()))?
+                    {
+                        self.finish_map(map);
                         break read;
                     }
                 }
@@ -266,15 +269,17 @@ impl<D: Disk> Cleaning<D> {
                     self.phase = Phase::Map { at: at + 1, position: 0 };
                     break read;
                 }
-                Step::Broken(place, reason) => return Err(self.corrupt(at, place, reason)),
+                Step::Invalid(batch_position, reason) => {
+                    return Err(self.corrupt(at, batch_position, reason));
+                }
             }
         };
         self.stats.map_bytes += worked;
         Ok(CleaningStep::Worked(worked))
     }
 
-    /// Notes the keys of a batch; `false` when the map is full.
-    fn note_keys(
+    /// Adds a batch's keys to the map. Returns false if the map is full.
+    fn map_keys(
         &mut self,
         map: &mut OffsetMap,
         batch: &BatchView<'_>,
@@ -298,7 +303,7 @@ impl<D: Disk> Cleaning<D> {
         Ok(true)
     }
 
-    fn map_is_built(&mut self, map: &OffsetMap) {
+    fn finish_map(&mut self, map: &OffsetMap) {
         self.stats.map_keys = map.len() as u64;
         self.end_offset = self.plan.first_dirty.max(map.latest_offset().next());
         self.transactions = Transactions::new(&self.plan.aborted);
@@ -325,13 +330,13 @@ impl<D: Disk> Cleaning<D> {
             segment,
             pending: Vec::new(),
             batches: Vec::new(),
-            taken_bytes: 0,
+            retained_bytes: 0,
         }));
         Ok(CleaningStep::Worked(0))
     }
 
-    /// How many of the sources go into one segment: together they take no more room, on disk, in the
-    /// indexes and in offsets, than one may.
+    /// The number of leading sources that fit one segment's limits on size, index size and offset
+    /// range.
     fn group_len(&self, sources: &[Source]) -> usize {
         let mut size = 0;
         let mut indexes = [0, 0];
@@ -354,28 +359,28 @@ impl<D: Disk> Cleaning<D> {
         max_bytes: u64,
     ) -> Result<CleaningStep> {
         let mut read = 0;
-        let before = group.taken_bytes;
+        let before = group.retained_bytes;
         while read < max_bytes {
             if group.at == group.sources.end {
-                let worked = read + group.taken_bytes - before;
+                let worked = read + group.retained_bytes - before;
                 self.finish(*group)?;
                 return Ok(CleaningStep::Worked(worked));
             }
             match self.copy_some(map, &mut group, max_bytes - read) {
                 Ok(bytes) => read += bytes,
                 Err(error) => {
-                    // For `abandon`.
+                    // Restore the phase so that `abandon` can delete the partial segment.
                     self.phase = Phase::Copy(group);
                     return Err(error);
                 }
             }
         }
-        let worked = read + group.taken_bytes - before;
+        let worked = read + group.retained_bytes - before;
         self.phase = Phase::Copy(group);
         Ok(CleaningStep::Worked(worked))
     }
 
-    /// Goes on in the source at hand, to its end at most.
+    /// Copies about `max_bytes` from the current source, stopping at its end.
     fn copy_some(&mut self, map: &OffsetMap, group: &mut Group, max_bytes: u64) -> Result<u64> {
         let at = group.at;
         let source = self.plan.sources[at].clone();
@@ -388,11 +393,11 @@ impl<D: Disk> Cleaning<D> {
                 source: error,
             })?;
             match step {
-                Step::Batch(place, batch) => {
+                Step::Batch(batch_position, batch) => {
                     read += batch.size_in_bytes() as u64;
-                    group.position = place + batch.size_in_bytes() as u64;
+                    group.position = batch_position + batch.size_in_bytes() as u64;
                     if let Err(reason) = self.copy_batch(map, group, &source, &batch)? {
-                        return Err(self.corrupt(at, place, reason));
+                        return Err(self.corrupt(at, batch_position, reason));
                     }
                 }
                 Step::End => {
@@ -400,7 +405,9 @@ impl<D: Disk> Cleaning<D> {
                     group.position = 0;
                     break;
                 }
-                Step::Broken(place, reason) => return Err(self.corrupt(at, place, reason)),
+                Step::Invalid(batch_position, reason) => {
+                    return Err(self.corrupt(at, batch_position, reason));
+                }
             }
         }
         self.stats.read_bytes += read;
@@ -408,7 +415,7 @@ impl<D: Disk> Cleaning<D> {
         Ok(read)
     }
 
-    /// Copies what stays of a batch; the inner error is what is wrong with it.
+    /// Copies the retained part of a batch. The inner error describes a corrupt batch.
     fn copy_batch(
         &mut self,
         map: &OffsetMap,
@@ -418,41 +425,43 @@ impl<D: Disk> Cleaning<D> {
     ) -> Result<std::result::Result<(), String>> {
         if batch.base_offset() < self.next_offset || batch.next_offset() > source.end_offset {
             let (base, next) = (batch.base_offset(), batch.next_offset());
-            return Ok(Err(format!("a batch [{base}, {next}) is out of place")));
+            return Ok(Err(format!(
+                "batch [{base}, {next}) is out of order or outside its segment"
+            )));
         }
         self.next_offset = batch.next_offset();
         let mut aborted = None;
-        let standing = if batch.is_control() {
+        let status = if batch.is_control() {
             match self.transactions.on_control(batch) {
                 Ok(control) => {
                     aborted = control.aborted;
-                    Standing::Marker { is_pointless: control.is_pointless }
+                    BatchStatus::Marker { is_obsolete: control.is_obsolete }
                 }
                 Err(error) => return Ok(Err(error.to_string())),
             }
         } else if self.transactions.on_data(batch) {
-            Standing::Aborted
+            BatchStatus::Aborted
         } else {
-            Standing::Data
+            BatchStatus::Data
         };
-        let rules = Rules {
+        let filter = BatchFilter {
             map,
             now_ms: self.plan.now_ms,
             delete_retention_ms: self.plan.delete_retention_ms,
             last_records: &self.plan.last_records,
             end_offset: self.plan.sources[group.sources.end - 1].end_offset,
         };
-        let verdict = match rules.judge(batch, standing, &mut self.buffer) {
-            Ok(verdict) => verdict,
+        let retention = match filter.apply(batch, status, &mut self.buffer) {
+            Ok(retention) => retention,
             Err(error) => return Ok(Err(error.to_string())),
         };
-        match verdict {
-            Verdict::Keep => group.take(batch.as_bytes(), batch),
-            Verdict::Rewrite(bytes) => match BatchView::parse(&bytes) {
+        match retention {
+            Retention::Keep => group.take(batch.as_bytes(), batch),
+            Retention::Rewrite(bytes) => match BatchView::parse(&bytes) {
                 Ok(rewritten) => group.take(&bytes, &rewritten),
                 Err(error) => return Ok(Err(error.to_string())),
             },
-            Verdict::Drop => {}
+            Retention::Drop => {}
         }
         if let Some(transaction) = &aborted {
             let file = group.segment.open_txn_index()?;
@@ -464,7 +473,7 @@ impl<D: Disk> Cleaning<D> {
         Ok(Ok(()))
     }
 
-    /// Makes the new segment whole and durable.
+    /// Seals and syncs the new segment.
     fn finish(&mut self, mut group: Group) -> Result<()> {
         let written = group.write(self.plan.limits).and_then(|()| {
             group.segment.seal()?;
@@ -477,7 +486,7 @@ impl<D: Disk> Cleaning<D> {
         group.segment.mark_synced();
         self.stats.written_bytes += group.segment.size_bytes();
         let sources = self.plan.sources[group.sources.clone()].to_vec();
-        self.made = Some(Made { sources, segment: group.segment });
+        self.cleaned = Some(CleanedSegment { sources, segment: group.segment });
         self.phase = Phase::Install(group.sources);
         Ok(())
     }
@@ -485,7 +494,7 @@ impl<D: Disk> Cleaning<D> {
 
 impl Group {
     fn take(&mut self, bytes: &[u8], batch: &BatchView<'_>) {
-        self.taken_bytes += bytes.len() as u64;
+        self.retained_bytes += bytes.len() as u64;
         self.pending.extend_from_slice(bytes);
         self.batches.push(BatchSummary::from(batch.header()));
     }

@@ -1,26 +1,26 @@
-//! The log cleaner: of every key the last value stays (`cleanup.policy=compact`).
+//! The log cleaner, which retains the latest value of each key (`cleanup.policy=compact`).
 //!
-//! A cleaning takes one log through these steps, each bounded in bytes, none under the log's lock but
-//! the swap, so that a host may put them anywhere and a simulator may crash between any two:
+//! A cleaning runs in steps of bounded size, and only the segment swap needs the log's lock. A host
+//! can therefore run steps on any thread, and the simulator can crash between any two.
 //!
-//! 1. flush: what makes older records superfluous must not be lost after they are gone;
-//! 2. map: the dirty section is read from its start and the last offset of every key noted, until the
-//!    section or the memory ends;
-//! 3. for each group of neighbouring segments that fit into one: copy what stays into a new segment
-//!    ([`CleaningStep::Worked`]), then have it put in place ([`CleaningStep::Install`]).
+//! 1. Flush the log, so that newer records cannot be lost after those they supersede are removed.
+//! 2. Map each key in the dirty section to its latest offset, until the section ends or the map is
+//!    full.
+//! 3. For each group of adjacent segments that fit into one, copy the retained records to a new
+//!    segment ([`CleaningStep::Worked`]) and swap it in ([`CleaningStep::Install`]).
 //!
-//! Kept true: offsets never change; nothing at or above the last stable offset is touched; the last
-//! value of every key below the end of the cleaning is there, before, during and after it; a log that
-//! was changed meanwhile by truncation or retention is left alone.
+//! Offsets never change, and nothing at or above the last stable offset is modified. The latest
+//! value of every key is present throughout. If truncation or retention changes the source
+//! segments, the result is discarded.
 //!
-//! | file | what it holds |
+//! | file | responsibility |
 //! |---|---|
-//! | `offset_map.rs` | key to last offset in bounded memory |
-//! | `transactions.rs` | which batches were aborted, which markers have become pointless |
-//! | `filter.rs` | what stays of one batch, delete horizons (KIP-534) |
-//! | `job.rs` | the steps |
-//! | `../log/clean.rs` | what may be cleaned, the swap |
-//! | `../log/sweep.rs` | recovery of a swap |
+//! | `offset_map.rs` | key to latest offset, in bounded memory |
+//! | `transactions.rs` | aborted batches and obsolete markers |
+//! | `filter.rs` | record retention and delete horizons (KIP-534) |
+//! | `job.rs` | the step state machine |
+//! | `../log/clean.rs` | the cleanable range and the segment swap |
+//! | `../log/recover_dir.rs` | recovery of an interrupted swap |
 
 mod filter;
 mod job;
@@ -31,4 +31,4 @@ pub use job::{Cleaning, CleaningStats, CleaningStep};
 pub use offset_map::OffsetMap;
 
 pub(crate) use filter::LastRecord;
-pub(crate) use job::{Made, Plan, Source};
+pub(crate) use job::{CleanedSegment, Plan, Source};

@@ -1,19 +1,19 @@
-//! The last offset of every key in the dirty section, in bounded memory.
+//! Maps each key in the dirty section to its latest offset, in bounded memory.
 //!
-//! A key is held by a 16-byte hash, as in Kafka: 24 bytes an entry whatever the key's length. The hash
-//! is SipHash-2-4 with 128 bits of result under a seed of the caller's, so that nobody who writes
-//! records can prepare two keys that are taken for one; by chance, that takes far more keys than a map
-//! of any size holds. Memory grows with the keys that are there, up to the limit.
+//! As in Kafka, keys are stored as 16-byte hashes, so every entry takes 24 bytes. The hash is
+//! 128-bit SipHash-2-4 with a caller-supplied seed: producers cannot craft collisions, and
+//! accidental ones would need far more keys than any map holds.
 //!
-//! Large maps are cut into shards by the hash, so that growing one does not hold the whole map twice.
+//! The table grows on demand up to its limit. Large maps are sharded by hash so that resizing never
+//! holds two copies of the whole map.
 
 use protocol::Offset;
 
 /// Bytes of one entry.
 const ENTRY_BYTES: usize = 24;
-/// Slots that a shard begins with.
-const FIRST_SLOTS: usize = 64;
-/// From this many slots on, a map is cut into shards.
+/// Initial slot count of a shard.
+const INITIAL_SLOTS: usize = 64;
+/// Maps with at least this many slots are sharded.
 const SHARDED_FROM: usize = 1 << 14;
 const SHARDS: usize = 16;
 
@@ -34,7 +34,7 @@ struct Shard {
     len: usize,
 }
 
-/// Key to last offset. [`OffsetMap::put`] says when it is full.
+/// A bounded map from record key to latest offset.
 #[derive(Clone, Debug)]
 pub struct OffsetMap {
     shards: Vec<Shard>,
@@ -45,9 +45,9 @@ pub struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map of at most `memory_bytes` (`log.cleaner.dedupe.buffer.size` divided by
-    /// `log.cleaner.threads`), of which the fraction `load_factor` is used
-    /// (`log.cleaner.io.buffer.load.factor`). It always holds one key.
+    /// Creates a map limited to `memory_bytes` (`log.cleaner.dedupe.buffer.size` divided by
+    /// `log.cleaner.threads`) and filled up to `load_factor` (`log.cleaner.io.buffer.load.factor`).
+    /// At least one key always fits.
     pub fn new(memory_bytes: usize, load_factor: f64, seed: [u64; 2]) -> Self {
         let slots = (memory_bytes / ENTRY_BYTES).max(2);
         let shards = if slots >= SHARDED_FROM { SHARDS } else { 1 };
@@ -60,43 +60,42 @@ impl OffsetMap {
         }
     }
 
-    /// Forgets everything and gives the memory back.
+    /// Removes all entries and frees their memory.
     pub fn clear(&mut self) {
         self.shards.fill(Shard::default());
         self.latest_offset = Offset(-1);
     }
 
-    /// How many keys it holds.
+    /// The number of keys.
     pub fn len(&self) -> usize {
         self.shards.iter().map(|shard| shard.len).sum()
     }
 
-    /// Whether it holds none.
+    /// Whether the map has no keys.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes that it takes now.
+    /// Bytes currently allocated.
     pub fn memory_bytes(&self) -> usize {
         self.shards.iter().map(|shard| shard.slots.len() * ENTRY_BYTES).sum()
     }
 
-    /// The last offset of the section that the map speaks for: it knows nothing of later ones. -1
-    /// for none.
+    /// The last offset that the map covers, or -1 if it covers none.
     pub fn latest_offset(&self) -> Offset {
         self.latest_offset
     }
 
-    /// The section reaches to `offset`.
+    /// Extends the covered range to `offset`.
     pub fn advance(&mut self, offset: Offset) {
         self.latest_offset = self.latest_offset.max(offset);
     }
 
-    /// Notes that `key` was written at `offset`. `false`, and nothing noted, when the map is full.
+    /// Records `key` at `offset`. Returns false and changes nothing if a new key does not fit.
     #[must_use]
     pub fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
-        let (limit, most) = (self.limit(self.shard_slots), self.shard_slots);
+        let (limit, max_slots) = (self.limit(self.shard_slots), self.shard_slots);
         let load_factor = self.load_factor;
         let shard = self.shard_mut(hash);
         if let Some(at) = shard.find(hash) {
@@ -108,7 +107,7 @@ impl OffsetMap {
             return false;
         }
         if shard.len + 1 > limit_of(shard.slots.len(), load_factor) {
-            shard.grow(most);
+            shard.grow(max_slots);
         }
         shard.insert(Slot { hash, offset: offset.0 });
         shard.len += 1;
@@ -141,7 +140,7 @@ impl OffsetMap {
     }
 }
 
-/// Keys that may stand in `slots`: one slot at least stays free, or a search would not end.
+/// The key capacity of `slots`. One slot always stays free so that probing terminates.
 fn limit_of(slots: usize, load_factor: f64) -> usize {
     ((slots as f64 * load_factor) as usize).min(slots.saturating_sub(1))
 }
@@ -170,9 +169,9 @@ impl Shard {
         self.slots[at] = slot;
     }
 
-    fn grow(&mut self, most: usize) {
-        let wanted = (self.slots.len() * 2).max(FIRST_SLOTS).min(most);
-        let old = std::mem::replace(&mut self.slots, vec![FREE; wanted]);
+    fn grow(&mut self, max_slots: usize) {
+        let capacity = (self.slots.len() * 2).max(INITIAL_SLOTS).min(max_slots);
+        let old = std::mem::replace(&mut self.slots, vec![FREE; capacity]);
         for slot in old.into_iter().filter(|slot| slot.offset >= 0) {
             self.insert(slot);
         }
@@ -244,21 +243,21 @@ mod tests {
     }
 
     #[test]
-    fn a_map_remembers_the_last_offset_of_every_key_until_it_is_full() {
+    fn tracks_latest_offsets_until_full() {
         for memory in [0, 24 * 100, 24 * 50_000] {
             let mut map = OffsetMap::new(memory, 0.9, [1, 2]);
             let mut count = 0;
             while map.put(format!("key {count}").as_bytes(), Offset(count)) {
                 count += 1;
-                assert!(count < 60_000, "no bound");
+                assert!(count < 60_000, "the map grew past its limit");
             }
-            let wanted = (memory / 24) as f64 * 0.9;
-            assert!(count >= 1 && count as f64 >= wanted * 0.95 - 1.0, "{count} of {wanted}");
-            assert!(count as f64 <= wanted.max(1.0), "{count} of {wanted}");
+            let capacity = (memory / 24) as f64 * 0.9;
+            assert!(count >= 1 && count as f64 >= capacity * 0.95 - 1.0, "{count} of {capacity}");
+            assert!(count as f64 <= capacity.max(1.0), "{count} of {capacity}");
             assert!(map.memory_bytes() <= memory.max(48));
             assert_eq!(map.len(), count as usize);
             assert_eq!(map.latest_offset(), Offset(count - 1));
-            assert!(map.put(b"key 0", Offset(count)), "a known key needs no room");
+            assert!(map.put(b"key 0", Offset(count)), "updating a key needs no free slot");
             assert_eq!(map.get(b"key 0"), Some(Offset(count)));
             for at in 1..count {
                 assert_eq!(map.get(format!("key {at}").as_bytes()), Some(Offset(at)));

@@ -1,10 +1,9 @@
-//! Which batches of a walk over the log belong to aborted transactions, and which markers end
-//! transactions that have no batch left. The walk must begin at the log's first batch, or at the first
-//! one that matters, and go up in offsets.
+//! Tracks transactions during a cleaner scan, to identify aborted batches and obsolete markers. The
+//! scan must run in offset order from the first relevant batch.
 //!
-//! A marker without records before it tells readers nothing: it may go once its delete horizon is
-//! past. An abort marker whose transaction still has a batch, be it an emptied one, keeps its entry in
-//! the index of aborted transactions.
+//! A marker whose transaction has no batches left is of no use to readers and can be removed after
+//! its delete horizon. An aborted transaction keeps its transaction index entry while it has any
+//! batch, even an empty one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,37 +19,37 @@ struct Aborted {
     has_batches: bool,
 }
 
-/// What a control batch means for the walk.
+/// The classification of a control batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Control {
-    /// Nothing that it speaks of is left.
-    pub(super) is_pointless: bool,
+    /// The marker's transaction has no batches left.
+    pub(super) is_obsolete: bool,
     /// The aborted transaction that it ends, if that still has batches.
     pub(super) aborted: Option<AbortedTransaction>,
 }
 
-/// The transactions that are open at the walk's place.
+/// The transactions open at the scan position.
 #[derive(Clone, Debug)]
 pub(super) struct Transactions {
-    /// Those not reached yet, first offsets ascending.
-    ahead: VecDeque<AbortedTransaction>,
+    /// Aborted transactions not yet reached, sorted by first offset.
+    upcoming: VecDeque<AbortedTransaction>,
     aborted: BTreeMap<ProducerId, Aborted>,
     committed: BTreeSet<ProducerId>,
 }
 
 impl Transactions {
-    /// A walk over a section in which `aborted` transactions overlap, first offsets ascending.
+    /// `aborted` lists the aborted transactions that overlap the scan, sorted by first offset.
     pub(super) fn new(aborted: &[AbortedTransaction]) -> Self {
         Self {
-            ahead: aborted.iter().copied().collect(),
+            upcoming: aborted.iter().copied().collect(),
             aborted: BTreeMap::new(),
             committed: BTreeSet::new(),
         }
     }
 
-    /// A data batch; gives whether its transaction was aborted.
+    /// Processes a data batch. Returns true if its transaction was aborted.
     pub(super) fn on_data(&mut self, batch: &BatchHeader) -> bool {
-        self.reach(batch);
+        self.advance_to(batch);
         if !batch.is_transactional() {
             return false;
         }
@@ -66,35 +65,35 @@ impl Transactions {
         }
     }
 
-    /// A control batch.
+    /// Processes a control batch.
     pub(super) fn on_control(&mut self, batch: &BatchView<'_>) -> Result<Control, BatchError> {
-        self.reach(batch.header());
+        self.advance_to(batch.header());
         let mut buffer = ReadBuffer::new();
         let first = batch.records(&mut buffer, MAX_RECORDS_BYTES)?.next().transpose()?;
         let Some(first) = first else {
             // Emptied by an earlier cleaning.
-            return Ok(Control { is_pointless: true, aborted: None });
+            return Ok(Control { is_obsolete: true, aborted: None });
         };
         let producer = batch.producer_id();
         Ok(match ControlType::parse(&first)? {
             ControlType::Abort => match self.aborted.remove(&producer) {
                 Some(Aborted { entry, has_batches: true }) => {
-                    Control { is_pointless: false, aborted: Some(entry) }
+                    Control { is_obsolete: false, aborted: Some(entry) }
                 }
-                _ => Control { is_pointless: true, aborted: None },
+                _ => Control { is_obsolete: true, aborted: None },
             },
             ControlType::Commit => {
-                Control { is_pointless: !self.committed.remove(&producer), aborted: None }
+                Control { is_obsolete: !self.committed.remove(&producer), aborted: None }
             }
-            _ => Control { is_pointless: false, aborted: None },
+            _ => Control { is_obsolete: false, aborted: None },
         })
     }
 
-    /// Opens what begins up to `batch`. What ended before it is over, also where its marker was not met: the
-    /// walk may begin above it.
-    fn reach(&mut self, batch: &BatchHeader) {
-        while self.ahead.front().is_some_and(|entry| entry.first_offset <= batch.last_offset()) {
-            if let Some(entry) = self.ahead.pop_front()
+    /// Opens the aborted transactions that start at or before `batch`. Skips those that already
+    /// ended, since the scan may have started after their markers.
+    fn advance_to(&mut self, batch: &BatchHeader) {
+        while self.upcoming.front().is_some_and(|entry| entry.first_offset <= batch.last_offset()) {
+            if let Some(entry) = self.upcoming.pop_front()
                 && entry.last_offset >= batch.base_offset()
             {
                 self.aborted.insert(entry.producer_id, Aborted { entry, has_batches: false });

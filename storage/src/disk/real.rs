@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 
 use super::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode};
 
-/// The file system of the machine.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
-/// A file of the machine.
+/// An open file of a [`RealDisk`].
 #[derive(Clone, Debug)]
 pub struct RealFile(Arc<fs::File>);
 
-/// Who is told of syncs.
+/// The callback installed by [`watch_syncs`].
 static SYNC_WATCHER: OnceLock<fn(Duration)> = OnceLock::new();
 
-/// From now on `watcher` is told how long each sync of a real file's data took, in this whole process. The
-/// first one stays.
+/// Installs a process-wide callback that receives the duration of each file data sync. Only the
+/// first call has an effect.
 pub fn watch_syncs(watcher: fn(Duration)) {
     let _ = SYNC_WATCHER.set(watcher);
 }

@@ -1,10 +1,10 @@
-//! Appends. A leader gives each batch its place (base offset and leader epoch in a header patched on
-//! the stack) and hands header and rest to one vectored write; a follower writes the leader's bytes
-//! as they came. No path copies records.
+//! Leader and follower appends, and segment rolling. Neither path copies records: the leader
+//! patches a stack copy of each header and uses one vectored write, and a follower writes the
+//! fetched bytes unchanged.
 //!
-//! Order within one append: the epoch's entry goes to disk, then the batches to the file, then the
-//! producers' state and the index of aborted transactions follow. Every file that this needs is open before
-//! the batches are written: where none can be opened (EMFILE), nothing was appended.
+//! An append persists any new leader epoch, writes the batches, then updates the producer state and
+//! transaction index. All required files are opened before the batches are written, so file
+//! descriptor exhaustion appends nothing.
 
 use bytes::Bytes;
 use protocol::records::{BATCH_HEADER_BYTES, BatchView, BatchViews, TimestampType};
@@ -22,26 +22,26 @@ use crate::error::{LogError, Result};
 use crate::patch::{self, HeaderBytes};
 use crate::segment::{BatchSummary, RollRules, Segment};
 
-/// What becomes of a batch's timestamps at the leader.
+/// How the leader treats a batch's timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum BatchTimestamp {
-    /// As the producer wrote them.
+    /// Keep the producer's timestamps.
     #[default]
     Keep,
-    /// The producer's, but the header's largest one was wrong and is replaced (P04).
+    /// Keep the record timestamps but correct the header's max timestamp (P04).
     CorrectMax(i64),
     /// `message.timestamp.type=LogAppendTime`: the leader's wall clock.
     LogAppendTime,
 }
 
-/// How a leader appends.
+/// Options for [`Log::append_as_leader`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderAppendOptions {
-    /// Who asks; decides how strictly producers are checked.
+    /// The source of the append, which determines how strictly producer state is validated.
     pub origin: AppendOrigin,
-    /// What becomes of the timestamps.
+    /// How to treat timestamps.
     pub timestamp: BatchTimestamp,
-    /// The caller has compared the checksum with these very bytes already: it is not computed again.
+    /// Skips CRC validation because the caller has already done it for these bytes.
     pub checksum_checked: bool,
 }
 
@@ -52,7 +52,7 @@ impl LeaderAppendOptions {
         timestamp: BatchTimestamp::Keep,
         checksum_checked: false,
     };
-    /// A batch of one of this cluster's coordinators.
+    /// A batch written by a group or transaction coordinator.
     pub const COORDINATOR: LeaderAppendOptions = LeaderAppendOptions {
         origin: AppendOrigin::Coordinator,
         timestamp: BatchTimestamp::Keep,
@@ -60,40 +60,40 @@ impl LeaderAppendOptions {
     };
 }
 
-/// What an append did.
+/// The result of a successful append.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppendInfo {
     /// Offset of the first record.
     pub base_offset: Offset,
     /// Offset of the last record.
     pub last_offset: Offset,
-    /// Where the first batch lies.
+    /// The position of the first batch.
     pub start: LogOffsetMetadata,
     /// The leader's clock in milliseconds if it set the timestamps, else -1.
     pub log_append_time_ms: i64,
     /// Bytes written.
     pub size_bytes: usize,
-    /// Records by the headers' counts.
+    /// The sum of the record counts in the batch headers.
     pub record_count: i64,
-    /// Whether a new segment was begun.
+    /// Whether the append rolled a new segment.
     pub rolled: bool,
     /// Transactions that a marker in these batches ended.
     pub completed: Vec<CompletedTransaction>,
 }
 
-/// A leader's answer to an append.
+/// The outcome of a leader append.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LeaderAppend {
-    /// Written.
+    /// The batches were written.
     Appended(AppendInfo),
-    /// One of the producer's last five batches again (X01): nothing was written, the answer is that
-    /// of the first time.
+    /// A duplicate of one of the producer's last five batches (X01). Nothing was written; this is
+    /// the original batch's metadata.
     Duplicate(BatchMetadata),
 }
 
-/// A batch on its way in.
+/// A parsed batch awaiting append.
 struct Incoming<'a> {
-    /// Where it starts in the bytes given.
+    /// Byte position in the input buffer.
     position: usize,
     view: BatchView<'a>,
     summary: BatchSummary,
@@ -102,7 +102,7 @@ struct Incoming<'a> {
 }
 
 impl Incoming<'_> {
-    /// Whether it may end a transaction as aborted.
+    /// Whether the batch is an abort marker.
     fn may_abort(&self) -> bool {
         let kind = self.producer.as_ref().map(|batch| batch.kind);
         matches!(kind, Some(BatchKind::Control(Some(marker))) if marker.is_abort)
@@ -110,14 +110,14 @@ impl Incoming<'_> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Appends a client's or coordinator's batches as the leader of `epoch`. Checks structure,
-    /// checksum (unless the caller has), sizes and the producer's state; what the records say is the
-    /// caller's to check (P04).
+    /// Appends batches from a client or coordinator as the leader of `epoch`. Validates structure,
+    /// CRC (unless already checked), sizes and producer state. The caller validates the records
+    /// themselves (P04).
     ///
     /// # Errors
-    /// [`LogError::CorruptBatch`], [`LogError::InvalidRecord`], [`LogError::BatchTooLarge`],
-    /// [`LogError::AppendTooLarge`], [`LogError::Producer`], [`LogError::StaleLeaderEpoch`]: nothing
-    /// was written. A storage failure: the log is unusable.
+    /// Nothing is written on [`LogError::CorruptBatch`], [`LogError::InvalidRecord`],
+    /// [`LogError::BatchTooLarge`], [`LogError::AppendTooLarge`], [`LogError::Producer`] or
+    /// [`LogError::StaleLeaderEpoch`]. A storage failure leaves the log unusable.
     pub fn append_as_leader(
         &mut self,
         records: &Bytes,
@@ -134,7 +134,7 @@ impl<D: Disk> Log<D> {
         let mut headers: Vec<HeaderBytes> = Vec::with_capacity(incoming.len());
         let mut next_offset = self.log_end_offset();
         for batch in &mut incoming {
-            headers.push(place(batch, next_offset, epoch, options.timestamp, now)?);
+            headers.push(assign_offsets(batch, next_offset, epoch, options.timestamp, now)?);
             next_offset = batch.summary.last_offset.next();
             if let Some(producer) = &batch.producer {
                 match self.producers.check_append(producer, options.origin)? {
@@ -161,12 +161,12 @@ impl<D: Disk> Log<D> {
         checksum_checked: bool,
     ) -> Result<Vec<Incoming<'a>>> {
         let incoming = parse(records, checksum_checked)?;
-        let whole: usize = incoming.iter().map(|batch| batch.summary.size_bytes).sum();
+        let total: usize = incoming.iter().map(|batch| batch.summary.size_bytes).sum();
         if incoming.is_empty() {
             return Err(LogError::InvalidRecord("no batch to append".into()));
         }
-        if whole != records.len() {
-            return Err(LogError::CorruptBatch("bytes are left after the last batch".into()));
+        if total != records.len() {
+            return Err(LogError::CorruptBatch("trailing bytes after the last batch".into()));
         }
         let limit_bytes = self.config.max_message_bytes;
         for batch in &incoming {
@@ -175,22 +175,21 @@ impl<D: Disk> Log<D> {
                 return Err(LogError::BatchTooLarge { size_bytes, limit_bytes });
             }
         }
-        if whole > self.config.segment_bytes as usize {
+        if total > self.config.segment_bytes as usize {
             let limit_bytes = self.config.segment_bytes as usize;
-            return Err(LogError::AppendTooLarge { size_bytes: whole, limit_bytes });
+            return Err(LogError::AppendTooLarge { size_bytes: total, limit_bytes });
         }
         Ok(incoming)
     }
 
-    /// Appends what a follower fetched from the leader of `leader_epoch`; a partial batch at the end
-    /// is left out, as is everything from the first batch of a newer epoch on. `None` when that
-    /// leaves nothing.
+    /// Appends batches fetched from the leader of `leader_epoch`, stopping at a partial batch or
+    /// one from a newer epoch. Returns `None` if nothing was appended.
     ///
-    /// An empty log whose first batch lies across its start accepts it whole (T11).
+    /// An empty log accepts a first batch that straddles its start offset (T11).
     ///
     /// # Errors
-    /// [`LogError::CorruptBatch`] and [`LogError::UnexpectedAppendOffset`]: nothing was written.
-    /// A storage failure: the log is unusable.
+    /// Nothing is written on [`LogError::CorruptBatch`] or [`LogError::UnexpectedAppendOffset`]. A
+    /// storage failure leaves the log unusable.
     pub fn append_as_follower(
         &mut self,
         records: &Bytes,
@@ -219,24 +218,24 @@ impl<D: Disk> Log<D> {
             }
             expected = last.next();
         }
-        let mut whole: Option<AppendInfo> = None;
+        let mut total: Option<AppendInfo> = None;
         let mut rest = &incoming[..];
         while !rest.is_empty() {
             let (group, others) = rest.split_at(self.group_len(rest));
             let size: usize = group.iter().map(|batch| batch.summary.size_bytes).sum();
             let start = group[0].position;
             let info = self.write(&[&records[start..start + size]], group, now)?;
-            whole = Some(match whole.take() {
+            total = Some(match total.take() {
                 None => info,
                 Some(before) => before.followed_by(info),
             });
             rest = others;
         }
-        Ok(whole)
+        Ok(total)
     }
 
-    /// T11: the leader answers a fetch at a log start inside a batch with the whole batch. A log that
-    /// is still empty there begins with that batch; its log start stays.
+    /// If the log start offset is inside a batch, the leader returns the whole batch. An empty log
+    /// restarts at that batch's base offset but keeps its log start offset (T11).
     fn accept_straddling(&mut self, first: BatchSummary, now: Now) -> Result<()> {
         let end = self.log_end_offset();
         if self.log_start_offset == end && self.size_bytes() == 0 && first.last_offset >= end {
@@ -245,7 +244,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// How many of the batches go together: as many as one segment holds, at least one.
+    /// The number of leading batches that fit in one segment, and at least one.
     fn group_len(&self, batches: &[Incoming<'_>]) -> usize {
         let mut size = 0;
         let fits = batches.iter().take_while(|batch| {
@@ -262,8 +261,8 @@ impl<D: Disk> Log<D> {
             [first, .., last] => (first.summary, last.summary),
         };
         let size_bytes = batches.iter().map(|batch| batch.summary.size_bytes).sum();
-        self.check_whole()?;
-        if self.epochs_owed {
+        self.check_not_interrupted()?;
+        if self.epochs_dirty {
             self.write_epochs()?;
         }
         self.assign_epochs_of(batches)?;
@@ -277,8 +276,8 @@ impl<D: Disk> Log<D> {
             true => Some(self.active_mut().open_txn_index()?),
             false => None,
         };
-        let place = self.log_end();
-        let start = LogOffsetMetadata { offset: first.base_offset, ..place };
+        let log_end = self.log_end();
+        let start = LogOffsetMetadata { offset: first.base_offset, ..log_end };
         let summaries: Vec<BatchSummary> = batches.iter().map(|batch| batch.summary).collect();
         let limits = self.index_limits();
         self.active_mut().append(parts, &summaries, limits)?;
@@ -325,7 +324,7 @@ impl<D: Disk> Log<D> {
         }
         let written = if changed { self.write_epochs() } else { Ok(()) };
         if written.is_err() {
-            // These batches are not appended, and what the file says now is owed.
+            // The batches will not be appended. The checkpoint stays marked dirty.
             self.epochs = before;
         }
         written
@@ -340,26 +339,26 @@ impl<D: Disk> Log<D> {
             index: self.index_limits(),
             now_ms: now.wall_clock_ms,
         };
-        let must = active.should_roll(next, &rules);
-        // The new segment begins where the log ends, also below the batch to come: no offset between
-        // two segments is nobody's, and recovery takes such a gap for a loss. Only a batch that lies
-        // too far above, as a compacted leader may send one, has the gap before it.
+        let should_roll = active.should_roll(next, &rules);
+        // Start the segment at the log end offset, even if the next batch starts higher, because
+        // recovery treats a gap between segments as data loss. Leave a gap only if the relative
+        // offset would overflow, which a compacted leader can cause.
         let base = self.log_end_offset().max(next.last_offset - i64::from(i32::MAX));
-        // A batch larger than a segment has one to itself; an empty segment is not made twice.
-        let useless = active.size_bytes() == 0 && base == active.base_offset();
-        if !must || useless {
+        // An oversized batch gets its own segment, so reuse an empty active one.
+        let redundant = active.size_bytes() == 0 && base == active.base_offset();
+        if !should_roll || redundant {
             return Ok(false);
         }
         self.roll_at(base, now)?;
         Ok(true)
     }
 
-    /// Begins a new segment at the log end, unless the active one is empty. Gives whether it did.
+    /// Rolls a new segment at the log end offset. Returns false if the active segment is empty.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn roll(&mut self, now: Now) -> Result<bool> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         if self.active().size_bytes() == 0 {
             return Ok(false);
         }
@@ -371,12 +370,12 @@ impl<D: Disk> Log<D> {
         self.active_mut().seal()?;
         self.producers.set_map_end_offset(base_offset);
         self.write_snapshot_if_due()?;
-        let made = Segment::create(&self.disk, &self.dir, base_offset, now.wall_clock_ms)?;
-        self.segments.push(made);
-        self.names_changed += 1;
+        let segment = Segment::create(&self.disk, &self.dir, base_offset, now.wall_clock_ms)?;
+        self.segments.push(segment);
+        self.dir_version += 1;
         let sealed = self.segments.len() - 2;
         if self.segments[sealed].size_bytes() == 0 {
-            // Its base was too far below what comes; it holds nothing that would be missed.
+            // The old segment is empty and was rolled only because its base offset was too low.
             self.delete_segments(sealed..sealed + 1, now)?;
         }
         Ok(())
@@ -394,7 +393,7 @@ impl AppendInfo {
     }
 }
 
-/// The whole batches at the front of `records`, checked.
+/// Parses and validates the complete batches at the start of `records`.
 fn parse(records: &Bytes, checksum_checked: bool) -> Result<Vec<Incoming<'_>>> {
     let corrupt = |error: protocol::records::BatchError| LogError::CorruptBatch(error.to_string());
     let mut incoming = Vec::with_capacity(1);
@@ -418,8 +417,8 @@ fn parse(records: &Bytes, checksum_checked: bool) -> Result<Vec<Incoming<'_>>> {
     Ok(incoming)
 }
 
-/// Gives a batch its place and timestamps; the result is its header as it will be written.
-fn place(
+/// Assigns a batch's offsets, leader epoch and timestamp. Returns the patched header.
+fn assign_offsets(
     batch: &mut Incoming<'_>,
     base_offset: Offset,
     epoch: LeaderEpoch,
@@ -429,11 +428,11 @@ fn place(
     let delta = i64::from(batch.view.last_offset_delta());
     let last_offset = base_offset.0.checked_add(delta).filter(|last| *last < i64::MAX);
     let Some(last_offset) = last_offset.map(Offset) else {
-        return Err(LogError::InvalidRecord("the log's offsets are used up".into()));
+        return Err(LogError::InvalidRecord("log offset overflow".into()));
     };
     let mut header = [0; BATCH_HEADER_BYTES];
     header.copy_from_slice(&batch.view.as_bytes()[..BATCH_HEADER_BYTES]);
-    patch::set_place(&mut header, base_offset, epoch);
+    patch::set_offset_and_epoch(&mut header, base_offset, epoch);
     let stamp = match timestamp {
         BatchTimestamp::Keep => None,
         BatchTimestamp::CorrectMax(max) => Some((TimestampType::CreateTime, max)),
@@ -455,7 +454,7 @@ fn place(
     Ok(header)
 }
 
-/// One summary for all batches of a write, as rolling judges them together.
+/// Summarizes all batches of a write, since the roll decision covers them together.
 fn merged(batches: &[Incoming<'_>], size_bytes: usize) -> BatchSummary {
     let first = batches.first().map_or(Offset::ZERO, |batch| batch.summary.base_offset);
     let last = batches.last().map_or(Offset::ZERO, |batch| batch.summary.last_offset);

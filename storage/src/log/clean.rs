@@ -1,14 +1,12 @@
-//! What of a log the cleaner may take, how much there is to gain, and putting a cleaned segment in the
-//! place of those it was made from.
+//! Computes a log's cleanable range and swaps in cleaned segments.
 //!
-//! The cleaner takes closed segments below the last stable offset, from the log's first one up to the
-//! first that is younger than `min.compaction.lag.ms`. Everything below [`Log::cleaner_offset`] is
-//! clean: no key stands there twice.
+//! The cleaner processes sealed segments below the last stable offset, up to the first one younger
+//! than `min.compaction.lag.ms`. Keys are unique below [`Log::cleaner_offset`].
 //!
-//! The swap has Kafka's names and order. The new files are whole and synced as `.cleaned`; they become
-//! `.swap`; the old ones become `.deleted`; `.swap` is taken off. The folder is synced before each step,
-//! so that no crash leaves a state which `sweep.rs` would read wrongly. Readers that hold a slice of an
-//! old file keep its bytes (F08).
+//! The swap follows Kafka's protocol: sync the new `.cleaned` files, rename them to `.swap`, rename
+//! the old files to `.deleted`, then drop the `.swap` suffix. The directory is synced between the
+//! rename steps so that `recover_dir.rs` can interpret any crash state. Slices of the old files
+//! stay readable (F08).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,54 +16,53 @@ use protocol::{Offset, ProducerId};
 use replication::time::Now;
 
 use super::Log;
-use crate::cleaner::{Cleaning, LastRecord, Made, Source};
+use crate::cleaner::{CleanedSegment, Cleaning, LastRecord, Source};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::scan::Step;
 use crate::segment::Segment;
 
-/// What the cleaner would do in a log.
+/// A log's cleanable range and size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cleanable {
-    /// Where the part begins that was never cleaned.
+    /// The first offset that has never been cleaned.
     pub first_dirty: Offset,
-    /// The first offset that must not be touched.
+    /// The first offset that must not be cleaned.
     pub first_uncleanable: Offset,
     /// Bytes of the segments that begin below `first_dirty`.
     pub clean_bytes: u64,
-    /// Bytes from there up to `first_uncleanable`.
+    /// Bytes from `first_dirty` to `first_uncleanable`.
     pub dirty_bytes: u64,
-    /// How much longer the oldest dirty records have waited than `max.compaction.lag.ms` allows; 0
-    /// when they have not.
+    /// How far the oldest dirty record is past `max.compaction.lag.ms`, or 0.
     pub overdue_ms: i64,
 }
 
 impl Cleanable {
-    /// The part of the cleanable log that was never cleaned.
+    /// The dirty fraction of the cleanable bytes.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.dirty_bytes;
         if total == 0 { 0.0 } else { self.dirty_bytes as f64 / total as f64 }
     }
 
-    /// Whether cleaning is worth it at `min.cleanable.dirty.ratio`, or overdue.
+    /// Whether the log exceeds `min.cleanable.dirty.ratio` or its maximum compaction lag.
     pub fn is_due(&self, min_dirty_ratio: f64) -> bool {
         self.dirty_bytes > 0 && (self.overdue_ms > 0 || self.dirty_ratio() > min_dirty_ratio)
     }
 }
 
 impl<D: Disk> Log<D> {
-    /// What there is to clean; `None` when `cleanup.policy` does not hold `compact`.
+    /// Returns the cleanable range, or `None` if the log is not compacted.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn cleanable(&self, last_stable_offset: Offset, now: Now) -> Result<Option<Cleanable>> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         if !self.config.compact {
             return Ok(None);
         }
-        let known = self.log_start_offset..=self.log_end_offset();
+        let valid = self.log_start_offset..=self.log_end_offset();
         let first_dirty =
-            self.cleaner_offset.filter(|at| known.contains(at)).unwrap_or(self.log_start_offset);
+            self.cleaner_offset.filter(|at| valid.contains(at)).unwrap_or(self.log_start_offset);
         let active = self.segments.len() - 1;
         let from = self.segment_at(first_dirty);
         let dirty = &self.segments[from..active.max(from)];
@@ -108,11 +105,11 @@ impl<D: Disk> Log<D> {
         Ok(now.wall_clock_ms.saturating_sub(allowed).saturating_sub(oldest).max(0))
     }
 
-    /// Begins to clean what `cleanable` says. The work is done by [`Cleaning::step`], which needs no
-    /// lock on the log.
+    /// Plans a cleaning of `cleanable`. [`Cleaning::step`] then does the work without the log's
+    /// lock.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn begin_cleaning(&mut self, cleanable: &Cleanable, now: Now) -> Result<Cleaning<D>> {
         let flush = self.begin_flush()?;
         let active = self.segments.len() - 1;
@@ -150,13 +147,13 @@ impl<D: Disk> Log<D> {
         }))
     }
 
-    /// The last batch below `end` of every producer that is not forgotten. What lies above may still
-    /// be cut off; then this one has to tell where the producer was. The present state does not know
-    /// it of a producer that wrote more than it remembers since, so the state of then is asked.
+    /// Finds each active producer's last batch below `end`. Later batches may still be truncated,
+    /// and producer state would then be rebuilt from this one. The current state keeps only recent
+    /// batches, so this reconstructs the state at `end`.
     fn last_records(&mut self, end: Offset, now: Now) -> Result<BTreeMap<ProducerId, LastRecord>> {
-        let then = self.producers_at(end, now)?;
+        let state_at_end = self.producers_at(end, now)?;
         let active = self.producers.active_producers();
-        let entries = active.filter_map(|producer| then.entry(producer.producer_id));
+        let entries = active.filter_map(|producer| state_at_end.entry(producer.producer_id));
         let last_records = entries.map(|entry| {
             let last_data_offset = entry.last_batch().map(|batch| batch.last_offset);
             let producer_epoch = entry.producer_epoch;
@@ -165,31 +162,36 @@ impl<D: Disk> Log<D> {
         Ok(last_records.collect())
     }
 
-    /// Puts the segment that a cleaning has made ([`CleaningStep::Install`](crate::cleaner::CleaningStep))
-    /// in its place. `false`, and the log is as it was, when the log has changed where it was made from;
-    /// the cleaning is then over.
+    /// Swaps in the segment announced by [`CleaningStep::Install`](crate::cleaner::CleaningStep).
+    /// If the source segments have changed, returns false and leaves the log untouched; the
+    /// cleaning must then stop.
     ///
     /// # Errors
-    /// A storage failure: the log is unusable.
+    /// A storage failure leaves the log unusable.
     pub fn install_cleaned(&mut self, cleaning: &mut Cleaning<D>, now: Now) -> Result<bool> {
         if let Some(ticket) = cleaning.flushed() {
             self.complete_flush(&ticket);
         }
-        let Some(made) = cleaning.take_made() else {
+        let Some(cleaned) = cleaning.take_cleaned() else {
             return Ok(false);
         };
-        self.all_or_mend(|log| log.put_in_place(made, cleaning, now))
+        self.run_interruptible(|log| log.swap_in(cleaned, cleaning, now))
     }
 
-    fn put_in_place(&mut self, made: Made, cleaning: &mut Cleaning<D>, now: Now) -> Result<bool> {
-        let range = match self.place_of(&made.sources) {
+    fn swap_in(
+        &mut self,
+        cleaned: CleanedSegment,
+        cleaning: &mut Cleaning<D>,
+        now: Now,
+    ) -> Result<bool> {
+        let range = match self.range_of(&cleaned.sources) {
             Some(range) if cleaning.truncations() == self.truncations => range,
             _ => {
-                made.segment.remove_files()?;
+                cleaned.segment.remove_files()?;
                 return Ok(false);
             }
         };
-        let mut segment = made.segment;
+        let mut segment = cleaned.segment;
         segment.rename_suffix(".swap")?;
         self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         for at in range.clone() {
@@ -197,25 +199,26 @@ impl<D: Disk> Log<D> {
         }
         self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         segment.rename_suffix("")?;
-        self.names_changed += 1;
+        self.dir_version += 1;
         segment.set_next_offset(self.segments[range.end].base_offset());
-        let gone: Vec<Offset> =
+        let replaced: Vec<Offset> =
             self.segments[range.clone()].iter().skip(1).map(Segment::base_offset).collect();
         self.segments.splice(range, [segment]);
         self.swaps += 1;
-        self.remove_snapshots(|offset| gone.contains(&offset))?;
+        self.remove_snapshots(|offset| replaced.contains(&offset))?;
         cleaning.installed();
         Ok(true)
     }
 
-    /// Where the segments that `sources` were taken from stand, if they are all there unchanged.
-    fn place_of(&self, sources: &[Source]) -> Option<Range<usize>> {
+    /// The index range of the source segments, if all are present and unchanged.
+    fn range_of(&self, sources: &[Source]) -> Option<Range<usize>> {
         let first = sources.first()?;
         let start = self.segment_at(first.base_offset);
         let range = start..start + sources.len();
-        // The active one takes appends and is never cleaned.
-        let there = self.segments.get(range.clone()).filter(|_| range.end < self.segments.len())?;
-        let same = there.iter().zip(sources).all(|(segment, source)| {
+        // The active segment is never cleaned.
+        let current =
+            self.segments.get(range.clone()).filter(|_| range.end < self.segments.len())?;
+        let same = current.iter().zip(sources).all(|(segment, source)| {
             segment.base_offset() == source.base_offset
                 && segment.size_bytes() == source.size_bytes
                 && Arc::ptr_eq(&segment.log, &source.file)
@@ -224,22 +227,22 @@ impl<D: Disk> Log<D> {
             .then_some(range)
     }
 
-    /// Whether the log still is what `cleaning` began with: not after a truncation.
+    /// Whether `cleaning` is still valid. Any truncation invalidates it.
     pub fn is_being_cleaned_by(&self, cleaning: &Cleaning<D>) -> bool {
         cleaning.truncations() == self.truncations
     }
 
-    /// Ends a cleaning that is done: everything below its end is clean now. The checkpoint is the
-    /// caller's to write. Gives whether it holds: not after a truncation in between.
+    /// Advances the cleaner offset after a finished cleaning. Returns false if the log was
+    /// truncated in the meantime. The caller writes the checkpoint.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn complete_cleaning(&mut self, cleaning: &Cleaning<D>) -> Result<bool> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         if cleaning.truncations() != self.truncations {
             return Ok(false);
         }
-        self.sync_names()?;
+        self.sync_dir()?;
         self.cleaner_offset = Some(cleaning.end_offset());
         Ok(true)
     }

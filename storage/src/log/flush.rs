@@ -1,8 +1,9 @@
-//! Bringing batches to the disk itself, and closing.
+//! Flushing and closing a log.
 //!
-//! A flush may be slow, so it comes in three steps: [`Log::begin_flush`] under the partition's lock,
-//! [`FlushTicket::sync`] outside of it, [`Log::complete_flush`] under it again. The recovery point
-//! moves only in the last step, to what the first one saw, and only if no truncation came between.
+//! Syncing is slow, so a flush has three steps: [`Log::begin_flush`] under the partition lock,
+//! [`FlushTicket::sync`] outside it, and [`Log::complete_flush`] under it again. The last step
+//! advances the recovery point to the log end seen by the first, unless the log was truncated in
+//! between.
 
 use std::marker::PhantomData;
 use std::path::PathBuf;
@@ -16,14 +17,14 @@ use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, Result};
 use crate::segment::Segment;
 
-/// A flush on its way.
+/// A flush in progress.
 #[derive(Debug)]
 pub struct FlushTicket<D: Disk = DynDisk> {
     disk: DynDisk,
     dir: PathBuf,
     files: Vec<DynFile>,
-    /// The changes of names that the sync covers, if it syncs the folder.
-    names: Option<u64>,
+    /// The directory version that this flush covers, if the directory needs syncing.
+    dir_version: Option<u64>,
     up_to: Offset,
     sealed: Vec<Offset>,
     truncations: u64,
@@ -31,15 +32,15 @@ pub struct FlushTicket<D: Disk = DynDisk> {
 }
 
 impl<D: Disk> FlushTicket<D> {
-    /// Waits for the disk.
+    /// Blocks until the data is durable.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn sync(&self) -> Result<()> {
         for file in &self.files {
             file.sync_data().at("sync", &self.dir)?;
         }
-        if self.names.is_some() {
+        if self.dir_version.is_some() {
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         }
         Ok(())
@@ -47,14 +48,14 @@ impl<D: Disk> FlushTicket<D> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Notes what must reach the disk; `None` when everything has.
+    /// Collects the files to sync. Returns `None` if everything is already durable.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn begin_flush(&mut self) -> Result<Option<FlushTicket<D>>> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         let up_to = self.log_end_offset();
-        if up_to <= self.recovery_point && self.are_names_synced() {
+        if up_to <= self.recovery_point && self.is_dir_synced() {
             return Ok(None);
         }
         let active = self.segments.len() - 1;
@@ -64,8 +65,8 @@ impl<D: Disk> Log<D> {
             if segment.is_synced() {
                 continue;
             }
-            // The indexes of the active segment are made anew after a crash; those of a sealed one
-            // below the recovery point are believed.
+            // Recovery rebuilds the active segment's indexes but trusts those of sealed segments
+            // below the recovery point, so only the latter need syncing.
             if at == active {
                 files.push(segment.log_file());
             } else {
@@ -78,7 +79,7 @@ impl<D: Disk> Log<D> {
             disk: self.disk.clone(),
             dir: self.dir.clone(),
             files,
-            names: (!self.are_names_synced()).then_some(self.names_changed),
+            dir_version: (!self.is_dir_synced()).then_some(self.dir_version),
             up_to,
             sealed,
             truncations: self.truncations,
@@ -86,7 +87,7 @@ impl<D: Disk> Log<D> {
         }))
     }
 
-    /// A flush has reached the disk.
+    /// Advances the recovery point after `ticket` has been synced.
     pub fn complete_flush(&mut self, ticket: &FlushTicket<D>) {
         if ticket.truncations != self.truncations {
             return;
@@ -101,14 +102,14 @@ impl<D: Disk> Log<D> {
         if self.recovery_point == self.log_end_offset() {
             self.unflushed_since = None;
         }
-        // Names may have changed since: those are for the next flush.
-        self.names_synced = self.names_synced.max(ticket.names.unwrap_or(0));
+        // Directory changes made since `begin_flush` are left for the next flush.
+        self.synced_dir_version = self.synced_dir_version.max(ticket.dir_version.unwrap_or(0));
     }
 
-    /// Flushes at once.
+    /// Runs all three flush steps synchronously.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn flush(&mut self) -> Result<()> {
         if let Some(ticket) = self.begin_flush()? {
             ticket.sync()?;
@@ -117,38 +118,38 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Makes the names in the log's folder durable, unless they are.
+    /// Syncs the partition directory if its entries have changed.
     ///
     /// # Errors
-    /// A storage failure.
-    pub fn sync_names(&mut self) -> Result<()> {
-        if !self.are_names_synced() {
+    /// Returns an error on storage failure.
+    pub fn sync_dir(&mut self) -> Result<()> {
+        if !self.is_dir_synced() {
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
-            self.names_synced = self.names_changed;
+            self.synced_dir_version = self.dir_version;
         }
         Ok(())
     }
 
-    fn are_names_synced(&self) -> bool {
-        self.names_synced == self.names_changed
+    fn is_dir_synced(&self) -> bool {
+        self.synced_dir_version == self.dir_version
     }
 
-    /// Whether a flush would need no file but that of the active segment, which is open.
+    /// Whether a flush needs only the active log file, which is already open.
     pub(super) fn is_flush_ready(&self) -> bool {
         let sealed = &self.segments[..self.segments.len() - 1];
-        self.are_names_synced() && sealed.iter().all(Segment::is_synced)
+        self.is_dir_synced() && sealed.iter().all(Segment::is_synced)
     }
 
-    /// When `flush.ms` asks for the next flush.
+    /// When the next flush is due according to `flush.ms`.
     pub fn next_flush(&self) -> Option<Instant> {
         let wait = u64::try_from(self.config.flush_ms).ok()?;
         self.unflushed_since.map(|since| since + std::time::Duration::from_millis(wait))
     }
 
-    /// Flushes if `flush.ms` asks for it; gives whether it did.
+    /// Flushes if `flush.ms` has elapsed. Returns true if it flushed.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn maybe_flush(&mut self, now: Now) -> Result<bool> {
         match self.next_flush() {
             Some(due) if due <= now.monotonic => self.flush().map(|()| true),
@@ -156,15 +157,15 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Makes everything durable, the ends of the indexes and a snapshot of the producers included, so
-    /// that a start after a clean stop need not read batches.
+    /// Completes the indexes, writes a producer snapshot and syncs the log, so that startup after a
+    /// clean shutdown need not scan it.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn close(&mut self) -> Result<()> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         let end = self.log_end_offset();
-        if self.is_as_made() {
+        if self.is_unused() {
             return Ok(());
         }
         self.active_mut().finish_indexes()?;
@@ -176,15 +177,15 @@ impl<D: Disk> Log<D> {
             }
         }
         self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
-        self.names_synced = self.names_changed;
+        self.synced_dir_version = self.dir_version;
         self.recovery_point = end;
         self.unflushed_since = None;
         Ok(())
     }
 
-    /// Whether nothing ever was in this log, so that what a start after a lost flush would find, its
-    /// empty files or none of them, is the same to it. Most partitions of the internal topics are so.
-    pub(super) fn is_as_made(&self) -> bool {
+    /// Whether the log has never held data. It then needs no sync, because startup treats empty and
+    /// missing files alike. Most internal topic partitions are in this state.
+    pub(super) fn is_unused(&self) -> bool {
         self.was_empty && self.truncations == 0 && self.log_end_offset() == Offset::ZERO
     }
 }

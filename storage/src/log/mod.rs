@@ -1,38 +1,29 @@
-//! One partition's log: segments on disk and what is derived from their batches.
+//! A partition log: its segments and the state derived from their batches. The invariants are
+//! documented on [`Log`].
 //!
-//! Kept true at all times:
-//! - `log_start_offset <= log_end_offset`, and the first segment starts at or below the former;
-//! - the epoch cache names every epoch of the batches, and its file is on disk before the first
-//!   batch of an epoch is (I9, T12);
-//! - the producers' state is that of all batches below the log end (I14, X02);
-//! - everything below `recovery_point` is on disk.
-//!
-//! Nothing here reads a clock: what needs time takes [`Now`]. A method that fails with
-//! [`LogError::is_storage_failure`] leaves the log unusable: its directory goes offline (C08).
-//!
-//! | file | what it holds |
+//! | file | responsibility |
 //! |---|---|
-//! | `open.rs` | opening and recovery (T12) |
-//! | `append.rs` | leader and follower appends (T11, X01, X05), rolling |
-//! | `read.rs` | reads, positions, aborted transactions (F01, F03, F05) |
-//! | `timestamps.rs` | offsets by time (F07) |
-//! | `truncate.rs` | truncation (T02, T11, F08), moving the log start (I02) |
-//! | `retention.rs` | retention, two-step deletion, removal of the whole log |
+//! | `open.rs` | opening and crash recovery (T12) |
+//! | `append.rs` | leader appends (X01), follower appends (T11, X05), rolling |
+//! | `read.rs` | reads (F01, F05), positions, aborted transactions (F03) |
+//! | `timestamps.rs` | lookup by timestamp (F07) |
+//! | `truncate.rs` | truncation (T02, T11, F08), advancing the log start offset (I02) |
+//! | `retention.rs` | retention, two-step deletion, log removal |
 //! | `flush.rs` | fsync, recovery point, closing |
-//! | `producers.rs` | snapshots of the producers' state and its rebuilding (X02) |
-//! | `clean.rs` | what the cleaner may take, and putting its segments in place |
-//! | `sweep.rs` | what a crash left half done in the folder |
-//! | `mend.rs` | what is done when no file can be opened (EMFILE) |
+//! | `producers.rs` | producer state snapshots and rebuilding (X02) |
+//! | `clean.rs` | the cleanable range and the segment swap |
+//! | `recover_dir.rs` | leftover files and interrupted swaps |
+//! | `repair.rs` | file descriptor exhaustion |
 
 mod append;
 mod clean;
 mod flush;
-mod mend;
 mod open;
 mod producers;
 mod read;
+mod recover_dir;
+mod repair;
 mod retention;
-mod sweep;
 mod timestamps;
 mod truncate;
 
@@ -58,10 +49,20 @@ pub use clean::Cleanable;
 pub use flush::FlushTicket;
 pub use open::OpenLog;
 pub use read::FetchDataInfo;
-pub use retention::remove_folder;
+pub use retention::remove_partition_dir;
 pub use timestamps::TimestampAndOffset;
 
-/// One partition's log. See the module's text for what it keeps true.
+/// One partition's log.
+///
+/// Invariants:
+/// - `log_start_offset <= log_end_offset`, and the first segment starts at or below the former.
+/// - The epoch cache covers every batch, and each epoch is checkpointed before its first batch is
+///   written (INV-I9, T12).
+/// - The producer state reflects every batch below the log end offset (INV-I14, X02).
+/// - Everything below the recovery point is durable.
+///
+/// The log never reads a clock; callers pass [`Now`]. After a storage failure
+/// ([`LogError::is_storage_failure`]) it is unusable and its log directory must go offline (C08).
 #[derive(Debug)]
 pub struct Log<D: Disk = DynDisk> {
     disk: DynDisk,
@@ -69,35 +70,36 @@ pub struct Log<D: Disk = DynDisk> {
     topic_partition: TopicPartition,
     topic_id: Option<TopicId>,
     config: LogConfig,
-    /// Oldest first, never empty; the last one takes the appends.
+    /// Sorted by base offset and never empty. The last is the active segment.
     segments: Vec<Segment>,
     log_start_offset: Offset,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
-    /// As last told; markers above it may still be lost.
+    /// The last reported high watermark. Markers above it may still be truncated.
     high_watermark: Offset,
-    /// The snapshots of the producers' state that are on disk.
+    /// Offsets of the producer snapshots on disk.
     snapshots: BTreeSet<Offset>,
     /// Files renamed to `.deleted`, oldest first.
     deleted: VecDeque<retention::DeletedFiles>,
-    /// When the oldest record that is not flushed came.
+    /// When the oldest unflushed record was appended.
     unflushed_since: Option<Instant>,
-    /// How often files were made, renamed or removed, and how much of it the folder's last sync covers.
-    names_changed: u64,
-    names_synced: u64,
-    /// Nothing was in its files when this process opened it.
+    /// Incremented when files are created, renamed or removed. The directory needs syncing while
+    /// this is ahead of `synced_dir_version`.
+    dir_version: u64,
+    synced_dir_version: u64,
+    /// Whether the log was empty when opened.
     was_empty: bool,
-    /// Counts truncations, so that a flush begun before one is not believed after it.
+    /// Counts truncations, to invalidate flushes and cleanings that began before one.
     truncations: u64,
-    /// How far the cleaner got: what it says of later records is not known.
+    /// The first offset that has not been cleaned.
     cleaner_offset: Option<Offset>,
-    /// How many segments the cleaner has put in.
+    /// The number of cleaned segments swapped in.
     swaps: u64,
-    /// The file of the leader epochs is behind the cache, by what a start would find out by itself; no batch is
-    /// appended until it is not.
-    epochs_owed: bool,
-    /// A change of several files stopped half way: see `mend.rs`.
+    /// The epoch checkpoint lags the cache in a way that startup could reconcile. It must be
+    /// written before the next append.
+    epochs_dirty: bool,
+    /// A multi-file change stopped partway; see `repair.rs`.
     interrupted: bool,
     disk_type: PhantomData<fn() -> D>,
 }
@@ -121,13 +123,13 @@ impl<D: Disk> Log<D> {
             snapshots: self.snapshots,
             deleted: self.deleted,
             unflushed_since: self.unflushed_since,
-            names_changed: self.names_changed,
-            names_synced: self.names_synced,
+            dir_version: self.dir_version,
+            synced_dir_version: self.synced_dir_version,
             was_empty: self.was_empty,
             truncations: self.truncations,
             cleaner_offset: self.cleaner_offset,
             swaps: self.swaps,
-            epochs_owed: self.epochs_owed,
+            epochs_dirty: self.epochs_dirty,
             interrupted: self.interrupted,
             disk_type: PhantomData,
         }
@@ -143,12 +145,11 @@ impl<D: Disk> Log<D> {
         self.topic_id
     }
 
-    /// Writes `partition.metadata`; its name is durable once the folder is synced
-    /// ([`Log::sync_names`], or the first flush).
+    /// Writes `partition.metadata`. The file is durable after [`Log::sync_dir`] or the first flush.
     ///
     /// # Errors
-    /// A storage failure. Asking for another id than the one written is a mistake of the caller and
-    /// answered by [`LogError::CorruptFile`]: the folder belongs to another topic (I01).
+    /// [`LogError::CorruptFile`] if the log already has a different id and so belongs to another
+    /// topic (I01), or a storage failure.
     pub fn assign_topic_id(&mut self, topic_id: TopicId) -> Result<()> {
         match self.topic_id {
             Some(known) if known == topic_id => Ok(()),
@@ -158,30 +159,30 @@ impl<D: Disk> Log<D> {
                 reason: format!("the log belongs to topic id {known}, not {topic_id}"),
             }),
             None => {
-                checkpoint::put_topic_id(&self.disk, &self.dir, topic_id)?;
-                self.names_changed += 1;
+                checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+                self.dir_version += 1;
                 self.topic_id = Some(topic_id);
                 Ok(())
             }
         }
     }
 
-    /// The partition's folder.
+    /// The partition directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The log directory that holds the folder.
+    /// The log directory that contains this partition.
     pub fn parent_dir(&self) -> &Path {
         self.dir.parent().unwrap_or(Path::new("."))
     }
 
-    /// The settings in force.
+    /// The current configuration.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Replaces the settings.
+    /// Replaces the configuration.
     pub fn set_config(&mut self, config: LogConfig) {
         self.producers.set_expiration(config.producer_id_expiration);
         self.config = config;
@@ -192,8 +193,8 @@ impl<D: Disk> Log<D> {
         self.log_start_offset
     }
 
-    /// The log start offset for `log-start-offset-checkpoint`: only where the first segment does not
-    /// tell it.
+    /// The entry for `log-start-offset-checkpoint`, or `None` if the first segment's base offset
+    /// implies it.
     pub fn checkpointed_log_start(&self) -> Option<Offset> {
         let start = self.log_start_offset;
         (start > self.segments[0].base_offset()).then_some(start)
@@ -204,7 +205,7 @@ impl<D: Disk> Log<D> {
         self.active().next_offset()
     }
 
-    /// The log end with its place.
+    /// The log end offset with its segment position.
     pub fn log_end(&self) -> LogOffsetMetadata {
         let active = self.active();
         // A segment's size fits 32 bits: opening and appending refuse larger ones.
@@ -212,7 +213,7 @@ impl<D: Disk> Log<D> {
         LogOffsetMetadata::new(active.next_offset(), active.base_offset(), position)
     }
 
-    /// Everything below is on disk.
+    /// The offset below which all records are durable.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point
     }
@@ -222,12 +223,12 @@ impl<D: Disk> Log<D> {
         self.segments.iter().map(Segment::size_bytes).sum()
     }
 
-    /// How many segments there are.
+    /// The number of segments.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
-    /// First offsets of the segments, ascending.
+    /// Segment base offsets, ascending.
     pub fn segment_base_offsets(&self) -> impl Iterator<Item = Offset> {
         self.segments.iter().map(Segment::base_offset)
     }
@@ -237,48 +238,49 @@ impl<D: Disk> Log<D> {
         &self.epochs
     }
 
-    /// The latest leader epoch, what a follower sends as the last fetched one.
+    /// The latest leader epoch, which a follower sends as its last fetched epoch.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.latest_epoch()
     }
 
-    /// A new leader notes its epoch at the log end before it answers anything (I9). The file follows with the
-    /// first batch: a start forgets an epoch without one, and a broker may begin to lead thousands at a time.
+    /// Starts `epoch` at the log end offset. A new leader must call this before serving requests
+    /// (INV-I9). The checkpoint write waits for the first batch, because startup discards empty
+    /// epochs and a broker may become leader of thousands of partitions at once.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn assign_leader_epoch(&mut self, epoch: LeaderEpoch) -> Result<()> {
-        self.epochs_owed |= self.epochs.assign(epoch, self.log_end_offset());
+        self.epochs_dirty |= self.epochs.assign(epoch, self.log_end_offset());
         Ok(())
     }
 
-    /// The idempotent and transactional producers.
+    /// The state of idempotent and transactional producers.
     pub fn producers(&self) -> &ProducerStateManager {
         &self.producers
     }
 
-    /// The high watermark moved: transactions whose marker lies below it are settled (X03).
+    /// Updates the high watermark. Transactions whose marker is below it become stable (X03).
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.high_watermark = high_watermark;
         self.producers.on_high_watermark(high_watermark);
     }
 
-    /// The first offset of a transaction that is not settled.
+    /// The first offset of the earliest transaction that is open or whose marker is unreplicated.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.producers.first_unstable_offset()
     }
 
-    /// Forgets producers that were idle for `producer.id.expiration.ms`; gives how many.
+    /// Removes producers idle for `producer.id.expiration.ms` and returns their number.
     pub fn remove_expired_producers(&mut self, now: Now) -> usize {
         self.producers.remove_expired(now.wall_clock_ms)
     }
 
-    /// How many segments the cleaner has put in the place of others since the log was opened.
+    /// The number of cleaned segments swapped in since the log was opened.
     pub fn swaps(&self) -> u64 {
         self.swaps
     }
 
-    /// How far the cleaner got, for `cleaner-offset-checkpoint`; `None` before its first round.
+    /// The entry for `cleaner-offset-checkpoint`, or `None` before the first cleaning.
     pub fn cleaner_offset(&self) -> Option<Offset> {
         self.cleaner_offset
     }
@@ -305,12 +307,12 @@ impl<D: Disk> Log<D> {
     }
 
     fn write_epochs(&mut self) -> Result<()> {
-        self.epochs_owed = true;
+        self.epochs_dirty = true;
         let entries: Vec<(LeaderEpoch, Offset)> =
             self.epochs.entries().iter().map(|entry| (entry.epoch, entry.start_offset)).collect();
         checkpoint::write_leader_epochs(&self.disk, &self.dir, &entries)?;
-        self.names_synced = self.names_changed;
-        self.epochs_owed = false;
+        self.synced_dir_version = self.dir_version;
+        self.epochs_dirty = false;
         Ok(())
     }
 }
@@ -319,8 +321,8 @@ fn epoch_entries(pairs: Vec<(LeaderEpoch, Offset)>) -> impl Iterator<Item = Epoc
     pairs.into_iter().map(|(epoch, start_offset)| EpochEntry { epoch, start_offset })
 }
 
-/// How much of `segment.jitter.ms` the segment at `base_offset` loses: fixed by the names, so that
-/// partitions do not roll together and a simulation repeats itself.
+/// A segment's roll jitter. Hashing the partition and base offset staggers rolls while keeping
+/// simulations deterministic.
 fn segment_jitter_ms(config: &LogConfig, partition: &TopicPartition, base_offset: Offset) -> i64 {
     let limit = config.segment_jitter_ms.min(config.max_segment_ms());
     if limit <= 0 {

@@ -1,7 +1,9 @@
-//! Opening a log, new or old. After a clean stop the files are believed. After any other stop every
-//! segment that reaches beyond the recovery point is read and checked: the log ends before the first
-//! batch that does not hold, later segments go, indexes and the index of aborted transactions are
-//! made anew, and the epoch cache and the producers' state follow the batches that are left (T12).
+//! Log loading and crash recovery.
+//!
+//! After a clean shutdown the files are trusted. Otherwise every segment that extends past the
+//! recovery point is validated. The log is truncated at the first invalid batch, later segments are
+//! deleted, indexes are rebuilt, and the epoch cache and producer state are reconciled with the
+//! remaining batches (T12).
 
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use replication::LeaderEpochCache;
 use replication::producer_state::ProducerStateManager;
 use replication::time::Now;
 
-use super::sweep::sweep;
+use super::recover_dir::recover_dir;
 use super::{Log, epoch_entries};
 use crate::batches;
 use crate::checkpoint;
@@ -23,16 +25,16 @@ use crate::error::{IoContext, LogError, Result};
 use crate::files;
 use crate::segment::{IndexLimits, Segment};
 
-/// What is needed to open a log.
+/// Parameters for [`Log::open`].
 #[derive(Clone, Debug)]
 pub struct OpenLog<'a, D> {
-    /// Where.
+    /// The file system.
     pub disk: &'a D,
-    /// The partition's folder, `<log dir>/<topic>-<partition>`; made when it is absent.
+    /// The partition directory, `<log dir>/<topic>-<partition>`. Created if missing.
     pub dir: PathBuf,
     /// The partition.
     pub topic_partition: TopicPartition,
-    /// Its settings.
+    /// The log's configuration.
     pub config: LogConfig,
     /// From `log-start-offset-checkpoint`; 0 when it has none.
     pub log_start_offset: Offset,
@@ -42,21 +44,21 @@ pub struct OpenLog<'a, D> {
     pub high_watermark: Offset,
     /// From `cleaner-offset-checkpoint`; `None` when it has none.
     pub cleaner_offset: Option<Offset>,
-    /// Whether the log directory holds the marker of a clean stop.
+    /// Whether the log directory had a clean shutdown marker.
     pub clean_shutdown: bool,
 }
 
 impl<D: Disk> Log<D> {
-    /// Opens a log, recovering it if need be; an absent one is made, empty. The name of its folder is
-    /// durable once the log directory is synced ([`crate::LogDir::sync_names`]).
+    /// Opens a log, recovering or creating it as needed. A new partition directory is durable only
+    /// after [`crate::LogDir::sync_dir`].
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
         let OpenLog { disk, dir, topic_partition, config, .. } = open;
         let disk = &DynDisk::new(disk.clone());
-        let is_new = make_folder(disk, &dir)?;
-        let found = sweep(disk, &dir)?;
+        let is_new = ensure_dir(disk, &dir)?;
+        let found = recover_dir(disk, &dir)?;
         let was_empty = found.snapshots.is_empty();
         let mut producers = ProducerStateManager::new(config.producer_id_expiration);
         producers.clear(Offset::ZERO);
@@ -77,19 +79,19 @@ impl<D: Disk> Log<D> {
             snapshots: found.snapshots.into_iter().collect(),
             deleted: Default::default(),
             unflushed_since: None,
-            names_changed: 1,
-            names_synced: 0,
+            dir_version: 1,
+            synced_dir_version: 0,
             was_empty,
             truncations: 0,
             cleaner_offset: open.cleaner_offset,
             swaps: 0,
-            epochs_owed: false,
+            epochs_dirty: false,
             interrupted: false,
             disk_type: PhantomData,
         };
         let on_disk = log.epochs.clone();
         log.load_segments(found.segments, open.clean_shutdown, now)?;
-        log.settle(open.clean_shutdown, now)?;
+        log.reconcile_offsets(open.clean_shutdown, now)?;
         let end = log.log_end_offset();
         log.epochs.trim_to(log.log_start_offset, end);
         if log.epochs != on_disk {
@@ -97,11 +99,11 @@ impl<D: Disk> Log<D> {
         }
         log.drop_stray_snapshots()?;
         log.reload_producers(now)?;
-        if !open.clean_shutdown && !is_new && !log.is_as_made() {
-            // Segments and snapshots from above the end that went must not come back in a later
-            // crash, once the log has grown past them with other records.
+        if !open.clean_shutdown && !is_new && !log.is_unused() {
+            // Make the deletions durable. Otherwise a later crash could restore segments and
+            // snapshots whose offsets have since been reused.
             disk.sync_dir(&log.dir).at("sync", &log.dir)?;
-            log.names_synced = log.names_changed;
+            log.synced_dir_version = log.dir_version;
         }
         Ok(log)
     }
@@ -120,8 +122,8 @@ impl<D: Disk> Log<D> {
         self.log_start_offset =
             self.log_start_offset.max(bases.first().copied().unwrap_or(Offset::ZERO));
         if !clean && !bases.is_empty() {
-            // The segment that holds the last flushed batch, and all after it. A flush leaves out the
-            // indexes of the active segment, also when that is closed right after it.
+            // Start with the segment that contains the last flushed batch. A flush skips the active
+            // segment's indexes, even if that segment rolls immediately afterwards.
             let from = self.segment_at(self.recovery_point - 1);
             recover[from..].fill(true);
         }
@@ -139,12 +141,12 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Recovers one segment; gives whether the log goes on in the next one. `state` carries the
-    /// producers' state from one recovered segment to the next.
+    /// Recovers one segment. Returns false if later segments must be discarded. `state` carries
+    /// producer state between consecutive segments.
     ///
-    /// A segment may have lost its end at a batch boundary while the next one reached the disk: then
-    /// the next one does not go on where this one ends, and goes too. Our own cleaner leaves no such
-    /// gaps; Kafka's does, below the point that it has reached.
+    /// A segment can lose its tail at a batch boundary while its successor survives, so a gap
+    /// counts as data loss. Compacted ranges are exempt: Kafka's cleaner leaves such gaps, although
+    /// Highwater's does not.
     fn recover_segment(
         &mut self,
         at: usize,
@@ -163,8 +165,8 @@ impl<D: Disk> Log<D> {
         let mut epochs = std::mem::take(&mut self.epochs);
         let segment = &mut self.segments[at];
         let path = segment.path(files::LOG);
-        let cut = segment.recover(limits, &mut |view: &BatchView<'_>| {
-            follow_epoch(&mut epochs, view);
+        let truncated_bytes = segment.recover(limits, &mut |view: &BatchView<'_>| {
+            reconcile_epoch(&mut epochs, view);
             let batch = batches::producer_batch(view, view.base_offset());
             let batch = batch.map_err(|error| LogError::CorruptFile {
                 path: path.clone(),
@@ -175,15 +177,16 @@ impl<D: Disk> Log<D> {
             Ok(ended.as_ref().and_then(batches::aborted))
         });
         self.epochs = epochs;
-        let cut = cut?;
+        let truncated_bytes = truncated_bytes?;
         let next = self.segments.get(at + 1).map(Segment::base_offset);
         let compacted = |next| {
             self.config.compact || self.cleaner_offset.is_some_and(|cleaned| next <= cleaned)
         };
         let end = self.segments[at].next_offset();
-        let goes_on = cut == 0 && next.is_none_or(|next| end == next || compacted(next));
+        let keep_next =
+            truncated_bytes == 0 && next.is_none_or(|next| end == next || compacted(next));
         let segment = &mut self.segments[at];
-        if let Some(next) = next.filter(|_| goes_on) {
+        if let Some(next) = next.filter(|_| keep_next) {
             segment.set_next_offset(next);
         }
         producers.set_map_end_offset(segment.next_offset());
@@ -191,30 +194,31 @@ impl<D: Disk> Log<D> {
             segment.seal()?;
         }
         *state = Some(producers);
-        Ok(goes_on)
+        Ok(keep_next)
     }
 
-    /// Brings start, end and recovery point into their order.
-    fn settle(&mut self, clean: bool, now: Now) -> Result<()> {
+    /// Ensures that neither the log start offset nor the recovery point exceeds the log end offset.
+    fn reconcile_offsets(&mut self, clean: bool, now: Now) -> Result<()> {
         let end = self.segments.last().map(Segment::next_offset);
         let start = self.log_start_offset;
         if end.is_none_or(|end| end < start) {
-            // All that is left lies below the start: nothing of it may be read.
-            let made = self.segments.len();
-            for at in 0..made {
+            // All remaining data is below the log start offset and cannot be read.
+            let retired = self.segments.len();
+            for at in 0..retired {
                 self.retire_segment(at, now)?;
             }
             let segment = Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
             self.segments.push(segment);
-            self.segments.drain(..made);
+            self.segments.drain(..retired);
         }
         let end = self.log_end_offset();
         self.recovery_point = if clean { end } else { self.recovery_point.min(end) };
         Ok(())
     }
 
-    /// Keeps the snapshots at the segments' bases and the newest one that is not above the end. One
-    /// below the first segment lacks what the deleted ones held, and is worse than none.
+    /// Keeps the snapshots at segment base offsets and the newest at or below the log end. A
+    /// snapshot below the first segment is worse than none, because it misses the deleted segments'
+    /// updates.
     fn drop_stray_snapshots(&mut self) -> Result<()> {
         let end = self.log_end_offset();
         let newest = self.snapshots.range(..=end).next_back().copied();
@@ -227,8 +231,8 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Recovery believes the batches: where the cache says otherwise, it is cut and follows them.
-fn follow_epoch(epochs: &mut LeaderEpochCache, view: &BatchView<'_>) {
+/// Corrects the epoch cache wherever it disagrees with a recovered batch.
+fn reconcile_epoch(epochs: &mut LeaderEpochCache, view: &BatchView<'_>) {
     let (epoch, base) = (view.partition_leader_epoch(), view.base_offset());
     if epoch > LeaderEpoch::NONE && epochs.epoch_at(base) != Some(epoch) {
         epochs.truncate_from_end(base);
@@ -236,9 +240,9 @@ fn follow_epoch(epochs: &mut LeaderEpochCache, view: &BatchView<'_>) {
     }
 }
 
-/// Makes the folder if it is absent; gives whether it was.
-fn make_folder(disk: &DynDisk, dir: &Path) -> Result<bool> {
-    let is_new = !disk.exists(dir).at("look for", dir)?;
+/// Creates the partition directory if needed. Returns true if it was created.
+fn ensure_dir(disk: &DynDisk, dir: &Path) -> Result<bool> {
+    let is_new = !disk.exists(dir).at("stat", dir)?;
     if is_new {
         disk.create_dir_all(dir).at("create", dir)?;
     }

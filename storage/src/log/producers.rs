@@ -1,6 +1,8 @@
-//! The producers' state on disk: a snapshot `<offset>.snapshot` at every roll and at a clean stop,
-//! and its rebuilding from the newest good snapshot and the batches after it (X02). A snapshot that
-//! does not hold together is removed and an older one taken: the log itself has the truth.
+//! Producer state snapshots.
+//!
+//! `<offset>.snapshot` is written at every roll and on clean shutdown. State is rebuilt from the
+//! newest valid snapshot and the batches after it (X02). The log is authoritative, so a corrupt
+//! snapshot is deleted in favour of an older one.
 
 use std::io;
 use std::path::Path;
@@ -16,11 +18,11 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
-use crate::segment::{Segment, remove_if_there};
+use crate::segment::{Segment, remove_if_exists};
 
 impl<D: Disk> Log<D> {
-    /// Writes a snapshot if there is none at the end of the state. It is not synced: a torn one is
-    /// found out by its checksum.
+    /// Writes a snapshot at the state's end offset unless one exists. It is not synced, because its
+    /// checksum detects a torn write.
     pub(super) fn write_snapshot_if_due(&mut self) -> Result<()> {
         let offset = self.producers.map_end_offset();
         if offset == Offset::ZERO || self.snapshots.contains(&offset) {
@@ -31,11 +33,11 @@ impl<D: Disk> Log<D> {
         file.write_at(&[&self.producers.encode_snapshot()], 0).at("write", &path)?;
         self.producers.on_snapshot_written(offset);
         self.snapshots.insert(offset);
-        self.names_changed += 1;
+        self.dir_version += 1;
         Ok(())
     }
 
-    /// Brings the producers' state to the log end after a truncation or at a start.
+    /// Rebuilds producer state up to the log end offset, at startup or after truncation.
     pub(super) fn reload_producers(&mut self, now: Now) -> Result<()> {
         let end = self.log_end_offset();
         if !self.producers.retain_if_current(self.log_start_offset, end) {
@@ -44,10 +46,10 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// The producers' state as it was when the log ended at `end`.
+    /// Reconstructs the producer state as of offset `end`.
     pub(super) fn producers_at(&mut self, end: Offset, now: Now) -> Result<ProducerStateManager> {
         let mut producers = ProducerStateManager::new(self.config.producer_id_expiration);
-        // Batches below the log start still tell what their producers did.
+        // Batches below the log start offset still contribute to producer state.
         let start = self.segments[0].base_offset().min(end);
         let mut found = self.newest_snapshot(end)?;
         if let Some((offset, _)) = &found
@@ -58,7 +60,7 @@ impl<D: Disk> Log<D> {
         let from = producers.reload(start, found, now.wall_clock_ms);
         self.for_each_batch(from, end, |segment, position, header| {
             if header.has_producer_id() {
-                learn(segment, position, header, &mut producers)?;
+                replay_batch(segment, position, header, &mut producers)?;
             }
             Ok(true)
         })?;
@@ -67,8 +69,8 @@ impl<D: Disk> Log<D> {
         Ok(producers)
     }
 
-    /// Whether a marker lies in `[from, to)`. Above the high watermark it may still be lost, and its
-    /// transaction is not stable (X03); a snapshot says nothing of transactions that have ended.
+    /// Whether `[from, to)` contains a marker. A transaction whose marker is above the high
+    /// watermark is not yet stable (X03), but snapshots do not record completed transactions.
     fn has_marker(&self, from: Offset, to: Offset) -> Result<bool> {
         if from >= to {
             return Ok(false);
@@ -81,13 +83,13 @@ impl<D: Disk> Log<D> {
         Ok(found)
     }
 
-    /// Shows `look` the batches that begin in `[from, to)`, with their segment and position in it,
-    /// until it has seen enough.
+    /// Calls `visit` with the segment, position and header of each batch that starts in `[from,
+    /// to)`, until it returns false.
     fn for_each_batch(
         &self,
         from: Offset,
         to: Offset,
-        mut look: impl FnMut(&Segment, u64, &BatchHeader) -> Result<bool>,
+        mut visit: impl FnMut(&Segment, u64, &BatchHeader) -> Result<bool>,
     ) -> Result<()> {
         let first = self.segment_at(from);
         for segment in self.segments[first..].iter().take_while(|next| next.base_offset() < to) {
@@ -97,7 +99,7 @@ impl<D: Disk> Log<D> {
                 if header.base_offset() >= to {
                     break;
                 }
-                if header.base_offset() >= from && !look(segment, position, &header)? {
+                if header.base_offset() >= from && !visit(segment, position, &header)? {
                     return Ok(());
                 }
             }
@@ -115,8 +117,8 @@ impl<D: Disk> Log<D> {
             match read_snapshot(&self.disk, &path)? {
                 Ok(entries) => return Ok(Some((offset, entries))),
                 Err(reason) => {
-                    tracing::warn!(path = %path.display(), reason, "removing a bad snapshot");
-                    remove_if_there(&self.disk, &path)?;
+                    tracing::warn!(path = %path.display(), reason, "deleting corrupt producer snapshot");
+                    remove_if_exists(&self.disk, &path)?;
                     self.snapshots.remove(&offset);
                 }
             }
@@ -125,27 +127,27 @@ impl<D: Disk> Log<D> {
     }
 }
 
-fn learn(
+fn replay_batch(
     segment: &Segment,
     position: u64,
     header: &BatchHeader,
     producers: &mut ProducerStateManager,
 ) -> Result<()> {
-    // Only a marker says more than its header does, and markers are small.
+    // Only markers carry producer state outside the header, and they are small.
     let bytes = segment.read_batch(position, header.size_in_bytes())?;
-    let broken = |error: protocol::records::BatchError| LogError::CorruptFile {
+    let corrupt = |error: protocol::records::BatchError| LogError::CorruptFile {
         path: segment.path(files::LOG),
         position,
         reason: error.to_string(),
     };
-    let view = BatchView::parse(&bytes).map_err(broken)?;
-    if let Some(batch) = batches::producer_batch(&view, view.base_offset()).map_err(broken)? {
+    let view = BatchView::parse(&bytes).map_err(corrupt)?;
+    if let Some(batch) = batches::producer_batch(&view, view.base_offset()).map_err(corrupt)? {
         producers.update(&batch);
     }
     Ok(())
 }
 
-/// The entries of a snapshot, or why there are none to be had.
+/// Reads a snapshot. The inner error describes a missing or corrupt file.
 fn read_snapshot(
     disk: &DynDisk,
     path: &Path,

@@ -1,6 +1,7 @@
-//! Reads. A read looks up positions and gives a slice of a file; it touches no record. It starts at
-//! the batch that holds the offset (F05), goes up to an upper bound (high watermark, last stable
-//! offset or log end), and gives one whole batch even beyond the limit when asked to (F01).
+//! Log reads. A read resolves positions and returns a file slice without touching the records.
+//!
+//! It starts at the batch that contains the offset (F05) and stops at the high watermark, last
+//! stable offset or log end. On request, the first batch may exceed the size limit (F01).
 
 use protocol::{Offset, Records};
 use replication::LogOffsetMetadata;
@@ -12,14 +13,14 @@ use crate::offset_index::OffsetReader;
 use crate::recent::BatchLocation;
 use crate::txn_index::AbortedTransaction;
 
-/// What a read found.
+/// The result of [`Log::read`].
 #[derive(Clone, Debug)]
 pub struct FetchDataInfo {
-    /// The offset asked for, with the place of the batch that holds it.
+    /// The requested offset and the position of its batch.
     pub start: LogOffsetMetadata,
-    /// The batches, from the one that holds the offset; the last one may be cut short by the limit.
+    /// Batches starting with the one that contains the offset. The last may be partial.
     pub records: Records,
-    /// Not even the first batch fits the limit (and one whole batch was not asked for).
+    /// The first batch exceeds the size limit and `min_one_batch` was not set.
     pub first_batch_incomplete: bool,
     /// No record in `records` is at or above this offset; bounds the aborted transactions to send.
     pub upper_bound_offset: Offset,
@@ -36,7 +37,7 @@ impl FetchDataInfo {
     }
 }
 
-/// Where a read begins, and the index that told it.
+/// A read's first batch, with the index reader kept for further lookups.
 struct Located<'a> {
     at: usize,
     batch: BatchLocation,
@@ -57,7 +58,7 @@ impl<D: Disk> Log<D> {
         min_one_batch: bool,
     ) -> Result<FetchDataInfo> {
         self.check_range(offset)?;
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         let end = self.log_end();
         if offset == end.offset {
             return Ok(FetchDataInfo::empty(end));
@@ -102,8 +103,8 @@ impl<D: Disk> Log<D> {
             return Ok(FetchDataInfo::empty(start));
         }
         let first_batch = found.size_bytes as usize;
-        let wanted = if min_one_batch { max_bytes.max(first_batch) } else { max_bytes };
-        let len = usize::try_from(readable).unwrap_or(usize::MAX).min(wanted);
+        let size_limit = if min_one_batch { max_bytes.max(first_batch) } else { max_bytes };
+        let len = usize::try_from(readable).unwrap_or(usize::MAX).min(size_limit);
         let records = if len == 0 {
             Records::empty()
         } else {
@@ -111,7 +112,7 @@ impl<D: Disk> Log<D> {
         };
         Ok(FetchDataInfo {
             start,
-            first_batch_incomplete: wanted < first_batch,
+            first_batch_incomplete: size_limit < first_batch,
             upper_bound_offset: segment
                 .offset_bound_at(&mut index, u64::from(found.position) + len as u64)?
                 .unwrap_or(segment.next_offset()),
@@ -119,17 +120,17 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// The transactions to skip in what a read_committed reader got from a read at `offset`: those
-    /// aborted ones that overlap `[offset, upper_bound)`, first offsets ascending (F03).
+    /// Returns the aborted transactions that overlap `[offset, upper_bound)`, sorted by first
+    /// offset. A `read_committed` consumer skips their records (F03).
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn aborted_transactions(
         &self,
         offset: Offset,
         upper_bound: Offset,
     ) -> Result<Vec<AbortedTransaction>> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         let mut found = Vec::new();
         for segment in &self.segments[self.segment_at(offset)..] {
             let index = segment.txn_index();
@@ -144,12 +145,13 @@ impl<D: Disk> Log<D> {
         Ok(found)
     }
 
-    /// Where `offset` lies: the place of the batch that holds it, or of the first one after it.
+    /// Returns the position of the batch that contains `offset`, or of the next batch.
     ///
     /// # Errors
-    /// [`LogError::OffsetOutOfRange`] outside `[log_start_offset, log_end_offset]`; a storage failure.
+    /// [`LogError::OffsetOutOfRange`] outside `[log_start_offset, log_end_offset]`, or a storage
+    /// failure.
     pub fn offset_metadata(&self, offset: Offset) -> Result<LogOffsetMetadata> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         self.check_range(offset)?;
         let end = self.log_end();
         if offset == end.offset {

@@ -1,8 +1,8 @@
-//! What goes away by itself: whole segments at the front, by age, by size, and below the log start.
-//! Only what lies below the high watermark may go.
+//! Retention and log deletion. The oldest segments are deleted by age, by total size, or once below
+//! the log start offset, and only if they are below the high watermark.
 //!
-//! Deletion has two steps. A segment leaves the log and its files are renamed to `.deleted`; after
-//! `file.delete.delay.ms` the files are removed. Readers that hold a slice keep the bytes anyway (F08).
+//! A deleted segment's files are renamed to `.deleted`, then removed after `file.delete.delay.ms`.
+//! Existing slices stay readable even after that (F08).
 
 use std::io;
 use std::ops::Range;
@@ -16,9 +16,9 @@ use super::Log;
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::files;
-use crate::segment::{Segment, remove_if_there};
+use crate::segment::{Segment, remove_if_exists};
 
-/// Files that wait for their removal.
+/// Files awaiting delayed removal.
 #[derive(Debug)]
 pub(crate) struct DeletedFiles {
     due: Instant,
@@ -26,19 +26,19 @@ pub(crate) struct DeletedFiles {
 }
 
 impl<D: Disk> Log<D> {
-    /// One pass of retention: drops the segments at the front that are too old, more than the size
-    /// allows, or wholly below the log start. Gives how many were dropped; the log start moves up.
+    /// Deletes leading segments that breach time or size retention or are entirely below the log
+    /// start offset, then advances that offset. Returns the number deleted.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn delete_old_segments(&mut self, high_watermark: Offset, now: Now) -> Result<usize> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         let expired = self.count_expired(high_watermark, now);
         if expired == 0 {
             return Ok(0);
         }
         if expired == self.segments.len() {
-            // The active one goes as well; a log always has one.
+            // A log always needs an active segment, so roll before deleting the current one.
             self.roll(now)?;
         }
         self.delete_segments(0..expired, now)?;
@@ -48,7 +48,7 @@ impl<D: Disk> Log<D> {
         Ok(expired)
     }
 
-    /// How many segments at the front may go now.
+    /// The number of leading segments eligible for deletion.
     fn count_expired(&self, high_watermark: Offset, now: Now) -> usize {
         let limits_apply = self.config.delete;
         let limit_bytes = u64::try_from(self.config.retention_bytes).ok();
@@ -66,8 +66,9 @@ impl<D: Disk> Log<D> {
             let age_ms = now.wall_clock_ms.saturating_sub(segment.retention_timestamp_ms());
             let too_old =
                 limits_apply && self.config.retention_ms >= 0 && age_ms > self.config.retention_ms;
-            let too_much = limits_apply && excess_bytes > 0 && excess_bytes >= segment.size_bytes();
-            if !(below_start || too_old || too_much) {
+            let over_size =
+                limits_apply && excess_bytes > 0 && excess_bytes >= segment.size_bytes();
+            if !(below_start || too_old || over_size) {
                 break;
             }
             excess_bytes = excess_bytes.saturating_sub(segment.size_bytes());
@@ -85,78 +86,78 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Renames a segment's files and queues them; the segment itself is the caller's to drop.
+    /// Renames a segment's files and schedules their removal. The caller removes it from
+    /// `segments`.
     pub(super) fn retire_segment(&mut self, at: usize, now: Now) -> Result<()> {
         let paths = self.segments[at].mark_deleted()?;
         let due = now.monotonic + self.config.file_delete_delay;
         self.deleted.push_back(DeletedFiles { due, paths });
-        self.names_changed += 1;
+        self.dir_version += 1;
         Ok(())
     }
 
-    /// Removes the files whose delay has passed; gives how many.
+    /// Removes the files whose delay has elapsed and returns their number.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn remove_deleted_files(&mut self, now: Instant) -> Result<usize> {
         let mut removed = 0;
         while self.deleted.front().is_some_and(|files| files.due <= now) {
             for path in self.deleted.pop_front().into_iter().flat_map(|files| files.paths) {
-                removed += usize::from(remove_if_there(&self.disk, &path)?);
+                removed += usize::from(remove_if_exists(&self.disk, &path)?);
             }
         }
         Ok(removed)
     }
 
-    /// When [`Log::remove_deleted_files`] has something to do next.
+    /// When [`Log::remove_deleted_files`] is next due.
     pub fn next_file_removal(&self) -> Option<Instant> {
         self.deleted.front().map(|files| files.due)
     }
 
-    /// First step of the removal of the whole log: its folder gets the name
-    /// `topic-partition.<unique>-delete`, under which a restart finishes the removal. A replica that
-    /// came back and went again may find its former folder under that name; then a number makes it
-    /// another. Slices and the log itself stay readable. Gives the new folder.
+    /// Starts deleting the log by renaming its directory to `topic-partition.<unique>-delete`, and
+    /// returns the new path. Startup removes any such directory. A counter is added if an earlier
+    /// deletion still occupies the name. The log and its slices stay readable.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn rename_to_deleted(&mut self) -> Result<PathBuf> {
-        self.rename_folder(files::DELETE_SUFFIX)
+        self.rename_dir(files::DELETE_SUFFIX)
     }
 
-    /// Closes the log and sets it aside: its folder gets the name `topic-partition.<unique>-stray`, which no
-    /// start opens or removes. Gives the new folder. [`crate::LogDir::create_log`] takes it back when the
-    /// replica is to be here after all.
+    /// Closes the log, renames its directory to `topic-partition.<unique>-stray` and returns the
+    /// new path. Startup neither loads nor removes it. [`crate::LogDir::create_log`] restores it if
+    /// the replica is assigned here again.
     ///
     /// # Errors
-    /// A storage failure.
-    pub fn set_aside(&mut self) -> Result<PathBuf> {
+    /// Returns an error on storage failure.
+    pub fn rename_to_stray(&mut self) -> Result<PathBuf> {
         match self.close() {
-            // Whoever takes the log back recovers it as after a crash.
+            // Descriptor exhaustion is harmless here: a restored log always runs crash recovery.
             Err(error) if !error.is_out_of_descriptors() => Err(error),
-            _ => self.rename_folder(files::STRAY_SUFFIX),
+            _ => self.rename_dir(files::STRAY_SUFFIX),
         }
     }
 
-    fn rename_folder(&mut self, suffix: &str) -> Result<PathBuf> {
+    fn rename_dir(&mut self, suffix: &str) -> Result<PathBuf> {
         let parent = self.parent_dir().to_path_buf();
-        let unique = files::unique_of(self.topic_id.unwrap_or(Uuid::ZERO));
+        let unique = files::topic_id_hex(self.topic_id.unwrap_or(Uuid::ZERO));
         let target_of = |unique: &str| {
-            parent.join(files::retired_folder_name(&self.topic_partition, unique, suffix))
+            parent.join(files::retired_dir_name(&self.topic_partition, unique, suffix))
         };
         let mut target = target_of(&unique);
-        let mut taken = 0;
-        while self.disk.exists(&target).at("look at", &target)? {
-            taken += 1;
-            target = target_of(&format!("{unique}.{taken}"));
+        let mut attempt = 0;
+        while self.disk.exists(&target).at("stat", &target)? {
+            attempt += 1;
+            target = target_of(&format!("{unique}.{attempt}"));
         }
         self.disk.rename(&self.dir, &target).at("rename", &self.dir)?;
         let synced = self.disk.sync_dir(&parent).at("sync", &parent);
         if let Err(error) = synced
             && !error.is_out_of_descriptors()
         {
-            // A crash may bring the former name back, and the next start finds a stray log (I01). Without
-            // a descriptor that is all that happens.
+            // Only real failures are fatal. Without the sync, a crash can at worst undo the rename,
+            // and startup then detects a stray log (I01).
             return Err(error);
         }
         for waiting in &mut self.deleted {
@@ -166,28 +167,28 @@ impl<D: Disk> Log<D> {
                 }
             }
         }
-        let folder: Arc<Path> = target.as_path().into();
+        let dir: Arc<Path> = target.as_path().into();
         for segment in &mut self.segments {
-            segment.set_dir(&folder);
+            segment.set_dir(&dir);
         }
         self.dir.clone_from(&target);
         Ok(target)
     }
 
-    /// Second step: removes the folder and all files in it.
+    /// Finishes deleting the log by removing its directory.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn remove(self) -> Result<()> {
-        remove_folder(&self.disk, &self.dir)
+        remove_partition_dir(&self.disk, &self.dir)
     }
 }
 
-/// Removes a partition's folder with all that is in it; content with its absence.
+/// Recursively removes a partition directory. Succeeds if it does not exist.
 ///
 /// # Errors
-/// A storage failure.
-pub fn remove_folder<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
+/// Returns an error on storage failure.
+pub fn remove_partition_dir<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
     let entries = match disk.list(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -196,9 +197,9 @@ pub fn remove_folder<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
     for entry in entries {
         let path = dir.join(&entry.name);
         if entry.is_dir {
-            remove_folder(disk, &path)?;
+            remove_partition_dir(disk, &path)?;
         } else {
-            remove_if_there(disk, &path)?;
+            remove_if_exists(disk, &path)?;
         }
     }
     disk.remove_dir(dir).at("remove", dir)?;

@@ -1,5 +1,5 @@
-//! Offsets by time, exact to the record (F07, ListOffsets): the time index leads near, batch headers
-//! to the batch, and its records to the answer.
+//! Record-exact timestamp lookup for ListOffsets (F07). The time index gives a starting point, a
+//! header scan finds the batch, and its records give the offset.
 
 use protocol::records::{BatchView, ReadBuffer, Record};
 use protocol::{LeaderEpoch, Offset};
@@ -11,7 +11,7 @@ use crate::error::{LogError, Result};
 use crate::files;
 use crate::segment::Segment;
 
-/// A record's time and place.
+/// The result of a timestamp lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimestampAndOffset {
     /// The record's timestamp in milliseconds since 1970.
@@ -26,9 +26,9 @@ impl<D: Disk> Log<D> {
     /// The first record at or after the log start whose timestamp is at or above `timestamp_ms`.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn find_by_timestamp(&self, timestamp_ms: i64) -> Result<Option<TimestampAndOffset>> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         for segment in &self.segments {
             if segment.largest_timestamp().timestamp_ms < timestamp_ms {
                 continue;
@@ -40,12 +40,12 @@ impl<D: Disk> Log<D> {
         Ok(None)
     }
 
-    /// The record with the largest timestamp of the log, of several the first (ListOffsets -3).
+    /// The first record with the log's largest timestamp (ListOffsets `MAX_TIMESTAMP`).
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         let newest = self.segments.iter().map(|segment| segment.largest_timestamp().timestamp_ms);
         let Some(newest) = newest.max().filter(|newest| *newest >= 0) else {
             return Ok(None);
@@ -66,7 +66,7 @@ impl Segment {
         timestamp_ms: i64,
         from: Offset,
     ) -> Result<Option<TimestampAndOffset>> {
-        // Everything up to the entry below is older than what is sought, its own batch perhaps not.
+        // Records up to the preceding index entry are too old, so scan from that entry's batch.
         let older = self.time_index.lookup(timestamp_ms.saturating_sub(1));
         let older = older.map_err(self.failed("read", files::TIME_INDEX))?;
         let start = self.offset_index.reader().lookup(older.offset.max(from));
@@ -77,17 +77,17 @@ impl Segment {
                 continue;
             }
             let bytes = self.read_batch(position, header.size_in_bytes())?;
-            let broken = |error: protocol::records::BatchError| LogError::CorruptFile {
+            let corrupt = |error: protocol::records::BatchError| LogError::CorruptFile {
                 path: self.path(files::LOG),
                 position,
                 reason: error.to_string(),
             };
-            let view = BatchView::parse(&bytes).map_err(broken)?;
+            let view = BatchView::parse(&bytes).map_err(corrupt)?;
             let mut buffer = ReadBuffer::new();
             let fits =
                 |record: &Record<'_>| record.timestamp >= timestamp_ms && record.offset >= from;
-            for record in view.records(&mut buffer, MAX_RECORDS_BYTES).map_err(broken)? {
-                let record = record.map_err(broken)?;
+            for record in view.records(&mut buffer, MAX_RECORDS_BYTES).map_err(corrupt)? {
+                let record = record.map_err(corrupt)?;
                 if fits(&record) {
                     return Ok(Some(TimestampAndOffset {
                         timestamp_ms: record.timestamp,

@@ -1,9 +1,9 @@
-//! Cutting a log at its end (a follower that parted from its leader, T01-T05), starting it over
-//! elsewhere (T11), and moving its start up (DeleteRecords and retention, I02).
+//! Truncating a diverged follower (T01-T05), resetting a log to a new offset (T11), and advancing
+//! the log start offset for DeleteRecords and retention (I02).
 //!
-//! A cut is on disk, file and names, before it is reported: otherwise a crash could bring batches
-//! back below records that were written and synced after the cut. What the log directory's checkpoints say of
-//! the log has to be lowered before it ([`crate::LogDir::lower_checkpoints`]).
+//! Truncation syncs the file and directory before returning. Otherwise a crash could restore
+//! truncated batches below records synced afterwards. Callers must first lower the checkpoints with
+//! [`crate::LogDir::lower_checkpoints`].
 
 use protocol::Offset;
 use replication::bugs::{self, Bug};
@@ -12,26 +12,27 @@ use replication::time::Now;
 use super::{Log, snapshot_path};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, LogError, Result};
-use crate::segment::{Segment, remove_if_there};
+use crate::segment::{Segment, remove_if_exists};
 
 impl<D: Disk> Log<D> {
-    /// Drops every record at and above `target`. Gives whether anything was dropped. The end may come
-    /// to lie below `target` when a batch lay across it: a batch goes as a whole.
+    /// Removes all records at or above `target`. Returns true if any were removed. A batch that
+    /// straddles `target` is removed entirely, so the log may end below it.
     ///
-    /// Below the first segment the log becomes empty and starts at `target`.
+    /// If `target` is below the first segment, the log is emptied and restarts there.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn truncate_to(&mut self, target: Offset, now: Now) -> Result<bool> {
-        self.all_or_mend(|log| log.cut_to(target, now))
+        self.run_interruptible(|log| log.truncate_tail(target, now))
     }
 
-    /// From which offset on records go by a truncation to `target`: below it when a batch lies across it.
+    /// The first offset that truncating to `target` would remove: the base offset of a straddling
+    /// batch, or else `target`.
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn truncation_point(&self, target: Offset) -> Result<Offset> {
-        self.check_whole()?;
+        self.check_not_interrupted()?;
         if !(self.segments[0].base_offset()..self.log_end_offset()).contains(&target) {
             return Ok(target);
         }
@@ -39,12 +40,12 @@ impl<D: Disk> Log<D> {
         Ok(first_dropped.map_or(target, |batch| target.min(batch.base_offset)))
     }
 
-    fn cut_to(&mut self, target: Offset, now: Now) -> Result<bool> {
+    fn truncate_tail(&mut self, target: Offset, now: Now) -> Result<bool> {
         let end = self.log_end_offset();
         if target >= end {
-            // An epoch that was opened here without a record may contradict the new leader's.
+            // An empty epoch started here may conflict with the new leader's epochs.
             if self.epochs.truncate_from_end(end) {
-                self.note_epochs()?;
+                self.write_or_defer_epochs()?;
             }
             return Ok(false);
         }
@@ -62,7 +63,7 @@ impl<D: Disk> Log<D> {
         self.recovery_point = self.recovery_point.min(new_end);
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(new_end));
         self.remove_snapshots(|offset| offset > new_end)?;
-        // With the bug on wrong (KAFKA-10706): the entries left may contradict the new leader's.
+        // The injected bug (KAFKA-10706) keeps entries that may conflict with the new leader's.
         if !bugs::is_on(Bug::EpochsOutliveTruncation) {
             self.epochs.truncate_from_end(new_end);
         }
@@ -71,21 +72,21 @@ impl<D: Disk> Log<D> {
         Ok(true)
     }
 
-    /// Empties the log; it then starts and ends at `start`, or starts at `log_start_offset` where the
-    /// first batch to come lies across that (T11).
+    /// Empties the log and restarts it at `start`. Pass `log_start_offset` if the next batch
+    /// straddles the log start offset (T11).
     ///
     /// # Errors
-    /// A storage failure.
+    /// Returns an error on storage failure.
     pub fn truncate_fully_and_start_at(
         &mut self,
         start: Offset,
         log_start_offset: Option<Offset>,
         now: Now,
     ) -> Result<()> {
-        self.all_or_mend(|log| log.start_over_at(start, log_start_offset, now))
+        self.run_interruptible(|log| log.reset_to(start, log_start_offset, now))
     }
 
-    fn start_over_at(
+    fn reset_to(
         &mut self,
         start: Offset,
         log_start_offset: Option<Offset>,
@@ -97,24 +98,24 @@ impl<D: Disk> Log<D> {
             self.retire_segment(at, now)?;
         }
         self.remove_snapshots(|_| true)?;
-        let made = Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
-        self.segments.push(made);
+        let segment = Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
+        self.segments.push(segment);
         self.segments.drain(..retired);
         self.epochs.clear();
         self.producers.clear(start);
         self.log_start_offset = log_start_offset.unwrap_or(start);
         self.recovery_point = start;
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(start));
-        // Writing the epochs syncs the folder, and with it the new names.
+        // Writing the checkpoint also syncs the directory, making the renames durable.
         self.write_epochs()
     }
 
-    /// Moves the log start up to `new_start`; nothing happens when it is there already. The files
-    /// below go with the next retention pass. Gives whether it moved.
+    /// Advances the log start offset to `new_start`. Returns true if it moved. The next retention
+    /// pass deletes the segments below it. The caller checks that it does not exceed the high
+    /// watermark (I02).
     ///
     /// # Errors
-    /// [`LogError::OffsetOutOfRange`] above the log end; a storage failure. Whether the offset is at
-    /// most the high watermark is the caller's to check (I02).
+    /// [`LogError::OffsetOutOfRange`] above the log end offset, or a storage failure.
     pub fn increment_log_start(&mut self, new_start: Offset) -> Result<bool> {
         if new_start > self.log_end_offset() {
             return Err(LogError::OffsetOutOfRange {
@@ -128,20 +129,20 @@ impl<D: Disk> Log<D> {
         }
         self.log_start_offset = new_start;
         if self.epochs.truncate_from_start(new_start) {
-            self.note_epochs()?;
+            self.write_or_defer_epochs()?;
         }
         self.producers.on_log_start(new_start);
         Ok(true)
     }
 
-    /// Removes the snapshots of the producers' state that `gone` picks.
-    pub(super) fn remove_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> Result<()> {
-        let picked: Vec<Offset> =
-            self.snapshots.iter().copied().filter(|offset| gone(*offset)).collect();
-        for offset in picked {
-            remove_if_there(&self.disk, &snapshot_path(&self.dir, offset))?;
+    /// Deletes the producer snapshots whose offset satisfies `is_stale`.
+    pub(super) fn remove_snapshots(&mut self, is_stale: impl Fn(Offset) -> bool) -> Result<()> {
+        let stale: Vec<Offset> =
+            self.snapshots.iter().copied().filter(|offset| is_stale(*offset)).collect();
+        for offset in stale {
+            remove_if_exists(&self.disk, &snapshot_path(&self.dir, offset))?;
             self.snapshots.remove(&offset);
-            self.names_changed += 1;
+            self.dir_version += 1;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Appends and reads: places, limits, bounds, producers, times.
+//! Tests for appends and reads: offsets, size limits, bounds, producer state and timestamps.
 
 use bytes::Bytes;
 use protocol::records::{BatchView, TimestampType};
@@ -7,45 +7,45 @@ use replication::LogOffsetMetadata;
 use storage::{BatchTimestamp, LeaderAppend, LeaderAppendOptions, LogConfig, LogError, RealDisk};
 
 use crate::common::{
-    Given, append, append_records, batch, batch_at, epochs, marker, now, producer_batch, read_all,
-    small, temporary,
+    LogBuilder, append, append_records, batch, batch_at, epochs, marker, now, producer_batch,
+    read_all, small, temporary,
 };
 
 #[test]
-fn a_leader_fills_in_offset_and_epoch_and_changes_nothing_else() {
+fn leader_assigns_only_offset_and_epoch() {
     let (_root, _dir, mut log) = temporary(small());
     append_records(&mut log, 3, 100, 4);
-    let given = batch(&[200, 201]);
-    let info = append(&mut log, &given, 5);
+    let input = batch(&[200, 201]);
+    let info = append(&mut log, &input, 5);
     assert_eq!(info.start, LogOffsetMetadata::new(Offset(3), Offset(0), info.start.position));
     let bytes = read_all(&log, Offset(3));
-    assert_eq!(bytes[8..12], given[8..12]);
-    assert_eq!(bytes[16..], given[16..]);
-    let view = BatchView::parse(&bytes).expect("whole");
+    assert_eq!(bytes[8..12], input[8..12]);
+    assert_eq!(bytes[16..], input[16..]);
+    let view = BatchView::parse(&bytes).expect("complete batch");
     assert_eq!((view.base_offset(), view.partition_leader_epoch()), (Offset(3), LeaderEpoch(5)));
     view.check_crc().expect("intact");
     assert_eq!(epochs(&log), [(4, 0), (5, 3)]);
 }
 
 #[test]
-fn log_append_time_is_stamped_under_a_new_checksum() {
+fn log_append_time_recomputes_crc() {
     let (_root, _dir, mut log) = temporary(small());
     let options = LeaderAppendOptions {
         timestamp: BatchTimestamp::LogAppendTime,
         ..LeaderAppendOptions::CLIENT
     };
-    let answer = log.append_as_leader(&batch(&[7, 8]), LeaderEpoch(0), options, now(5_000));
-    let Ok(LeaderAppend::Appended(info)) = answer else { panic!("{answer:?}") };
+    let result = log.append_as_leader(&batch(&[7, 8]), LeaderEpoch(0), options, now(5_000));
+    let Ok(LeaderAppend::Appended(info)) = result else { panic!("{result:?}") };
     assert_eq!(info.log_append_time_ms, 5_000);
     let bytes = read_all(&log, Offset(0));
-    let view = BatchView::parse(&bytes).expect("whole");
+    let view = BatchView::parse(&bytes).expect("complete batch");
     view.check_crc().expect("intact");
     assert_eq!(view.timestamp_type(), TimestampType::LogAppendTime);
     assert_eq!(crate::common::records(&bytes), [(0, 5_000), (1, 5_000)]);
 }
 
 #[test]
-fn damaged_or_oversized_batches_leave_no_trace() {
+fn rejected_batches_leave_log_unchanged() {
     let (_root, _dir, mut log) = temporary(LogConfig { max_message_bytes: 150, ..small() });
     let mut damaged = batch(&[1]).to_vec();
     *damaged.last_mut().expect("bytes") ^= 1;
@@ -60,31 +60,32 @@ fn damaged_or_oversized_batches_leave_no_trace() {
 }
 
 #[test]
-fn a_checksum_is_computed_unless_the_caller_did_so() {
+fn crc_is_validated_unless_already_checked() {
     let (_root, _dir, mut log) = temporary(small());
-    let mut given = batch(&[1, 2]).to_vec();
-    if let Some(last) = given.last_mut() {
+    let mut input = batch(&[1, 2]).to_vec();
+    if let Some(last) = input.last_mut() {
         *last ^= 1;
     }
-    let given = Bytes::from(given);
-    let refused = log.append_as_leader(&given, LeaderEpoch(0), LeaderAppendOptions::CLIENT, now(1));
-    assert!(matches!(refused, Err(LogError::CorruptBatch(_))));
+    let input = Bytes::from(input);
+    let rejected =
+        log.append_as_leader(&input, LeaderEpoch(0), LeaderAppendOptions::CLIENT, now(1));
+    assert!(matches!(rejected, Err(LogError::CorruptBatch(_))));
     let options = LeaderAppendOptions { checksum_checked: true, ..LeaderAppendOptions::CLIENT };
-    let trusted = log.append_as_leader(&given, LeaderEpoch(0), options, now(1));
+    let trusted = log.append_as_leader(&input, LeaderEpoch(0), options, now(1));
     assert!(matches!(trusted, Ok(LeaderAppend::Appended(_))));
 }
 
 #[test]
 fn an_older_leader_epoch_cannot_write() {
     let (_root, _dir, mut log) = temporary(small());
-    log.assign_leader_epoch(LeaderEpoch(3)).expect("noted");
-    let refused =
+    log.assign_leader_epoch(LeaderEpoch(3)).expect("assigned");
+    let rejected =
         log.append_as_leader(&batch(&[1]), LeaderEpoch(2), LeaderAppendOptions::CLIENT, now(1));
-    assert!(matches!(refused, Err(LogError::StaleLeaderEpoch { .. })));
+    assert!(matches!(rejected, Err(LogError::StaleLeaderEpoch { .. })));
 }
 
 #[test]
-fn f01_one_whole_batch_comes_even_beyond_the_limit() {
+fn f01_first_batch_may_exceed_size_limit() {
     let (_root, _dir, mut log) = temporary(small());
     let size = append_records(&mut log, 2, 100, 0).size_bytes;
     append_records(&mut log, 2, 200, 0);
@@ -116,7 +117,7 @@ fn f05_a_read_inside_a_batch_starts_at_its_base_and_stops_at_the_bound() {
 }
 
 #[test]
-fn f07_times_lead_to_the_record_and_the_largest_one_to_the_earliest_batch() {
+fn f07_timestamp_lookup_is_exact_and_max_prefers_earliest() {
     let (_root, _dir, mut log) = temporary(small());
     assert_eq!(log.max_timestamp().expect("reads"), None);
     for at in 0..40 {
@@ -140,7 +141,7 @@ fn f07_times_lead_to_the_record_and_the_largest_one_to_the_earliest_batch() {
 }
 
 #[test]
-fn x01_a_repeat_is_answered_with_the_first_offset_and_not_written() {
+fn x01_duplicate_returns_original_offset_without_appending() {
     let (_root, _dir, mut log) = temporary(small());
     append(&mut log, &producer_batch(7, 0, 2, false), 0);
     append(&mut log, &producer_batch(7, 2, 1, false), 0);
@@ -148,14 +149,14 @@ fn x01_a_repeat_is_answered_with_the_first_offset_and_not_written() {
         let bytes = producer_batch(7, sequence, count, false);
         log.append_as_leader(&bytes, LeaderEpoch(0), LeaderAppendOptions::CLIENT, now(1))
     };
-    let Ok(LeaderAppend::Duplicate(known)) = again(0, 2) else { panic!("a repeat") };
+    let Ok(LeaderAppend::Duplicate(known)) = again(0, 2) else { panic!("expected a duplicate") };
     assert_eq!(known.last_offset, Offset(1));
     assert!(matches!(again(9, 1), Err(LogError::Producer(_))));
     assert_eq!(log.log_end_offset(), Offset(3));
 }
 
 #[test]
-fn f03_aborted_transactions_are_found_from_any_offset_they_reach_over() {
+fn f03_aborted_transaction_is_found_from_any_overlapping_offset() {
     let (_root, dir, mut log) = temporary(small());
     append(&mut log, &producer_batch(1, 0, 2, true), 0);
     append(&mut log, &producer_batch(2, 0, 2, true), 0);
@@ -181,25 +182,25 @@ fn f03_aborted_transactions_are_found_from_any_offset_they_reach_over() {
     };
     check(&log);
     drop(log);
-    check(&Given::new(&RealDisk, &dir, small()).open());
+    check(&LogBuilder::new(&RealDisk, &dir, small()).open());
 }
 
 #[test]
-fn t11_an_empty_follower_accepts_the_batch_that_lies_across_its_start() {
+fn t11_empty_follower_accepts_straddling_batch() {
     let (_root, _dir, mut log) = temporary(small());
     log.truncate_fully_and_start_at(Offset(15), None, now(1)).expect("emptied");
-    let across = batch_at(10, 2, &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
-    let info = log.append_as_follower(&across, LeaderEpoch(2), now(1)).expect("accepted");
+    let straddling = batch_at(10, 2, &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+    let info = log.append_as_follower(&straddling, LeaderEpoch(2), now(1)).expect("accepted");
     assert_eq!(info.map(|info| info.last_offset), Some(Offset(19)));
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(15), Offset(20)));
     let read = log.read(Offset(15), usize::MAX, log.log_end(), true).expect("reads");
-    assert_eq!(read.records.read().expect("reads"), across);
-    let refused = log.append_as_follower(&across, LeaderEpoch(2), now(1));
-    assert!(matches!(refused, Err(LogError::UnexpectedAppendOffset { .. })));
+    assert_eq!(read.records.read().expect("reads"), straddling);
+    let rejected = log.append_as_follower(&straddling, LeaderEpoch(2), now(1));
+    assert!(matches!(rejected, Err(LogError::UnexpectedAppendOffset { .. })));
 }
 
 #[test]
-fn a_follower_takes_whole_batches_up_to_the_first_newer_epoch() {
+fn follower_stops_at_partial_batch_or_newer_epoch() {
     let (_root, _dir, mut log) = temporary(small());
     let mut fetched = Vec::new();
     for at in 0..20 {

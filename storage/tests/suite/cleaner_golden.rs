@@ -1,9 +1,9 @@
-//! Kafka's cleaner and ours, given the same segments, leave the same.
+//! Compares the cleaner's output with Kafka's on the same segments.
 //!
-//! `testdata/compaction` was written by Apache Kafka 4.4.0: one partition with keys, tombstones, five
-//! codecs, idempotent and transactional producers, copied before and after three rounds of its cleaner
-//! (`delete.retention.ms=4000`; more than that lies between the second and the third). The zeros at the
-//! ends of preallocated indexes are cut off.
+//! Apache Kafka 4.4.0 wrote `testdata/compaction`: one partition with tombstones, five codecs, and
+//! idempotent and transactional producers, captured before and after three cleaner rounds. More
+//! than `delete.retention.ms=4000` elapsed between the second and third. Trailing zeros were
+//! trimmed from preallocated indexes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use protocol::{Offset, TopicPartition};
 use storage::cleaner::{CleaningStep, OffsetMap};
 use storage::{Log, LogConfig, OpenLog, RealDisk};
 
-use crate::common::{copy_folder, now, read_all};
+use crate::common::{copy_dir, now, read_all};
 
 const DELETE_RETENTION_MS: i64 = 4_000;
 
@@ -24,14 +24,14 @@ fn data(name: &str) -> PathBuf {
 
 fn checkpoint(name: &str) -> Option<Offset> {
     let text =
-        std::fs::read_to_string(data(name).join("cleaner-offset-checkpoint")).expect("there");
+        std::fs::read_to_string(data(name).join("cleaner-offset-checkpoint")).expect("exists");
     let offset = text.lines().nth(2)?.split(' ').nth(2)?;
     Some(Offset(offset.parse().expect("a number")))
 }
 
 fn open(root: &Path, name: &str, clean: bool) -> Log<RealDisk> {
     let dir = root.join(name).join("compacted3-0");
-    copy_folder(&data(name), &dir);
+    copy_dir(&data(name), &dir);
     let open = OpenLog {
         disk: &RealDisk,
         dir,
@@ -56,7 +56,7 @@ fn open(root: &Path, name: &str, clean: bool) -> Log<RealDisk> {
 
 fn batches(log: &Log<RealDisk>) -> Vec<Bytes> {
     let bytes = Bytes::from(read_all(log, Offset(0)));
-    let sizes = BatchViews::new(&bytes).map(|view| view.expect("whole").size_in_bytes());
+    let sizes = BatchViews::new(&bytes).map(|view| view.expect("complete batch").size_in_bytes());
     let mut at = 0;
     sizes
         .map(|size| {
@@ -66,7 +66,7 @@ fn batches(log: &Log<RealDisk>) -> Vec<Bytes> {
         .collect()
 }
 
-/// All that a batch says, its records without their codec's bytes.
+/// Formats a batch's header and decompressed records for comparison.
 fn describe(batch: &BatchView<'_>) -> String {
     let mut header = format!("{:?} {:?}", batch.attributes(), batch.delete_horizon());
     for part in [
@@ -94,26 +94,27 @@ fn describe(batch: &BatchView<'_>) -> String {
     header
 }
 
-/// When Kafka cleaned: the horizons that it set are that much later.
+/// Infers when Kafka cleaned from the delete horizons that it set.
 fn cleaned_at(before: &[Bytes], after: &[Bytes]) -> i64 {
     let horizons = |batches: &[Bytes]| -> Vec<i64> {
-        let views = batches.iter().map(|batch| BatchView::parse(batch).expect("whole"));
+        let views = batches.iter().map(|batch| BatchView::parse(batch).expect("complete batch"));
         views.filter_map(|view| view.delete_horizon()).collect()
     };
     let old = horizons(before);
     let new: Vec<i64> = horizons(after).into_iter().filter(|one| !old.contains(one)).collect();
-    let newest = *new.iter().max().expect("some are new");
+    let newest = *new.iter().max().expect("a new delete horizon");
     assert!(new.iter().all(|one| *one == newest), "one round, one horizon: {new:?}");
     newest - DELETE_RETENTION_MS
 }
 
-fn same_as_kafka(before: &str, after: &str) {
-    let root = tempfile::tempdir().expect("a temporary folder");
-    let kafkas = open(root.path(), after, true);
-    let expected = batches(&kafkas);
+fn assert_matches_kafka(before: &str, after: &str) {
+    let root = tempfile::tempdir().expect("temporary directory");
+    let kafka_log = open(root.path(), after, true);
+    let expected = batches(&kafka_log);
     let mut log = open(root.path(), before, false);
     let now = now(cleaned_at(&batches(&log), &expected));
-    let cleanable = log.cleanable(log.log_end_offset(), now).expect("told").expect("compacted");
+    let cleanable =
+        log.cleanable(log.log_end_offset(), now).expect("cleanable range").expect("compacted");
     let mut cleaning = log.begin_cleaning(&cleanable, now).expect("begins");
     let mut map = OffsetMap::new(1 << 20, 0.9, [1, 2]);
     loop {
@@ -128,13 +129,14 @@ fn same_as_kafka(before: &str, after: &str) {
     assert!(log.complete_cleaning(&cleaning).expect("completes"));
     assert_eq!(log.cleaner_offset(), checkpoint(after));
     let segments = |log: &Log<RealDisk>| log.segment_base_offsets().collect::<Vec<_>>();
-    assert_eq!(segments(&log), segments(&kafkas));
+    assert_eq!(segments(&log), segments(&kafka_log));
 
     let ours = batches(&log);
-    let mut mine = ours.iter().map(|batch| BatchView::parse(batch).expect("whole")).peekable();
+    let mut mine =
+        ours.iter().map(|batch| BatchView::parse(batch).expect("complete batch")).peekable();
     let mut extra = 0;
     for batch in &expected {
-        let theirs = BatchView::parse(batch).expect("whole");
+        let theirs = BatchView::parse(batch).expect("complete batch");
         // We keep a few more empty batches than Kafka does; see `filter.rs`.
         while let Some(empty) =
             mine.next_if(|one| one.count() == 0 && one.base_offset() < theirs.base_offset())
@@ -142,7 +144,7 @@ fn same_as_kafka(before: &str, after: &str) {
             assert!(empty.last_offset() < theirs.base_offset());
             extra += 1;
         }
-        let found = mine.next().expect("as many batches");
+        let found = mine.next().expect("as many batches as Kafka");
         assert_eq!(describe(&found), describe(&theirs));
         if theirs.compression() == Ok(Compression::None) {
             assert_eq!(found.as_bytes(), theirs.as_bytes(), "at {}", theirs.base_offset());
@@ -153,21 +155,21 @@ fn same_as_kafka(before: &str, after: &str) {
     let end = log.log_end_offset();
     assert_eq!(
         log.aborted_transactions(Offset(0), end).expect("searched"),
-        kafkas.aborted_transactions(Offset(0), end).expect("searched")
+        kafka_log.aborted_transactions(Offset(0), end).expect("searched")
     );
 }
 
 #[test]
-fn the_first_round_leaves_what_kafkas_leaves() {
-    same_as_kafka("a-before", "b-cleaned");
+fn first_round_matches_kafka() {
+    assert_matches_kafka("a-before", "b-cleaned");
 }
 
 #[test]
-fn the_second_round_leaves_what_kafkas_leaves() {
-    same_as_kafka("c-before", "d-cleaned");
+fn second_round_matches_kafka() {
+    assert_matches_kafka("c-before", "d-cleaned");
 }
 
 #[test]
-fn the_round_after_the_horizons_leaves_what_kafkas_leaves() {
-    same_as_kafka("e-before", "f-cleaned");
+fn round_after_delete_horizon_matches_kafka() {
+    assert_matches_kafka("e-before", "f-cleaned");
 }

@@ -1,4 +1,5 @@
-//! Random histories with cleanings that crash anywhere, against the plain model.
+//! Property test that checks compaction against a reference model, with crashes at arbitrary
+//! points.
 
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use storage::cleaner::OffsetMap;
 use storage::memory::Crash;
 use storage::{Disk, LogConfig};
 
-use crate::cleaner_world::{World, Write};
+use crate::cleaner_harness::{Harness, Write};
 use crate::common::{DIR, now, small};
 
 #[derive(Clone, Debug)]
@@ -19,13 +20,13 @@ enum Action {
     Commit,
     Wait(i64),
     Roll,
-    /// Clean with a map for so many keys.
+    /// Clean with an offset map sized for this many keys.
     Clean(usize),
     /// Clean, writing between the steps.
-    CleanBeside(usize, Vec<Write>, bool),
-    /// Clean on a disk that fails after so many changes; then crash.
+    CleanInterleaved(usize, Vec<Write>, bool),
+    /// Clean until the disk fails after this many mutations, then crash.
     CrashInCleaning(u64, Crash),
-    /// The same, and crash again so many changes into the recovery.
+    /// Crash during cleaning, then again after this many mutations during recovery.
     CrashTwice(u64, Crash, u64, Crash),
     Crash(Crash),
     Flush,
@@ -69,7 +70,7 @@ fn actions() -> impl Strategy<Value = Vec<Action>> {
         2 => Just(Action::Roll),
         4 => (2_usize..12).prop_map(Action::Clean),
         2 => (2_usize..12, prop::collection::vec(write(), 1..6), any::<bool>())
-            .prop_map(|(keys, writes, truncate)| Action::CleanBeside(keys, writes, truncate)),
+            .prop_map(|(keys, writes, truncate)| Action::CleanInterleaved(keys, writes, truncate)),
         3 => (0_u64..60, crash()).prop_map(|(at, crash)| Action::CrashInCleaning(at, crash)),
         1 => (0_u64..60, crash(), 0_u64..12, crash())
             .prop_map(|(at, crash, again, second)| Action::CrashTwice(at, crash, again, second)),
@@ -92,73 +93,76 @@ fn config() -> LogConfig {
     }
 }
 
-fn clean_beside(world: &mut World, keys: usize, writes: &[Write], truncate: bool) {
+fn clean_interleaved(harness: &mut Harness, keys: usize, writes: &[Write], truncate: bool) {
     let mut map = OffsetMap::new(keys * 24, 0.9, [3, 4]);
-    let Some(mut cleaning) = world.begin().expect("begins") else { return };
+    let Some(mut cleaning) = harness.begin().expect("begins") else { return };
     let mut writes = writes.iter();
-    while world.step(&mut cleaning, &mut map).expect("works") {
+    while harness.step(&mut cleaning, &mut map).expect("works") {
         match writes.next() {
-            Some(write) => world.write(write),
+            Some(write) => harness.write(write),
             None if truncate => {
-                world.truncate(world.model.end - 3);
+                harness.truncate(harness.model.end - 3);
                 break;
             }
             None => {}
         }
-        world.check();
+        harness.check();
     }
     cleaning.abandon().expect("removed");
 }
 
-fn crash_in_cleaning(world: &mut World, at: u64, crash: Crash) {
-    world.disk.fail_after(at);
-    let _ = world.clean(8);
-    world.crash(crash);
+fn crash_in_cleaning(harness: &mut Harness, at: u64, crash: Crash) {
+    harness.disk.fail_after(at);
+    let _ = harness.clean(8);
+    harness.crash(crash);
 }
 
-fn take(world: &mut World, action: &Action) {
+fn apply(harness: &mut Harness, action: &Action) {
     match action {
-        Action::Write(write) => world.write(write),
-        Action::EndTransaction(producer, commit) => world.end_transaction(*producer, *commit),
-        Action::Commit => world.commit_to(i64::MAX),
-        Action::Wait(ms) => world.clock_ms += ms,
+        Action::Write(write) => harness.write(write),
+        Action::EndTransaction(producer, commit) => harness.end_transaction(*producer, *commit),
+        Action::Commit => harness.commit_to(i64::MAX),
+        Action::Wait(ms) => harness.clock_ms += ms,
         Action::Roll => {
-            world.log.roll(now(world.clock_ms)).expect("rolls");
+            harness.log.roll(now(harness.clock_ms)).expect("rolls");
         }
-        Action::Clean(keys) => world.clean(*keys).expect("cleans"),
-        Action::CleanBeside(keys, writes, truncate) => {
-            clean_beside(world, *keys, writes, *truncate);
+        Action::Clean(keys) => harness.clean(*keys).expect("cleans"),
+        Action::CleanInterleaved(keys, writes, truncate) => {
+            clean_interleaved(harness, *keys, writes, *truncate);
         }
-        Action::CrashInCleaning(at, crash) => crash_in_cleaning(world, *at, *crash),
+        Action::CrashInCleaning(at, crash) => crash_in_cleaning(harness, *at, *crash),
         Action::CrashTwice(at, crash, again, second) => {
-            world.disk.fail_after(*at);
-            let _ = world.clean(8);
-            let disk = world.disk.after_crash(*crash);
+            harness.disk.fail_after(*at);
+            let _ = harness.clean(8);
+            let disk = harness.disk.after_crash(*crash);
             disk.fail_after(*again);
-            let _ = world.try_reopen(&disk);
-            world.disk = disk;
-            // Both crashes together may have kept less than a killed process would.
+            let _ = harness.try_reopen(&disk);
+            harness.disk = disk;
+            // All data survives only if both crashes keep unsynced writes.
             let kept = *crash == Crash::KeepAll && *second == Crash::KeepAll;
-            world.disk = world.disk.after_crash(*second);
-            world.log = world.try_reopen(&world.disk).expect("the log opens");
-            world.after_reopening(if kept { Crash::KeepAll } else { Crash::LoseUnsynced });
+            harness.disk = harness.disk.after_crash(*second);
+            harness.log = harness.try_reopen(&harness.disk).expect("the log opens");
+            harness.after_reopening(if kept { Crash::KeepAll } else { Crash::LoseUnsynced });
         }
-        Action::Crash(crash) => world.crash(*crash),
+        Action::Crash(crash) => harness.crash(*crash),
         Action::Flush => {
-            world.log.flush().expect("flushed");
-            world.flushed = world.log.recovery_point().0;
+            harness.log.flush().expect("flushed");
+            harness.flushed = harness.log.recovery_point().0;
         }
-        Action::Truncate(back) => world.truncate(world.model.end - back),
+        Action::Truncate(back) => harness.truncate(harness.model.end - back),
         Action::MoveStart(by) => {
-            world.log.flush().expect("flushed");
-            world.flushed = world.log.recovery_point().0;
-            let start = (world.model.start + by).min(world.high_watermark);
-            world.log.increment_log_start(Offset(start)).expect("moves");
-            let high_watermark = Offset(world.high_watermark);
-            world.log.delete_old_segments(high_watermark, now(world.clock_ms)).expect("deletes");
-            world.model.start = world.log.log_start_offset().0;
-            // Which of several removals a crash undoes is not what is tried here.
-            world.disk.sync_dir(Path::new(DIR)).expect("synced");
+            harness.log.flush().expect("flushed");
+            harness.flushed = harness.log.recovery_point().0;
+            let start = (harness.model.start + by).min(harness.high_watermark);
+            harness.log.increment_log_start(Offset(start)).expect("moves");
+            let high_watermark = Offset(harness.high_watermark);
+            harness
+                .log
+                .delete_old_segments(high_watermark, now(harness.clock_ms))
+                .expect("deletes");
+            harness.model.start = harness.log.log_start_offset().0;
+            // Partially lost segment deletions are outside this test's scope.
+            harness.disk.sync_dir(Path::new(DIR)).expect("synced");
         }
     }
 }
@@ -168,10 +172,10 @@ proptest! {
 
     #[test]
     fn cleaning_keeps_the_last_value_of_every_key_wherever_it_crashes(actions in actions()) {
-        let mut world = World::new(config());
+        let mut harness = Harness::new(config());
         for action in &actions {
-            take(&mut world, action);
-            world.check();
+            apply(&mut harness, action);
+            harness.check();
         }
     }
 }

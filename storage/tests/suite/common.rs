@@ -23,12 +23,12 @@ pub fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
-/// Small segments and a dense index, as in the golden folder.
+/// Small segments and a dense index, as in the golden log directory.
 pub fn small() -> LogConfig {
     LogConfig { segment_bytes: 1000, index_interval_bytes: 200, ..LogConfig::default() }
 }
 
-pub struct Given<'a, D> {
+pub struct LogBuilder<'a, D> {
     pub disk: &'a D,
     pub dir: &'a Path,
     pub config: LogConfig,
@@ -39,7 +39,7 @@ pub struct Given<'a, D> {
     pub clean: bool,
 }
 
-impl<'a, D: Disk> Given<'a, D> {
+impl<'a, D: Disk> LogBuilder<'a, D> {
     pub fn new(disk: &'a D, dir: &'a Path, config: LogConfig) -> Self {
         Self {
             disk,
@@ -78,11 +78,11 @@ impl<'a, D: Disk> Given<'a, D> {
     }
 }
 
-/// A log in a folder of its own that lives as long as the first value.
+/// A log in a temporary directory, which is deleted when the returned guard drops.
 pub fn temporary(config: LogConfig) -> (tempfile::TempDir, PathBuf, Log<RealDisk>) {
-    let root = tempfile::tempdir().expect("a temporary folder");
+    let root = tempfile::tempdir().expect("temporary directory");
     let dir = root.path().join("t-0");
-    let log = Given::new(&RealDisk, &dir, config).open();
+    let log = LogBuilder::new(&RealDisk, &dir, config).open();
     (root, dir, log)
 }
 
@@ -147,7 +147,7 @@ pub fn read_all<D: Disk>(log: &Log<D>, offset: Offset) -> Vec<u8> {
         let part = info.records.read().expect("reads");
         let mut next = offset;
         for view in BatchViews::new(&part) {
-            next = view.expect("whole").next_offset();
+            next = view.expect("complete batch").next_offset();
         }
         if next <= offset {
             break;
@@ -162,7 +162,7 @@ pub fn read_all<D: Disk>(log: &Log<D>, offset: Offset) -> Vec<u8> {
 pub fn records(bytes: &[u8]) -> Vec<(i64, i64)> {
     let mut all = Vec::new();
     for view in BatchViews::new(bytes) {
-        let view = view.expect("whole");
+        let view = view.expect("complete batch");
         view.check_crc().expect("intact");
         let mut buffer = ReadBuffer::new();
         for record in view.records(&mut buffer, 1 << 20).expect("readable") {
@@ -184,13 +184,13 @@ pub fn golden() -> PathBuf {
     dir
 }
 
-pub fn copy_folder(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("made");
+pub fn copy_dir(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).expect("created");
     for entry in std::fs::read_dir(from).expect("listed") {
         let entry = entry.expect("listed");
         let target = to.join(entry.file_name());
         if entry.file_type().expect("known").is_dir() {
-            copy_folder(&entry.path(), &target);
+            copy_dir(&entry.path(), &target);
         } else {
             // The original is read-only; its copy must not be.
             let bytes = std::fs::read(entry.path()).expect("read");

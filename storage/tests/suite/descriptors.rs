@@ -1,5 +1,5 @@
-//! Indexes keep no file open: what the operating system counts, what an append opens, and that
-//! look-ups find the files again under every name they get (F08, C08).
+//! Tests that indexes hold no file descriptors, are opened rarely, remain readable after renames
+//! (F08) and report a storage failure when missing (C08).
 
 use std::path::Path;
 
@@ -7,7 +7,9 @@ use protocol::{Offset, Records};
 use storage::memory::SimDisk;
 use storage::{Log, LogConfig, RealDisk};
 
-use crate::common::{DIR, Given, append, append_records, batch, now, read_all, small, temporary};
+use crate::common::{
+    DIR, LogBuilder, append, append_records, batch, now, read_all, small, temporary,
+};
 
 /// Counts this process's open file descriptors for paths under `dir`.
 #[cfg(target_os = "linux")]
@@ -19,7 +21,7 @@ fn descriptors_in(dir: &Path) -> usize {
         .count()
 }
 
-/// An entry for every batch, all of them in one segment.
+/// One segment with an index entry per batch.
 fn dense() -> LogConfig {
     LogConfig { index_interval_bytes: 0, ..LogConfig::default() }
 }
@@ -32,11 +34,11 @@ fn an_idle_partition_holds_one_descriptor() {
 
     use crate::common::{marker, producer_batch};
 
-    let root = tempfile::tempdir().expect("a temporary folder");
+    let root = tempfile::tempdir().expect("temporary directory");
     let mut logs: Vec<Log<RealDisk>> = Vec::new();
     for number in 0..40 {
         let dir = root.path().join(format!("t-{number}"));
-        logs.push(Given::new(&RealDisk, &dir, dense()).open());
+        logs.push(LogBuilder::new(&RealDisk, &dir, dense()).open());
     }
     assert_eq!(descriptors_in(root.path()), 40, "new");
     for log in &mut logs {
@@ -60,16 +62,16 @@ fn an_idle_partition_holds_one_descriptor() {
     drop(logs);
     assert_eq!(descriptors_in(root.path()), 0);
     let dir = root.path().join("t-3");
-    let log = Given::new(&RealDisk, &dir, dense()).clean().open();
+    let log = LogBuilder::new(&RealDisk, &dir, dense()).clean().open();
     assert_eq!(descriptors_in(root.path()), 1, "opened again");
-    assert_eq!(log.find_by_timestamp(300).expect("read").expect("there").offset, Offset(300));
+    assert_eq!(log.find_by_timestamp(300).expect("read").expect("exists").offset, Offset(300));
     assert_eq!(descriptors_in(root.path()), 1);
 }
 
 #[test]
-fn only_a_group_of_entries_opens_the_index_of_the_active_segment() {
+fn active_index_is_opened_only_to_write_buffered_entries() {
     let disk = SimDisk::unordered();
-    let mut log = Given::new(&disk, Path::new(DIR), dense()).open();
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), dense()).open();
     append_records(&mut log, 1, 0, 0);
     let before = disk.opens();
     for at in 1..500 {
@@ -88,7 +90,7 @@ fn only_a_group_of_entries_opens_the_index_of_the_active_segment() {
 #[test]
 fn a_sealed_index_is_opened_once_for_a_read() {
     let disk = SimDisk::unordered();
-    let mut log = Given::new(&disk, Path::new(DIR), dense()).open();
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), dense()).open();
     for at in 0..3_000 {
         append_records(&mut log, 1, at, 0);
     }
@@ -100,12 +102,12 @@ fn a_sealed_index_is_opened_once_for_a_read() {
     assert_eq!(disk.opens(), before + 1);
 }
 
-/// What look-ups say of every offset: place, upper bound, and the place of the timestamp.
-fn look_ups(log: &Log<RealDisk>, end: i64) -> Vec<(u32, Offset, Offset)> {
+/// For each offset, returns its position, read upper bound and timestamp lookup result.
+fn lookups(log: &Log<RealDisk>, end: i64) -> Vec<(u32, Offset, Offset)> {
     (0..end)
         .map(|at| {
             let found = log.read(Offset(at), 700, log.log_end(), true).expect("read");
-            let by_time = log.find_by_timestamp(at * 10).expect("read").expect("there");
+            let by_time = log.find_by_timestamp(at * 10).expect("read").expect("exists");
             let Records::File(slice) = &found.records else { panic!("a slice") };
             assert!(!slice.is_empty());
             (found.start.position, found.upper_bound_offset, by_time.offset)
@@ -114,43 +116,43 @@ fn look_ups(log: &Log<RealDisk>, end: i64) -> Vec<(u32, Offset, Offset)> {
 }
 
 #[test]
-fn a_sealed_index_finds_in_its_file_what_was_found_in_memory() {
+fn sealed_index_lookups_match_in_memory_lookups() {
     let (_root, _, mut log) = temporary(dense());
     for at in 0..2_100 {
         append(&mut log, &batch(&[at * 10]), 0);
     }
     // The last batch's bound is the log end, also once another segment follows.
-    let in_memory = look_ups(&log, 2_100);
+    let in_memory = lookups(&log, 2_100);
     log.roll(now(1)).expect("rolled");
-    assert_eq!(look_ups(&log, 2_100), in_memory);
+    assert_eq!(lookups(&log, 2_100), in_memory);
     for (at, found) in in_memory.iter().enumerate().skip(1) {
-        assert!(found.0 > in_memory[at - 1].0, "each batch lies behind the one before");
+        assert!(found.0 > in_memory[at - 1].0, "batch positions increase");
         assert_eq!(found.2, Offset(at as i64));
     }
 }
 
 #[test]
-fn look_ups_follow_the_folder_to_its_new_name() {
+fn lookups_survive_directory_rename() {
     let (_root, dir, mut log) = temporary(small());
     for at in 0..100 {
         append(&mut log, &batch(&[at * 10]), 0);
     }
     assert!(log.segment_count() > 3);
-    let (before, bytes) = (look_ups(&log, 100), read_all(&log, Offset(0)));
+    let (before, bytes) = (lookups(&log, 100), read_all(&log, Offset(0)));
     let target = log.rename_to_deleted().expect("renamed");
     assert!(!dir.exists() && target.exists());
-    assert_eq!(look_ups(&log, 100), before);
+    assert_eq!(lookups(&log, 100), before);
     assert_eq!(read_all(&log, Offset(0)), bytes);
-    // Its files are found for a cut, a flush and a roll as well.
-    log.truncate_to(Offset(50), now(1)).expect("cut");
+    // Truncation, flush and roll use the new path too.
+    log.truncate_to(Offset(50), now(1)).expect("truncated");
     log.roll(now(1)).expect("rolled");
     append_records(&mut log, 1, 2_000, 0);
     log.flush().expect("flushed");
-    assert_eq!(look_ups(&log, 49), before[..49]);
+    assert_eq!(lookups(&log, 49), before[..49]);
 }
 
 #[test]
-fn an_index_that_cannot_be_opened_is_a_failure_of_the_disk() {
+fn missing_index_is_a_storage_failure() {
     let (_root, dir, mut log) = temporary(small());
     for at in 0..100 {
         append(&mut log, &batch(&[at * 10]), 0);

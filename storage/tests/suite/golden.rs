@@ -1,5 +1,5 @@
-//! A folder that Kafka wrote opens, reads as Kafka's own dump says, gets the same indexes when they
-//! are made anew, and goes on.
+//! Tests against a log directory written by Kafka: reads match its dump, rebuilt indexes are
+//! identical, and appends succeed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use storage::{
     Disk, Identity, LoadOptions, LoadedLogs, Log, LogConfig, LogDir, LogDirError, RealDisk,
 };
 
-use crate::common::{append, copy_folder, golden, now, producer_batch, read_all, records};
+use crate::common::{append, copy_dir, golden, now, producer_batch, read_all, records};
 
 fn identity() -> Identity {
     Identity { cluster_id: "6thVZBuMis8HzxDZlhdOnw".into(), node_id: NodeId(1) }
@@ -26,7 +26,7 @@ fn config(_: &TopicPartition) -> LogConfig {
 }
 
 fn load(root: &Path) -> (LogDir<RealDisk>, LoadedLogs<RealDisk>) {
-    let dir = LogDir::open(&RealDisk, root, &identity(), Uuid::ZERO).expect("ours");
+    let dir = LogDir::open(&RealDisk, root, &identity(), Uuid::ZERO).expect("opens");
     let options = LoadOptions { config_of: &config, threads: 2 };
     let loaded = dir.load(options, now(1_796_011_700_000)).expect("loads");
     (dir, loaded)
@@ -34,7 +34,7 @@ fn load(root: &Path) -> (LogDir<RealDisk>, LoadedLogs<RealDisk>) {
 
 fn log_of<'a>(loaded: &'a mut LoadedLogs<RealDisk>, topic: &str) -> &'a mut Log<RealDisk> {
     let found = loaded.logs.iter_mut().find(|log| &*log.topic_partition().topic == topic);
-    found.expect("the partition is there")
+    found.expect("the partition exists")
 }
 
 /// The lines of the dump, by file.
@@ -53,17 +53,17 @@ fn dump(root: &Path) -> BTreeMap<String, Vec<String>> {
 
 /// The value after `key: ` in a line of the dump.
 fn field<'a>(line: &'a str, key: &str) -> &'a str {
-    let (_, rest) = line.split_once(&format!("{key}: ")).expect("the key is there");
+    let (_, rest) = line.split_once(&format!("{key}: ")).expect("the key exists");
     rest.split(' ').next().expect("a value")
 }
 
-/// Batches of one partition as the dump and as our reads describe them.
+/// Compares a partition's batches with Kafka's dump.
 fn compare_batches(log: &Log<RealDisk>, lines: &[&String]) {
     let bytes = read_all(log, Offset(0));
     let mut described = lines.iter().filter(|line| line.starts_with("baseOffset: "));
     let mut seen = 0;
     for view in BatchViews::new(&bytes) {
-        let view = view.expect("whole");
+        let view = view.expect("complete batch");
         view.check_crc().expect("intact");
         let line = described.next().expect("as many batches as in the dump");
         for (key, value) in [
@@ -82,8 +82,8 @@ fn compare_batches(log: &Log<RealDisk>, lines: &[&String]) {
         }
         assert_eq!(field(line, "isTransactional"), view.is_transactional().to_string());
         assert_eq!(field(line, "isControl"), view.is_control().to_string());
-        let place = log.offset_metadata(view.base_offset()).expect("found");
-        assert_eq!(field(line, "position"), place.position.to_string());
+        let metadata = log.offset_metadata(view.base_offset()).expect("found");
+        assert_eq!(field(line, "position"), metadata.position.to_string());
         seen += 1;
     }
     assert!(described.next().is_none(), "more in the dump than the {seen} batches read");
@@ -109,14 +109,14 @@ fn lines_of<'a>(
 }
 
 #[test]
-fn kafkas_folder_reads_as_its_dump_says_and_goes_on() {
+fn kafka_log_dir_matches_dump_and_accepts_appends() {
     let golden = golden();
-    let root = tempfile::tempdir().expect("a folder");
-    copy_folder(&golden, root.path());
+    let root = tempfile::tempdir().expect("temporary directory");
+    copy_dir(&golden, root.path());
     let dump = dump(root.path());
     let (dir, mut loaded) = load(root.path());
     assert_eq!(dir.clean_shutdown().map(|stop| stop.broker_epoch), Some(BrokerEpoch(202)));
-    assert!(!RealDisk.exists(&root.path().join(".kafka_cleanshutdown")).expect("looked"));
+    assert!(!RealDisk.exists(&root.path().join(".kafka_cleanshutdown")).expect("stat"));
     assert_eq!(loaded.high_watermarks.get(&TopicPartition::new("orders", 0)), Some(&Offset(63)));
     assert_eq!(loaded.logs.len(), 2);
 
@@ -157,11 +157,11 @@ fn kafkas_folder_reads_as_its_dump_says_and_goes_on() {
 }
 
 #[test]
-fn indexes_made_anew_equal_those_that_kafka_wrote() {
+fn rebuilt_indexes_match_kafka() {
     let golden = golden();
-    let root = tempfile::tempdir().expect("a folder");
-    copy_folder(&golden, root.path());
-    // The last segment of orders saw a restart, after which Kafka counts its interval from zero.
+    let root = tempfile::tempdir().expect("temporary directory");
+    copy_dir(&golden, root.path());
+    // Skip the last segment of `orders`: Kafka restarted during it, resetting its index interval.
     let segments = [("orders-0", [0, 32]), ("transfers-0", [0, 30])];
     for (partition, bases) in segments {
         for base in bases {
@@ -183,13 +183,13 @@ fn indexes_made_anew_equal_those_that_kafka_wrote() {
             for extension in ["index", "timeindex"] {
                 let name = format!("{partition}/{base:020}.{extension}");
                 let ours = std::fs::read(root.path().join(&name)).expect("written");
-                assert_eq!(ours, std::fs::read(golden.join(&name)).expect("there"), "{name}");
+                assert_eq!(ours, std::fs::read(golden.join(&name)).expect("exists"), "{name}");
             }
         }
     }
     let name = "transfers-0/00000000000000000000.txnindex";
     let ours = std::fs::read(root.path().join(name)).expect("written");
-    assert_eq!(ours, std::fs::read(golden.join(name)).expect("there"));
+    assert_eq!(ours, std::fs::read(golden.join(name)).expect("exists"));
     let transfers = log_of(&mut loaded, "transfers");
     let aborted = transfers.aborted_transactions(Offset(0), Offset(36)).expect("searched");
     let firsts: Vec<i64> = aborted.iter().map(|txn| txn.first_offset.0).collect();
@@ -197,14 +197,14 @@ fn indexes_made_anew_equal_those_that_kafka_wrote() {
 }
 
 #[test]
-fn the_folder_of_another_cluster_or_node_is_refused() {
+fn rejects_log_dir_of_another_cluster_or_node() {
     let golden = golden();
-    let root = tempfile::tempdir().expect("a folder");
-    copy_folder(&golden, root.path());
+    let root = tempfile::tempdir().expect("temporary directory");
+    copy_dir(&golden, root.path());
     let other = Identity { cluster_id: "another".into(), ..identity() };
-    let refused = LogDir::open(&RealDisk, root.path(), &other, Uuid::ZERO);
-    assert!(matches!(refused, Err(LogDirError::WrongCluster { .. })), "{refused:?}");
+    let rejected = LogDir::open(&RealDisk, root.path(), &other, Uuid::ZERO);
+    assert!(matches!(rejected, Err(LogDirError::WrongCluster { .. })), "{rejected:?}");
     let other = Identity { node_id: NodeId(2), ..identity() };
-    let refused = LogDir::open(&RealDisk, root.path(), &other, Uuid::ZERO);
-    assert!(matches!(refused, Err(LogDirError::WrongNode { .. })), "{refused:?}");
+    let rejected = LogDir::open(&RealDisk, root.path(), &other, Uuid::ZERO);
+    assert!(matches!(rejected, Err(LogDirError::WrongNode { .. })), "{rejected:?}");
 }

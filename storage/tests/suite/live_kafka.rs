@@ -1,4 +1,4 @@
-//! Kafka's own tool reads what we write and finds the indexes sound.
+//! Validates Highwater's segments and indexes with Kafka's `DumpLogSegments` tool.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use protocol::Offset;
 use storage::{Disk, DiskFile, LogConfig, OpenMode};
 
-use crate::cleaner_world::names;
+use crate::cleaner_harness::names;
 use crate::common::{DIR, append, append_records, marker, producer_batch, small, temporary};
 
 fn dump(dir: &Path, extensions: &[&str], arguments: &[&str]) -> String {
@@ -30,20 +30,23 @@ fn dump(dir: &Path, extensions: &[&str], arguments: &[&str]) -> String {
 
 #[test]
 #[ignore = "needs Java and Apache Kafka"]
-fn kafkas_dump_tool_reads_a_cleaned_log_and_finds_its_indexes_sound() {
-    let mut world = crate::cleaner::eventful();
-    world.clean(100).expect("cleans");
-    world.check();
-    world.log.close().expect("closes");
-    let root = tempfile::tempdir().expect("a temporary folder");
-    for name in names(&world.disk) {
+fn dump_log_segments_accepts_cleaned_log() {
+    let mut harness = crate::cleaner::mixed_workload();
+    harness.clean(100).expect("cleans");
+    harness.check();
+    harness.log.close().expect("closes");
+    let root = tempfile::tempdir().expect("temporary directory");
+    for name in names(&harness.disk) {
         let path = Path::new(DIR).join(&name);
-        let file = world.disk.open(&path, OpenMode::Read).expect("there");
+        let file = harness.disk.open(&path, OpenMode::Read).expect("exists");
         std::fs::write(root.path().join(&name), file.read_all().expect("read")).expect("written");
     }
     let all = [".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
     let text = dump(root.path(), &all, &["--deep-iteration"]);
-    assert!(text.contains("deleteHorizonMs: OptionalLong[11"), "tombstones have a time: {text}");
+    assert!(
+        text.contains("deleteHorizonMs: OptionalLong[11"),
+        "tombstones have a delete horizon: {text}"
+    );
     assert!(text.contains("compresscodec: lz4") && text.contains("count: 0"), "{text}");
     for bad in ["isvalid: false", "ismatch", "out of order", "Error"] {
         assert!(!text.contains(bad), "{bad} in {text}");
@@ -51,12 +54,12 @@ fn kafkas_dump_tool_reads_a_cleaned_log_and_finds_its_indexes_sound() {
     let text = dump(root.path(), &[".index", ".timeindex"], &["--index-sanity-check"]);
     let passed = text.matches("passed sanity check").count();
     let empty = text.matches("is empty").count();
-    assert!(passed > 0 && passed + empty == 2 * world.log.segment_count(), "{text}");
+    assert!(passed > 0 && passed + empty == 2 * harness.log.segment_count(), "{text}");
 }
 
 #[test]
 #[ignore = "needs Java and Apache Kafka"]
-fn kafkas_dump_tool_reads_our_files_and_finds_their_indexes_sound() {
+fn dump_log_segments_accepts_segments_and_indexes() {
     let (_root, dir, mut log) = temporary(LogConfig { segment_bytes: 3000, ..small() });
     let mut sequence = 0;
     for at in 0..20 {

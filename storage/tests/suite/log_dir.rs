@@ -10,7 +10,7 @@ use storage::{
     OpenMode, RealDisk, choose_dir,
 };
 
-use crate::common::{DIR, Given, append_records, batch, now, read_all, small};
+use crate::common::{DIR, LogBuilder, append_records, batch, now, read_all, small};
 
 fn identity() -> Identity {
     Identity { cluster_id: "a-cluster".into(), node_id: NodeId(3) }
@@ -27,36 +27,36 @@ fn options(config_of: &(dyn Fn(&TopicPartition) -> LogConfig + Sync)) -> LoadOpt
 }
 
 #[test]
-fn an_empty_folder_is_formatted_and_locked() {
-    let root = tempfile::tempdir().expect("a folder");
+fn empty_directory_is_formatted_and_locked() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let dir = open(root.path()).expect("formatted");
     assert_eq!(dir.directory_id(), ID);
     assert_eq!(dir.clean_shutdown(), None);
     let second = open(root.path());
     assert!(matches!(second, Err(LogDirError::Locked { .. })), "{second:?}");
     drop(dir);
-    let again = LogDir::open(&RealDisk, root.path(), &identity(), Uuid([9; 16])).expect("ours");
-    assert_eq!(again.directory_id(), ID, "the id was given once");
+    let again = LogDir::open(&RealDisk, root.path(), &identity(), Uuid([9; 16])).expect("opens");
+    assert_eq!(again.directory_id(), ID, "the directory id is assigned only once");
 }
 
 #[test]
-fn a_folder_with_files_and_without_an_owner_is_refused() {
-    let root = tempfile::tempdir().expect("a folder");
+fn rejects_non_empty_unformatted_directory() {
+    let root = tempfile::tempdir().expect("temporary directory");
     std::fs::write(root.path().join("thesis.doc"), "text").expect("written");
-    let refused = open(root.path());
-    assert!(matches!(refused, Err(LogDirError::NotFormatted { .. })), "{refused:?}");
+    let rejected = open(root.path());
+    assert!(matches!(rejected, Err(LogDirError::NotFormatted { .. })), "{rejected:?}");
 }
 
 #[test]
-fn partitions_come_back_with_their_starts_and_high_watermarks() {
-    let root = tempfile::tempdir().expect("a folder");
+fn load_restores_log_start_offsets_and_high_watermarks() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let dir = open(root.path()).expect("formatted");
     let config_of = |_: &TopicPartition| small();
     let mut loaded = dir.load(options(&config_of), now(1)).expect("loads");
     assert!(loaded.logs.is_empty());
     let mut high_watermarks = PartitionOffsets::new();
     for partition in [TopicPartition::new("with-dash", 0), TopicPartition::new("t", 12)] {
-        let mut log = dir.create_log(&partition, ID, small(), now(1)).expect("made");
+        let mut log = dir.create_log(&partition, ID, small(), now(1)).expect("created");
         append_records(&mut log, 9, 5, 1);
         log.increment_log_start(Offset(4)).expect("moves");
         high_watermarks.insert(partition, Offset(8));
@@ -64,12 +64,12 @@ fn partitions_come_back_with_their_starts_and_high_watermarks() {
     }
     dir.shut_down(loaded.logs.iter_mut(), &high_watermarks, BrokerEpoch(5)).expect("stops");
     drop((dir, loaded));
-    std::fs::create_dir(root.path().join("t-3.00ff-delete")).expect("made");
+    std::fs::create_dir(root.path().join("t-3.00ff-delete")).expect("created");
     std::fs::write(root.path().join("t-3.00ff-delete/00000000000000000000.log"), "x")
-        .expect("made");
-    std::fs::create_dir(root.path().join("notes")).expect("made");
+        .expect("created");
+    std::fs::create_dir(root.path().join("notes")).expect("created");
 
-    let dir = open(root.path()).expect("ours");
+    let dir = open(root.path()).expect("opens");
     let loaded = dir.load(options(&config_of), now(1)).expect("loads");
     assert_eq!(loaded.high_watermarks, high_watermarks);
     assert_eq!(loaded.removed, ["t-3.00ff-delete"]);
@@ -83,18 +83,18 @@ fn partitions_come_back_with_their_starts_and_high_watermarks() {
 }
 
 #[test]
-fn i01_the_folder_of_an_older_topic_id_is_told_apart() {
-    let root = tempfile::tempdir().expect("a folder");
+fn i01_rejects_directory_with_different_topic_id() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let dir = open(root.path()).expect("formatted");
     let partition = TopicPartition::new("t", 0);
-    dir.create_log(&partition, ID, small(), now(1)).expect("made");
+    dir.create_log(&partition, ID, small(), now(1)).expect("created");
     let other = dir.create_log(&partition, Uuid([8; 16]), small(), now(1));
     assert!(matches!(other, Err(LogDirError::Log(_))), "{other:?}");
 }
 
 #[test]
-fn checkpoints_are_kafkas_text_and_damage_is_named() {
-    let root = tempfile::tempdir().expect("a folder");
+fn checkpoints_use_kafka_format_and_detect_corruption() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let offsets: PartitionOffsets =
         [(TopicPartition::new("a", 1), Offset(5)), (TopicPartition::new("b", 0), Offset(0))].into();
     checkpoint::write_offsets(&RealDisk, root.path(), "x", &offsets).expect("written");
@@ -111,50 +111,51 @@ fn checkpoints_are_kafkas_text_and_damage_is_named() {
 }
 
 #[test]
-fn a_new_partition_goes_to_the_directory_with_the_fewest() {
+fn chooses_directory_with_fewest_partitions() {
     assert_eq!(choose_dir(&[3, 1, 1]), Some(1));
     assert_eq!(choose_dir(&[]), None);
 }
 
 #[test]
-fn a_log_that_was_only_made_is_closed_without_waiting_for_the_disk() {
+fn closing_unused_log_needs_no_sync() {
     let disk = SimDisk::unordered();
-    let mut log = Given::new(&disk, Path::new(DIR), small()).open();
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), small()).open();
     disk.fail_after(0);
     log.close().expect("nothing to make durable");
-    // Neither is there after a kill, when it is empty still.
+    // The same holds for a log that is still empty after a kill.
     let killed = disk.after_crash(Crash::KeepAll);
-    let mut again = Given::new(&killed, Path::new(DIR), small()).open();
+    let mut again = LogBuilder::new(&killed, Path::new(DIR), small()).open();
     killed.fail_after(0);
     again.close().expect("nothing to make durable");
-    // Whatever of its empty files a power cut leaves, the next start finds the same log.
+    // Startup finds the same log whichever empty files survive a power loss.
     for crash in (0..20).map(Crash::Torn).chain([Crash::LoseUnsynced, Crash::KeepAll]) {
-        let log = Given::new(&disk.after_crash(crash), Path::new(DIR), small()).clean().open();
+        let log = LogBuilder::new(&disk.after_crash(crash), Path::new(DIR), small()).clean().open();
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(0)));
     }
 }
 
 #[test]
-fn a_log_that_held_records_is_made_durable_when_it_closes_also_when_it_is_empty_again() {
+fn closing_log_truncated_to_empty_is_durable() {
     let disk = SimDisk::unordered();
-    let mut log = Given::new(&disk, Path::new(DIR), small()).open();
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), small()).open();
     append_records(&mut log, 9, 5, 1);
-    log.truncate_to(Offset(0), now(2)).expect("cut");
+    log.truncate_to(Offset(0), now(2)).expect("truncated");
     log.close().expect("closes");
-    let log =
-        Given::new(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR), small()).clean().open();
+    let log = LogBuilder::new(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR), small())
+        .clean()
+        .open();
     assert_eq!(log.log_end_offset(), Offset(0));
     append_records(&mut { log }, 3, 5, 1);
 }
 
 #[test]
-fn a_log_that_comes_back_and_goes_again_is_removed_beside_its_former_folder() {
-    let root = tempfile::tempdir().expect("a folder");
+fn repeated_deletions_use_distinct_directories() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let dir = open(root.path()).expect("formatted");
     let partition = TopicPartition::new("t", 0);
     let mut removed = Vec::new();
     for _ in 0..3 {
-        let mut log = dir.create_log(&partition, ID, small(), now(1)).expect("made");
+        let mut log = dir.create_log(&partition, ID, small(), now(1)).expect("created");
         append_records(&mut log, 3, 5, 1);
         removed.push(log.rename_to_deleted().expect("renamed"));
     }
@@ -163,18 +164,18 @@ fn a_log_that_comes_back_and_goes_again_is_removed_beside_its_former_folder() {
     assert_eq!(removed.len(), 3, "{removed:?}");
     let config_of = |_: &TopicPartition| small();
     let loaded = dir.load(options(&config_of), now(2)).expect("loads");
-    assert!(loaded.logs.is_empty() && removed.iter().all(|folder| !folder.exists()));
+    assert!(loaded.logs.is_empty() && removed.iter().all(|path| !path.exists()));
 }
 
-/// All that is left of the deleted one is its name in the checkpoints.
+/// The deleted topic survives only as checkpoint entries.
 #[test]
-fn a_topic_does_not_begin_where_a_deleted_one_of_its_name_was() {
-    let root = tempfile::tempdir().expect("a folder");
+fn recreated_topic_ignores_stale_checkpoints() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let names = [TopicPartition::new("t", 0), TopicPartition::new("t", 1)];
     let dir = open(root.path()).expect("formatted");
     let offsets = names.iter().map(|name| (name.clone(), Offset(7))).collect();
     for name in &names {
-        let mut log = dir.create_log(name, ID, small(), now(1)).expect("made");
+        let mut log = dir.create_log(name, ID, small(), now(1)).expect("created");
         append_records(&mut log, 9, 5, 1);
         log.increment_log_start(Offset(7)).expect("moved");
         dir.write_log_start_offsets(&offsets).expect("written");
@@ -182,7 +183,7 @@ fn a_topic_does_not_begin_where_a_deleted_one_of_its_name_was() {
         dir.write_high_watermarks(&offsets).expect("written");
         log.rename_to_deleted().expect("renamed");
     }
-    let mut log = dir.create_log(&names[0], Uuid([8; 16]), small(), now(2)).expect("made");
+    let mut log = dir.create_log(&names[0], Uuid([8; 16]), small(), now(2)).expect("created");
     append_records(&mut log, 3, 5, 1);
     let before = read_all(&log, Offset(0));
     drop((log, dir));
@@ -191,23 +192,23 @@ fn a_topic_does_not_begin_where_a_deleted_one_of_its_name_was() {
     let config_of = |_: &TopicPartition| small();
     let loaded = dir.load(options(&config_of), now(3)).expect("loads");
     assert_eq!(read_all(&loaded.logs[0], Offset(0)), before);
-    assert!(loaded.high_watermarks.is_empty(), "of no topic that is here");
+    assert!(loaded.high_watermarks.is_empty(), "stale high watermarks are removed");
 }
 
-/// Its broker found it and not its topic: perhaps it asked the wrong cluster (I01).
+/// A log whose topic is unknown is kept, as the broker may have joined the wrong cluster (I01).
 #[test]
-fn a_log_that_was_set_aside_is_left_alone_by_starts_and_taken_back_by_its_own_topic_alone() {
-    let root = tempfile::tempdir().expect("a folder");
+fn stray_log_is_skipped_on_load_and_restored_only_for_its_topic_id() {
+    let root = tempfile::tempdir().expect("temporary directory");
     let dir = open(root.path()).expect("formatted");
     let partition = TopicPartition::new("t", 0);
-    let mut log = dir.create_log(&partition, ID, small(), now(1)).expect("made");
+    let mut log = dir.create_log(&partition, ID, small(), now(1)).expect("created");
     append_records(&mut log, 9, 5, 1);
     let before = read_all(&log, Offset(0));
-    let aside = log.set_aside().expect("set aside");
+    let stray = log.rename_to_stray().expect("renamed to stray");
     drop(log);
     let config_of = |_: &TopicPartition| small();
     let loaded = dir.load(options(&config_of), now(2)).expect("loads");
-    let name = aside.file_name().and_then(|name| name.to_str()).expect("a name");
+    let name = stray.file_name().and_then(|name| name.to_str()).expect("a name");
     assert!(loaded.logs.is_empty() && name.ends_with("-stray"));
     assert_eq!(loaded.left_alone, [name]);
 
@@ -216,13 +217,13 @@ fn a_log_that_was_set_aside_is_left_alone_by_starts_and_taken_back_by_its_own_to
     assert_eq!(other.log_end_offset(), Offset(0));
     other.rename_to_deleted().expect("gone");
     assert!(dir.holds(&partition, ID) && !dir.holds(&partition, Uuid([8; 16])));
-    let log = dir.create_log(&partition, ID, small(), now(4)).expect("taken back");
+    let log = dir.create_log(&partition, ID, small(), now(4)).expect("restored");
     assert_eq!((read_all(&log, Offset(0)), log.topic_id()), (before, Some(ID)));
-    assert!(!aside.exists());
+    assert!(!stray.exists());
 }
 
 fn open_in_memory(disk: &SimDisk) -> LogDir<SimDisk> {
-    LogDir::open(disk, Path::new("/data"), &identity(), ID).expect("ours")
+    LogDir::open(disk, Path::new("/data"), &identity(), ID).expect("opens")
 }
 
 #[test]
@@ -233,20 +234,20 @@ fn many_new_partitions_share_the_sync_of_their_directory() {
     let mut logs = Vec::new();
     for number in 0..100 {
         let partition = TopicPartition::new("t", number);
-        logs.push(dir.create_log(&partition, ID, small(), now(1)).expect("made"));
+        logs.push(dir.create_log(&partition, ID, small(), now(1)).expect("created"));
     }
-    dir.sync_names().expect("synced");
-    // `partition.metadata`, and the directory once.
+    dir.sync_dir().expect("synced");
+    // One sync per `partition.metadata`, plus one for the log directory.
     assert_eq!(disk.syncs() - before, 101);
     let (leading, following) = logs.split_at_mut(50);
     for log in leading {
-        log.assign_leader_epoch(LeaderEpoch(0)).expect("noted");
-        log.sync_names().expect("synced");
+        log.assign_leader_epoch(LeaderEpoch(0)).expect("assigned");
+        log.sync_dir().expect("synced");
     }
-    // The folder; the epoch's file follows with the first batch.
+    // One sync per partition directory. The epoch checkpoint waits for the first batch.
     assert_eq!(disk.syncs() - before, 151);
     for log in following {
-        log.sync_names().expect("synced");
+        log.sync_dir().expect("synced");
     }
     assert_eq!(disk.syncs() - before, 201);
     let found = open_in_memory(&disk.after_crash(Crash::LoseUnsynced));
@@ -257,12 +258,12 @@ fn many_new_partitions_share_the_sync_of_their_directory() {
 }
 
 #[test]
-fn a_crash_anywhere_in_the_making_of_a_partition_leaves_a_directory_that_opens() {
-    let make = |dir: &LogDir<SimDisk>, number| -> Result<(), LogDirError> {
+fn log_dir_loads_after_crash_at_any_step_of_partition_creation() {
+    let create = |dir: &LogDir<SimDisk>, number| -> Result<(), LogDirError> {
         let mut log = dir.create_log(&TopicPartition::new("t", number), ID, small(), now(1))?;
-        dir.sync_names()?;
+        dir.sync_dir()?;
         log.assign_leader_epoch(LeaderEpoch(0))?;
-        log.sync_names()?;
+        log.sync_dir()?;
         log.append_as_leader(&batch(&[5]), LeaderEpoch(0), LeaderAppendOptions::CLIENT, now(1))?;
         Ok(log.flush()?)
     };
@@ -270,24 +271,24 @@ fn a_crash_anywhere_in_the_making_of_a_partition_leaves_a_directory_that_opens()
     loop {
         let disk = SimDisk::unordered();
         let dir = open_in_memory(&disk);
-        make(&dir, 0).expect("made");
+        create(&dir, 0).expect("created");
         disk.fail_after(changes);
-        let whole = make(&dir, 1).is_ok();
+        let completed = create(&dir, 1).is_ok();
         for seed in 0..20 {
             let kind = if seed == 0 { Crash::LoseUnsynced } else { Crash::Torn(seed) };
             let found = open_in_memory(&disk.after_crash(kind));
             let config_of = |_: &TopicPartition| small();
             let loaded = found.load(options(&config_of), now(1)).expect("loads");
             for log in &loaded.logs {
-                // Records are nobody's without the topic's id (I01).
-                let is_named = log.topic_id() == Some(ID);
-                assert!(is_named || log.log_end_offset() == Offset(0), "{changes} {seed}");
+                // A log with records must have a topic id (I01).
+                let has_topic_id = log.topic_id() == Some(ID);
+                assert!(has_topic_id || log.log_end_offset() == Offset(0), "{changes} {seed}");
             }
             let ends: Vec<Offset> = loaded.logs.iter().map(Log::log_end_offset).collect();
             assert_eq!(ends[0], Offset(1));
-            assert!(!whole || ends == [Offset(1), Offset(1)], "{changes} {seed}: {ends:?}");
+            assert!(!completed || ends == [Offset(1), Offset(1)], "{changes} {seed}: {ends:?}");
         }
-        if whole {
+        if completed {
             assert!(changes > 10, "{changes}");
             return;
         }

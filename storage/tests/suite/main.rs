@@ -1,12 +1,13 @@
-//! Tests of the log through its public surface: against Kafka's own files, against crashes, and
-//! against a naive model.
+//! Tests of the public storage API, using Kafka's own files, simulated crashes and reference
+//! models.
 
 mod append;
 mod cleaner;
 mod cleaner_golden;
+mod cleaner_harness;
 mod cleaner_model;
-mod cleaner_world;
 mod common;
+mod descriptor_exhaustion;
 mod descriptors;
 mod golden;
 mod live_kafka;
@@ -14,5 +15,4 @@ mod log_dir;
 mod model;
 mod recovery;
 mod retention;
-mod scarce;
 mod truncation;

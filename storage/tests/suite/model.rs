@@ -1,6 +1,6 @@
-//! Random histories against a naive model: a list of batches. After every step the log must hold
-//! exactly the model's batches; after a crash a prefix of them that is no shorter than what was
-//! flushed (T12), with epochs and producers to match (X02).
+//! Property test against a reference model, a list of batches. The log must match it after every
+//! step. After a crash, the log must be a prefix that includes all flushed batches, with matching
+//! epochs (T12) and producer state (X02).
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use protocol::{LeaderEpoch, Offset, ProducerId};
 use storage::Log;
 use storage::memory::{Crash, SimDisk};
 
-use crate::common::{Given, append, append_records, now, producer_batch, read_all, small};
+use crate::common::{LogBuilder, append, append_records, now, producer_batch, read_all, small};
 
 #[derive(Clone, Debug)]
 enum Step {
     Append { records: usize, new_epoch: bool },
     AppendIdempotent { records: usize },
     Truncate { back: usize },
-    MoveStart { forth: usize },
+    MoveStart { forward: usize },
     Roll,
     Flush,
     Retain,
@@ -37,7 +37,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             .prop_map(|(records, new_epoch)| Step::Append { records, new_epoch }),
         4 => (1..4usize).prop_map(|records| Step::AppendIdempotent { records }),
         2 => (0..20usize).prop_map(|back| Step::Truncate { back }),
-        1 => (0..6usize).prop_map(|forth| Step::MoveStart { forth }),
+        1 => (0..6usize).prop_map(|forward| Step::MoveStart { forward }),
         1 => Just(Step::Roll),
         2 => Just(Step::Flush),
         1 => Just(Step::Retain),
@@ -69,7 +69,7 @@ impl Model {
         let mut bytes = batch.to_vec();
         patch::set_base_offset(&mut bytes, Offset(self.end));
         patch::set_partition_leader_epoch(&mut bytes, LeaderEpoch(self.epoch));
-        let view = BatchViews::new(&bytes).next().expect("one").expect("whole");
+        let view = BatchViews::new(&bytes).next().expect("one").expect("complete batch");
         let last = view.last_offset().0;
         self.batches.push(ModelBatch {
             base: self.end,
@@ -81,8 +81,8 @@ impl Model {
         self.end = last + 1;
     }
 
-    /// Cuts at a batch boundary at or below `end`.
-    fn cut(&mut self, end: i64) {
+    /// Truncates to the batch boundary at or below `end`.
+    fn truncate(&mut self, end: i64) {
         self.batches.retain(|batch| batch.last < end);
         self.end = self.batches.last().map_or(self.end.min(end), |batch| batch.last + 1);
         self.resume();
@@ -98,11 +98,11 @@ impl Model {
 }
 
 fn open(disk: &SimDisk, model: &Model, recovery_point: i64, clean: bool) -> Log<SimDisk> {
-    let mut given = Given::new(disk, Path::new("/data/t-0"), small());
-    given.start = model.start;
-    given.recovery_point = recovery_point;
-    given.clean = clean;
-    given.open()
+    let mut builder = LogBuilder::new(disk, Path::new("/data/t-0"), small());
+    builder.start = model.start;
+    builder.recovery_point = recovery_point;
+    builder.clean = clean;
+    builder.open()
 }
 
 fn check(log: &Log<SimDisk>, model: &Model) {
@@ -128,7 +128,7 @@ fn check(log: &Log<SimDisk>, model: &Model) {
         assert_eq!(bounded, 0, "nothing at or above the bound");
     }
     let known = log.producers().entry(ProducerId(7)).map(|entry| entry.last_sequence());
-    // Once its batches are gone a producer is known from snapshots, which a crash may take.
+    // Once a producer's batches are deleted, only snapshots record it, and a crash may lose them.
     let first = log.segment_base_offsets().next().map_or(0, |base| base.0);
     let newest = model.batches.iter().rev().find(|batch| batch.last_sequence.is_some());
     if let Some(newest) = newest
@@ -142,7 +142,7 @@ struct Run {
     disk: SimDisk,
     log: Log<SimDisk>,
     model: Model,
-    /// What the checkpoint file says, at least.
+    /// A lower bound on the checkpointed recovery point.
     flushed: i64,
 }
 
@@ -166,8 +166,8 @@ impl Run {
                 model.push(&batch, Some(last));
             }
             Step::Truncate { back } => self.truncate(*back as i64),
-            Step::MoveStart { forth } => {
-                model.start = (model.start + *forth as i64).min(model.end);
+            Step::MoveStart { forward } => {
+                model.start = (model.start + *forward as i64).min(model.end);
                 log.increment_log_start(Offset(model.start)).expect("moves");
             }
             Step::Roll => {
@@ -213,8 +213,8 @@ impl Run {
         self.disk = self.disk.after_crash(crash);
         self.log = open(&self.disk, &self.model, self.flushed, false);
         let end = self.log.log_end_offset().0;
-        assert!(end <= self.model.end.max(self.model.start), "nothing comes from nowhere");
-        assert!(end >= self.flushed.min(self.model.end), "what was flushed is there");
+        assert!(end <= self.model.end.max(self.model.start), "recovered past the model's end");
+        assert!(end >= self.flushed.min(self.model.end), "flushed records survive");
         if crash == Crash::KeepAll {
             assert_eq!(end, self.model.end, "a killed process loses nothing");
         }
@@ -223,7 +223,7 @@ impl Run {
             self.model.end = end;
             self.model.resume();
         } else {
-            self.model.cut(end);
+            self.model.truncate(end);
         }
         assert_eq!(self.model.end, end, "a whole number of batches");
         self.flushed = self.flushed.min(end);
@@ -234,7 +234,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn a_log_holds_what_a_list_of_batches_would(steps in steps()) {
+    fn log_matches_reference_model(steps in steps()) {
         let disk = SimDisk::unordered();
         let model = Model::default();
         let log = open(&disk, &model, 0, false);

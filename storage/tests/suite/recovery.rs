@@ -1,4 +1,4 @@
-//! Starts after an unclean stop (T12).
+//! Tests for recovery after an unclean shutdown (T12).
 
 use std::path::Path;
 
@@ -9,21 +9,21 @@ use storage::memory::{Crash, SimDisk, SimFile};
 use storage::{Disk, DiskFile, Log, OpenMode, checkpoint};
 
 use crate::common::{
-    DIR, Given, append, append_records, batch, epochs, marker, producer_batch, read_all, small,
+    DIR, LogBuilder, append, append_records, batch, epochs, marker, producer_batch, read_all, small,
 };
 
 fn fresh(disk: &SimDisk) -> Log<SimDisk> {
-    Given::new(disk, Path::new(DIR), small()).open()
+    LogBuilder::new(disk, Path::new(DIR), small()).open()
 }
 
 fn file(disk: &SimDisk, name: &str) -> SimFile {
-    disk.open(&Path::new(DIR).join(name), OpenMode::ReadWrite).expect("there")
+    disk.open(&Path::new(DIR).join(name), OpenMode::ReadWrite).expect("exists")
 }
 
 const FIRST_LOG: &str = "00000000000000000000.log";
 
 #[test]
-fn t12_a_tail_torn_at_any_byte_is_cut_at_the_last_whole_batch() {
+fn t12_torn_tail_is_truncated_to_last_complete_batch() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..4 {
@@ -35,7 +35,7 @@ fn t12_a_tail_torn_at_any_byte_is_cut_at_the_last_whole_batch() {
     for torn in 0..last.size_bytes {
         let disk = disk.after_crash(Crash::KeepAll);
         let length = (kept.len() + torn) as u64;
-        file(&disk, FIRST_LOG).set_len(length).expect("cut");
+        file(&disk, FIRST_LOG).set_len(length).expect("truncated");
         let mut log = fresh(&disk);
         assert_eq!(log.log_end_offset(), Offset(8), "torn after {torn} bytes");
         assert_eq!(read_all(&log, Offset(0)), kept);
@@ -47,14 +47,14 @@ fn t12_a_tail_torn_at_any_byte_is_cut_at_the_last_whole_batch() {
 }
 
 #[test]
-fn t12_any_flipped_byte_of_the_last_batch_costs_that_batch_alone() {
+fn t12_corrupt_byte_in_last_batch_loses_only_that_batch() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append_records(&mut log, 2, 10, 1);
     let kept = read_all(&log, Offset(0));
     let last = append_records(&mut log, 1, 90, 1);
     for at in 0..last.size_bytes {
-        // Offset and leader epoch are not under the checksum; a change there may go unseen.
+        // The CRC does not cover the base offset or leader epoch.
         if at < 8 || (12..16).contains(&at) {
             continue;
         }
@@ -70,7 +70,7 @@ fn t12_any_flipped_byte_of_the_last_batch_costs_that_batch_alone() {
 }
 
 #[test]
-fn t12_stale_epochs_go_and_the_divergence_table_holds_after_a_hard_restart() {
+fn t12_recovery_drops_stale_epochs_and_detects_divergence() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for epoch in [1, 2] {
@@ -79,27 +79,29 @@ fn t12_stale_epochs_go_and_the_divergence_table_holds_after_a_hard_restart() {
         }
     }
     assert_eq!(epochs(&log), [(1, 0), (2, 10)]);
-    let cut = log.offset_metadata(Offset(12)).expect("found");
-    let name = format!("{:020}.log", cut.segment_base_offset.0);
+    let boundary = log.offset_metadata(Offset(12)).expect("found");
+    let name = format!("{:020}.log", boundary.segment_base_offset.0);
     drop(log);
-    // The power cut took what lay past 12; the cache holds an epoch that the log never had.
+    // Simulate a power loss that drops offsets from 12 and leaves an epoch with no records.
     let stale =
         [(LeaderEpoch(1), Offset(0)), (LeaderEpoch(2), Offset(10)), (LeaderEpoch(3), Offset(20))];
     checkpoint::write_leader_epochs(&disk, Path::new(DIR), &stale).expect("written");
-    file(&disk, &name).set_len(cut.position.into()).expect("cut");
+    file(&disk, &name).set_len(boundary.position.into()).expect("truncated");
     let log = fresh(&disk);
     assert_eq!(log.log_end_offset(), Offset(12));
     assert_eq!(epochs(&log), [(1, 0), (2, 10)]);
     assert!(log.recovery_point() <= Offset(12));
-    let judge = |epoch, offset| {
+    let validate = |epoch, offset| {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         validate_fetch_position(log.epochs(), start, end, LeaderEpoch(epoch), Offset(offset))
     };
-    assert_eq!(judge(2, 12), FetchPosition::Ok);
-    assert_eq!(judge(3, 12), FetchPosition::OutOfRange);
+    assert_eq!(validate(2, 12), FetchPosition::Ok);
+    assert_eq!(validate(3, 12), FetchPosition::OutOfRange);
     for (epoch, offset, end) in [(2, 20, 12), (1, 12, 10)] {
-        let FetchPosition::Diverging(answer) = judge(epoch, offset) else { panic!("diverges") };
-        assert_eq!(answer.end_offset, Offset(end));
+        let FetchPosition::Diverging(diverging) = validate(epoch, offset) else {
+            panic!("diverges")
+        };
+        assert_eq!(diverging.end_offset, Offset(end));
     }
     // The trimmed cache is on disk as well.
     let on_disk = checkpoint::read_leader_epochs(&disk, Path::new(DIR)).expect("read");
@@ -114,9 +116,9 @@ fn t12_epochs_below_the_log_start_collapse_into_one() {
         append_records(&mut log, 10, 5, epoch);
     }
     drop(log);
-    let mut given = Given::new(&disk, Path::new(DIR), small());
-    given.start = 15;
-    assert_eq!(epochs(&given.open()), [(2, 15), (3, 20)]);
+    let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
+    builder.start = 15;
+    assert_eq!(epochs(&builder.open()), [(2, 15), (3, 20)]);
 }
 
 #[test]
@@ -127,9 +129,9 @@ fn t12_an_epoch_is_on_disk_before_its_first_batch() {
     let on_disk =
         checkpoint::read_leader_epochs(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR));
     assert_eq!(on_disk.expect("read"), [(LeaderEpoch(4), Offset(0))]);
-    // One without a batch would be forgotten by a start, and costs a new leader no sync.
+    // Startup would discard an empty epoch, so a new leader does not sync it.
     let before = disk.syncs();
-    log.assign_leader_epoch(LeaderEpoch(6)).expect("noted");
+    log.assign_leader_epoch(LeaderEpoch(6)).expect("assigned");
     assert_eq!((log.latest_epoch(), disk.syncs()), (Some(LeaderEpoch(6)), before));
     append_records(&mut log, 2, 1, 6);
     let on_disk =
@@ -138,7 +140,7 @@ fn t12_an_epoch_is_on_disk_before_its_first_batch() {
 }
 
 #[test]
-fn t12_what_was_flushed_survives_the_loss_of_the_page_cache() {
+fn t12_flushed_records_survive_page_cache_loss() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..20 {
@@ -148,13 +150,13 @@ fn t12_what_was_flushed_survives_the_loss_of_the_page_cache() {
     let flushed = read_all(&log, Offset(0));
     append_records(&mut log, 2, 50, 1);
     let disk = disk.after_crash(Crash::LoseUnsynced);
-    let mut given = Given::new(&disk, Path::new(DIR), small());
-    given.recovery_point = 40;
-    assert_eq!(read_all(&given.open(), Offset(0)), flushed);
+    let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
+    builder.recovery_point = 40;
+    assert_eq!(read_all(&builder.open(), Offset(0)), flushed);
 }
 
 #[test]
-fn a_segment_that_lost_its_end_takes_the_later_ones_with_it() {
+fn lost_segment_tail_discards_later_segments() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..30 {
@@ -164,15 +166,15 @@ fn a_segment_that_lost_its_end_takes_the_later_ones_with_it() {
     let second = bases[1];
     let last_batch = log.offset_metadata(second - 1).expect("found");
     drop(log);
-    // Cut at a batch boundary: every batch left is sound, and still two offsets are missing.
-    file(&disk, FIRST_LOG).set_len(last_batch.position.into()).expect("cut");
+    // Truncate at a batch boundary: the remaining batches are valid, but two offsets are missing.
+    file(&disk, FIRST_LOG).set_len(last_batch.position.into()).expect("truncated");
     let log = fresh(&disk);
     assert_eq!(log.log_end_offset(), second - 2);
     assert_eq!(log.segment_count(), 1);
 }
 
 #[test]
-fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
+fn missing_or_corrupt_indexes_are_rebuilt_after_clean_shutdown() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append(&mut log, &producer_batch(1, 0, 2, true), 1);
@@ -189,7 +191,7 @@ fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
             let disk = disk.after_crash(Crash::KeepAll);
             let path = base.with_extension(extension);
             let original =
-                disk.open(&path, OpenMode::Read).expect("there").read_all().expect("read");
+                disk.open(&path, OpenMode::Read).expect("exists").read_all().expect("read");
             if lost && extension != "txnindex" {
                 disk.remove_file(&path).expect("removed");
             } else {
@@ -200,9 +202,9 @@ fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
                     })
                     .expect("damaged");
             }
-            let log = Given::new(&disk, Path::new(DIR), small()).clean().open();
+            let log = LogBuilder::new(&disk, Path::new(DIR), small()).clean().open();
             assert_eq!(read_all(&log, Offset(0)), expected);
-            let again = disk.open(&path, OpenMode::Read).expect("there").read_all().expect("read");
+            let again = disk.open(&path, OpenMode::Read).expect("exists").read_all().expect("read");
             assert_eq!(again, original, "{extension}, lost: {lost}");
             assert_eq!(log.aborted_transactions(Offset(0), Offset(3)).expect("searched").len(), 1);
         }
@@ -210,7 +212,7 @@ fn lost_or_damaged_indexes_are_made_anew_even_after_a_clean_stop() {
 }
 
 #[test]
-fn x02_a_damaged_snapshot_is_replaced_by_the_log() {
+fn x02_corrupt_snapshot_is_rebuilt_from_log() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     for at in 0..20 {
@@ -224,7 +226,7 @@ fn x02_a_damaged_snapshot_is_replaced_by_the_log() {
             file(&disk, &entry.name).write_at(&[&[0xff; 3]], 10).expect("damaged");
         }
     }
-    let log = Given::new(&disk, Path::new(DIR), small()).clean().open();
+    let log = LogBuilder::new(&disk, Path::new(DIR), small()).clean().open();
     assert_eq!(log.producers().entry(protocol::ProducerId(9)).cloned(), known);
 }
 

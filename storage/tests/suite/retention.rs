@@ -1,4 +1,4 @@
-//! What goes by age, by size and below the log start, and how segments are rolled.
+//! Tests for retention, segment rolling and flush policies.
 
 use std::path::Path;
 
@@ -22,35 +22,35 @@ fn filled(config: LogConfig) -> (tempfile::TempDir, std::path::PathBuf, Log<Real
 }
 
 #[test]
-fn old_segments_go_by_their_largest_timestamp_and_never_above_the_high_watermark() {
+fn time_retention_uses_largest_timestamp_and_respects_high_watermark() {
     let (_root, _dir, mut log) = filled(LogConfig { retention_ms: 1_000, ..small() });
-    assert_eq!(log.delete_old_segments(Offset(80), now(1_000)).expect("a pass"), 0);
+    assert_eq!(log.delete_old_segments(Offset(80), now(1_000)).expect("retention pass"), 0);
     let count = log.segment_count();
-    assert_eq!(log.delete_old_segments(Offset(0), now(9_000)).expect("a pass"), 0);
+    assert_eq!(log.delete_old_segments(Offset(0), now(9_000)).expect("retention pass"), 0);
     let second = log.segment_base_offsets().nth(1).expect("two");
-    assert_eq!(log.delete_old_segments(second, now(9_000)).expect("a pass"), 1);
+    assert_eq!(log.delete_old_segments(second, now(9_000)).expect("retention pass"), 1);
     assert_eq!(log.log_start_offset(), second);
-    assert_eq!(log.delete_old_segments(Offset(80), now(9_000)).expect("a pass"), count - 1);
+    assert_eq!(log.delete_old_segments(Offset(80), now(9_000)).expect("retention pass"), count - 1);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(80), Offset(80)));
     assert_eq!(log.segment_count(), 1);
 }
 
 #[test]
-fn size_keeps_at_least_what_it_allows() {
+fn size_retention_keeps_at_least_retention_bytes() {
     let (_root, _dir, mut log) = filled(LogConfig { retention_bytes: 2_500, ..small() });
-    log.delete_old_segments(Offset(80), now(400)).expect("a pass");
+    log.delete_old_segments(Offset(80), now(400)).expect("retention pass");
     let first = log.segment_base_offsets().next().expect("one");
     assert!(log.size_bytes() >= 2_500 && log.size_bytes() < 3_500, "{}", log.size_bytes());
     assert_eq!(log.log_start_offset(), first);
 }
 
 #[test]
-fn segments_below_the_log_start_go_in_two_steps() {
+fn segments_below_log_start_are_deleted_in_two_steps() {
     let config = LogConfig { retention_ms: -1, delete: false, ..small() };
     let (_root, dir, mut log) = filled(config);
     let third = log.segment_base_offsets().nth(2).expect("three");
     log.increment_log_start(third + 1).expect("moves");
-    assert_eq!(log.delete_old_segments(Offset(80), now(5_000)).expect("a pass"), 2);
+    assert_eq!(log.delete_old_segments(Offset(80), now(5_000)).expect("retention pass"), 2);
     assert_eq!(files(&dir, ".deleted"), 6);
     assert_eq!(log.remove_deleted_files(now(64_999).monotonic).expect("none due"), 0);
     assert_eq!(log.next_file_removal(), Some(now(65_000).monotonic));
@@ -84,7 +84,7 @@ fn a_segment_is_rolled_when_its_index_is_full() {
 }
 
 #[test]
-fn flush_messages_and_flush_ms_ask_for_a_flush() {
+fn flush_messages_and_flush_ms_trigger_flush() {
     let (_root, _dir, mut log) = temporary(LogConfig { flush_messages: 4, ..small() });
     append_records(&mut log, 3, 1, 1);
     assert_eq!(log.recovery_point(), Offset(0));
@@ -98,12 +98,12 @@ fn flush_messages_and_flush_ms_ask_for_a_flush() {
 }
 
 #[test]
-fn a_flush_that_a_truncation_overtook_is_not_believed() {
+fn truncation_invalidates_flush_in_progress() {
     let (_root, _dir, mut log) = temporary(small());
     append_records(&mut log, 2, 1, 1);
     append_records(&mut log, 8, 1, 1);
     let ticket = log.begin_flush().expect("begun").expect("something to flush");
-    log.truncate_to(Offset(2), now(1)).expect("cut");
+    log.truncate_to(Offset(2), now(1)).expect("truncated");
     append_records(&mut log, 8, 1, 2);
     ticket.sync().expect("synced");
     log.complete_flush(&ticket);

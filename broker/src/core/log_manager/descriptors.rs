@@ -21,7 +21,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 impl Replica {
     /// Repairs a log after an interrupted operation, and updates the replication state to match.
     pub(super) fn repair(&mut self, now: Now) -> Result<DeferredEffects, LogError> {
-        self.log.mend(now)?;
+        self.log.repair(now)?;
         if self.state.is_leader() {
             // The epoch may not have reached the checkpoint file.
             self.log.assign_leader_epoch(self.state.leader_epoch())?;

@@ -103,7 +103,7 @@ impl LogManager {
         }
         self.maintain_files_if_due(now, events);
         for path in due.removals {
-            match storage::remove_folder(&self.disk, &path) {
+            match storage::remove_partition_dir(&self.disk, &path) {
                 Err(error) if error.is_out_of_descriptors() => {
                     self.on_descriptors_exhausted(&error);
                     let again = now.monotonic + RETRY_BACKOFF;

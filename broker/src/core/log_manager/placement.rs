@@ -138,7 +138,7 @@ impl LogManager {
             by_dir.entry(partition.dir()).or_default().push(partition);
         }
         for (at, created) in by_dir {
-            let synced = self.dirs.lock()[at].online().map_or(Ok(()), storage::LogDir::sync_names);
+            let synced = self.dirs.lock()[at].online().map_or(Ok(()), storage::LogDir::sync_dir);
             match synced {
                 Ok(()) => created.into_iter().for_each(Partition::mark_durable),
                 Err(error) => {
@@ -160,7 +160,7 @@ impl LogManager {
             let mut replica = removed.lock();
             let is_stray = !replica.has_role() && replica.log.log_end_offset() != Offset::ZERO;
             let log = &mut replica.log;
-            let renamed = if is_stray { log.set_aside() } else { log.rename_to_deleted() };
+            let renamed = if is_stray { log.rename_to_stray() } else { log.rename_to_deleted() };
             (renamed, is_stray)
         };
         match renamed {

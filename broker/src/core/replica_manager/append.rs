@@ -274,7 +274,7 @@ impl ReplicaManager {
     }
 
     pub(super) fn append_failed(&self, partition: &Partition, error: &LogError) -> ProduceOutcome {
-        if error.is_about_files() {
+        if error.is_file_error() {
             self.on_storage_failure(partition, error);
         }
         ProduceOutcome::refused(log_error_code(error), Some(error.to_string()))

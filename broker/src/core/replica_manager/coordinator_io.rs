@@ -42,7 +42,7 @@ impl CoordinatorEffects {
     /// Maps a log error to its code, recording it if it is a storage failure.
     fn refuse(&mut self, error: LogError) -> ErrorCode {
         let code = log_error_code(&error);
-        if error.is_about_files() {
+        if error.is_file_error() {
             self.failure = Some(error);
         }
         code

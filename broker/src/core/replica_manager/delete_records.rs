@@ -109,7 +109,7 @@ impl ReplicaManager {
         let raised = replica.log.increment_log_start(target);
         drop(replica);
         if let Err(error) = raised {
-            if error.is_about_files() {
+            if error.is_file_error() {
                 self.on_storage_failure(&partition, &error);
             }
             return Err(log_error_code(&error));

@@ -397,7 +397,7 @@ impl ReplicaManager {
             Err(ReadError::Failed(error)) => refused(error),
             Err(ReadError::Log(error)) => {
                 let read = refused(log_error_code(&error));
-                PartitionRead { failure: error.is_about_files().then_some(error), ..read }
+                PartitionRead { failure: error.is_file_error().then_some(error), ..read }
             }
         }
     }

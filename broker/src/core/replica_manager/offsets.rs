@@ -114,7 +114,7 @@ impl ReplicaManager {
             Ok(result) => result,
             Err(QueryError::Refused(error)) => OffsetResult::refused(error.code()),
             Err(QueryError::Log(error)) => {
-                if error.is_about_files() {
+                if error.is_file_error() {
                     self.on_storage_failure(&partition, &error);
                 }
                 OffsetResult::refused(log_error_code(&error))

@@ -134,7 +134,8 @@ fn log_end_of(reported: &PartitionData) -> i64 {
         .unwrap_or(0)
 }
 
-/// Partitions 0 and 1 have one replica; 2 and 3 have another on broker 2, whose fetches move the high watermark.
+/// Partitions 0 and 1 have one replica. Broker 2 follows partitions 2 and 3, and its fetches
+/// advance their high watermarks.
 fn broker() -> (TestBroker, Uuid) {
     let broker = TestBroker::new();
     let topic_id = broker.add_topic("t", 1, &[(1, &[1]), (1, &[1]), (1, &[1, 2]), (1, &[1, 2])]);

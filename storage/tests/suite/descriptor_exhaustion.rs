@@ -1,5 +1,5 @@
-//! Logs in a process that has no file descriptor left: at any point of a history one cannot be had, and the
-//! history goes on as if nothing had been. Nothing is written twice, and nothing that was written is lost.
+//! Injects file descriptor exhaustion at every point of a workload. After retries, the log must
+//! match a fault-free run, with nothing duplicated or lost.
 
 use std::path::Path;
 
@@ -12,18 +12,18 @@ use storage::{
 };
 
 use crate::common::{
-    DIR, Given, batch, epochs, marker, now, producer_batch, read_all, records, small,
+    DIR, LogBuilder, batch, epochs, marker, now, producer_batch, read_all, records, small,
 };
 
 type MemLog = Log<SimDisk>;
 
-/// One thing that is done to a log; it may be asked for again until it is done.
+/// A log operation that can be retried until it succeeds.
 enum Step {
     Append(Bytes, i32),
     Follow(i32, i64),
     BecomeLeader(i32),
     Truncate(i64),
-    StartOver(i64),
+    Reset(i64),
     MoveStart(i64),
     Flush,
     Roll,
@@ -31,13 +31,13 @@ enum Step {
     Clean,
 }
 
-fn take(log: &mut MemLog, step: &Step) -> Result<()> {
+fn apply(log: &mut MemLog, step: &Step) -> Result<()> {
     match step {
         Step::Append(bytes, epoch) => {
             let options = LeaderAppendOptions::CLIENT;
             match log.append_as_leader(bytes, LeaderEpoch(*epoch), options, now(2_000))? {
                 LeaderAppend::Appended(_) => Ok(()),
-                LeaderAppend::Duplicate(_) => panic!("a refused batch was written"),
+                LeaderAppend::Duplicate(_) => panic!("a failed append wrote its batch"),
             }
         }
         Step::Follow(epoch, base) => {
@@ -46,7 +46,7 @@ fn take(log: &mut MemLog, step: &Step) -> Result<()> {
         }
         Step::BecomeLeader(epoch) => log.assign_leader_epoch(LeaderEpoch(*epoch)),
         Step::Truncate(to) => log.truncate_to(Offset(*to), now(2_000)).map(|_| ()),
-        Step::StartOver(at) => log.truncate_fully_and_start_at(Offset(*at), None, now(2_000)),
+        Step::Reset(at) => log.truncate_fully_and_start_at(Offset(*at), None, now(2_000)),
         Step::MoveStart(to) => log.increment_log_start(Offset(*to)).map(|_| ()),
         Step::Flush => log.flush(),
         Step::Roll => log.roll(now(2_000)).map(|_| ()),
@@ -63,18 +63,18 @@ fn clean(log: &mut MemLog) -> Result<()> {
     let Some(cleanable) = log.cleanable(end, now(2_000))? else { return Ok(()) };
     let mut cleaning = log.begin_cleaning(&cleanable, now(2_000))?;
     loop {
-        let goes_on = match cleaning.step(&mut map, 500)? {
+        let has_more = match cleaning.step(&mut map, 500)? {
             CleaningStep::Worked(_) => true,
             CleaningStep::Install => log.install_cleaned(&mut cleaning, now(2_000))?,
             CleaningStep::Done => !log.complete_cleaning(&cleaning)?,
         };
-        if !goes_on {
+        if !has_more {
             return Ok(());
         }
     }
 }
 
-fn written() -> Vec<Step> {
+fn leader_steps() -> Vec<Step> {
     let plain = |at: i64| Step::Append(batch(&[at, at + 1, at + 2]), 1);
     let mut steps = vec![Step::BecomeLeader(1)];
     steps.extend((0..12).map(|at| plain(at * 10)));
@@ -93,22 +93,22 @@ fn written() -> Vec<Step> {
     steps
 }
 
-fn followed() -> Vec<Step> {
+fn follower_steps() -> Vec<Step> {
     let mut steps: Vec<Step> = (0..14).map(|at| Step::Follow(1 + at as i32 / 5, at * 2)).collect();
     steps.extend([Step::Truncate(13), Step::Follow(6, 12), Step::Follow(6, 14), Step::Truncate(3)]);
-    steps.extend([Step::Follow(7, 2), Step::StartOver(100)]);
+    steps.extend([Step::Follow(7, 2), Step::Reset(100)]);
     steps.extend((50..60).map(|at| Step::Follow(8, at * 2)));
     steps
 }
 
-fn compacted() -> Vec<Step> {
+fn compaction_steps() -> Vec<Step> {
     let mut steps: Vec<Step> = (0..16).map(|at| Step::Append(batch(&[at, at + 1]), 1)).collect();
     steps.extend([Step::Clean, Step::Append(batch(&[90]), 1), Step::Roll, Step::Clean]);
     steps
 }
 
 #[derive(PartialEq, Debug)]
-struct Seen {
+struct Snapshot {
     start: Offset,
     end: Offset,
     bytes: Vec<u8>,
@@ -118,7 +118,7 @@ struct Seen {
     producers: usize,
 }
 
-fn see(log: &MemLog) -> Seen {
+fn snapshot(log: &MemLog) -> Snapshot {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     let mut bytes = read_all(log, start);
     let records = records(&bytes);
@@ -126,7 +126,7 @@ fn see(log: &MemLog) -> Seen {
         // A second cleaning leaves fewer batches without records.
         bytes.clear();
     }
-    Seen {
+    Snapshot {
         start,
         end,
         bytes,
@@ -137,27 +137,27 @@ fn see(log: &MemLog) -> Seen {
     }
 }
 
-/// Plays `steps`, asking again for what was refused; gives how often it was.
-fn play(log: &mut MemLog, steps: &[Step]) -> usize {
-    let mut refused = 0;
+/// Runs `steps` with retries and returns the number of failures.
+fn run(log: &mut MemLog, steps: &[Step]) -> usize {
+    let mut rejected = 0;
     for step in steps {
-        while let Err(error) = take(log, step) {
+        while let Err(error) = apply(log, step) {
             assert!(error.is_out_of_descriptors(), "{error}");
-            assert!(!error.is_storage_failure(), "the disk is not to blame: {error}");
-            refused += 1;
+            assert!(!error.is_storage_failure(), "must not count as a storage failure: {error}");
+            rejected += 1;
             while log.is_interrupted() {
-                check_refuses_everything(log);
-                let _still_none = log.mend(now(2_000));
+                check_rejects_operations(log);
+                let _may_fail = log.repair(now(2_000));
             }
         }
     }
-    refused
+    rejected
 }
 
-/// Its segments may have other names by now than it knows: a look at one would seem to find the disk at fault.
-fn check_refuses_everything(log: &mut MemLog) {
+/// An interrupted log may have stale segment paths, and using one would look like a disk failure.
+fn check_rejects_operations(log: &mut MemLog) {
     let (start, end) = (log.log_start_offset(), log.log_end());
-    let answers = [
+    let errors = [
         ("read", log.read(start, 1, end, true).err()),
         ("offset_metadata", log.offset_metadata(start).err()),
         ("aborted_transactions", log.aborted_transactions(start, end.offset).err()),
@@ -168,84 +168,88 @@ fn check_refuses_everything(log: &mut MemLog) {
         ("flush", log.flush().err()),
         ("roll", log.roll(now(2_000)).err()),
     ];
-    for (what, refused) in answers {
-        let is_refused = refused.as_ref().is_some_and(LogError::is_out_of_descriptors);
-        assert!(is_refused, "{what} of an interrupted log: {refused:?}");
+    for (operation, rejected) in errors {
+        let is_rejected = rejected.as_ref().is_some_and(LogError::is_out_of_descriptors);
+        assert!(is_rejected, "{operation} of an interrupted log: {rejected:?}");
     }
 }
 
 fn check_every_point(config: &LogConfig, steps: &[Step]) {
     let dir = Path::new(DIR);
     let disk = SimDisk::unordered();
-    let mut log = Given::new(&disk, dir, config.clone()).open();
+    let mut log = LogBuilder::new(&disk, dir, config.clone()).open();
     let before = disk.descriptors();
-    assert_eq!(play(&mut log, steps), 0);
-    let expected = see(&log);
+    assert_eq!(run(&mut log, steps), 0);
+    let expected = snapshot(&log);
     let needed = disk.descriptors() - before;
-    let mut refused = 0;
+    let mut rejected = 0;
     for at in 0..needed {
         for times in [1, 4] {
             let disk = SimDisk::unordered();
-            let mut log = Given::new(&disk, dir, config.clone()).open();
+            let mut log = LogBuilder::new(&disk, dir, config.clone()).open();
             disk.run_out_of_descriptors(at, times);
-            refused += play(&mut log, steps);
+            rejected += run(&mut log, steps);
             disk.run_out_of_descriptors(0, 0);
-            assert_eq!(see(&log), expected, "none left at {at}, {times} times");
-            let mut killed = Given::new(&disk, dir, config.clone());
+            assert_eq!(snapshot(&log), expected, "EMFILE at open {at}, {times} times");
+            let mut killed = LogBuilder::new(&disk, dir, config.clone());
             (killed.start, killed.recovery_point) = (expected.start.0, log.recovery_point().0);
             killed.cleaner_offset = log.cleaner_offset();
             let copy = disk.after_crash(Crash::KeepAll);
             killed.disk = &copy;
             let killed = killed.open();
-            assert_eq!(see(&killed).records, expected.records, "killed after {at}, {times} times");
+            assert_eq!(
+                snapshot(&killed).records,
+                expected.records,
+                "killed after {at}, {times} times"
+            );
             log.close().expect("closed");
-            let mut again = Given::new(&disk, dir, config.clone()).clean();
+            let mut again = LogBuilder::new(&disk, dir, config.clone()).clean();
             again.start = expected.start.0;
             assert_eq!(
-                see(&again.open()).records,
+                snapshot(&again.open()).records,
                 expected.records,
                 "stopped after {at}, {times} times"
             );
         }
     }
-    assert!(refused > 0);
+    assert!(rejected > 0);
 }
 
 #[test]
-fn what_a_leader_is_refused_for_want_of_a_descriptor_can_be_asked_again() {
-    check_every_point(&small(), &written());
+fn leader_operations_can_be_retried() {
+    check_every_point(&small(), &leader_steps());
 }
 
 #[test]
-fn with_a_flush_for_every_message_too() {
-    check_every_point(&LogConfig { flush_messages: 1, ..small() }, &written());
+fn leader_operations_can_be_retried_with_flush_per_message() {
+    check_every_point(&LogConfig { flush_messages: 1, ..small() }, &leader_steps());
 }
 
 #[test]
-fn a_truncation_that_stopped_half_way_for_want_of_a_descriptor_is_mended() {
-    check_every_point(&small(), &followed());
+fn interrupted_truncation_is_repaired() {
+    check_every_point(&small(), &follower_steps());
 }
 
 #[test]
-fn a_cleaning_that_stopped_half_way_for_want_of_a_descriptor_is_mended() {
+fn interrupted_cleaning_is_repaired() {
     let config = LogConfig { compact: true, delete: false, ..small() };
-    check_every_point(&config, &compacted());
+    check_every_point(&config, &compaction_steps());
 }
 
 #[test]
-fn names_that_change_during_a_flush_are_synced_by_the_next_one() {
+fn directory_changes_during_flush_are_synced_by_next_flush() {
     let disk = SimDisk::unordered();
-    let mut log = Given::new(&disk, Path::new(DIR), small()).open();
-    take(&mut log, &Step::Append(batch(&[1]), 1)).expect("appended");
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), small()).open();
+    apply(&mut log, &Step::Append(batch(&[1]), 1)).expect("appended");
     let ticket = log.begin_flush().expect("begun").expect("something to flush");
     ticket.sync().expect("synced");
     log.roll(now(2_000)).expect("rolled");
     log.complete_flush(&ticket);
-    take(&mut log, &Step::Append(batch(&[2]), 1)).expect("appended");
+    apply(&mut log, &Step::Append(batch(&[2]), 1)).expect("appended");
     log.flush().expect("flushed");
-    let mut given = Given::new(&disk, Path::new(DIR), small());
-    given.recovery_point = log.recovery_point().0;
+    let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
+    builder.recovery_point = log.recovery_point().0;
     let after = disk.after_crash(Crash::LoseUnsynced);
-    given.disk = &after;
-    assert_eq!(given.open().log_end_offset(), Offset(2), "both batches were flushed");
+    builder.disk = &after;
+    assert_eq!(builder.open().log_end_offset(), Offset(2), "both batches were flushed");
 }

@@ -1,7 +1,8 @@
-//! Where a file of a segment is. Indexes keep no descriptor: they open their file by this when they
-//! need it, so a place must follow every change of the file's name. There are two: the folder of the
-//! partition gets another one, and the cleaner takes a suffix off. Both are done under the log's lock,
-//! as every use of a place is. A segment whose files became `.deleted` is not asked any more.
+//! The path of a segment file.
+//!
+//! Indexes hold no descriptor and reopen their file on demand, so the path must track partition
+//! directory renames and the cleaner's suffix changes. Both happen under the log's lock, as does
+//! every use of the path. A segment renamed to `.deleted` is never accessed again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,32 +14,32 @@ use crate::disk::{Disk, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::files;
 
-/// The disk, the folder and the name.
+/// A segment file's disk and path components.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct SegmentPath {
     pub(crate) disk: DynDisk,
     pub(crate) dir: Arc<Path>,
     pub(crate) base_offset: Offset,
     pub(crate) extension: &'static str,
-    /// Behind the name; empty for a file of the log.
+    /// `.cleaned` or `.swap` during cleaning; empty for a live segment.
     pub(crate) suffix: &'static str,
 }
 
-impl Place {
+impl SegmentPath {
     pub(crate) fn path(&self) -> PathBuf {
         self.dir.join(files::file_name(self.base_offset, self.extension) + self.suffix)
     }
 
-    /// The file, for as long as the caller keeps it.
+    /// Opens the file for reading and writing.
     ///
     /// # Errors
-    /// Also when it is absent: whoever took it away has damaged the log.
+    /// A missing file is an error, since it means the log is damaged.
     pub(crate) fn open(&self) -> io::Result<DynFile> {
         self.disk.open(&self.path(), OpenMode::ReadWrite)
     }
 
-    /// The same; `None` when it is absent.
-    pub(crate) fn open_if_there(&self) -> io::Result<Option<DynFile>> {
+    /// Opens the file, or returns `None` if it does not exist.
+    pub(crate) fn open_if_exists(&self) -> io::Result<Option<DynFile>> {
         match self.open() {
             Ok(file) => Ok(Some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -46,8 +47,8 @@ impl Place {
         }
     }
 
-    /// An empty file, made or emptied.
-    pub(crate) fn make(&self) -> io::Result<DynFile> {
+    /// Creates or truncates the file.
+    pub(crate) fn create(&self) -> io::Result<DynFile> {
         self.disk.open(&self.path(), OpenMode::Truncate)
     }
 }

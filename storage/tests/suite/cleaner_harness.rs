@@ -1,4 +1,5 @@
-//! A log with keys, tombstones and transactions, and a plain model of what cleaning must leave of it.
+//! Cleaner test harness: a log with keys, tombstones and transactions, and a reference model of
+//! what compaction must retain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +13,7 @@ use storage::cleaner::{Cleaning, CleaningStep, OffsetMap};
 use storage::memory::{Crash, SimDisk};
 use storage::{Disk, LeaderAppend, LeaderAppendOptions, Log, LogConfig};
 
-use crate::common::{DIR, Given, now, read_all};
+use crate::common::{DIR, LogBuilder, now, read_all};
 
 pub const EPOCH: i32 = 1;
 
@@ -25,12 +26,12 @@ pub struct Sent {
     pub transactional: bool,
 }
 
-/// What a batch holds: records by key number, each with a value or without.
+/// A batch to write. Each record is a key number and whether it has a value.
 #[derive(Clone, Debug)]
 pub struct Write {
     pub records: Vec<(u8, bool)>,
     pub compression: Compression,
-    /// 0 for a plain one.
+    /// The producer id, or 0 for a non-idempotent producer.
     pub producer: i64,
     pub transactional: bool,
 }
@@ -41,7 +42,7 @@ struct Marker {
     commit: bool,
 }
 
-/// Everything that was ever appended and is not cut off, by offset.
+/// Every appended record that has not been truncated, by offset.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub sent: BTreeMap<i64, Sent>,
@@ -50,12 +51,12 @@ pub struct Model {
     batches: Vec<(i64, i64, i64, i32)>,
     pub end: i64,
     pub start: i64,
-    /// Records from here on were never in a cleaner's reach.
+    /// The first offset that has never been cleanable.
     pub untouched: i64,
 }
 
 impl Model {
-    pub fn cut(&mut self, end: i64) {
+    pub fn truncate(&mut self, end: i64) {
         self.sent.split_off(&end);
         self.markers.split_off(&end);
         self.batches.retain(|(_, _, last, _)| *last < end);
@@ -63,7 +64,8 @@ impl Model {
         self.untouched = self.untouched.min(end);
     }
 
-    /// How the transaction of the record at `offset` ended; plain records are committed at once.
+    /// Whether the record's transaction committed, or `None` while it is open. Non-transactional
+    /// records count as committed.
     fn committed(&self, offset: i64, sent: &Sent) -> Option<bool> {
         if !sent.transactional {
             return Some(true);
@@ -72,7 +74,7 @@ impl Model {
         later.find(|(_, marker)| marker.producer == sent.producer).map(|(_, marker)| marker.commit)
     }
 
-    /// The records that count, by offset.
+    /// Committed records, in offset order.
     fn committed_records(&self) -> impl Iterator<Item = (i64, &Sent)> {
         let all = self.sent.range(self.start..);
         all.filter(|(offset, sent)| self.committed(**offset, sent) == Some(true))
@@ -85,13 +87,13 @@ impl Model {
     }
 }
 
-pub struct World {
+pub struct Harness {
     pub disk: SimDisk,
     pub log: Log<SimDisk>,
     pub config: LogConfig,
     pub model: Model,
     pub high_watermark: i64,
-    /// What `cleaner-offset-checkpoint` holds.
+    /// The value in `cleaner-offset-checkpoint`.
     pub checkpoint: Option<Offset>,
     pub flushed: i64,
     pub clock_ms: i64,
@@ -100,10 +102,10 @@ pub struct World {
     open: BTreeSet<i64>,
 }
 
-impl World {
+impl Harness {
     pub fn new(config: LogConfig) -> Self {
         let disk = SimDisk::unordered();
-        let log = Given::new(&disk, Path::new(DIR), config.clone()).open();
+        let log = LogBuilder::new(&disk, Path::new(DIR), config.clone()).open();
         let clock_ms = 10_000;
         Self {
             disk,
@@ -136,7 +138,7 @@ impl World {
             let sequence = self.sequences.get(&write.producer).map_or(0, |last| last + 1);
             let (id, epoch) = (ProducerId(write.producer), ProducerEpoch(0));
             stamp = ProducerStamp { id, epoch, base_sequence: sequence };
-            // A batch outside of the open transaction would be refused.
+            // The log rejects non-transactional batches during an open transaction.
             transactional = write.transactional || self.open.contains(&write.producer);
         }
         let mut builder =
@@ -200,7 +202,7 @@ impl World {
         self.log.begin_cleaning(&cleanable, now).map(Some)
     }
 
-    /// One step; gives whether the cleaning goes on.
+    /// Runs one step. Returns true if there is more to do.
     pub fn step(
         &mut self,
         cleaning: &mut Cleaning<SimDisk>,
@@ -219,7 +221,7 @@ impl World {
         }
     }
 
-    /// A whole cleaning; an error is that of the disk.
+    /// Runs a full cleaning, propagating disk errors.
     pub fn clean(&mut self, keys: usize) -> storage::Result<()> {
         let mut map = OffsetMap::new(keys * 24, 0.9, [3, 4]);
         let Some(mut cleaning) = self.begin()? else { return Ok(()) };
@@ -229,14 +231,14 @@ impl World {
     }
 
     pub fn try_reopen(&self, disk: &SimDisk) -> storage::Result<Log<SimDisk>> {
-        let mut given = Given::new(disk, Path::new(DIR), self.config.clone());
+        let mut log_builder = LogBuilder::new(disk, Path::new(DIR), self.config.clone());
         // The topic's configs are not known when a broker opens its logs.
-        given.config.compact = false;
-        given.start = self.model.start;
-        given.recovery_point = self.flushed;
-        given.high_watermark = Offset(self.high_watermark);
-        given.cleaner_offset = self.checkpoint;
-        let mut log = given.try_open()?;
+        log_builder.config.compact = false;
+        log_builder.start = self.model.start;
+        log_builder.recovery_point = self.flushed;
+        log_builder.high_watermark = Offset(self.high_watermark);
+        log_builder.cleaner_offset = self.checkpoint;
+        let mut log = log_builder.try_open()?;
         log.set_config(self.config.clone());
         Ok(log)
     }
@@ -249,12 +251,16 @@ impl World {
 
     pub fn after_reopening(&mut self, crash: Crash) {
         let end = self.log.log_end_offset().0;
-        assert!(end <= self.model.end, "nothing comes from nowhere: {end} > {}", self.model.end);
-        assert!(end >= self.flushed, "{end} is below what was flushed, {}", self.flushed);
+        assert!(
+            end <= self.model.end,
+            "recovered past the model's end: {end} > {}",
+            self.model.end
+        );
+        assert!(end >= self.flushed, "log end {end} is below flushed offset {}", self.flushed);
         if crash == Crash::KeepAll {
             assert_eq!(end, self.model.end, "a killed process loses nothing");
         }
-        self.model.cut(end);
+        self.model.truncate(end);
         self.high_watermark = self.high_watermark.min(end);
         self.log.on_high_watermark(Offset(self.high_watermark));
         self.resume();
@@ -267,13 +273,16 @@ impl World {
         self.log.truncate_to(Offset(to), now(self.clock_ms)).expect("truncates");
         let end = self.log.log_end_offset().0;
         assert_eq!(end, point.0);
-        assert!(end >= self.high_watermark.min(self.model.end), "a batch was cut across");
-        self.model.cut(end);
+        assert!(
+            end >= self.high_watermark.min(self.model.end),
+            "truncated below the high watermark"
+        );
+        self.model.truncate(end);
         self.flushed = self.flushed.min(end);
         self.resume();
     }
 
-    /// The producers go on from what the log knows of them.
+    /// Resets the test producers from the log's producer state.
     fn resume(&mut self) {
         self.sequences.clear();
         self.open.clear();
@@ -288,27 +297,27 @@ impl World {
         }
     }
 
-    /// All that a reader may rely on.
+    /// Checks every guarantee that readers rely on.
     pub fn check(&self) {
         let bytes = read_all(&self.log, self.log.log_start_offset());
-        let there = self.check_batches(&bytes);
-        self.check_untouched(&there);
-        self.check_latest(&there);
+        let present = self.check_batches(&bytes);
+        self.check_untouched(&present);
+        self.check_latest(&present);
         self.check_read_committed(&bytes);
         self.check_producers();
-        self.check_lookups(&there);
+        self.check_lookups(&present);
     }
 
-    /// Every record is one that was sent, at its own offset. Gives the records.
+    /// Checks that each record matches the one sent at its offset, and returns the records.
     fn check_batches(&self, bytes: &[u8]) -> BTreeMap<i64, Sent> {
-        let mut there = BTreeMap::new();
+        let mut present = BTreeMap::new();
         let mut next = Offset(0);
         let mut ends = BTreeSet::new();
         let mut buffer = ReadBuffer::new();
         for view in BatchViews::new(bytes) {
-            let view = view.expect("whole");
+            let view = view.expect("complete batch");
             view.check_crc().expect("intact");
-            view.check_counts().expect("sound");
+            view.check_counts().expect("valid counts");
             assert!(view.base_offset() >= next, "batches overlap");
             next = view.next_offset();
             ends.insert(next);
@@ -323,7 +332,7 @@ impl World {
                 assert_eq!(record.timestamp, sent.timestamp, "at {}", record.offset);
                 assert_eq!(record.headers.len(), 2);
                 if record.offset >= self.log.log_start_offset() {
-                    there.insert(record.offset.0, sent.clone());
+                    present.insert(record.offset.0, sent.clone());
                 }
             }
         }
@@ -333,18 +342,18 @@ impl World {
         for base in self.log.segment_base_offsets().filter(|base| *base > start) {
             assert!(ends.contains(&base), "no batch ends at segment {base}");
         }
-        there
+        present
     }
 
-    fn check_untouched(&self, there: &BTreeMap<i64, Sent>) {
+    fn check_untouched(&self, present: &BTreeMap<i64, Sent>) {
         let from = self.model.untouched.max(self.log.log_start_offset().0);
         let expected: Vec<_> = self.model.sent.range(from..).collect();
-        let found: Vec<_> = there.range(from..).collect();
-        assert_eq!(found, expected, "what no cleaner may touch, from {from}");
+        let found: Vec<_> = present.range(from..).collect();
+        assert_eq!(found, expected, "uncleanable records from offset {from}");
     }
 
-    /// The last value of every key is there; a tombstone may be gone, but then so is all before it.
-    fn check_latest(&self, there: &BTreeMap<i64, Sent>) {
+    /// Each key's latest value must exist. A tombstone may be removed only with all earlier values.
+    fn check_latest(&self, present: &BTreeMap<i64, Sent>) {
         let mut latest = BTreeMap::new();
         for (offset, sent) in self.model.committed_records() {
             if let Some(key) = &sent.key {
@@ -352,11 +361,11 @@ impl World {
             }
         }
         for (key, (offset, sent)) in latest {
-            if there.contains_key(&offset) {
+            if present.contains_key(&offset) {
                 continue;
             }
             assert!(sent.value.is_none(), "the last value of {key:?} at {offset} is gone");
-            let older = there.iter().find(|(at, other)| {
+            let older = present.iter().find(|(at, other)| {
                 **at < offset
                     && other.key.as_ref() == Some(&key)
                     && self.model.committed(**at, other) == Some(true)
@@ -365,7 +374,7 @@ impl World {
         }
     }
 
-    /// A consumer that skips aborted transactions as it is told sees no record of one.
+    /// A consumer that applies the aborted transaction list must see exactly the committed records.
     fn check_read_committed(&self, bytes: &[u8]) {
         let start = self.log.log_start_offset();
         let end = self.last_stable_offset();
@@ -374,7 +383,7 @@ impl World {
         let mut ahead = aborted.iter().peekable();
         let mut buffer = ReadBuffer::new();
         for view in BatchViews::new(bytes) {
-            let view = view.expect("whole");
+            let view = view.expect("complete batch");
             if view.base_offset() >= end {
                 break;
             }
@@ -407,32 +416,35 @@ impl World {
         }
     }
 
-    /// Indexes lead to the records: by offset, also into holes, and by time.
-    fn check_lookups(&self, there: &BTreeMap<i64, Sent>) {
+    /// Checks index lookups by offset, including gaps, and by timestamp.
+    fn check_lookups(&self, present: &BTreeMap<i64, Sent>) {
         let start = self.log.log_start_offset().0;
         for offset in start..self.model.end {
             let info = self.log.read(Offset(offset), 1, self.log.log_end(), true).expect("reads");
             let bytes = info.records.read().expect("reads");
-            let first = BatchViews::new(&bytes).next().expect("a batch").expect("whole");
-            assert!(first.last_offset().0 >= offset, "{offset} gives an older batch");
+            let first = BatchViews::new(&bytes).next().expect("a batch").expect("complete batch");
+            assert!(first.last_offset().0 >= offset, "offset {offset} returned an earlier batch");
         }
-        for time in there.values().map(|sent| sent.timestamp) {
+        for time in present.values().map(|sent| sent.timestamp) {
             for time in [time, time + 1] {
                 let found = self.log.find_by_timestamp(time).expect("searched");
                 let found = found.map(|found| (found.offset.0, found.timestamp_ms));
-                let expected = there.iter().find(|(_, sent)| sent.timestamp >= time);
+                let expected = present.iter().find(|(_, sent)| sent.timestamp >= time);
                 let expected = expected.map(|(offset, sent)| (*offset, sent.timestamp));
                 // Markers have timestamps too, and are found like records.
                 if found != expected {
                     let at = found.map_or(-1, |found| found.0);
-                    assert!(self.model.markers.contains_key(&at), "time {time} gives {at}");
+                    assert!(
+                        self.model.markers.contains_key(&at),
+                        "timestamp {time} returned offset {at}"
+                    );
                 }
             }
         }
     }
 }
 
-/// The names in the log's folder.
+/// The file names in the partition directory.
 pub fn names(disk: &SimDisk) -> Vec<String> {
     disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| entry.name).collect()
 }

@@ -1,18 +1,17 @@
-//! What an earlier process left half done in a partition's folder, put right before anything is opened.
+//! Cleans up a partition directory before its segments are opened.
 //!
-//! A cleaning puts its segment in place in steps (`clean.rs`); each may be the last one before a crash,
-//! and of the renames since the folder was last synced any may be lost:
+//! A crash can interrupt a segment swap (`clean.rs`) at any step and lose any rename since the last
+//! directory sync.
 //!
-//! | found | means | done |
+//! | file | meaning | action |
 //! |---|---|---|
-//! | `.tmp`, `.deleted` | was not or is no longer part of the log | removed |
-//! | `.cleaned` | the new segment may not be whole | removed, with every `.swap` at or above its base (KAFKA-6264) |
-//! | `.log.swap` | the new segment is whole, some of the old may be gone | the old ones in its range are removed, the new one takes their place |
-//! | another `.swap` alone | its batch file is in place already | takes its place, if that is free |
+//! | `.tmp`, `.deleted` | not part of the log | remove |
+//! | `.cleaned` | the new segment may be incomplete | remove, with every `.swap` at or above its base offset (KAFKA-6264) |
+//! | `.log.swap` | the new segment is complete; old ones may remain | remove the old segments in its range, then rename |
+//! | index `.swap` only | the log file is already renamed | rename, unless the target exists |
 //!
-//! The old segments lose their names for good before the new one gets its own, and that is synced
-//! between: there is no moment at which both count, or an index of the one stands beside the batches
-//! of the other.
+//! The old segments are durably removed before the new one is renamed. Both are therefore never
+//! live together, and an index is never paired with the wrong log file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,30 +23,30 @@ use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
 use crate::scan::{HeaderScan, Step};
-use crate::segment::remove_if_there;
+use crate::segment::remove_if_exists;
 
-/// What the folder holds once it is put right.
-pub(super) struct Found {
-    /// First offsets of the segments, ascending.
+/// The directory's contents after cleanup.
+pub(super) struct DirContents {
+    /// Segment base offsets, ascending.
     pub(super) segments: Vec<Offset>,
-    /// Offsets of the snapshots of the producers' state.
+    /// Producer snapshot offsets.
     pub(super) snapshots: Vec<Offset>,
 }
 
-/// The extensions of a segment's files, the batch file first.
+/// Segment file extensions, log file first.
 const SEGMENT_FILES: [&str; 4] = [files::LOG, files::INDEX, files::TIME_INDEX, files::TXN_INDEX];
 
-/// Puts the folder right and tells what is in it.
-pub(super) fn sweep(disk: &DynDisk, dir: &Path) -> Result<Found> {
+/// Cleans up the directory and lists its segments and snapshots.
+pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
     complete_swaps(disk, dir)?;
-    let mut found = Found { segments: Vec::new(), snapshots: Vec::new() };
+    let mut contents = DirContents { segments: Vec::new(), snapshots: Vec::new() };
     let mut indexes = Vec::new();
     for entry in disk.list(dir).at("list", dir)? {
         let (name, path) = (&entry.name, dir.join(&entry.name));
         if let Some(base) = files::parse_file_name(name, files::LOG) {
-            found.segments.push(base);
+            contents.segments.push(base);
         } else if let Some(offset) = files::parse_file_name(name, files::SNAPSHOT) {
-            found.snapshots.push(offset);
+            contents.snapshots.push(offset);
         } else {
             for index in [files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {
                 indexes
@@ -56,15 +55,15 @@ pub(super) fn sweep(disk: &DynDisk, dir: &Path) -> Result<Found> {
         }
     }
     for (base, path) in indexes {
-        if found.segments.binary_search(&base).is_err() {
-            tracing::warn!(path = %path.display(), "removing an index without a segment");
-            remove_if_there(disk, &path)?;
+        if contents.segments.binary_search(&base).is_err() {
+            tracing::warn!(path = %path.display(), "deleting orphaned index file");
+            remove_if_exists(disk, &path)?;
         }
     }
-    Ok(found)
+    Ok(contents)
 }
 
-/// Removes what counts for nothing and completes what a cleaning had begun to put in place.
+/// Removes temporary files and completes interrupted swaps.
 fn complete_swaps(disk: &DynDisk, dir: &Path) -> Result<()> {
     let mut swaps: BTreeMap<Offset, Vec<&'static str>> = BTreeMap::new();
     let mut lowest_cleaned: Option<Offset> = None;
@@ -79,7 +78,7 @@ fn complete_swaps(disk: &DynDisk, dir: &Path) -> Result<()> {
             {
                 lowest_cleaned = Some(lowest_cleaned.map_or(base, |lowest| lowest.min(base)));
             }
-            remove_if_there(disk, &path)?;
+            remove_if_exists(disk, &path)?;
         } else if suffix == files::SWAP
             && let Some((base, extension)) = segment_file(stem)
         {
@@ -89,14 +88,14 @@ fn complete_swaps(disk: &DynDisk, dir: &Path) -> Result<()> {
     if let Some(lowest) = lowest_cleaned {
         for (base, extensions) in swaps.split_off(&lowest) {
             for extension in extensions {
-                remove_if_there(disk, &dir.join(swap_name(base, extension)))?;
+                remove_if_exists(disk, &dir.join(swap_name(base, extension)))?;
             }
         }
     }
     if swaps.is_empty() {
         return Ok(());
     }
-    // A killed process may have renamed the new files and not synced that.
+    // A killed process may have left the renames to `.swap` unsynced.
     disk.sync_dir(dir).at("sync", dir)?;
     for (base, extensions) in &swaps {
         if extensions.contains(&files::LOG) {
@@ -108,25 +107,25 @@ fn complete_swaps(disk: &DynDisk, dir: &Path) -> Result<()> {
         tracing::info!(dir = %dir.display(), %base, "completing the swap of a cleaned segment");
         for extension in SEGMENT_FILES.iter().filter(|one| extensions.contains(one)) {
             let swap = dir.join(swap_name(*base, extension));
-            let place = dir.join(files::file_name(*base, extension));
-            if disk.exists(&place).at("look for", &place)? {
-                remove_if_there(disk, &swap)?;
+            let target = dir.join(files::file_name(*base, extension));
+            if disk.exists(&target).at("stat", &target)? {
+                remove_if_exists(disk, &swap)?;
             } else {
-                disk.rename(&swap, &place).at("rename", &swap)?;
+                disk.rename(&swap, &target).at("rename", &swap)?;
             }
         }
     }
     disk.sync_dir(dir).at("sync", dir)
 }
 
-/// Removes the segments whose batches the cleaned segment at `base` stands for.
+/// Removes the segments that the cleaned segment at `base` replaces.
 fn remove_replaced(disk: &DynDisk, dir: &Path, base: Offset) -> Result<()> {
     let path = dir.join(swap_name(base, files::LOG));
     let end = end_offset(disk, &path)?.max(base.next());
     for entry in disk.list(dir).at("list", dir)? {
         let old = segment_file(&entry.name).filter(|(at, _)| (base..end).contains(at));
         if old.is_some() {
-            remove_if_there(disk, &dir.join(&entry.name))?;
+            remove_if_exists(disk, &dir.join(&entry.name))?;
         }
     }
     Ok(())
@@ -142,15 +141,15 @@ fn end_offset(disk: &DynDisk, path: &Path) -> Result<Offset> {
         match scan.next().at("read", path)? {
             Step::Batch(_, header) => end = header.next_offset(),
             Step::End => return Ok(end),
-            Step::Broken(position, reason) => {
-                tracing::warn!(path = %path.display(), position, reason, "a cleaned segment is damaged");
+            Step::Invalid(position, reason) => {
+                tracing::warn!(path = %path.display(), position, reason, "cleaned segment is corrupt");
                 return Ok(end);
             }
         }
     }
 }
 
-/// Base offset and extension of the name of a segment's file.
+/// Parses a segment file name into its base offset and extension.
 fn segment_file(name: &str) -> Option<(Offset, &'static str)> {
     SEGMENT_FILES
         .iter()
