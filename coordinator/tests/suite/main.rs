@@ -2,6 +2,7 @@
 
 mod classic;
 mod common;
+mod error_codes;
 mod expiry;
 mod histories;
 mod offsets;

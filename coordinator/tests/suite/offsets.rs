@@ -4,6 +4,10 @@
 use std::time::Duration;
 
 use crate::common::{Harness, harness};
+use crate::error_codes::{
+    GROUP_ID_NOT_FOUND, ILLEGAL_GENERATION, INVALID_GROUP_ID, OFFSET_METADATA_TOO_LARGE,
+    UNKNOWN_MEMBER_ID, UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION,
+};
 use coordinator::{Record, ShardConfig};
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -188,12 +192,12 @@ fn unknown_partitions_are_rejected_first_and_the_rest_committed() {
     ];
     assert_eq!(
         committed(&mut harness, 9, commit("o1", topics)),
-        [entry("nope", 0, 3), entry("t1", 0, 0), entry("t1", 1, 0)]
+        [entry("nope", 0, UNKNOWN_TOPIC_OR_PARTITION), entry("t1", 0, 0), entry("t1", 1, 0)]
     );
     let topics = vec![commit_topic("t1", &[(7, 5, None), (-1, 5, None)])];
     assert_eq!(
         committed(&mut harness, 9, commit("o1", topics)),
-        [entry("t1", 7, 3), entry("t1", -1, 3)]
+        [entry("t1", 7, UNKNOWN_TOPIC_OR_PARTITION), entry("t1", -1, UNKNOWN_TOPIC_OR_PARTITION)]
     );
     // The coordinator does not interpret offsets, so negative values are valid.
     let topics = vec![commit_topic("t1", &[(0, -3, None)])];
@@ -212,8 +216,8 @@ fn version_10_names_topics_by_id() {
     assert_eq!(
         committed(&mut harness, 10, request),
         [
-            entry(&unknown.to_string(), 0, 100),
-            entry(&Uuid::ZERO.to_string(), 0, 100),
+            entry(&unknown.to_string(), 0, UNKNOWN_TOPIC_ID),
+            entry(&Uuid::ZERO.to_string(), 0, UNKNOWN_TOPIC_ID),
             entry(&known.to_string(), 0, 0),
         ]
     );
@@ -234,7 +238,15 @@ fn version_10_names_topics_by_id() {
         .iter()
         .flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p.committed_offset, p.error_code)))
         .collect();
-    assert_eq!(flat, [(known, 15, 0), (known, -1, 0), (unknown, -1, 100), (unknown, -1, 100)]);
+    assert_eq!(
+        flat,
+        [
+            (known, 15, 0),
+            (known, -1, 0),
+            (unknown, -1, UNKNOWN_TOPIC_ID),
+            (unknown, -1, UNKNOWN_TOPIC_ID)
+        ]
+    );
     let response = fetch(&mut harness, 10, "o1", None);
     assert_eq!(response.groups[0].topics[0].topic_id, known);
 }
@@ -246,11 +258,14 @@ fn oversized_metadata_fails_only_its_partition() {
     let topics = vec![commit_topic("t1", &[(0, 5, Some(&long)), (1, 7, Some(&max))])];
     assert_eq!(
         committed(&mut harness, 9, commit("o1", topics)),
-        [entry("t1", 0, 12), entry("t1", 1, 0)]
+        [entry("t1", 0, OFFSET_METADATA_TOO_LARGE), entry("t1", 1, 0)]
     );
     assert_eq!(offsets_of(&mut harness, "o1"), [at("t1", 1, 7)]);
     let topics = vec![commit_topic("t1", &[(0, 5, Some(&long))])];
-    assert_eq!(committed(&mut harness, 9, commit("o3", topics)), [entry("t1", 0, 12)]);
+    assert_eq!(
+        committed(&mut harness, 9, commit("o3", topics)),
+        [entry("t1", 0, OFFSET_METADATA_TOO_LARGE)]
+    );
 }
 
 #[test]
@@ -262,11 +277,14 @@ fn unknown_group_error_depends_on_the_version() {
         ..commit("nog", topics)
     };
     let one = || vec![commit_topic("t1", &[(0, 5, None)])];
-    assert_eq!(committed(&mut harness, 8, member(one())), [entry("t1", 0, 22)]);
-    assert_eq!(committed(&mut harness, 9, member(one())), [entry("t1", 0, 69)]);
+    assert_eq!(committed(&mut harness, 8, member(one())), [entry("t1", 0, ILLEGAL_GENERATION)]);
+    assert_eq!(committed(&mut harness, 9, member(one())), [entry("t1", 0, GROUP_ID_NOT_FOUND)]);
     // Without a valid partition, group validation is skipped.
     let unknown = vec![commit_topic("nope", &[(0, 5, None)])];
-    assert_eq!(committed(&mut harness, 9, member(unknown)), [entry("nope", 0, 3)]);
+    assert_eq!(
+        committed(&mut harness, 9, member(unknown)),
+        [entry("nope", 0, UNKNOWN_TOPIC_OR_PARTITION)]
+    );
     assert_eq!(committed(&mut harness, 9, member(Vec::new())), []);
     assert!(listed(&mut harness).is_empty());
 }
@@ -277,9 +295,12 @@ fn empty_group_accepts_only_commits_without_a_generation() {
     let one = || vec![commit_topic("t1", &[(0, 5, None)])];
     assert_eq!(committed(&mut harness, 9, commit("", one())), [entry("t1", 0, 0)]);
     committed(&mut harness, 9, commit("o1", one()));
-    for (generation, member, instance, error) in
-        [(-1, "zz", None, 0), (0, "zz", None, 25), (0, "", Some("i"), 25), (-1, "", None, 0)]
-    {
+    for (generation, member, instance, error) in [
+        (-1, "zz", None, 0),
+        (0, "zz", None, UNKNOWN_MEMBER_ID),
+        (0, "", Some("i"), UNKNOWN_MEMBER_ID),
+        (-1, "", None, 0),
+    ] {
         let request = OffsetCommitRequest {
             generation_id_or_member_epoch: generation,
             member_id: member.into(),
@@ -384,7 +405,7 @@ fn failed_write_leaves_offsets_unchanged_and_maps_the_error() {
             vec![commit_topic("nope", &[(0, 1, None)]), commit_topic("t1", &[(0, 5, None)])];
         assert_eq!(
             committed(&mut harness, 9, commit("o1", topics)),
-            [entry("nope", 0, 3), entry("t1", 0, seen.code())]
+            [entry("nope", 0, UNKNOWN_TOPIC_OR_PARTITION), entry("t1", 0, seen.code())]
         );
     }
     assert_eq!(offsets_of(&mut harness, "o1"), []);
@@ -416,7 +437,7 @@ fn offset_delete_removes_unsubscribed_offsets_with_per_partition_results() {
         .collect();
     assert_eq!(flat, [("t1", 9, 3), ("t1", 1, 0), ("t1", 0, 0), ("nope", 1, 3)]);
     assert_eq!(offsets_of(&mut harness, "o1"), []);
-    for (group, error) in [("zzz", 69), ("", 24)] {
+    for (group, error) in [("zzz", GROUP_ID_NOT_FOUND), ("", INVALID_GROUP_ID)] {
         let response = harness.call(0, delete(group, vec![topic("nope", &[0])]));
         assert_eq!((response.error_code, response.topics.len()), (error, 0));
     }
@@ -448,7 +469,7 @@ fn delete_groups_writes_tombstones_for_offsets_and_group_in_one_batch() {
     let response = harness.call(2, request);
     let results: Vec<_> =
         response.results.iter().map(|r| (r.group_id.as_str(), r.error_code)).collect();
-    assert_eq!(results, [("o2", 0), ("zzz", 69), ("", 0)]);
+    assert_eq!(results, [("o2", 0), ("zzz", GROUP_ID_NOT_FOUND), ("", 0)]);
     assert_eq!(harness.batches, [1, 1, 4]);
     assert!(listed(&mut harness).is_empty());
     harness.reload();
@@ -484,7 +505,9 @@ fn list_filters_are_case_insensitive() {
 #[test]
 fn describe_of_an_unknown_group_depends_on_the_version() {
     let mut harness = harness();
-    for (version, error, message) in [(5, 0, None), (6, 69, Some("Group zzz not found."))] {
+    for (version, error, message) in
+        [(5, 0, None), (6, GROUP_ID_NOT_FOUND, Some("Group zzz not found."))]
+    {
         let request = DescribeGroupsRequest { groups: vec!["zzz".into()], ..Default::default() };
         let group = &harness.call(version, request).groups[0];
         assert_eq!((group.error_code, group.group_state.as_str()), (error, "Dead"));

@@ -8,6 +8,7 @@ use protocol::{ErrorCode, ResponseBody};
 
 use super::{G, Steps, joining, joining_static, syncing};
 use crate::common::harness;
+use crate::error_codes::{COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR, UNKNOWN_MEMBER_ID};
 
 #[test]
 fn failed_creation_write_removes_the_group() {
@@ -15,14 +16,14 @@ fn failed_creation_write_removes_the_group() {
     harness.failures.push_back(Some(ErrorCode::NotEnoughReplicas));
     let token = harness.send(3, joining(""));
     let response = harness.take::<JoinGroupRequest>(3, token).expect("an error response");
-    assert_eq!(response.error_code, 15);
+    assert_eq!(response.error_code, COORDINATOR_NOT_AVAILABLE);
     assert!(harness.call(5, ListGroupsRequest::default()).groups.is_empty());
     harness.advance_ms(20_000);
     assert!(harness.responses.is_empty());
     // A dynamic member still gets an id, and discovers the failure on its next request.
     harness.failures.push_back(Some(ErrorCode::NotEnoughReplicas));
     let id = harness.new_id();
-    assert_eq!(harness.call(9, joining(&id)).error_code, 25);
+    assert_eq!(harness.call(9, joining(&id)).error_code, UNKNOWN_MEMBER_ID);
 }
 
 #[test]
@@ -35,8 +36,8 @@ fn failed_assignment_write_restarts_the_rebalance() {
     let waiting = harness.send(5, syncing(1, &follower, &[]));
     harness.failures.push_back(Some(ErrorCode::NotLeaderOrFollower));
     let own = harness.call(5, syncing(1, &leader, &[(&leader, "A"), (&follower, "B")]));
-    assert_eq!((own.error_code, own.assignment.len()), (16, 0));
-    assert_eq!(harness.synced(waiting).expect("a response").error_code, 16);
+    assert_eq!((own.error_code, own.assignment.len()), (NOT_COORDINATOR, 0));
+    assert_eq!(harness.synced(waiting).expect("a response").error_code, NOT_COORDINATOR);
     assert_eq!(harness.state(), "PreparingRebalance");
     assert!(harness.describe().2.iter().all(|(_, assignment)| assignment.is_empty()));
     let joined = harness.join_all(&[&leader, &follower]);
@@ -54,7 +55,7 @@ fn failed_static_replacement_restores_the_old_id() {
     harness.sync_all(1, &[joined]);
     harness.failures.push_back(Some(ErrorCode::NotEnoughReplicas));
     let back = harness.call(9, joining_static("", "i1"));
-    assert_eq!((back.error_code, back.member_id.as_str()), (15, ""));
+    assert_eq!((back.error_code, back.member_id.as_str()), (COORDINATOR_NOT_AVAILABLE, ""));
     assert_eq!(harness.describe().2, [(old.clone(), old.to_uppercase())]);
     assert_eq!(harness.heartbeat(1, &old), 0);
     harness.advance_ms(20_000);
@@ -68,7 +69,7 @@ fn group_becomes_empty_even_if_the_write_fails() {
     harness.failures.push_back(Some(ErrorCode::NotEnoughReplicas));
     let request =
         LeaveGroupRequest { group_id: G.into(), member_id: id.clone(), ..Default::default() };
-    assert_eq!(harness.call(2, request).error_code, 15);
+    assert_eq!(harness.call(2, request).error_code, COORDINATOR_NOT_AVAILABLE);
     assert_eq!(harness.state(), "Empty");
     // The log still contains the member, so a new coordinator keeps it until its session expires.
     harness.reload();
@@ -93,5 +94,5 @@ fn delayed_responses_can_be_converted_to_errors() {
     let ResponseBody::SyncGroup(failed) = fail_response(5, delayed.response, error) else {
         panic!("unexpected response type")
     };
-    assert_eq!((failed.error_code, failed.assignment.len()), (16, 0));
+    assert_eq!((failed.error_code, failed.assignment.len()), (NOT_COORDINATOR, 0));
 }

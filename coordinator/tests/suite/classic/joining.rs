@@ -8,6 +8,11 @@ use protocol::messages::{JoinGroupRequest, JoinGroupResponse, ListGroupsRequest}
 
 use super::{G, Steps, joining, joining_static, supported_protocols};
 use crate::common::{Harness, harness};
+use crate::error_codes::{
+    GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION, INCONSISTENT_GROUP_PROTOCOL, INVALID_GROUP_ID,
+    INVALID_SESSION_TIMEOUT, MEMBER_ID_REQUIRED, NOT_COORDINATOR, REBALANCE_IN_PROGRESS,
+    UNKNOWN_MEMBER_ID,
+};
 
 fn error(response: &JoinGroupResponse) -> (i16, &str, i32) {
     (response.error_code, &response.member_id, response.generation_id)
@@ -17,15 +22,19 @@ fn error(response: &JoinGroupResponse) -> (i16, &str, i32) {
 fn invalid_join_is_rejected_before_group_lookup() {
     let mut harness = harness();
     let no_group = JoinGroupRequest { group_id: String::new(), ..joining("zz") };
-    assert_eq!(error(&harness.call(9, no_group)), (24, "zz", -1));
+    assert_eq!(error(&harness.call(9, no_group)), (INVALID_GROUP_ID, "zz", -1));
     for (version, timeout) in [(0, 1), (5, 5999), (6, 99_999_999), (9, -1)] {
         let request = JoinGroupRequest { session_timeout_ms: timeout, ..joining("zz") };
         let response = harness.call(version, request);
-        assert_eq!(error(&response), (26, "zz", -1));
+        assert_eq!(error(&response), (INVALID_SESSION_TIMEOUT, "zz", -1));
         let name = if version < 7 { Some("") } else { None };
         assert_eq!(response.protocol_name.as_deref(), name, "version {version}");
     }
-    assert_eq!(error(&harness.call(9, joining("zz"))), (25, "zz", -1), "no such group");
+    assert_eq!(
+        error(&harness.call(9, joining("zz"))),
+        (UNKNOWN_MEMBER_ID, "zz", -1),
+        "no such group"
+    );
     assert!(harness.log.is_empty());
 }
 
@@ -34,7 +43,7 @@ fn a_dynamic_member_gets_its_id_first_and_joins_with_it() {
     let mut harness = harness();
     let token = harness.send_as("kcat", 9, joining(""));
     let response = harness.joined(token).expect("an immediate response");
-    assert_eq!((response.error_code, response.generation_id), (79, -1));
+    assert_eq!((response.error_code, response.generation_id), (MEMBER_ID_REQUIRED, -1));
     assert_eq!(response.member_id.len(), "kcat-".len() + 36);
     assert!(response.member_id.starts_with("kcat-"));
     // The group is written before its first member joins.
@@ -47,11 +56,14 @@ fn a_dynamic_member_gets_its_id_first_and_joins_with_it() {
     assert_eq!(harness.state(), "Empty");
     // A pending member id is valid only for joining.
     let id = response.member_id;
-    assert_eq!(harness.heartbeat(0, &id), 25);
+    assert_eq!(harness.heartbeat(0, &id), UNKNOWN_MEMBER_ID);
     assert_eq!(error(&harness.call(9, joining_static(&id, "i1"))), (-1, "", -1));
     let token = harness.send(9, joining(&id));
     assert_eq!(harness.state(), "PreparingRebalance");
-    assert_eq!((harness.heartbeat(0, &id), harness.heartbeat(1, &id)), (27, 22));
+    assert_eq!(
+        (harness.heartbeat(0, &id), harness.heartbeat(1, &id)),
+        (REBALANCE_IN_PROGRESS, ILLEGAL_GENERATION)
+    );
     assert_eq!(harness.commit(0, &id), 0, "the old generation may still commit");
     assert!(harness.joined(token).is_none());
     harness.advance_ms(300);
@@ -63,9 +75,9 @@ fn a_dynamic_member_gets_its_id_first_and_joins_with_it() {
     assert_eq!(harness.state(), "CompletingRebalance");
     assert_eq!(
         (harness.heartbeat(1, &id), harness.heartbeat(0, &id), harness.heartbeat(1, "zz")),
-        (0, 22, 25)
+        (0, ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID)
     );
-    assert_eq!(harness.commit(1, &id), 27);
+    assert_eq!(harness.commit(1, &id), REBALANCE_IN_PROGRESS);
 }
 
 #[test]
@@ -124,7 +136,7 @@ fn incompatible_protocol_or_type_is_rejected() {
         JoinGroupRequest { protocols: Vec::new(), ..joining("") },
         JoinGroupRequest { protocol_type: String::new(), ..joining("") },
     ] {
-        assert_eq!(error(&harness.call(9, request)), (23, "", -1));
+        assert_eq!(error(&harness.call(9, request)), (INCONSISTENT_GROUP_PROTOCOL, "", -1));
     }
     let listed = harness.call(5, ListGroupsRequest::default()).groups;
     assert_eq!(listed.len(), 1, "a rejected join still creates the group");
@@ -133,10 +145,13 @@ fn incompatible_protocol_or_type_is_rejected() {
         JoinGroupRequest { protocols: supported_protocols(&["zz"]), ..joining("") },
         JoinGroupRequest { protocol_type: "connect".into(), ..joining("") },
     ] {
-        assert_eq!(error(&harness.call(9, request)), (23, "", -1));
+        assert_eq!(error(&harness.call(9, request)), (INCONSISTENT_GROUP_PROTOCOL, "", -1));
     }
     let request = JoinGroupRequest { protocols: supported_protocols(&["zz"]), ..joining(&ids[0]) };
-    assert_eq!(error(&harness.call(9, request)), (23, ids[0].as_str(), -1));
+    assert_eq!(
+        error(&harness.call(9, request)),
+        (INCONSISTENT_GROUP_PROTOCOL, ids[0].as_str(), -1)
+    );
     assert_eq!(harness.state(), "Stable");
 }
 
@@ -169,7 +184,7 @@ fn full_group_rejects_new_members_and_keeps_existing_ones() {
     };
     let mut harness = Harness::new(config);
     let ids = harness.stable(2);
-    assert_eq!(error(&harness.call(9, joining(""))), (81, "", -1));
+    assert_eq!(error(&harness.call(9, joining(""))), (GROUP_MAX_SIZE_REACHED, "", -1));
     // Existing members can still rejoin.
     let tokens: Vec<u64> = ids.iter().map(|id| harness.send(9, joining(id))).collect();
     let generations: Vec<i32> = tokens
@@ -212,7 +227,7 @@ fn leader_rejoin_or_metadata_change_triggers_a_rebalance() {
         assert!(harness.joined(first).is_none());
         assert_eq!(harness.state(), "PreparingRebalance");
         let other = &ids[usize::from(!changed)];
-        assert_eq!(harness.heartbeat(round, other), 27);
+        assert_eq!(harness.heartbeat(round, other), REBALANCE_IN_PROGRESS);
         let second = harness.send(9, joining(other));
         let joined = [harness.joined(first), harness.joined(second)]
             .map(|joined| joined.expect("all joined"));
@@ -244,7 +259,7 @@ fn second_join_replaces_the_pending_one() {
     let id = harness.new_id();
     let first = harness.send(9, joining(&id));
     let second = harness.send(9, joining(&id));
-    assert_eq!(harness.joined(first).expect("a response").error_code, 27);
+    assert_eq!(harness.joined(first).expect("a response").error_code, REBALANCE_IN_PROGRESS);
     harness.advance_ms(1000);
     assert_eq!(harness.joined(second).expect("joined").generation_id, 1);
 }
@@ -256,7 +271,7 @@ fn reload_preserves_members_and_generation() {
     let before = harness.describe();
     let waiting = harness.send(9, joining(&ids[0]));
     harness.reload();
-    assert_eq!(harness.joined(waiting).expect("a response").error_code, 16);
+    assert_eq!(harness.joined(waiting).expect("a response").error_code, NOT_COORDINATOR);
     assert_eq!(harness.describe(), before);
     assert_eq!((harness.heartbeat(1, &ids[0]), harness.heartbeat(1, &ids[1])), (0, 0));
     assert_eq!(harness.commit(1, &ids[1]), 0);
@@ -274,7 +289,10 @@ fn oversized_group_rebalances_on_load_and_evicts_the_last_joiner() {
     harness.reload();
     assert_eq!(harness.state(), "PreparingRebalance");
     let tokens: Vec<u64> = ids.iter().map(|id| harness.send(9, joining(id))).collect();
-    assert_eq!(harness.joined(tokens[2]).expect("an error response").error_code, 81);
+    assert_eq!(
+        harness.joined(tokens[2]).expect("an error response").error_code,
+        GROUP_MAX_SIZE_REACHED
+    );
     // As in Kafka, evicting the member does not complete the join phase before its timeout.
     harness.advance_ms(10_000);
     assert_eq!(harness.joined(tokens[0]).expect("joined").members.len(), 2);

@@ -9,6 +9,7 @@ mod syncing;
 mod timeouts;
 
 use crate::common::Harness;
+use crate::error_codes::MEMBER_ID_REQUIRED;
 use bytes::Bytes;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
@@ -98,7 +99,7 @@ pub(crate) trait Steps {
 impl Steps for Harness {
     fn new_id(&mut self) -> String {
         let response = self.call(9, joining(""));
-        assert_eq!(response.error_code, 79);
+        assert_eq!(response.error_code, MEMBER_ID_REQUIRED);
         response.member_id
     }
 

@@ -4,6 +4,7 @@ use protocol::messages::{HeartbeatRequest, JoinGroupRequest};
 
 use super::{G, Steps, joining, joining_static, supported_protocols, syncing};
 use crate::common::{Harness, harness};
+use crate::error_codes::{FENCED_INSTANCE_ID, REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID};
 
 /// Forms a stable group of a dynamic leader and static member `i1`, and returns their ids.
 fn leader_and_static(harness: &mut Harness) -> (String, String) {
@@ -51,13 +52,16 @@ fn restarted_follower_rejoins_without_a_rebalance() {
     }
     assert_eq!(harness.state(), "Stable");
     // The old member id is fenced if the request includes the instance id.
-    assert_eq!((static_heartbeat(&mut harness, &old), harness.heartbeat(1, &old)), (82, 25));
+    assert_eq!(
+        (static_heartbeat(&mut harness, &old), harness.heartbeat(1, &old)),
+        (FENCED_INSTANCE_ID, UNKNOWN_MEMBER_ID)
+    );
     let fenced = harness.call(9, joining_static(&old, "i1"));
-    assert_eq!((fenced.error_code, fenced.member_id.as_str()), (82, old.as_str()));
-    assert_eq!(harness.leave(&[(&old, Some("i1"))]), [82]);
+    assert_eq!((fenced.error_code, fenced.member_id.as_str()), (FENCED_INSTANCE_ID, old.as_str()));
+    assert_eq!(harness.leave(&[(&old, Some("i1"))]), [FENCED_INSTANCE_ID]);
     harness.reload();
     assert_eq!(harness.describe().2.len(), 2);
-    assert_eq!(static_heartbeat(&mut harness, &old), 82);
+    assert_eq!(static_heartbeat(&mut harness, &old), FENCED_INSTANCE_ID);
 }
 
 #[test]
@@ -101,7 +105,7 @@ fn restart_rebalances_if_the_selected_protocol_changes() {
     assert!(harness.joined(back).is_none());
     assert_eq!(
         (harness.state().as_str(), harness.heartbeat(1, &leader)),
-        ("PreparingRebalance", 27)
+        ("PreparingRebalance", REBALANCE_IN_PROGRESS)
     );
     let again = harness.send(9, offer(&leader, &["range", "sticky"]));
     assert_eq!(harness.joined(back).expect("joined").protocol_name.as_deref(), Some("sticky"));
@@ -119,8 +123,8 @@ fn restart_before_assignment_restarts_the_rebalance() {
     request.group_instance_id = Some("i1".into());
     let old_sync = harness.send(5, request);
     let back = harness.send(9, joining_static("", "i1"));
-    assert_eq!(harness.synced(old_sync).expect("a response").error_code, 82);
-    assert_eq!(harness.call(5, syncing(1, &leader, &[])).error_code, 27);
+    assert_eq!(harness.synced(old_sync).expect("a response").error_code, FENCED_INSTANCE_ID);
+    assert_eq!(harness.call(5, syncing(1, &leader, &[])).error_code, REBALANCE_IN_PROGRESS);
     let again = harness.send(9, joining(&leader));
     assert_eq!(harness.joined(back).expect("joined").generation_id, 2);
     assert_eq!(harness.joined(again).expect("joined").members.len(), 2);
@@ -146,7 +150,7 @@ fn absent_static_member_survives_the_join_phase() {
         harness.heartbeat(3, &leader);
         harness.advance_ms(1000);
     }
-    assert_eq!(harness.heartbeat(3, &leader), 27);
+    assert_eq!(harness.heartbeat(3, &leader), REBALANCE_IN_PROGRESS);
     assert_eq!(harness.describe().2.len(), 1);
 }
 
@@ -156,7 +160,10 @@ fn duplicate_instance_id_fences_the_pending_join() {
     let first = harness.send(9, joining_static("", "i1"));
     let second = harness.send(9, joining_static("", "i1"));
     let fenced = harness.joined(first).expect("a response");
-    assert_eq!((fenced.error_code, fenced.member_id.starts_with("i1-")), (82, true));
+    assert_eq!(
+        (fenced.error_code, fenced.member_id.starts_with("i1-")),
+        (FENCED_INSTANCE_ID, true)
+    );
     harness.advance_ms(1000);
     assert_eq!(harness.joined(second).expect("joined").members.len(), 1);
 }
@@ -170,7 +177,7 @@ fn zero_rebalance_timeout_does_not_cause_a_busy_loop() {
     let joined = harness.joined(token).expect("joined");
     let id = joined.member_id.clone();
     // With a zero timeout, members are removed before they can send SyncGroup.
-    assert_eq!(harness.heartbeat(1, &id), 25);
+    assert_eq!(harness.heartbeat(1, &id), UNKNOWN_MEMBER_ID);
     let leader = harness.new_id();
     let tokens = [
         harness.send(9, JoinGroupRequest { rebalance_timeout_ms: 0, ..joining(&leader) }),

@@ -8,14 +8,18 @@ use protocol::messages::{OffsetDeleteRequest, SyncGroupRequest};
 
 use super::{G, Steps, joining, syncing};
 use crate::common::harness;
+use crate::error_codes::{
+    GROUP_SUBSCRIBED_TO_TOPIC, ILLEGAL_GENERATION, INCONSISTENT_GROUP_PROTOCOL, INVALID_GROUP_ID,
+    REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID,
+};
 
 #[test]
 fn sync_that_does_not_match_the_generation_is_rejected() {
     let mut harness = harness();
     let id = harness.new_id();
-    assert_eq!(harness.call(5, syncing(0, &id, &[])).error_code, 25, "empty group");
+    assert_eq!(harness.call(5, syncing(0, &id, &[])).error_code, UNKNOWN_MEMBER_ID, "empty group");
     let join = harness.send(9, joining(&id));
-    assert_eq!(harness.call(5, syncing(0, &id, &[])).error_code, 27);
+    assert_eq!(harness.call(5, syncing(0, &id, &[])).error_code, REBALANCE_IN_PROGRESS);
     harness.advance_ms(300);
     assert!(harness.joined(join).is_some());
     let wrong = |change: fn(&mut SyncGroupRequest)| {
@@ -24,13 +28,13 @@ fn sync_that_does_not_match_the_generation_is_rejected() {
         request
     };
     let cases: [(SyncGroupRequest, i16); 7] = [
-        (wrong(|r| r.protocol_name = Some("zz".into())), 23),
-        (wrong(|r| r.protocol_type = Some("zz".into())), 23),
-        (wrong(|r| r.protocol_name = None), 23),
-        (wrong(|r| r.generation_id = 2), 22),
-        (wrong(|r| r.group_instance_id = Some("q".into())), 25),
-        (wrong(|r| r.group_id = "nope".into()), 25),
-        (wrong(|r| r.group_id = String::new()), 24),
+        (wrong(|r| r.protocol_name = Some("zz".into())), INCONSISTENT_GROUP_PROTOCOL),
+        (wrong(|r| r.protocol_type = Some("zz".into())), INCONSISTENT_GROUP_PROTOCOL),
+        (wrong(|r| r.protocol_name = None), INCONSISTENT_GROUP_PROTOCOL),
+        (wrong(|r| r.generation_id = 2), ILLEGAL_GENERATION),
+        (wrong(|r| r.group_instance_id = Some("q".into())), UNKNOWN_MEMBER_ID),
+        (wrong(|r| r.group_id = "nope".into()), UNKNOWN_MEMBER_ID),
+        (wrong(|r| r.group_id = String::new()), INVALID_GROUP_ID),
     ];
     for (mut request, error) in cases {
         request.member_id = id.clone();
@@ -38,8 +42,8 @@ fn sync_that_does_not_match_the_generation_is_rejected() {
         assert_eq!(response.error_code, error);
         assert_eq!((response.protocol_name, response.assignment.len()), (None, 0));
     }
-    assert_eq!(harness.call(5, syncing(1, "zz", &[])).error_code, 25);
-    assert_eq!(harness.call(4, syncing(2, &id, &[])).error_code, 22);
+    assert_eq!(harness.call(5, syncing(1, "zz", &[])).error_code, UNKNOWN_MEMBER_ID);
+    assert_eq!(harness.call(4, syncing(2, &id, &[])).error_code, ILLEGAL_GENERATION);
 }
 
 #[test]
@@ -104,9 +108,13 @@ fn commit_requires_a_member_of_the_current_generation() {
     let mut harness = harness();
     let id = harness.stable(1).remove(0);
     assert_eq!(harness.commit(1, &id), 0);
-    for (generation, member, error) in
-        [(-1, "", 25), (0, &*id, 22), (1, "zz", 25), (-1, &*id, 22), (1, "", 25)]
-    {
+    for (generation, member, error) in [
+        (-1, "", UNKNOWN_MEMBER_ID),
+        (0, &*id, ILLEGAL_GENERATION),
+        (1, "zz", UNKNOWN_MEMBER_ID),
+        (-1, &*id, ILLEGAL_GENERATION),
+        (1, "", UNKNOWN_MEMBER_ID),
+    ] {
         assert_eq!(harness.commit(generation, member), error, "{generation} {member}");
     }
 }
@@ -125,5 +133,5 @@ fn offsets_of_subscribed_topics_cannot_be_deleted() {
         OffsetDeleteRequest { group_id: G.into(), topics: vec![topic("t1"), topic("t2")] };
     let response = harness.call(0, request);
     let errors: Vec<i16> = response.topics.iter().map(|t| t.partitions[0].error_code).collect();
-    assert_eq!(errors, [86, 0]);
+    assert_eq!(errors, [GROUP_SUBSCRIBED_TO_TOPIC, 0]);
 }

@@ -7,6 +7,7 @@ use protocol::messages::JoinGroupRequest;
 
 use super::{Steps, joining, syncing};
 use crate::common::{Harness, harness};
+use crate::error_codes::{REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID};
 
 #[test]
 fn member_is_removed_when_its_session_expires() {
@@ -16,8 +17,8 @@ fn member_is_removed_when_its_session_expires() {
     harness.advance_ms(9_999);
     assert_eq!(harness.heartbeat(1, &ids[0]), 0);
     harness.advance_ms(1);
-    assert_eq!(harness.heartbeat(1, &ids[0]), 27);
-    assert_eq!(harness.heartbeat(1, &ids[1]), 25);
+    assert_eq!(harness.heartbeat(1, &ids[0]), REBALANCE_IN_PROGRESS);
+    assert_eq!(harness.heartbeat(1, &ids[1]), UNKNOWN_MEMBER_ID);
     harness.advance_ms(10_000);
     assert_eq!(harness.state(), "Empty");
 }
@@ -43,7 +44,7 @@ fn pending_member_expires_after_its_session_timeout() {
     assert!(harness.joined(join).is_none(), "the join must wait for the pending member");
     harness.advance_ms(5_000);
     assert_eq!(harness.joined(join).expect("joined").generation_id, 2);
-    assert_eq!(harness.call(9, joining(&pending)).error_code, 25);
+    assert_eq!(harness.call(9, joining(&pending)).error_code, UNKNOWN_MEMBER_ID);
 }
 
 #[test]
@@ -57,12 +58,16 @@ fn rebalance_timeout_removes_members_that_did_not_rejoin() {
     let again = harness.send(9, joining(&ids[1]));
     for _ in 0..9 {
         harness.advance_ms(1_000);
-        assert_eq!(harness.heartbeat(1, &ids[2]), 27, "the member heartbeats without rejoining");
+        assert_eq!(
+            harness.heartbeat(1, &ids[2]),
+            REBALANCE_IN_PROGRESS,
+            "the member heartbeats without rejoining"
+        );
     }
     harness.advance_ms(1_000);
     assert_eq!(harness.joined(leader).expect("joined").members.len(), 2);
     assert_eq!(harness.joined(again).expect("joined").generation_id, 2);
-    assert_eq!(harness.heartbeat(2, &ids[2]), 25);
+    assert_eq!(harness.heartbeat(2, &ids[2]), UNKNOWN_MEMBER_ID);
 }
 
 #[test]
@@ -90,7 +95,10 @@ fn members_that_do_not_sync_are_removed() {
         assert_eq!((harness.heartbeat(1, &leader), harness.heartbeat(1, &follower)), (0, 0));
     }
     harness.advance_ms(2_000);
-    assert_eq!((harness.heartbeat(1, &leader), harness.heartbeat(1, &follower)), (27, 25));
+    assert_eq!(
+        (harness.heartbeat(1, &leader), harness.heartbeat(1, &follower)),
+        (REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID)
+    );
 }
 
 #[test]
@@ -102,8 +110,8 @@ fn leader_that_does_not_sync_is_replaced() {
     let follower = if leader == one { two } else { one };
     let sync = harness.send(5, syncing(1, &follower, &[]));
     harness.advance_ms(10_000);
-    assert_eq!(harness.synced(sync).expect("a response").error_code, 27);
-    assert_eq!(harness.heartbeat(1, &leader), 25);
+    assert_eq!(harness.synced(sync).expect("a response").error_code, REBALANCE_IN_PROGRESS);
+    assert_eq!(harness.heartbeat(1, &leader), UNKNOWN_MEMBER_ID);
     assert_eq!(harness.join_all(&[&follower])[0].leader, follower);
 }
 
@@ -120,9 +128,9 @@ fn new_member_timeout_fails_a_pending_join() {
     let token = harness.send(9, slow);
     for _ in 0..5 {
         harness.advance_ms(1_000);
-        assert_eq!(harness.heartbeat(1, &ids[0]), 27);
+        assert_eq!(harness.heartbeat(1, &ids[0]), REBALANCE_IN_PROGRESS);
     }
-    assert_eq!(harness.joined(token).expect("a response").error_code, 25);
+    assert_eq!(harness.joined(token).expect("a response").error_code, UNKNOWN_MEMBER_ID);
 }
 
 #[test]
@@ -134,5 +142,8 @@ fn sessions_restart_after_failover() {
     harness.advance_ms(9_000);
     assert_eq!(harness.heartbeat(1, &ids[0]), 0);
     harness.advance_ms(2_000);
-    assert_eq!((harness.heartbeat(1, &ids[0]), harness.heartbeat(1, &ids[1])), (27, 25));
+    assert_eq!(
+        (harness.heartbeat(1, &ids[0]), harness.heartbeat(1, &ids[1])),
+        (REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID)
+    );
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::{Harness, TestTopics, replayed};
+use crate::error_codes::{FENCED_INSTANCE_ID, UNKNOWN_MEMBER_ID};
 use bytes::Bytes;
 use coordinator::{Caller, Shard, ShardConfig, Token};
 use model::{GroupModel, Outcome};
@@ -349,7 +350,7 @@ impl History {
                     }
                 }
                 (Pending::Heartbeat { client }, ResponseBody::Heartbeat(body)) => {
-                    if matches!(body.error_code, 25 | 82) {
+                    if matches!(body.error_code, UNKNOWN_MEMBER_ID | FENCED_INSTANCE_ID) {
                         self.clients[client].member = String::new();
                     }
                 }
