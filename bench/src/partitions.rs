@@ -29,7 +29,7 @@ pub fn run(options: &Options) -> Result<()> {
     let mut cluster = Cluster::builder()
         .binary(options.highwater.clone().map_or_else(testkit::real::find_binary, Ok)?)
         .brokers(options.brokers)
-        .patience(Duration::from_secs(180))
+        .timeout(Duration::from_secs(180))
         .start()?;
     let replicas: Vec<i32> = (1..=options.brokers).collect();
     let partitions: Vec<Vec<i32>> = (0..options.partitions)

@@ -64,7 +64,7 @@ fn park_and_cancel_under_one_key(others: u64) -> f64 {
     }
     rate(|number| {
         let parked = purgatory.watch_checked(Wait { key, done: false }, [&key], deadline(number));
-        let Watch::Parked(handle) = parked else { panic!("nothing satisfies it") };
+        let Watch::Parked(handle) = parked else { panic!("the operation must be delayed") };
         assert!(purgatory.cancel(&handle).is_some());
     })
 }

@@ -13,7 +13,7 @@ use protocol::messages::{CreateTopicsRequest, DescribeQuorumRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testkit::client::Client;
-use testkit::real::{find_binary, free_row};
+use testkit::real::{find_binary, free_port_range};
 
 use crate::machine;
 use crate::table::Column;
@@ -90,7 +90,7 @@ impl System {
     pub fn highwater(binary: &Path, nodes: usize) -> Result<System> {
         let data = tempfile::tempdir()?;
         let directory = data.path();
-        let first = free_row(2 * nodes as u16)?;
+        let first = free_port_range(2 * nodes as u16)?;
         let mut command = Command::new(binary);
         command.args(["up", "--processes", "--quiet", "--port", &first.to_string()]);
         command.arg("--data").arg(directory);
@@ -110,7 +110,7 @@ impl System {
     pub fn kafka(script: &Path, nodes: usize) -> Result<System> {
         let data = tempfile::tempdir()?;
         let directory = data.path();
-        let first = free_row(2 * nodes as u16)?;
+        let first = free_port_range(2 * nodes as u16)?;
         let up = || {
             let mut command = Command::new(script);
             command.args(["up", "--port", &first.to_string(), "--dir"]).arg(directory);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Args;
-use testkit::online::{LookReport, Watcher};
+use testkit::online::{PollReport, Watcher};
 
 use crate::history_file;
 use crate::tls::TlsArguments;
@@ -51,9 +51,9 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
     let started = Instant::now();
     let duration = arguments.seconds.map(Duration::from_secs);
     let watcher = Watcher::new(&arguments.bootstrap, arguments.topics.iter().cloned());
-    let mut watcher = watcher.over(arguments.tls.read()?);
+    let mut watcher = watcher.with_tls(arguments.tls.read()?);
     let (mut violations, mut last_status) = (0, None::<Instant>);
-    let mut last = watcher.look()?;
+    let mut last = watcher.poll()?;
     let mut unreachable_since = None;
     loop {
         violations += print_violations(&mut last);
@@ -67,7 +67,7 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
             break;
         }
         std::thread::sleep(Duration::from_millis(arguments.interval_ms));
-        match watcher.look() {
+        match watcher.poll() {
             Ok(report) => (last, unreachable_since) = (report, None),
             Err(error) => {
                 unreachable_since.get_or_insert_with(Instant::now);
@@ -96,7 +96,7 @@ pub fn spawn_background(bootstrap: String) {
         let mut watcher = Watcher::new(&bootstrap, []);
         loop {
             // Errors are expected during shutdown and before the first topic exists.
-            for violation in watcher.look().map(|report| report.violations).unwrap_or_default() {
+            for violation in watcher.poll().map(|report| report.violations).unwrap_or_default() {
                 eprintln!("highwater: VIOLATION {violation}");
             }
             std::thread::sleep(BACKGROUND_INTERVAL);
@@ -105,7 +105,7 @@ pub fn spawn_background(bootstrap: String) {
 }
 
 /// Drains and prints the report's violations. Returns their number.
-fn print_violations(report: &mut LookReport) -> usize {
+fn print_violations(report: &mut PollReport) -> usize {
     let violations = std::mem::take(&mut report.violations);
     for violation in &violations {
         println!("VIOLATION {violation}");
@@ -113,8 +113,8 @@ fn print_violations(report: &mut LookReport) -> usize {
     violations.len()
 }
 
-fn status(report: &LookReport) -> String {
-    let LookReport { brokers, partitions, batches_compared, .. } = report;
+fn status(report: &PollReport) -> String {
+    let PollReport { brokers, partitions, batches_compared, .. } = report;
     let mut text =
         format!("{brokers} brokers, {partitions} partitions, {batches_compared} batches compared");
     for (broker, why) in &report.silent {

@@ -109,7 +109,7 @@ pub fn is_set(field: &Field) -> String {
     }
 }
 
-/// What `flexible` is for the field where it is read or written.
+/// The expression passed as `flexible` when the field is encoded or decoded.
 fn flexible(field: &Field, versions: Versions) -> &'static str {
     match condition(field.flexible, versions).as_deref() {
         None => "true",

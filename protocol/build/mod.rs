@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use writer::Writer;
 
-/// What to generate beyond the messages themselves.
+/// Optional code to generate alongside the messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// Conversion to JSON and random filling, for tests.

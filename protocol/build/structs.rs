@@ -62,7 +62,7 @@ fn write_definition(writer: &mut Writer, message: &Message, current: &Struct, ma
     writer.line("");
 }
 
-/// What the field holds, then its facts: type, versions, nullability, tag, default.
+/// Writes the field's description, type, versions, nullability, tag and default.
 fn write_field_doc(writer: &mut Writer, field: &Field) {
     if !field.about.is_empty() {
         writer.doc(&field.about);
@@ -340,7 +340,7 @@ fn write_encode_tags(writer: &mut Writer, current: &Struct) {
     writer.line("})");
 }
 
-/// Whether reading or writing the carried fields looks at the version.
+/// Whether reading or writing the carried fields depends on the version.
 fn uses_version(current: &Struct) -> bool {
     matches!(tag_section(current), TagSection::Sometimes)
         || current.fields.iter().any(|field| {

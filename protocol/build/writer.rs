@@ -43,7 +43,7 @@ impl Writer {
         self.line(format!("/// {line}"));
     }
 
-    /// What was written.
+    /// Returns the generated source.
     pub fn finish(self) -> String {
         self.text
     }

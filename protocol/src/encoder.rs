@@ -62,7 +62,7 @@ impl Encoder {
         self.inline_bytes
     }
 
-    /// What was written, in order. Empty for a measuring encoder.
+    /// The encoded parts, in order. Empty for a measuring encoder.
     pub fn into_parts(mut self) -> Vec<Part> {
         if !self.buffer.is_empty() {
             self.parts.push(Part::Bytes(self.buffer.freeze()));

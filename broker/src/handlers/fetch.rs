@@ -211,7 +211,7 @@ fn throttle_if_over_quota(
     results: &[FetchResult],
     version: i16,
 ) -> Option<Outcome> {
-    let returned = results.iter().filter(|result| context.tells(*result)).cloned();
+    let returned = results.iter().filter(|result| context.includes(*result)).cloned();
     let response = FetchResponse { responses: by_topic(returned, version), ..Default::default() };
     let bytes = SIZE_PREFIX_BYTES + response.encoded_size(version).unwrap_or(0);
     let throttle = core.quotas.on_fetched(meter, bytes, core.host.clock.now().monotonic);

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use coordinator::transactions::{ProducerIdAndEpoch, TxnAnswer, TxnRequest};
+use coordinator::transactions::{ProducerIdAndEpoch, TxnRequest, TxnResponse};
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
@@ -65,18 +65,18 @@ fn transactional(
     let init = TxnRequest::Init { expected, timeout_ms: request.transaction_timeout_ms };
     let on_response = Box::new(move |result| {
         let response = match result {
-            TxnAnswer::Producer { error: ErrorCode::None, producer } => InitProducerIdResponse {
+            TxnResponse::Producer { error: ErrorCode::None, producer } => InitProducerIdResponse {
                 producer_id: producer.id.get(),
                 producer_epoch: producer.epoch.get(),
                 ..InitProducerIdResponse::default()
             },
-            TxnAnswer::Producer { error: ErrorCode::ProducerFenced, .. }
+            TxnResponse::Producer { error: ErrorCode::ProducerFenced, .. }
                 if version < FIRST_WITH_FENCED =>
             {
                 error_response(ErrorCode::InvalidProducerEpoch)
             }
-            TxnAnswer::Producer { error, .. } => error_response(error),
-            TxnAnswer::Partitions(_) => error_response(ErrorCode::UnknownServerError),
+            TxnResponse::Producer { error, .. } => error_response(error),
+            TxnResponse::Partitions(_) => error_response(ErrorCode::UnknownServerError),
         };
         super::respond(reply, response);
     });

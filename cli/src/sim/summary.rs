@@ -104,13 +104,15 @@ impl Summary {
 
 fn write_shrunk(out: &mut dyn Write, shrunk: &Shrunk, command: &str) -> Result<()> {
     let events = &shrunk.script.events;
+    let signature = &shrunk.failure.by;
+    // Only invariant ids contain digits: other signatures end before the message's first number.
+    let prefix = if signature.ends_with(|c: char| c.is_ascii_digit()) { "INV-" } else { "" };
     writeln!(
         out,
-        "shrunk in {} runs: {} of {} events reproduce {}",
+        "shrunk in {} runs: {} of {} events reproduce {prefix}{signature}",
         shrunk.runs,
         events.len(),
         shrunk.events_before,
-        shrunk.failure.by
     )?;
     for event in events {
         writeln!(out, "  {event}")?;

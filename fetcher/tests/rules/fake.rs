@@ -283,9 +283,9 @@ impl Leader {
             return error_data(requested.partition, error);
         }
         if requested.last_fetched_epoch >= 0 {
-            let asked_epoch = LeaderEpoch(requested.last_fetched_epoch);
-            let own = log.cache().end_offset_for(asked_epoch, Offset(log.end));
-            if own.epoch < asked_epoch || own.end_offset.get() < requested.fetch_offset {
+            let requested_epoch = LeaderEpoch(requested.last_fetched_epoch);
+            let own = log.cache().end_offset_for(requested_epoch, Offset(log.end));
+            if own.epoch < requested_epoch || own.end_offset.get() < requested.fetch_offset {
                 data.diverging_epoch = WireEnd {
                     epoch: own.epoch.get(),
                     end_offset: own.end_offset.get(),

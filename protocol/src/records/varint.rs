@@ -1,7 +1,7 @@
 //! Kafka's zigzag varints: seven bits a byte, lowest first, at most 5 bytes for 32 bits and 10 for
 //! 64. A longer one is malformed. As in Kafka, surplus bits of the last byte are dropped.
 
-/// What stopped reading a varint.
+/// A varint decoding error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum VarintError {
     /// The bytes ended.

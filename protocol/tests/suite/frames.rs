@@ -61,7 +61,7 @@ fn every_request_and_response_reads_back_from_its_frame_in_every_served_version(
 fn p01_unknown_api_versions_version_gets_unsupported_version_in_v0() {
     for version in [6i16, 99, i16::MAX, -1] {
         // Key 18, the version, correlation id 5, no client id; then, where the header has tags,
-        // none, and bytes that nobody may try to read.
+        // none, and bytes that must not be parsed.
         let mut frame = vec![0, 18];
         frame.extend(version.to_be_bytes());
         frame.extend([0, 0, 0, 5, 0xff, 0xff, 0, 0xee, 0xee]);
@@ -72,16 +72,16 @@ fn p01_unknown_api_versions_version_gets_unsupported_version_in_v0() {
         assert_eq!(start.read_body(), Err(rejected));
     }
 
-    let answer = ApiVersionsResponse {
+    let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         ..Default::default()
     };
-    let parts = encode_response(5, ApiKey::ApiVersions, 0, &answer.clone().into());
+    let parts = encode_response(5, ApiKey::ApiVersions, 0, &response.clone().into());
     let frame = without_size(parts.expect("encodes"));
     assert_eq!(hex::encode(&frame), "00000005002300000000");
     // A client that requested version 4 can still decode it.
     let read = decode_response(frame, 5, ApiKey::ApiVersions, 4);
-    assert_eq!(read, Ok(ResponseBody::ApiVersions(answer)));
+    assert_eq!(read, Ok(ResponseBody::ApiVersions(response)));
 }
 
 #[test]

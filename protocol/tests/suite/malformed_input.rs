@@ -179,10 +179,10 @@ fn headers_and_frames_of_random_bytes_neither_panic_nor_allocate_much() {
         }
         let frame = Bytes::from(input);
         let length = frame.len();
-        let answered = ApiKey::ALL[random.below(ApiKey::ALL.len())];
-        let version = *answered.valid_versions().end();
+        let response_api = ApiKey::ALL[random.below(ApiKey::ALL.len())];
+        let version = *response_api.valid_versions().end();
         let (largest, _) = allocations(|| {
-            let _ = decode_response(frame.clone(), 0, answered, version);
+            let _ = decode_response(frame.clone(), 0, response_api, version);
             if let Ok(start) = RequestStart::read(frame) {
                 let _ = start.read_body();
             }

@@ -195,7 +195,7 @@ impl FileRegion for FakeRegion {
     }
 }
 
-fn answer_with(records: [Records; 2]) -> FetchResponse {
+fn response_with(records: [Records; 2]) -> FetchResponse {
     let partition =
         |records| fetch_response::PartitionData { records: Some(records), ..Default::default() };
     FetchResponse {
@@ -212,7 +212,7 @@ fn records_are_parts_of_their_own_and_never_copied() {
     let in_memory = Bytes::from_static(b"batches in memory");
     let in_file: Arc<dyn FileRegion> = Arc::new(FakeRegion(b"batches in a file"));
     let records = [Records::Bytes(in_memory.clone()), Records::File(in_file.clone())];
-    let message = answer_with(records);
+    let message = response_with(records);
     let parts = message.to_parts(18).expect("encodes");
     assert_eq!(parts.len(), 5, "fields, records, fields, records, fields");
     assert!(matches!(&parts[1], Part::Bytes(bytes) if bytes.as_ptr() == in_memory.as_ptr()));
@@ -231,7 +231,7 @@ fn records_are_parts_of_their_own_and_never_copied() {
 
 #[test]
 fn the_buffer_of_a_message_is_allocated_once_and_full() {
-    let message = answer_with([Records::empty(), Records::empty()]);
+    let message = response_with([Records::empty(), Records::empty()]);
     let parts = message.to_parts(12).expect("encodes");
     let [Part::Bytes(bytes)] = parts.as_slice() else { panic!("one part expected") };
     let buffer = bytes.clone();

@@ -51,15 +51,15 @@ impl Runner<'_> {
     }
 
     /// Waits until a new controller is listed as an observer.
-    pub fn until_catching_up(&mut self, witness: Node, newcomer: Node) -> Result<()> {
-        self.until(&format!("controller {newcomer} is an observer"), |backend| {
+    pub fn until_catching_up(&mut self, witness: Node, learner: Node) -> Result<()> {
+        self.until(&format!("controller {learner} is an observer"), |backend| {
             // Brokers are observers too, but have no directory id.
-            let is_newcomer =
-                |(id, directory): &(Node, Uuid)| *id == newcomer && *directory != Uuid::ZERO;
+            let is_learner =
+                |(id, directory): &(Node, Uuid)| *id == learner && *directory != Uuid::ZERO;
             let reported = backend
                 .quorum_members(witness)
                 .and_then(|reported| reported.map_err(|code| anyhow!(code)));
-            reported.is_ok_and(|reported| reported.observers.iter().any(is_newcomer))
+            reported.is_ok_and(|reported| reported.observers.iter().any(is_learner))
         })
     }
 

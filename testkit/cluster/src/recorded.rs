@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use protocol::messages::produce_response::PartitionProduceResponse;
 
 use super::cluster::{Cluster, NodeId};
-use testkit_checker::history::{Act, Phase, Recorder, name_of, phase_of};
+use testkit_checker::history::{Action, Phase, Recorder, name_of, phase_of};
 use testkit_client::{Client, ReadRecord, batch_of, read_batches};
 
 /// A broker connection that records its operations in a history.
@@ -53,7 +53,7 @@ impl RecordedClient {
         timeout: Duration,
     ) -> Result<PartitionProduceResponse> {
         ensure!(acks != 0, "acks=0 cannot be recorded because it has no response");
-        let (batch, act) = (batch_of(values)?, Act::send(acks, values));
+        let (batch, act) = (batch_of(values)?, Action::send(acks, values));
         let (recorder, name) = (&self.recorder, &self.name);
         recorder.begin(recorder.elapsed(), name, &format!("{topic}-{partition}"), act.clone());
         let result = self.client.produce(topic, partition, acks, batch, timeout);
@@ -63,9 +63,9 @@ impl RecordedClient {
                 ErrorCode::None => {
                     recorder.end(at, name, Phase::Ok, act.sent_at(response.base_offset), None);
                 }
-                error => recorder.end_without(at, name, phase_of(error), format!("{error:?}")),
+                error => recorder.end_with_error(at, name, phase_of(error), format!("{error:?}")),
             },
-            Err(error) => recorder.end_without(at, name, Phase::Info, error),
+            Err(error) => recorder.end_with_error(at, name, Phase::Info, error),
         }
         result
     }
@@ -109,14 +109,14 @@ impl RecordedClient {
         let (mut all, mut next) = (Vec::new(), offset);
         loop {
             let act =
-                Act::Poll { from: next, records: Vec::new(), is_final, read_committed: false };
+                Action::Poll { from: next, records: Vec::new(), is_final, read_committed: false };
             self.recorder.begin(self.recorder.elapsed(), &self.name, &partition, act.clone());
             let read = self.fetch(topic, index, next);
             let at = self.recorder.elapsed();
             let (records, after, end) = match read {
                 Ok(read) => read,
                 Err(error) => {
-                    self.recorder.end_without(at, &self.name, Phase::Fail, &error);
+                    self.recorder.end_with_error(at, &self.name, Phase::Fail, &error);
                     return Err(error);
                 }
             };

@@ -53,7 +53,7 @@ impl NodeTask {
         NodeTask { target, status, handle }
     }
 
-    /// Tells the node to shut down as far as `phase`, without waiting.
+    /// Signals the node to shut down as far as `phase`, without waiting.
     pub(crate) fn request(&self, phase: Phase) {
         self.target.send_replace(phase);
     }

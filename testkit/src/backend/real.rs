@@ -429,12 +429,12 @@ impl<C: RealCluster> Backend for RealBackend<C> {
         let running = nodes.iter().filter(|node| self.process(**node) == Process::Runs);
         let addresses = running.map(|node| (*node, self.cluster.address(*node))).collect();
         // There is nothing to check while no replica responds.
-        let report = self.watcher.look_at(addresses).unwrap_or_default();
+        let report = self.watcher.poll_brokers(addresses).unwrap_or_default();
         report.violations.into_iter().next().map_or(Ok(()), |violation| Err(violation.into()))
     }
 
     fn check(&mut self) -> Result<()> {
-        self.watcher.forget_places();
+        self.watcher.reset_cursors();
         self.check_snapshot(&self.watched.clone())
     }
 }

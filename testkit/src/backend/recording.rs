@@ -12,7 +12,7 @@ use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::Written;
 use crate::client::{read_batches, read_records};
-use crate::history::{Act, Phase, Recorder, name_of, phase_of};
+use crate::history::{Action, Phase, Recorder, name_of, phase_of};
 
 const WRITER: &str = "writer";
 const READER: &str = "reader";
@@ -38,7 +38,7 @@ impl HistoryWriter {
 
     pub(super) fn begin_produce(&self, at: Duration, topic: &str, acks: i16, values: &[String]) {
         if let Some(history) = &self.history {
-            history.begin(at, WRITER, &format!("{topic}-0"), Act::send(acks, values));
+            history.begin(at, WRITER, &format!("{topic}-0"), Action::send(acks, values));
         }
     }
 
@@ -53,7 +53,7 @@ impl HistoryWriter {
         if let Some(history) = &self.history {
             let partition = format!("{topic}-0");
             history.assign(at, READER, &partition, 0);
-            history.begin(at, READER, &partition, Act::poll(0));
+            history.begin(at, READER, &partition, Action::poll(0));
         }
     }
 
@@ -64,10 +64,10 @@ impl HistoryWriter {
         match read {
             Ok(records) => {
                 let named = records.iter().map(|(offset, value)| (*offset, Some(value.clone())));
-                let act = Act::poll(0).read(named.collect());
+                let act = Action::poll(0).read(named.collect());
                 history.end(at, READER, Phase::Ok, act, None);
             }
-            Err(error) => history.end_without(at, READER, Phase::Fail, error),
+            Err(error) => history.end_with_error(at, READER, Phase::Fail, error),
         }
     }
 
@@ -80,7 +80,7 @@ impl HistoryWriter {
             RequestBody::Fetch(request) => committed_poll_of(request),
             RequestBody::EndTxn(end) => {
                 let transaction = self.transaction((end.producer_id, end.producer_epoch), true);
-                Some((String::new(), Act::End { transaction, commit: end.committed }))
+                Some((String::new(), Action::End { transaction, commit: end.committed }))
             }
             _ => None,
         };
@@ -97,7 +97,7 @@ impl HistoryWriter {
         format!("{id}-{epoch}-{number}")
     }
 
-    fn send_of(&mut self, request: &ProduceRequest) -> Option<(String, Act)> {
+    fn send_of(&mut self, request: &ProduceRequest) -> Option<(String, Action)> {
         let topic = request.topic_data.first()?;
         let data = topic.partition_data.first()?;
         let bytes =
@@ -113,7 +113,7 @@ impl HistoryWriter {
         let _ = read_batches(bytes, 0, &mut records);
         let records =
             records.iter().map(|record| (None, name_of(record.value.as_deref()))).collect();
-        let act = Act::Send { acks: request.acks, records, may_repeat: false, transaction };
+        let act = Action::Send { acks: request.acks, records, may_repeat: false, transaction };
         Some((format!("{}-{}", topic.name, data.index), act))
     }
 
@@ -144,13 +144,13 @@ impl HistoryWriter {
             (ErrorCode::None, Some(act)) => {
                 history.end(at, client, Phase::Ok, act.sent_at(base), None);
             }
-            (error, _) => history.end_without(at, client, phase_of(error), format!("{error:?}")),
+            (error, _) => history.end_with_error(at, client, phase_of(error), format!("{error:?}")),
         }
     }
 
     fn end_poll(&self, at: Duration, client: &str, response: &FetchResponse) {
         if let Some(history) = &self.history
-            && let Some(act @ Act::Poll { from, .. }) = history.open(client)
+            && let Some(act @ Action::Poll { from, .. }) = history.open(client)
         {
             let data = response.responses.first().and_then(|topic| topic.partitions.first());
             match data.and_then(|data| read_records(data, from).ok()) {
@@ -160,7 +160,7 @@ impl HistoryWriter {
                         .map(|record| (record.offset, name_of(record.value.as_deref())));
                     history.end(at, client, Phase::Ok, act.read(named.collect()), None);
                 }
-                None => history.end_without(
+                None => history.end_with_error(
                     at,
                     client,
                     Phase::Fail,
@@ -172,7 +172,7 @@ impl HistoryWriter {
 
     fn end_unknown(&self, at: Duration, client: &str, error: &str) {
         if let Some(history) = &self.history {
-            history.end_without(at, client, Phase::Info, error);
+            history.end_with_error(at, client, Phase::Info, error);
         }
     }
 }
@@ -182,7 +182,7 @@ fn requester(sent: u64) -> String {
     format!("request {sent}")
 }
 
-fn committed_poll_of(request: &FetchRequest) -> Option<(String, Act)> {
+fn committed_poll_of(request: &FetchRequest) -> Option<(String, Action)> {
     let topic = request
         .topics
         .first()
@@ -190,6 +190,6 @@ fn committed_poll_of(request: &FetchRequest) -> Option<(String, Act)> {
     let wanted = topic.partitions.first()?;
     Some((
         format!("{}-{}", topic.topic, wanted.partition),
-        Act::poll_committed(wanted.fetch_offset),
+        Action::poll_committed(wanted.fetch_offset),
     ))
 }

@@ -170,8 +170,8 @@ fn message_faults_work_on_tls_links() {
     let connections = cluster.faults().expect("faults").connections();
     assert!(connections.contains_key(&(Some(2), 1, Plane::Data)), "{connections:?}");
 
-    let mut watcher = Watcher::new(&cluster.ssl_bootstrap(), []).over(Some(tls.clone()));
-    let seen = watcher.look().expect("a check over TLS");
+    let mut watcher = Watcher::new(&cluster.ssl_bootstrap(), []).with_tls(Some(tls.clone()));
+    let seen = watcher.poll().expect("a check over TLS");
     assert_eq!((seen.brokers, seen.partitions, seen.violations.len()), (3, 1, 0), "{seen:?}");
     let first = cluster.ssl_bootstrap().split(',').next().expect("an address").to_owned();
     let plain = testkit::client::Client::connect(&first, TIMEOUT).and_then(|mut it| it.metadata());

@@ -1,6 +1,6 @@
 //! Client histories of random runs pass the history checker, and recording does not affect a run.
 
-use testkit::history::{Act, Phase, Recorder, Report, Rule, check, read_history, write_history};
+use testkit::history::{Action, Phase, Recorder, Report, Rule, check, read_history, write_history};
 use testkit::sim::{Recording, RunPlan, Simulation, play_and_record};
 
 fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
@@ -44,7 +44,9 @@ fn checker_detects_records_removed_from_the_final_read_or_a_poll() {
     let (recorder, _) = recorded(1, &RunPlan::default());
     let mut operations = recorder.operations();
     let last = operations.iter_mut().rev().find_map(|operation| match &mut operation.act {
-        Act::Poll { records, is_final: true, .. } if operation.phase == Phase::Ok => Some(records),
+        Action::Poll { records, is_final: true, .. } if operation.phase == Phase::Ok => {
+            Some(records)
+        }
         _ => None,
     });
     last.and_then(Vec::pop).expect("a last record");
@@ -53,7 +55,7 @@ fn checker_detects_records_removed_from_the_final_read_or_a_poll() {
 
     let mut operations = recorder.operations();
     let poll = operations.iter_mut().find_map(|operation| match &mut operation.act {
-        Act::Poll { records, .. } if records.len() > 2 => Some(records),
+        Action::Poll { records, .. } if records.len() > 2 => Some(records),
         _ => None,
     });
     poll.expect("a poll of three records").remove(1);

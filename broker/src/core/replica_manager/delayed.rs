@@ -36,7 +36,7 @@ impl DelayedRequest {
 
 impl fmt::Debug for DelayedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Parked")
+        f.write_str("DelayedRequest")
     }
 }
 

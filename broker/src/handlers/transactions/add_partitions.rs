@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coordinator::transactions::{ProducerIdAndEpoch, TxnAnswer, TxnPartition, TxnRequest};
+use coordinator::transactions::{ProducerIdAndEpoch, TxnPartition, TxnRequest, TxnResponse};
 use parking_lot::Mutex;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::add_partitions_to_txn_response::{
@@ -121,12 +121,12 @@ fn submit(
         false => TxnRequest::AddPartitions { producer, partitions, raises_epoch },
     };
     let on_response = Box::new(move |result| match result {
-        TxnAnswer::Partitions(results) if verify_only => finish(by_topic(results)),
+        TxnResponse::Partitions(results) if verify_only => finish(by_topic(results)),
         // All partitions share one error code and are returned as listed in the request.
-        TxnAnswer::Partitions(results) => {
+        TxnResponse::Partitions(results) => {
             finish(same_for_all(topics, results.first().map_or(ErrorCode::None, |first| first.1)));
         }
-        TxnAnswer::Producer { .. } => finish(Vec::new()),
+        TxnResponse::Producer { .. } => finish(Vec::new()),
     });
     core.transactions.request(&id, request, on_response);
 }

@@ -20,7 +20,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use coordinator::transactions::{ProducerIdAndEpoch, TxnAnswer, TxnRequest};
+use coordinator::transactions::{ProducerIdAndEpoch, TxnRequest, TxnResponse};
 use protocol::messages::{EndTxnRequest, EndTxnResponse, WriteTxnMarkersRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
 
@@ -71,7 +71,7 @@ fn end(core: &Arc<Broker>, version: i16, request: EndTxnRequest, reply: Responde
     };
     let on_response = Box::new(move |result| {
         let mut response = EndTxnResponse::default();
-        if let TxnAnswer::Producer { error, producer } = result {
+        if let TxnResponse::Producer { error, producer } = result {
             response.error_code = error_for_version(version, error).code();
             if raises_epoch && error == ErrorCode::None {
                 response.producer_id = producer.id.get();

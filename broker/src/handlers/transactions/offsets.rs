@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use coordinator::transactions::{TxnAnswer, TxnRequest};
-use coordinator::{Caller, refuse_request};
+use coordinator::transactions::{TxnRequest, TxnResponse};
+use coordinator::{Caller, reject_request};
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, TxnOffsetCommitRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
 
@@ -39,8 +39,8 @@ pub(super) fn add(
     };
     let on_response = Box::new(move |result| {
         let error = match result {
-            TxnAnswer::Partitions(results) => results.first().map(|(_, error)| *error),
-            TxnAnswer::Producer { error, .. } => Some(error),
+            TxnResponse::Partitions(results) => results.first().map(|(_, error)| *error),
+            TxnResponse::Producer { error, .. } => Some(error),
         };
         let error_code =
             error_for_version(version, error.unwrap_or(ErrorCode::UnknownServerError)).code();
@@ -107,7 +107,7 @@ pub(in crate::handlers) fn commit(
             ),
             error => {
                 if let Some(response) =
-                    refuse_request(version, &request, commit_error(version, error))
+                    reject_request(version, &request, commit_error(version, error))
                 {
                     on_response(response);
                 }

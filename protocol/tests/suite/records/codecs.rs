@@ -77,8 +77,8 @@ fn torn_snappy_blocks_are_rejected() {
 #[test]
 fn snappy_declared_length_is_not_allocated() {
     // The leading varint declares 4 GiB - 1.
-    let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
-    let batch = holding(2, Compression::Snappy, &claim);
+    let oversized = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
+    let batch = holding(2, Compression::Snappy, &oversized);
     let view = BatchView::parse(&batch).expect("a whole batch");
     let mut buffer = ReadBuffer::new();
     assert!(view.records(&mut buffer, usize::MAX >> 1).is_err());

@@ -116,7 +116,7 @@ fn a_torn_tail_ends_the_walk_quietly_and_garbage_does_not() {
         assert_eq!(valid_bytes(&torn), one.len());
         let mut batches = Batches::new(torn);
         assert_eq!(batches.next().expect("one").expect("whole").count(), 1);
-        assert_eq!(batches.next(), None, "cut at {cut}");
+        assert_eq!(batches.next(), None, "truncated at {cut}");
         assert_eq!(batches.valid_bytes(), one.len());
     }
     let garbage = [one.clone(), vec![0; 20]].concat();

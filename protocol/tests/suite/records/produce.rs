@@ -254,9 +254,10 @@ fn p04_append_time_topics_stamp_the_batch() {
 
 #[test]
 fn p04_producers_may_not_set_log_append_time() {
-    let claim = Attributes::default().with_timestamp_type(TimestampType::LogAppendTime).0;
-    let batch =
-        |time| with(at_times(&[time], Compression::None), at::ATTRIBUTES, &claim.to_be_bytes());
+    let attributes = Attributes::default().with_timestamp_type(TimestampType::LogAppendTime).0;
+    let batch = |time| {
+        with(at_times(&[time], Compression::None), at::ATTRIBUTES, &attributes.to_be_bytes())
+    };
     let append_time = ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
     assert_eq!(code_with(batch(NOW), &append_time), ErrorCode::InvalidTimestamp);
     assert_eq!(code(batch(-1)), ErrorCode::InvalidTimestamp);
@@ -324,7 +325,7 @@ fn millions_of_rejected_records_are_counted_and_not_listed() {
 }
 
 #[test]
-fn an_append_reuses_a_buffer_that_nobody_else_holds() {
+fn append_reuses_an_unshared_buffer() {
     let bytes = shared(simple(3, Compression::None));
     let start = bytes.as_ptr();
     let batch = validate_client_batch(&bytes, &rules(), &mut ReadBuffer::new()).expect("sound");

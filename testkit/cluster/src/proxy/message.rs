@@ -35,7 +35,7 @@ const METADATA_STREAM: &str = "metadata-stream";
 const RAFT: &str = "raft";
 const RESPONSE: &str = "response:";
 /// A synonym of [`RESPONSE`]. Output keeps it, because it is a released JSON value.
-const ANSWER: &str = "answer:";
+const RELEASED_RESPONSE: &str = "answer:";
 
 impl Message {
     /// The plane on which nodes exchange this message, or `None` if only clients use it.
@@ -77,7 +77,7 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Message::Request(key) => f.write_str(key.name()),
-            Message::Answer(key) => write!(f, "{ANSWER}{}", key.name()),
+            Message::Answer(key) => write!(f, "{RELEASED_RESPONSE}{}", key.name()),
             Message::MetadataStream => f.write_str(METADATA_STREAM),
             Message::Raft => f.write_str(RAFT),
         }
@@ -94,7 +94,7 @@ impl FromStr for Message {
             METADATA_STREAM => Ok(Message::MetadataStream),
             RAFT => Ok(Message::Raft),
             "heartbeat" => Ok(Message::Request(ApiKey::BrokerHeartbeat)),
-            lower => match lower.strip_prefix(RESPONSE).or(lower.strip_prefix(ANSWER)) {
+            lower => match lower.strip_prefix(RESPONSE).or(lower.strip_prefix(RELEASED_RESPONSE)) {
                 Some(name) => Ok(Message::Answer(api(name)?)),
                 None => Ok(Message::Request(api(lower)?)),
             },

@@ -10,7 +10,7 @@ use protocol::{
     ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, ResponseBody, TopicIdPartition,
 };
 use replication::time::Now;
-use testkit_checker::history::Act;
+use testkit_checker::history::Action;
 use testkit_checker::invariants::{SendOutcome, SendRecord};
 use testkit_client::{init_producer_id_request, produce_request};
 
@@ -133,8 +133,8 @@ impl SimProducer {
     }
 
     /// The in-flight batch as a history operation.
-    pub(super) fn sending(&self) -> Option<Act> {
-        self.batch.as_ref().map(|batch| Act::send(self.settings.acks, &batch.values))
+    pub(super) fn sending(&self) -> Option<Action> {
+        self.batch.as_ref().map(|batch| Action::send(self.settings.acks, &batch.values))
     }
 
     /// Base offset and values of each acknowledged batch.

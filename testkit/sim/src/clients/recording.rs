@@ -10,7 +10,7 @@ use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition};
 use super::{Client, Effect, SimConsumer, Simulation};
 
 use anyhow::{Context, Result, bail, ensure};
-use testkit_checker::history::{Act, Phase, RecordName, Recorder, name_of};
+use testkit_checker::history::{Action, Phase, RecordName, Recorder, name_of};
 use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent, TxnName};
 use testkit_client::{fetch_partition, fetch_request, read_records};
 
@@ -61,14 +61,14 @@ pub(super) fn transaction_name((client, number): TxnName) -> String {
 }
 
 /// Builds the completion of a send.
-fn ended(begun: Act, sent: &SendRecord) -> (Phase, Act, Option<String>) {
+fn ended(begun: Action, sent: &SendRecord) -> (Phase, Action, Option<String>) {
     let (phase, base, error) = match sent.outcome {
         SendOutcome::Acked(base) => (Phase::Ok, base.get(), None),
         SendOutcome::Failed => (Phase::Fail, -1, Some("refused".to_owned())),
         SendOutcome::Unknown => (Phase::Info, -1, Some("not acknowledged".to_owned())),
     };
     let mut act = begun.sent_at(base);
-    if let Act::Send { may_repeat, .. } = &mut act {
+    if let Action::Send { may_repeat, .. } = &mut act {
         *may_repeat = sent.may_repeat;
     }
     (phase, act, error)
@@ -104,23 +104,23 @@ impl Simulation {
         &self,
         history: &Recorder,
         id: u32,
-        sending: Option<(&TopicIdPartition, Act)>,
+        sending: Option<(&TopicIdPartition, Action)>,
         effects: &[Effect],
     ) {
         let (at, client) = (self.now().0, format!("producer {id}"));
-        let end = |name, commit| Act::End { transaction: transaction_name(name), commit };
+        let end = |name, commit| Action::End { transaction: transaction_name(name), commit };
         for effect in effects {
             match effect {
                 Effect::Send { body: RequestBody::Produce(_), .. } => {
                     // A fenced producer leaves its commit or abort open, so check for a send
                     // specifically.
-                    let is_retry = matches!(history.open(&client), Some(Act::Send { .. }));
+                    let is_retry = matches!(history.open(&client), Some(Action::Send { .. }));
                     if !is_retry && let Some((partition, act)) = &sending {
                         history.begin(at, &client, &name(partition), act.clone());
                     }
                 }
                 Effect::Sent(sent) => {
-                    if let Some(begun @ Act::Send { .. }) = history.open(&client) {
+                    if let Some(begun @ Action::Send { .. }) = history.open(&client) {
                         let (phase, act, error) = ended(begun, sent);
                         history.end(at, &client, phase, act, error);
                     }
@@ -155,7 +155,7 @@ impl Simulation {
                     }
                 }
                 Effect::OutOfRange(offset) => {
-                    history.end_without(
+                    history.end_with_error(
                         at,
                         &client,
                         Phase::Fail,
@@ -172,7 +172,7 @@ impl Simulation {
             history.end(at, &client, Phase::Ok, act, None);
         }
         if reply != ResponseKind::None {
-            history.end_without(at, &client, Phase::Fail, "no records in the response");
+            history.end_with_error(at, &client, Phase::Fail, "no records in the response");
         }
         if was_reset || !history.knows(&client) {
             history.assign(at, &client, partition, position);
@@ -180,7 +180,8 @@ impl Simulation {
         let fetches =
             |effect: &Effect| matches!(effect, Effect::Send { body: RequestBody::Fetch(_), .. });
         if effects.iter().any(fetches) {
-            let poll = if consumer.reads_committed() { Act::poll_committed } else { Act::poll };
+            let poll =
+                if consumer.reads_committed() { Action::poll_committed } else { Action::poll };
             history.begin(at, &client, partition, poll(position));
         }
     }
@@ -206,7 +207,8 @@ impl Simulation {
         history.assign(self.now().0, &client, &partition, 0);
         let mut next = 0;
         loop {
-            let act = Act::Poll { from: next, records: Vec::new(), is_final: true, read_committed };
+            let act =
+                Action::Poll { from: next, records: Vec::new(), is_final: true, read_committed };
             history.begin(self.now().0, &client, &partition, act.clone());
             let request = FetchRequest {
                 isolation_level: read_committed.into(),
@@ -217,7 +219,7 @@ impl Simulation {
             let (records, after, end) = match read {
                 Ok(read) => read,
                 Err(error) => {
-                    history.end_without(at, &client, Phase::Fail, &error);
+                    history.end_with_error(at, &client, Phase::Fail, &error);
                     return Err(error);
                 }
             };

@@ -19,7 +19,7 @@ use protocol::{
     ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, ResponseBody, TopicIdPartition,
 };
 use replication::time::Now;
-use testkit_checker::history::Act;
+use testkit_checker::history::Action;
 use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent};
 use testkit_client::CoordinatorType;
 
@@ -195,10 +195,11 @@ impl SimTransactionalProducer {
     }
 
     /// The in-flight batch's partition and history operation.
-    pub(super) fn sending(&self) -> Option<(&TopicIdPartition, Act)> {
+    pub(super) fn sending(&self) -> Option<(&TopicIdPartition, Action)> {
         let open = self.open.as_ref()?;
         let batch = open.batch.as_ref()?;
-        let act = Act::send(-1, &batch.values).within(transaction_name((self.client, open.number)));
+        let act =
+            Action::send(-1, &batch.values).within(transaction_name((self.client, open.number)));
         Some((&self.views[batch.partition].partition, act))
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::ImageDelta;
-use coordinator::{Caller, ShardConfig, refuse_request};
+use coordinator::{Caller, ShardConfig, reject_request};
 use parking_lot::Mutex;
 use protocol::records::Codec;
 use protocol::{ErrorCode, LeaderEpoch, RequestBody, ResponseBody, TopicPartition};
@@ -170,7 +170,7 @@ impl GroupCoordinator {
         reply: GroupReply,
     ) {
         let Some(handle) = partition.and_then(|index| self.runtime.get(index)) else {
-            if let Some(response) = refuse_request(version, &request, ErrorCode::NotCoordinator) {
+            if let Some(response) = reject_request(version, &request, ErrorCode::NotCoordinator) {
                 reply(response);
             }
             return;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use coordinator::{
-    Answer, Caller, Output, Record, Token, Write, append_error, fail_response, refuse_request,
+    Caller, Output, Record, Response, Token, Write, append_error, fail_response, reject_request,
 };
 use protocol::messages::HeartbeatResponse;
 use protocol::records::{BatchBuilder, Codec, ProducerStamp};
@@ -63,7 +63,7 @@ impl GroupShard {
                 && matches!(request, RequestBody::Heartbeat(_))
             {
                 context.reject(reply, HeartbeatResponse::default().into());
-            } else if let Some(response) = refuse_request(version, &request, error) {
+            } else if let Some(response) = reject_request(version, &request, error) {
                 context.reject(reply, response);
             }
             return;
@@ -72,7 +72,7 @@ impl GroupShard {
         if let Some(Verified { producer, guard }) = verified
             && let Err(error) = context.partition.check_verified(producer, guard)
         {
-            if let Some(response) = refuse_request(version, &request, error) {
+            if let Some(response) = reject_request(version, &request, error) {
                 context.respond(reply, response);
             }
             return;
@@ -132,8 +132,8 @@ impl GroupShard {
         }
     }
 
-    fn respond(&mut self, responses: Vec<Answer>, context: &mut Context<'_, Self>) {
-        for Answer { token, response, seen } in responses {
+    fn respond(&mut self, responses: Vec<Response>, context: &mut Context<'_, Self>) {
+        for Response { token, response, seen } in responses {
             let Some((version, reply)) = self.pending.remove(&token) else {
                 tracing::error!(?token, "group coordinator responded to a request twice");
                 continue;
@@ -205,7 +205,7 @@ impl Shard for GroupShard {
     }
 
     fn on_unloaded(&mut self, items: Vec<DelayedResponse>, context: &mut Context<'_, Self>) {
-        for Answer { token, response, .. } in self.machine.on_unloaded() {
+        for Response { token, response, .. } in self.machine.on_unloaded() {
             if let Some((_, reply)) = self.pending.remove(&token) {
                 context.respond(reply, response);
             }

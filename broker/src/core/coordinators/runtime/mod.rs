@@ -46,7 +46,7 @@ pub(super) trait Shard: Sized {
     /// The cluster metadata that accompanies each input.
     type Metadata;
     type Response;
-    /// What waits for the high watermark.
+    /// A result that waits for the high watermark.
     type Uncommitted;
     /// Work for the coordinator to do once the shard is unlocked.
     type Effects: Default;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::transactions::{
-    ListFilter, Transaction, TransactionConfig, TransactionListing, TxnAnswer, TxnRequest,
+    ListFilter, Transaction, TransactionConfig, TransactionListing, TxnRequest, TxnResponse,
 };
 use protocol::{ErrorCode, TopicPartition};
 use replication::time::Instant;
@@ -57,7 +57,7 @@ impl Default for TransactionSettings {
 }
 
 /// Receives the coordinator's response. Called once, from any thread.
-pub type TransactionReply = Box<dyn FnOnce(TxnAnswer) + Send>;
+pub type TransactionReply = Box<dyn FnOnce(TxnResponse) + Send>;
 
 /// The broker components that the transaction coordinator uses.
 pub struct Dependencies {
@@ -120,7 +120,7 @@ impl TransactionCoordinator {
     /// Handles a request for a transactional id.
     pub fn request(self: &Arc<Self>, id: &str, request: TxnRequest, reply: TransactionReply) {
         let Some(handle) = self.shard_for(id) else {
-            return reply(TxnAnswer::refuse(&request, ErrorCode::NotCoordinator));
+            return reply(TxnResponse::reject(&request, ErrorCode::NotCoordinator));
         };
         self.run(&handle, |shard, context| shard.on_request(id, request, reply, context));
     }

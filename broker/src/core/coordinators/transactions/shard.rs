@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use coordinator::Token;
 use coordinator::transactions::{
-    Marker, MarkerOutcome, TransactionConfig, TransactionShard, TxnAnswer, TxnOutput, TxnRequest,
-    TxnWrite, WantsId,
+    Marker, MarkerOutcome, PendingProducerId, TransactionConfig, TransactionShard, TxnOutput,
+    TxnRequest, TxnResponse, TxnWrite,
 };
 use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Offset, ProducerId};
@@ -31,7 +31,7 @@ pub(super) struct TxnShard {
 #[derive(Default)]
 pub(super) struct TxnEffects {
     pub(super) markers: Vec<Marker>,
-    pub(super) id_requests: Vec<WantsId>,
+    pub(super) id_requests: Vec<PendingProducerId>,
 }
 
 impl TxnShard {
@@ -47,7 +47,7 @@ impl TxnShard {
         context: &mut Context<'_, Self>,
     ) {
         if let Err(error) = context.check_active() {
-            return context.reject(reply, TxnAnswer::refuse(&request, error));
+            return context.reject(reply, TxnResponse::reject(&request, error));
         }
         let token = context.next_token();
         self.pending.insert(token, reply);
@@ -59,7 +59,7 @@ impl TxnShard {
     /// Receives the result of a producer id allocation.
     pub(super) fn on_producer_id(
         &mut self,
-        request: WantsId,
+        request: PendingProducerId,
         result: Result<ProducerId, ErrorCode>,
         context: &mut Context<'_, Self>,
     ) {
@@ -108,7 +108,7 @@ impl TxnShard {
 
     fn respond(
         &mut self,
-        responses: impl IntoIterator<Item = (Token, TxnAnswer)>,
+        responses: impl IntoIterator<Item = (Token, TxnResponse)>,
         context: &mut Context<'_, Self>,
     ) {
         for (token, response) in responses {
@@ -130,7 +130,7 @@ impl Shard for TxnShard {
 
     /// The cluster's `transaction.version`.
     type Metadata = i16;
-    type Response = TxnAnswer;
+    type Response = TxnResponse;
     type Uncommitted = TxnWrite;
     type Effects = TxnEffects;
 
@@ -153,7 +153,7 @@ impl Shard for TxnShard {
             outputs.push_back(self.machine.on_tick(context.now));
         }
         context.expire(|mut write, context| {
-            self.respond(write.give_up_answers(ErrorCode::CoordinatorNotAvailable), context);
+            self.respond(write.fail_responses(ErrorCode::CoordinatorNotAvailable), context);
             Some(write)
         });
         self.apply(outputs, context);
@@ -167,7 +167,7 @@ impl Shard for TxnShard {
 
     fn on_unloaded(&mut self, items: Vec<TxnWrite>, context: &mut Context<'_, Self>) {
         for mut write in items {
-            self.respond(write.give_up_answers(ErrorCode::NotCoordinator), context);
+            self.respond(write.fail_responses(ErrorCode::NotCoordinator), context);
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::transactions::{ProducerIdAndEpoch, TxnAnswer, TxnPartition, TxnRequest};
+use coordinator::transactions::{ProducerIdAndEpoch, TxnPartition, TxnRequest, TxnResponse};
 use protocol::messages::AddPartitionsToTxnRequest;
 use protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -42,8 +42,8 @@ impl TransactionCoordinator {
                 false => TxnRequest::Verify { producer, partitions },
             };
             let on_response = Box::new(move |result| match result {
-                TxnAnswer::Partitions(errors) => reply(errors.into_iter().collect()),
-                TxnAnswer::Producer { .. } => reply(BTreeMap::new()),
+                TxnResponse::Partitions(errors) => reply(errors.into_iter().collect()),
+                TxnResponse::Producer { .. } => reply(BTreeMap::new()),
             });
             return self.request(id, request, on_response);
         }
