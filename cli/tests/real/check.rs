@@ -62,7 +62,20 @@ fn leader_failovers_cause_no_violation() {
     let (status, printed) = (checker.wait(), checker.output());
     assert!(status.success(), "{printed}");
     assert!(printed.contains("no violations found"), "{printed}");
-    assert!(printed.contains("broker ") && printed.contains("is not responding"), "{printed}");
+}
+
+#[test]
+fn an_unresponsive_broker_is_reported_without_failing_the_check() {
+    let _permit = permit::shared();
+    // The long session keeps the dead broker in the metadata for the whole check.
+    let mut cluster =
+        cluster().set("broker.session.timeout.ms", 600_000).start().expect("a cluster");
+    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[]).expect("a topic");
+    cluster.kill(3).expect("killed");
+    let mut checker = check(&cluster, "1");
+    let (status, printed) = (checker.wait(), checker.output());
+    assert!(status.success(), "{printed}");
+    assert!(printed.contains("broker 3 is not responding"), "{printed}");
 }
 
 #[test]
