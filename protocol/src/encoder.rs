@@ -301,6 +301,10 @@ impl Encoder {
         known: &[KnownTag],
         write: &dyn Fn(&mut Encoder, u32) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
+        if unknown.is_empty() && !known.iter().any(|known| known.defined && known.set) {
+            self.put_raw(&[0]);
+            return Ok(());
+        }
         let mut unknown: Vec<&UnknownTaggedField> = unknown.iter().collect();
         unknown.sort_by_key(|field| field.tag);
         let twice =
@@ -341,10 +345,6 @@ impl Encoder {
         &mut self,
         unknown: &[UnknownTaggedField],
     ) -> Result<(), EncodeError> {
-        if unknown.is_empty() {
-            self.put_unsigned_varint(0);
-            return Ok(());
-        }
         self.put_tagged_fields(unknown, &[], &|_, _| Ok(()))
     }
 
