@@ -20,11 +20,14 @@ impl BugArgument {
     pub fn bugs(&self) -> Result<Vec<Bug>> {
         let mut bugs = Vec::new();
         for name in &self.names {
-            let Some(bug) = Bug::ALL.into_iter().find(|bug| bug.description().name == name) else {
+            let Some(bug) = Bug::ALL
+                .into_iter()
+                .find(|bug| bug.name() == name || bug.description().name == name)
+            else {
                 let known: Vec<String> = Bug::ALL
                     .iter()
-                    .map(|bug| bug.description())
-                    .map(|about| format!("  {} ({}): {}", about.name, about.origin, about.what))
+                    .map(|bug| (bug.name(), bug.description()))
+                    .map(|(name, about)| format!("  {name} ({}): {}", about.origin, about.what))
                     .collect();
                 bail!("unknown bug {name}; available bugs:\n{}", known.join("\n"));
             };
@@ -46,6 +49,13 @@ mod tests {
 
     fn resolve(name: &str) -> Result<Vec<Bug>> {
         BugArgument { names: vec![name.into()] }.bugs()
+    }
+
+    #[test]
+    fn current_and_released_names_select_the_same_bug() {
+        for name in ["unverified-transaction", "transaction-begun-unasked"] {
+            assert_eq!(resolve(name).expect("a known bug"), [Bug::TransactionBegunUnasked]);
+        }
     }
 
     #[test]

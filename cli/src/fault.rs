@@ -213,7 +213,7 @@ fn format_response(response: &Value) -> Option<String> {
     }
     let ended = &response["ended"];
     if let Some(count) = ended.as_u64() {
-        return Some(format!("{count} removed\n"));
+        return Some(format!("faults removed: {count}\n"));
     }
     if ended.is_object() {
         return Some(format!("removed fault {}\n", fault_line(ended)));
@@ -241,7 +241,7 @@ mod tests {
         });
         let line = format_response(&json!({ "faults": [fault] })).expect("a line");
         assert_eq!(line, "3: hold Fetch, 2 to any, 1 held, 4 matched\n");
-        assert_eq!(format_response(&json!({ "ended": 2 })).as_deref(), Some("2 removed\n"));
+        assert_eq!(format_response(&json!({ "ended": 2 })).as_deref(), Some("faults removed: 2\n"));
         assert_eq!(format_response(&json!([])).as_deref(), Some("no faults\n"));
         let killed = format_response(&json!({ "node": 1, "state": "down" }));
         assert_eq!(killed.as_deref(), Some("node 1 is down\n"));

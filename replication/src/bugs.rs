@@ -53,7 +53,7 @@ pub enum Bug {
 /// The name, origin and effect of a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Description {
-    /// The name accepted by `--bug`.
+    /// A stable identifier. Use [`Bug::name`] for display.
     pub name: &'static str,
     /// The KIP or JIRA ticket that describes the bug.
     pub origin: &'static str,
@@ -88,6 +88,17 @@ impl Bug {
         Bug::TransactionBegunUnasked,
         Bug::StableBeforeMarkerIsCommitted,
     ];
+
+    /// The name shown to users. `--bug` accepts both this and [`Description::name`].
+    pub const fn name(self) -> &'static str {
+        match self {
+            Bug::WatermarkFromDivergingAnswer => "watermark-from-diverging-response",
+            Bug::UncleanLeaderUnasked => "unclean-election-when-disabled",
+            Bug::SameLeaderNotFollowedAnew => "follower-ignores-epoch-bump",
+            Bug::TransactionBegunUnasked => "unverified-transaction",
+            _ => self.description().name,
+        }
+    }
 
     /// Returns the bug's name, origin and effect.
     pub const fn description(self) -> Description {

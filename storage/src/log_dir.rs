@@ -231,7 +231,7 @@ impl<D: Disk> LogDir<D> {
                     loaded.removed.push(entry.name);
                 }
                 DirKind::Future | DirKind::Stray | DirKind::Other => {
-                    tracing::warn!(dir = %self.path.display(), folder = entry.name, "skipping directory that is not a live partition");
+                    tracing::warn!(dir = %self.path.display(), name = entry.name, "skipping directory that is not a live partition");
                     loaded.left_alone.push(entry.name);
                 }
             }

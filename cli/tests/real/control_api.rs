@@ -156,7 +156,7 @@ fn inject_and_heal(up: &Up) {
     write_more(&cluster, leader);
     let cluster = up.until("a smaller ISR", |cluster| isr(cluster) == others);
     assert!(cluster["links"].as_array().expect("links").iter().any(|link| link["cut"] == true));
-    assert_eq!(up.stdout(&["fault", "heal"]), "2 removed\n");
+    assert_eq!(up.stdout(&["fault", "heal"]), "faults removed: 2\n");
     up.until("a full ISR", |cluster| isr(cluster) == [1, 2, 3]);
 
     for (fault, is, recovery) in

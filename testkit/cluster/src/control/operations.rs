@@ -322,7 +322,7 @@ impl Api {
             let allowed: Vec<&str> = allowed.iter().map(|state| state.as_str()).collect();
             let (state, allowed) = (state.as_str(), allowed.join(" or "));
             return Err(ApiError::conflict(format!(
-                "cannot {verb}: node {node} is {state}, not {allowed}"
+                "cannot {verb}: node {node} is {state}, but must be {allowed}"
             )));
         }
         action(supervisor, node)

@@ -34,7 +34,7 @@ impl Run<'_> {
             }
             Action::SlowDisk { each, lasts, .. } => {
                 at.disk.set_slow(*each);
-                self.log(format!("disk of {node} takes {each:?} per write"));
+                self.log(format!("disk of node {node} takes {each:?} per write"));
                 self.schedule_undo(*lasts, Undo::EndSlowDisk(node));
             }
             Action::BreakDisk { full, lasts, .. } if at.running().is_some() => {
@@ -43,7 +43,10 @@ impl Run<'_> {
                 } else {
                     at.disk.fail_dir(&log_dir(0));
                 }
-                self.log(format!("disk of {node} {}", if *full { "is full" } else { "fails" }));
+                self.log(format!(
+                    "disk of node {node} {}",
+                    if *full { "is full" } else { "fails" }
+                ));
                 self.schedule_undo(*lasts, Undo::RepairDisk(node));
             }
             Action::FailIo { fault, lasts, .. } => self.fail_call(node, fault, *lasts),
@@ -93,7 +96,7 @@ impl Run<'_> {
             Undo::EndSlowDisk(node) => self.simulation.node(node).disk.set_slow(Duration::ZERO),
             Undo::RepairDisk(node) => {
                 self.simulation.node(node).disk.heal();
-                self.log(format!("disk of {node} is repaired"));
+                self.log(format!("disk of node {node} is repaired"));
                 // The broker may still be running if it has not hit the fault, or only in part.
                 if self.simulation.node(node).running().is_some() {
                     self.simulation.crash(node, CrashKind::KeepPageCache)?;
@@ -108,7 +111,7 @@ impl Run<'_> {
 
     /// Replaces a corrupt disk with an empty one.
     pub(super) fn replace_disk(&mut self, node: NodeId) -> Result<()> {
-        self.log(format!("disk of {node} is replaced"));
+        self.log(format!("disk of node {node} is replaced"));
         if self.simulation.node(node).running().is_some() {
             self.simulation.crash(node, CrashKind::KeepPageCache)?;
         }

@@ -118,7 +118,7 @@ impl RunPlan {
         ] {
             options.extend(is_set.then(|| flag.to_owned()));
         }
-        options.extend(self.bugs.iter().map(|bug| format!("--bug {}", bug.description().name)));
+        options.extend(self.bugs.iter().map(|bug| format!("--bug {}", bug.name())));
         options
     }
 }

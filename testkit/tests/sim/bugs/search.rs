@@ -78,8 +78,8 @@ fn random_runs_find_the_shallow_bugs() {
 fn long_sweep_finds_every_bug() {
     let mut bugs = Bug::ALL.to_vec();
     if let Some(name) = std::env::var_os("HIGHWATER_BUG") {
-        bugs.retain(|bug| name == bug.description().name);
-        let names = Bug::ALL.map(|bug| bug.description().name);
+        bugs.retain(|bug| name == bug.name());
+        let names = Bug::ALL.map(Bug::name);
         assert!(!bugs.is_empty(), "HIGHWATER_BUG={name:?} is not one of {names:?}");
     }
     search(&bugs, seeds_from_env().unwrap_or(0..1000));
@@ -93,11 +93,11 @@ fn search(bugs: &[Bug], range: Range<u64>) {
     for &bug in bugs {
         let about = bug.description();
         let Some((seed, RunFailure { by, .. })) = find(bug, range.clone()) else {
-            missed.push(about.name);
+            missed.push(bug.name());
             continue;
         };
         let (needed, command) = (seed - range.start + 1, plan(bug).command(seed, &[]));
-        println!("| {} | {} | {needed} | INV-{by} | `{command}` |", about.name, about.origin);
+        println!("| {} | {} | {needed} | INV-{by} | `{command}` |", bug.name(), about.origin);
         let without = RunPlan { bugs: Vec::new(), ..plan(bug) };
         play(&without.script(seed), &without).expect("the same run passes without the bug");
     }
