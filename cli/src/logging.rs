@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
-use broker::log_levels::{self, Levels, LevelsError, LogLevel, LogLevels};
+use broker::log_levels::{self, LevelChange, Levels, LevelsError, LogLevel, LogLevels};
+use broker::metrics::EVENT_LOGGER;
 use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -14,7 +15,7 @@ use tracing_subscriber::{Registry, reload};
 
 /// Installs the logger, using `directives` unless `RUST_LOG` is set and valid.
 pub fn start(directives: &str) {
-    let from_environment = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+    let from_environment = directives_from_environment();
     let requested = from_environment.as_deref().unwrap_or(directives);
     let targets: Targets = match requested.parse().or_else(|_| directives.parse()) {
         Ok(targets) => targets,
@@ -29,6 +30,24 @@ pub fn start(directives: &str) {
     if tracing_subscriber::registry().with(filter).with(printer).try_init().is_ok() {
         log_levels::install(Box::new(ReloadableFilter { handle, levels: Mutex::new(levels) }));
     }
+}
+
+/// Shows or hides elections, fencing, ISR changes and truncations, unless `RUST_LOG` is set.
+pub fn show_events(is_shown: bool) {
+    let Some(filter) = log_levels::installed() else { return };
+    if directives_from_environment().is_none() {
+        let (mut levels, logger) = (filter.levels(), EVENT_LOGGER.to_owned());
+        levels.apply(match is_shown {
+            true => LevelChange::Set(logger, LogLevel::Info),
+            false => LevelChange::Reset(logger),
+        });
+        // Fails only if the subscriber is gone, and then nothing is logged.
+        let _ = filter.set_levels(levels);
+    }
+}
+
+fn directives_from_environment() -> Option<String> {
+    std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty())
 }
 
 /// The current log levels and a handle to the filter that applies them.

@@ -24,7 +24,7 @@ pub struct ServeArguments {
     while_stdin: bool,
 }
 
-/// Runs the node until it fails or is asked to shut down.
+/// Runs the node until it fails or receives a shutdown signal.
 pub fn run(arguments: &ServeArguments) -> Result<()> {
     logging::start("info,h2=warn,tower=warn,hyper=warn");
     let file = match &arguments.file {
@@ -46,7 +46,7 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let while_stdin = arguments.while_stdin;
-    runtime.block_on(async move {
+    let result = runtime.block_on(async move {
         let shutdown = signals::shutdown()?;
         let id = config.node_id;
         let own = config.listeners.broker.iter().chain(&config.listeners.controller);
@@ -56,13 +56,16 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         tokio::select! {
             () = end_of_stdin(while_stdin) => tracing::info!(%id, "standard input closed"),
             () = shutdown => {}
-            error = node.failed() => return Err(error.into()),
+            error = node.wait_for_failure() => return Err(error.into()),
         }
         tracing::info!(%id, "stopping");
         node.stop().await;
         tracing::info!(%id, "stopped");
         Ok(())
-    })
+    });
+    // A failed node must exit even if a thread is stuck on a disk or a socket.
+    runtime.shutdown_background();
+    result
 }
 
 /// Resolves when standard input closes, if enabled. The read cannot be cancelled, so it gets a

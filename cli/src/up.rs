@@ -139,6 +139,7 @@ impl Observer for Console<'_> {
             crate::check::spawn_background(bootstrap);
         }
         if !self.0.quiet {
+            logging::show_events(true);
             let first = &ready.brokers[0];
             text += &format!("  produce: echo hello | kcat -b {first} -t greetings -P\n");
             text += &format!("  consume: kcat -b {first} -t greetings -C -o beginning -e\n");
@@ -153,6 +154,10 @@ impl Observer for Console<'_> {
             }
         }
         print(&text)
+    }
+
+    fn stopping(&mut self) {
+        logging::show_events(false);
     }
 
     fn exited(&mut self, node: NodeId, error: Option<&str>) {

@@ -10,7 +10,7 @@
 //! | [`quorum`], [`voters`] | Raft, its storage and its membership |
 //! | [`node`] | one controller: the quorum member plus the active state |
 //! | [`events`] | trace events derived from committed records |
-//! | `rpc`, `client`, `handshake` | gRPC server, the brokers' client, TLS |
+//! | `rpc`, `client`, `handshake`, `tasks` | gRPC server, the brokers' client, TLS, task supervision |
 //!
 //! The last row and the file-backed quorum storage need the default `host` feature. Everything else
 //! is synchronous and deterministic, and also runs in the simulator.
@@ -36,6 +36,8 @@ pub mod records;
 #[cfg(feature = "host")]
 pub mod rpc;
 pub mod state;
+#[cfg(feature = "host")]
+pub mod tasks;
 pub mod voters;
 
 pub use config::{ConfigCatalogue, ConfigResource, ConfigResourceType, ConfigSource};

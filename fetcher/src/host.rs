@@ -133,8 +133,7 @@ where
         read(&self.core())
     }
 
-    /// Ignores lock poisoning. Every input validates the state it relies on, so the loop can
-    /// continue after a panic.
+    /// Ignores lock poisoning, so that a panic in the fetch loop is the only one reported.
     fn core(&self) -> MutexGuard<'_, FetcherCore> {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -212,9 +211,10 @@ where
         if is_small {
             apply();
         } else if let Err(error) = tokio::task::spawn_blocking(apply).await {
-            tracing::error!(%error, "failed to apply the leader's response");
-            let now = self.environment.now();
-            self.core().on_request_failed(&*self.access, now);
+            // The other error is a cancellation, when the runtime shuts down.
+            if let Ok(panic) = error.try_into_panic() {
+                std::panic::resume_unwind(panic);
+            }
         }
     }
 

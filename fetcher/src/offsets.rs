@@ -130,7 +130,7 @@ impl FetcherCore {
         let mut log = access.log(&state.partition)?;
         let step = OutOfRangeStep::on_leader_earliest(leader_start, log.log_end_offset);
         if let OutOfRangeStep::StartAt(offset) = step {
-            tracing::warn!(
+            tracing::debug!(
                 partition = %query.name, end = %log.log_end_offset, start = %offset,
                 "fully truncating the log because it ends before the leader's log start offset"
             );

@@ -258,7 +258,7 @@ impl FetcherCore {
             return;
         };
         let partition = &state.partition;
-        tracing::info!(
+        tracing::debug!(
             partition = %partition.topic_partition, from = %state.fetch_offset, to = %truncation.to,
             leader_epoch = %diverging.epoch, leader_end = %diverging.end_offset,
             below_high_watermark = truncation.below_high_watermark,

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller::rpc::HostError;
 use protocol::ResponseBody;
 
+use crate::host::{DirsFailure, FatalError, Node};
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, NetworkServer, Reply, RequestService};
 
@@ -26,6 +28,28 @@ pub(crate) mod open_files {
     pub use crate::open_files::{
         is_reserved_for_files as is_kept_for_files, log_limit as tell_limit,
     };
+}
+
+/// The released form of [`FatalError`], which callers may match exhaustively.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeFailure {
+    /// The controller failed.
+    #[error(transparent)]
+    Controller(#[from] HostError),
+    /// A log directory failure was fatal to the broker.
+    #[error(transparent)]
+    Dirs(#[from] DirsFailure),
+}
+
+impl Node {
+    #[doc(hidden)]
+    pub async fn failed(&mut self) -> NodeFailure {
+        match self.wait_for_failure().await {
+            FatalError::Controller(error) => error.into(),
+            FatalError::Dirs(failure) => failure.into(),
+            FatalError::Task(failure) => HostError::Service(failure.to_string()).into(),
+        }
+    }
 }
 
 impl BoundListeners {

@@ -143,7 +143,7 @@ pub struct CleanerCounts {
     pub max_dirty_percent: Counter,
     /// Longest delay beyond `max.compaction.lag.ms` in the last scan.
     pub max_compaction_delay_ms: Counter,
-    /// 1 if the cleaner has failed, otherwise 0.
+    /// Always 0, because a cleaner that dies stops the node.
     pub dead: Counter,
     /// Monotonic time of the last scan.
     pub last_run_ms: Counter,

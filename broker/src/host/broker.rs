@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use controller::client::ControllerClient;
 use controller::rpc::MonotonicClock;
+use controller::tasks::TaskGroup;
 use fetcher::FetcherConfig;
 use fetcher::host::ConnectionConfig;
 use protocol::Offset;
@@ -56,12 +57,15 @@ pub(super) struct RunningBroker {
     /// The same broker, as the type that `Node::core` and `metrics::Sources` expose.
     pub(super) handle: Arc<BrokerCore<RealDisk>>,
     pub(super) addresses: BTreeMap<String, SocketAddr>,
-    server: JoinHandle<NetworkServer>,
+    server: JoinHandle<Option<NetworkServer>>,
     pub(super) applied: watch::Receiver<Offset>,
     pub(super) dirs_failed: watch::Receiver<Option<DirsFailure>>,
     stop_ticks: watch::Sender<bool>,
-    ticks: JoinHandle<()>,
-    tasks: Vec<JoinHandle<()>>,
+    /// Tasks that end when `stop_ticks` is set.
+    ticks: Vec<JoinHandle<Option<()>>>,
+    /// Tasks that are aborted at shutdown.
+    tasks: Vec<JoinHandle<Option<()>>>,
+    group: TaskGroup,
 }
 
 impl RunningBroker {
@@ -107,7 +111,9 @@ impl RunningBroker {
         let handle = BrokerCore::wrap(core.clone());
         observability.register_broker(&handle, &registry);
         let observer = observability.observer();
-        let server = tokio::spawn(serve_once_caught_up(handle.clone(), listeners, observer));
+        let group = TaskGroup::current();
+        let server = group
+            .spawn("the network server", serve_once_caught_up(handle.clone(), listeners, observer));
         let (applied_sender, applied) = watch::channel(Offset::NONE);
         let (stop_ticks, ticks_stopped) = watch::channel(false);
         let (dirs_sender, dirs_failed) = watch::channel(None);
@@ -116,37 +122,52 @@ impl RunningBroker {
         let cleaning = drive::clean(core.clone(), ticks_stopped.clone());
         let heartbeats = drive::send_heartbeats(core.clone(), ticks_stopped.clone());
         let ticking = drive::tick(core.clone(), wake_up, ticks_stopped, dirs);
-        let ticks = tokio::spawn(async move {
-            let others = [tokio::spawn(cleaning), tokio::spawn(heartbeats)];
-            ticking.await;
-            for other in others {
-                let _ = other.await;
-            }
-        });
-        let tasks = vec![
-            tokio::spawn(fetchers::run(
-                core.clone(),
-                fetcher_settings(config, security),
-                changes,
-                registry,
-            )),
-            tokio::spawn(drive::apply_metadata(
-                core.clone(),
-                client,
-                applied_sender,
-                drive::Observers {
-                    security: security.clone(),
-                    observability: observability.clone(),
-                },
-            )),
+        let ticks = vec![
+            group.spawn("the timer task", ticking),
+            group.spawn("the log cleaner", cleaning),
+            group.spawn("the heartbeat task", heartbeats),
         ];
-        Ok(Self { core, handle, addresses, server, applied, dirs_failed, stop_ticks, ticks, tasks })
+        let tasks = vec![
+            group.spawn(
+                "the fetcher manager",
+                fetchers::run(core.clone(), fetcher_settings(config, security), changes, registry),
+            ),
+            group.spawn(
+                drive::METADATA_TASK,
+                drive::apply_metadata(
+                    core.clone(),
+                    client,
+                    applied_sender,
+                    drive::Observers {
+                        security: security.clone(),
+                        observability: observability.clone(),
+                    },
+                ),
+            ),
+        ];
+        Ok(Self {
+            core,
+            handle,
+            addresses,
+            server,
+            applied,
+            dirs_failed,
+            stop_ticks,
+            ticks,
+            tasks,
+            group,
+        })
     }
 
+    /// Shuts down. After a task failure the core's state cannot be trusted, so the broker stops as
+    /// in a crash, and its logs are recovered at the next start.
     pub(super) async fn stop(self) {
-        self.core.begin_stop();
+        let has_failed = || self.group.failure().is_some();
+        if !has_failed() {
+            self.core.begin_stop();
+        }
         let deadline = tokio::time::Instant::now() + CONTROLLED_SHUTDOWN_TIMEOUT;
-        while !self.core.may_stop() {
+        while !has_failed() && !self.core.may_stop() {
             if tokio::time::Instant::now() > deadline {
                 tracing::warn!("controlled shutdown timed out; shutting down anyway");
                 break;
@@ -154,18 +175,24 @@ impl RunningBroker {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         self.server.abort();
-        if let Ok(server) = self.server.await {
+        if let Ok(Some(server)) = self.server.await {
             server.shutdown(SHUTDOWN_GRACE).await;
         }
         let _ = self.stop_ticks.send(true);
-        let _ = self.ticks.await;
+        for task in self.ticks {
+            let _ = task.await;
+        }
         for task in &self.tasks {
             task.abort();
         }
         for task in self.tasks {
             let _ = task.await;
         }
-        self.core.shut_down();
+        if has_failed() {
+            self.core.drop_pending_requests();
+        } else {
+            self.core.shut_down();
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::client::{ControllerClient, MetadataUpdate};
+use controller::tasks::{TaskGroup, propagate_panic};
 use controller::{ClusterImage, ImageDelta};
 use protocol::Offset;
 use tokio::sync::watch;
@@ -18,6 +19,8 @@ use crate::core::Broker;
 
 /// Minimum interval between lifecycle polls, used while a controller response is outstanding.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) const METADATA_TASK: &str = "the metadata task";
 
 /// Detects log directory failures that the broker cannot survive (C08).
 pub(super) struct LogDirMonitor {
@@ -90,18 +93,7 @@ pub(super) async fn clean(core: Arc<Broker>, mut stopped: watch::Receiver<bool>)
     while !*stopped.borrow() {
         let cleaning = core.clone();
         let ticked = tokio::task::spawn_blocking(move || cleaning.replicas.on_cleaner_tick()).await;
-        let next = match ticked {
-            Ok(next) => next,
-            Err(error) if error.is_panic() => {
-                core.replicas.counts().cleaner.dead.set(1);
-                tracing::error!(
-                    "the log cleaner panicked; compaction is disabled until the broker restarts"
-                );
-                return;
-            }
-            // The runtime is shutting down.
-            Err(_) => return,
-        };
+        let Some(next) = propagate_panic(ticked) else { return };
         let pause = next.since(core.host.clock.now().monotonic);
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -117,7 +109,8 @@ pub(super) struct Observers {
 }
 
 /// Applies committed metadata in order. All available batches are merged into one delta, so that a
-/// broker that is catching up changes each replica's role only once.
+/// broker that is catching up changes each replica's role only once. A broker that cannot
+/// follow the metadata would serve stale leaders, so that fails the node.
 pub(super) async fn apply_metadata(
     core: Arc<Broker>,
     client: ControllerClient,
@@ -140,7 +133,8 @@ pub(super) async fn apply_metadata(
                 }
                 MetadataUpdate::Batch { offset, epoch, records } => {
                     if let Err(error) = image.apply_batch(offset, epoch, &records, &mut delta) {
-                        tracing::error!(%error, %offset, "cannot apply committed metadata");
+                        let cause = format!("cannot apply the batch at offset {offset}: {error}");
+                        TaskGroup::current().fail(METADATA_TASK, &cause);
                         return;
                     }
                 }
@@ -157,6 +151,12 @@ pub(super) async fn apply_metadata(
         observers.observability.on_metadata(&image, core.replicas.static_configs());
         let _ = applied.send(image.offset());
     }
+    let cause = format!(
+        "the controllers belong to another cluster than this node's, {}; check CLUSTER_ID and the \
+         controller addresses",
+        core.cluster_id
+    );
+    TaskGroup::current().fail(METADATA_TASK, &cause);
 }
 
 #[cfg(test)]

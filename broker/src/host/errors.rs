@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use controller::rpc::HostError;
+use controller::tasks::TaskFailure;
 
 use crate::core::log_manager::StartupError;
 use crate::network::ListenError;
@@ -65,13 +66,17 @@ pub enum StartError {
 
 /// A fatal failure of a running node.
 #[derive(Debug, thiserror::Error)]
-pub enum NodeFailure {
+#[non_exhaustive]
+pub enum FatalError {
     /// The controller failed.
     #[error(transparent)]
     Controller(#[from] HostError),
     /// A log directory failure was fatal to the broker.
     #[error(transparent)]
     Dirs(#[from] DirsFailure),
+    /// A task panicked or could not continue.
+    #[error(transparent)]
+    Task(#[from] TaskFailure),
 }
 
 /// A log directory failure that the broker cannot survive (C08).

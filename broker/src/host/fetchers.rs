@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use controller::tasks::TaskGroup;
 use fetcher::host::{ConnectionConfig, Fetcher, FetcherEnvironment};
 use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow};
 use parking_lot::Mutex;
@@ -73,7 +74,7 @@ struct Running {
     fetcher: Arc<RealFetcher>,
     environment: Arc<Environment>,
     stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<()>>,
 }
 
 /// The running fetchers.
@@ -156,7 +157,8 @@ fn apply_plan(
                 settings.connection.clone(),
             );
             let (stop, stopped) = watch::channel(false);
-            let task = tokio::spawn(fetcher.clone().run(stopped));
+            let task =
+                TaskGroup::current().spawn("a replica fetcher", fetcher.clone().run(stopped));
             Running { fetcher, environment: environment.clone(), stop, task }
         });
         found.fetcher.add_partitions(assignments);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use controller::client::{CallContext, CallError as ClientError, ControllerClient};
 use controller::rpc::MonotonicClock;
+use controller::tasks::TaskGroup;
 use protocol::RequestBody;
 use replication::time::{Instant, Now};
 use tokio::sync::Notify;
@@ -24,12 +25,12 @@ impl Clock for RealClock {
 /// Calls the active controller over gRPC, one task per call.
 pub(super) struct RealControllerLink {
     client: ControllerClient,
-    runtime: tokio::runtime::Handle,
+    tasks: TaskGroup,
 }
 
 impl RealControllerLink {
     pub(super) fn new(client: ControllerClient) -> Self {
-        Self { client, runtime: tokio::runtime::Handle::current() }
+        Self { client, tasks: TaskGroup::current() }
     }
 }
 
@@ -43,7 +44,7 @@ impl ControllerLink for RealControllerLink {
         reply: ControllerReply,
     ) {
         let controller = self.client.clone();
-        self.runtime.spawn(async move {
+        self.tasks.spawn("a controller request", async move {
             let mut context = controller.own_context();
             if let Some(ClientIdentity { user, client_id }) = client {
                 context = CallContext { principal: format!("User:{user}"), client_id, ..context };

@@ -25,7 +25,10 @@ mod quorum;
 mod security;
 mod service;
 
-pub use errors::{DirsFailure, NodeFailure, StartError};
+pub use errors::{DirsFailure, FatalError, StartError};
 pub use log_dirs::cluster_id_of;
 pub use node::Node;
 pub use options::NodeOptions;
+
+#[doc(hidden)]
+pub use crate::compat::host::NodeFailure;

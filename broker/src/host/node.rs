@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use controller::node::NodeStatus;
 use controller::rpc::{ControllerHost, MonotonicClock};
+use controller::tasks::TaskGroup;
 use protocol::Offset;
 use storage::{LogDir, RealDisk};
 use tokio::sync::watch;
 
 use super::broker::{NodeServices, RunningBroker};
-use super::errors::{NodeFailure, StartError};
+use super::errors::{FatalError, StartError};
 use super::log_dirs::{LockedDirs, lock_dirs};
 use super::observability::{Endpoint, Observability};
 use super::options::NodeOptions;
@@ -32,6 +33,7 @@ pub struct Node {
     controller: ManuallyDrop<Option<ControllerHost>>,
     observability: Arc<Observability>,
     metrics: Option<Endpoint>,
+    tasks: TaskGroup,
     /// Held for their locks.
     _locked: Vec<LogDir>,
 }
@@ -78,9 +80,9 @@ impl Node {
         self.broker.as_ref().map(|broker| broker.applied.clone())
     }
 
-    /// Waits for a fatal failure: an unrecoverable controller error, or the loss of log directories
-    /// that the broker cannot run without (C08).
-    pub async fn failed(&mut self) -> NodeFailure {
+    /// Waits for a fatal failure: a task that panicked or cannot continue, an unrecoverable
+    /// controller error, or the loss of log directories that the broker cannot run without (C08).
+    pub async fn wait_for_failure(&mut self) -> FatalError {
         self.failed_boxed().await
     }
 
@@ -104,7 +106,7 @@ impl Node {
         config: BrokerConfig,
         options: NodeOptions,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
-        Box::pin(async move {
+        Box::pin(TaskGroup::current().scope(async move {
             open_files::raise_limit();
             let clock = MonotonicClock::start();
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
@@ -133,13 +135,14 @@ impl Node {
                 controller: ManuallyDrop::new(controller),
                 observability,
                 metrics,
+                tasks: TaskGroup::current(),
                 _locked: locked,
             })
-        })
+        }))
     }
 
     #[inline(never)]
-    fn failed_boxed(&mut self) -> BoxFuture<'_, NodeFailure> {
+    fn failed_boxed(&mut self) -> BoxFuture<'_, FatalError> {
         Box::pin(async move {
             let broker = &mut *self.broker;
             let dirs_failed = async {
@@ -147,16 +150,22 @@ impl Node {
                     && let Ok(failure) = broker.dirs_failed.wait_for(Option::is_some).await
                     && let Some(failure) = failure.clone()
                 {
-                    return NodeFailure::from(failure);
+                    return FatalError::from(failure);
                 }
                 std::future::pending().await
             };
-            match &mut *self.controller {
-                Some(controller) => tokio::select! {
-                    error = controller.wait_for_failure() => error.into(),
-                    failure = dirs_failed => failure,
-                },
-                None => dirs_failed.await,
+            let controller = &mut *self.controller;
+            let controller_failed = async {
+                match controller {
+                    Some(controller) => controller.wait_for_failure().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                failure = self.tasks.failed() => failure.into(),
+                error = controller_failed => error.into(),
+                failure = dirs_failed => failure,
             }
         })
     }
@@ -190,5 +199,6 @@ impl Drop for Node {
     fn drop(&mut self) {
         *self.broker = None;
         *self.controller = None;
+        self.observability.flush_events();
     }
 }

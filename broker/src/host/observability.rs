@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use controller::ClusterImage;
 use controller::rpc::{ControllerHost, MonotonicClock};
+use controller::tasks::TaskGroup;
 use protocol::NodeId;
 use storage::RealDisk;
 use tokio::net::TcpListener;
@@ -21,8 +22,8 @@ use crate::config::BrokerConfig;
 use crate::core::BrokerCore;
 use crate::core::settings::{StaticConfigs, broker_layers};
 use crate::metrics::{
-    BrokerSource, CountedTrace, Exporter, LineLog, Observer, Sources, TraceCounters, TraceFile,
-    TraceRole, http, syncs,
+    BrokerSource, CountedTrace, EventLog, Exporter, LineLog, Observer, Sources, TraceCounters,
+    TraceFile, TraceRole, http, syncs,
 };
 
 const LOG_ENABLED: &str = "highwater.request.log.enable";
@@ -34,6 +35,7 @@ pub(super) struct Observability {
     node: NodeId,
     /// Whether metrics are served. If not, costly measurements are skipped.
     has_metrics: bool,
+    events: Arc<EventLog>,
     trace: Arc<LineLog>,
     sources: Arc<Sources<RealDisk>>,
 }
@@ -69,12 +71,15 @@ impl Observability {
             broker: OnceCell::new(),
             controller: OnceCell::new(),
         };
-        Ok(Arc::new(Self { node: config.node_id, has_metrics, trace, sources: Arc::new(sources) }))
+        let (node, sources) = (config.node_id, Arc::new(sources));
+        Ok(Arc::new(Self { node, has_metrics, events: EventLog::new(node), trace, sources }))
     }
 
-    /// Returns `options` with the trace file and trace counters, if enabled, chained onto its sink.
+    /// Returns `options` with the event log chained onto its sink, and the trace file and trace
+    /// counters if they are enabled.
     pub(super) fn with_trace_sinks(&self, role: TraceRole, options: &NodeOptions) -> NodeOptions {
         let mut options = options.clone();
+        options.trace = self.events.sink(role, options.trace);
         if self.trace.is_on() {
             options.trace = Arc::new(TraceFile { lines: self.trace.clone(), next: options.trace });
         }
@@ -142,7 +147,15 @@ impl Observability {
             Box::pin(async move { exporter.page().await })
         });
         tracing::info!("metrics at http://{address}/metrics");
-        Some(Endpoint { address, task: tokio::spawn(http::serve(listener, render)) })
+        Some(Endpoint {
+            address,
+            task: TaskGroup::current().spawn("the metrics endpoint", http::serve(listener, render)),
+        })
+    }
+
+    /// Logs the events that are still being collected for a summary.
+    pub(super) fn flush_events(&self) {
+        self.events.flush();
     }
 
     /// Flushes the request log and trace file, waiting at most `FLUSH_TIMEOUT`.
@@ -165,7 +178,7 @@ impl Observability {
 /// The running metrics endpoint. Stops on drop.
 pub(super) struct Endpoint {
     address: SocketAddr,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<()>>,
 }
 
 impl Endpoint {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use controller::tasks::TaskGroup;
 use fetcher::{Caller, Dial, RoundTripError, Wire, connect, send_request};
 use parking_lot::Mutex;
 use protocol::{NodeId, RequestBody, ResponseBody};
@@ -24,7 +25,7 @@ pub(super) type Endpoints = Box<dyn Fn(NodeId) -> Option<(String, u16)> + Send +
 
 /// Connections to other brokers.
 pub(super) struct RealPeers {
-    runtime: tokio::runtime::Handle,
+    tasks: TaskGroup,
     client_id: String,
     tls: Option<Arc<dyn Dial>>,
     endpoints: OnceLock<Endpoints>,
@@ -34,7 +35,7 @@ pub(super) struct RealPeers {
 impl RealPeers {
     pub(super) fn new(node: NodeId, tls: Option<Arc<dyn Dial>>) -> Arc<Self> {
         Arc::new(Self {
-            runtime: tokio::runtime::Handle::current(),
+            tasks: TaskGroup::current(),
             client_id: format!("broker-{node}-transactions"),
             tls,
             endpoints: OnceLock::new(),
@@ -100,7 +101,7 @@ impl PeerLink for RealPeerLink {
         reply: ControllerReply,
     ) {
         let peers = self.0.clone();
-        self.0.runtime.spawn(async move {
+        self.0.tasks.spawn("an inter-broker request", async move {
             let response = tokio::time::timeout(timeout, peers.round_trip(peer, version, &request));
             reply(match response.await {
                 Ok(Ok(response)) => Ok(response),

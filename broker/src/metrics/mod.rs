@@ -10,9 +10,11 @@
 //! | `families/`, `process.rs` | metric names, labels and help texts |
 //! | `observer.rs`, `requests.rs` | per-request statistics from the network layer |
 //! | `trace_counts.rs`, `syncs.rs` | counters derived from trace events; `fsync` latency |
+//! | `event_log.rs` | log lines derived from trace events |
 //! | `recent.rs` | sliding-window quantiles and moving averages |
 //! | `request_log.rs`, `trace_file.rs`, `line_log.rs` | JSON Lines output and its writer |
 
+mod event_log;
 mod exporter;
 mod families;
 pub mod http;
@@ -27,6 +29,8 @@ mod text;
 mod trace_counts;
 mod trace_file;
 
+pub use event_log::EVENT_LOGGER;
+pub(crate) use event_log::EventLog;
 pub use exporter::{BrokerSource, Exporter, FetcherReports, Sources};
 pub use families::fetchers::FetcherReport;
 pub use line_log::LineLog;

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use controller::handshake::Acceptor as TlsAcceptor;
+use controller::tasks::{TaskGroup, propagate_panic};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
@@ -148,7 +149,7 @@ impl BoundListeners {
                     .map_or_else(Arc::default, |observer| observer.listener_counters(&bound.name));
                 let server = Arc::clone(&server);
                 let acceptor = Acceptor { bound, server, counters, stopped: stopped.clone() };
-                tokio::spawn(acceptor.run())
+                TaskGroup::current().spawn("a client listener", acceptor.run())
             })
             .collect();
         NetworkServer { server, counters, addresses, acceptors, stop }
@@ -201,7 +202,7 @@ pub struct NetworkServer {
     server: Arc<ServerShared>,
     counters: Arc<NetworkCounters>,
     addresses: Vec<(String, SocketAddr)>,
-    acceptors: Vec<JoinHandle<()>>,
+    acceptors: Vec<JoinHandle<Option<()>>>,
     stop: watch::Sender<bool>,
 }
 
@@ -321,7 +322,9 @@ impl Acceptor {
         loop {
             tokio::select! {
                 _ = stopped.changed() => break,
-                Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
+                Some(joined) = tasks.join_next(), if !tasks.is_empty() => {
+                    propagate_panic(joined);
+                }
                 accepted = self.bound.socket.accept() => match accepted {
                     Ok((stream, peer)) if open_files::is_reserved_for_files(&stream) => {
                         drop(stream);
@@ -340,7 +343,9 @@ impl Acceptor {
             }
         }
         drop(self.bound.socket);
-        while tasks.join_next().await.is_some() {}
+        while let Some(joined) = tasks.join_next().await {
+            propagate_panic(joined);
+        }
     }
 
     /// Counts a rejected connection and pauses accepting, so that others have time to close.

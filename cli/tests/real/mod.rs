@@ -7,6 +7,7 @@ mod clients;
 mod command_line;
 mod control_api;
 mod eligible_leaders;
+mod event_log;
 mod failover;
 mod faults;
 mod fetch;

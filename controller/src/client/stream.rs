@@ -57,7 +57,7 @@ impl MetadataStream {
     pub(super) fn start(shared: Arc<Shared>, from: Offset) -> Self {
         let (sender, updates) = mpsc::channel(QUEUE);
         let reader = Reader { shared, next: from, updates: sender, unreachable: None };
-        tokio::spawn(reader.run());
+        crate::tasks::TaskGroup::current().spawn("the metadata stream", reader.run());
         Self { updates }
     }
 

@@ -24,6 +24,7 @@ use crate::node::{
 use crate::quorum::{FileQuorumStorage, QuorumError};
 use crate::records::MetadataRecord;
 use crate::state::RequestContext;
+use crate::tasks::TaskGroup;
 use crate::voters::VoterSet;
 
 #[doc(hidden)]
@@ -85,8 +86,8 @@ pub enum HostError {
     /// Its storage or its state is unusable.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The gRPC service did not start or failed.
-    #[error("controller gRPC service failed: {0}")]
+    /// The gRPC service or another task did not start or failed. The text names it.
+    #[error("{0}")]
     Service(String),
     /// The thread could not be started.
     #[error("cannot start the controller thread: {0}")]
@@ -211,10 +212,11 @@ impl ControllerHandle {
 #[derive(Debug)]
 pub struct ControllerHost {
     handle: ControllerHandle,
+    tasks: TaskGroup,
     /// The thread's result. `None` once received.
     ended: Option<oneshot::Receiver<Result<(), HostError>>>,
     stop_service: Option<oneshot::Sender<()>>,
-    service: tokio::task::JoinHandle<Result<(), HostError>>,
+    service: tokio::task::JoinHandle<Option<()>>,
 }
 
 impl ControllerHost {
@@ -244,19 +246,19 @@ impl ControllerHost {
         let (started, on_start) = oneshot::channel();
         let (end, ended) = oneshot::channel();
         let cluster_id: Arc<str> = config.cluster_id.as_str().into();
-        let runtime = tokio::runtime::Handle::current();
-        let feedback = inputs.clone();
+        let tasks = TaskGroup::current();
+        let (thread_tasks, feedback) = (tasks.clone(), inputs.clone());
         std::thread::Builder::new()
             .name(format!("controller-{}", config.node.quorum.node_id))
-            .spawn(move || run_thread(&runtime, config, trace, feedback, &queue, started, end))
+            .spawn(move || run_thread(&thread_tasks, config, trace, feedback, &queue, started, end))
             .map_err(HostError::Thread)?;
         let stopped_early =
             || HostError::Service("the controller thread exited during startup".to_owned());
         let status = on_start.await.map_err(|_| stopped_early())??;
         let handle = ControllerHandle { inputs, status, cluster_id };
         let (stop_service, service_stops) = oneshot::channel();
-        let service = server::spawn(handle.clone(), listener, tls, service_stops);
-        Ok(Self { handle, ended: Some(ended), stop_service: Some(stop_service), service })
+        let service = server::spawn(&tasks, handle.clone(), listener, tls, service_stops);
+        Ok(Self { handle, tasks, ended: Some(ended), stop_service: Some(stop_service), service })
     }
 
     /// Returns a handle for in-process calls.
@@ -269,7 +271,10 @@ impl ControllerHost {
         let Some(ended) = &mut self.ended else {
             return std::future::pending().await;
         };
-        let result = ended.await;
+        let result = tokio::select! {
+            result = ended => result,
+            failure = self.tasks.failed() => Ok(Err(HostError::Service(failure.to_string()))),
+        };
         self.ended = None;
         match result {
             Ok(Err(error)) => error,
@@ -312,7 +317,7 @@ impl Drop for ControllerHost {
 type Started = Result<watch::Receiver<NodeStatus>, HostError>;
 
 fn run_thread(
-    runtime: &tokio::runtime::Handle,
+    tasks: &TaskGroup,
     config: HostConfig,
     trace: Arc<dyn TraceSink>,
     feedback: SyncSender<Input>,
@@ -333,7 +338,7 @@ fn run_thread(
     };
     let (status, status_receiver) = watch::channel(node.status());
     let peer_context = PeerContext {
-        runtime: runtime.clone(),
+        tasks: tasks.clone(),
         cluster_id: config.cluster_id,
         me: config.node.quorum.node_id,
         address: config.address,
@@ -360,13 +365,16 @@ fn run_thread(
     if started.send(Ok(status_receiver)).is_err() {
         return;
     }
-    let result = thread.run(queue);
+    let result = match tasks.run("the controller thread", || thread.run(queue)) {
+        Ok(result) => result.map_err(HostError::from),
+        Err(failure) => Err(HostError::Service(failure.to_string())),
+    };
     if let Err(error) = &result {
         tracing::error!(%error, "the controller stopped");
     }
     // Close the storage before reporting the exit.
     drop(thread);
-    let _ = end.send(result.map_err(HostError::from));
+    let _ = end.send(result);
 }
 
 struct Thread {

@@ -43,7 +43,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Settings shared by all peer streams.
 pub(super) struct PeerContext {
-    pub(super) runtime: tokio::runtime::Handle,
+    pub(super) tasks: crate::tasks::TaskGroup,
     pub(super) cluster_id: String,
     pub(super) me: NodeId,
     /// The address advertised to peers. Empty in a static quorum.
@@ -155,7 +155,7 @@ impl Peers {
             messages,
             feedback: self.peer_context.feedback.clone(),
         };
-        self.peer_context.runtime.spawn(peer.run());
+        self.peer_context.tasks.spawn("a Raft connection", peer.run());
         self.handles
             .insert(id, PeerHandle { preferred_address: address.to_owned(), addresses, queue });
     }

@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::host::{CallFailure, ControllerHandle, HostError, Input};
+use super::host::{CallFailure, ControllerHandle, Input};
 use super::incoming::Incoming;
 use super::proto::control_server::{Control, ControlServer};
 use super::proto::metadata_frame::Frame;
@@ -25,6 +25,7 @@ use super::{
 };
 use crate::node::{MetadataRead, NodeStatus, Reply};
 use crate::state::RequestContext;
+use crate::tasks::TaskGroup;
 
 /// Frames buffered per metadata stream.
 const METADATA_QUEUE: usize = 16;
@@ -37,12 +38,18 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Not `async`: the body of an `async fn` is compiled again in each crate that awaits it, and this
 /// one contains a whole HTTP/2 server.
 pub(super) fn spawn(
+    tasks: &TaskGroup,
     handle: ControllerHandle,
     listener: tokio::net::TcpListener,
     tls: Option<crate::handshake::Acceptor>,
     stop: oneshot::Receiver<()>,
-) -> tokio::task::JoinHandle<Result<(), HostError>> {
-    tokio::spawn(serve(handle, listener, tls, stop))
+) -> tokio::task::JoinHandle<Option<()>> {
+    const TASK: &str = "the controller's gRPC service";
+    tasks.spawn(TASK, async move {
+        if let Err(error) = serve(handle, listener, tls, stop).await {
+            TaskGroup::current().fail(TASK, &error);
+        }
+    })
 }
 
 async fn serve(
@@ -50,7 +57,7 @@ async fn serve(
     listener: tokio::net::TcpListener,
     tls: Option<crate::handshake::Acceptor>,
     stop: oneshot::Receiver<()>,
-) -> Result<(), HostError> {
+) -> Result<(), tonic::transport::Error> {
     let service = ControlServer::new(Service { handle })
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
@@ -61,7 +68,6 @@ async fn serve(
             let _ = stop.await;
         })
         .await
-        .map_err(|error| HostError::Service(error.to_string()))
 }
 
 struct Service {

@@ -36,6 +36,8 @@ pub trait Observer {
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()>;
     /// A node exited unexpectedly. `error` is known only for in-process nodes.
     fn exited(&mut self, node: NodeId, error: Option<&str>);
+    /// The cluster, which was ready, is about to shut down.
+    fn stopping(&mut self) {}
 }
 
 /// The endpoints of a cluster that has become ready.
@@ -82,6 +84,7 @@ pub fn run(
     let _server = control.map(|listener| ControlServer::start(listener, &cluster)).transpose()?;
     observer.ready(&endpoints(&cluster.lock().plan, control_address))?;
     let supervised = supervise(&cluster, stop, observer);
+    observer.stopping();
     let stopped = shut_down(&mut cluster.lock());
     supervised.and(stopped)
 }

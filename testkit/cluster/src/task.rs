@@ -124,7 +124,7 @@ async fn run(
         core: node.broker().map(Arc::downgrade).unwrap_or_default(),
     };
     tokio::select! {
-        failure = node.failed() => status.lock().failure = Some(failure.to_string()),
+        failure = node.wait_for_failure() => status.lock().failure = Some(failure.to_string()),
         () = requested(&target, Phase::BrokerStopped) => {
             node.stop_broker().await;
             status.lock().phase = Phase::BrokerStopped;

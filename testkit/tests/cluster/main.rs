@@ -1,4 +1,5 @@
-//! Tests of real in-process clusters: fault injection and metrics.
+//! Tests of real in-process clusters: fault injection, metrics and task supervision.
 
 mod faults;
 mod metrics;
+mod supervision;

@@ -236,7 +236,7 @@ fn add_cleaner(page: &mut Page, replicas: &ReplicaManager, now: Instant) {
     );
     page.gauge(
         &cleaner("deadthreadcount"),
-        "Cleaner threads that have died. Restart the broker to recover.",
+        "Cleaner threads that have died. Always 0, because that stops the node.",
         counts.dead.get(),
     );
     page.counter("highwater_logs_cleaned_total", "Logs cleaned.", counts.cleaned.get());
