@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use hyper::server::conn::http1;
@@ -13,11 +13,11 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use crate::network::{ACCEPT_BACKOFF, LogLimiter, LogPermit};
+
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The smallest limit that hyper allows.
 const MAX_HEADER_BYTES: usize = 8192;
-/// Backoff after `accept` fails, typically for lack of file descriptors or memory.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves one HTTP/1 request per connection until the future is dropped. Connections beyond
 /// `max_connections` are closed immediately, and none outlives `connection_timeout`.
@@ -32,6 +32,7 @@ pub fn serve(
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     Box::pin(async move {
         let mut connections = JoinSet::new();
+        let log_limiter = LogLimiter::default();
         loop {
             let accepted = listener.accept().await;
             while connections.try_join_next().is_some() {}
@@ -46,7 +47,10 @@ pub fn serve(
                 }
                 Ok((_, peer)) => tracing::debug!(%peer, "too many open HTTP connections"),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept an HTTP connection");
+                    if let Some(LogPermit { suppressed }) = log_limiter.try_acquire(Instant::now())
+                    {
+                        tracing::warn!(%error, suppressed, "cannot accept an HTTP connection");
+                    }
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }

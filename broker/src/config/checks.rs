@@ -123,6 +123,8 @@ fn check_log(config: &BrokerConfig, reader: &mut Reader<'_>) {
 }
 
 fn check_sockets(config: &BrokerConfig, reader: &mut Reader<'_>) {
+    // Validates the limits that the listeners read from the properties once they are running.
+    super::connections::read(reader, &config.properties);
     let limits = &config.network.limits;
     if limits.per_ip == 0 && limits.per_ip_overrides.is_empty() {
         reader.reject(

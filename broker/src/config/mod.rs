@@ -23,6 +23,7 @@
 
 mod broker_config;
 mod checks;
+mod connections;
 mod endpoint;
 pub mod environment;
 mod groups;
@@ -39,6 +40,8 @@ pub use broker_config::{
     BrokerConfig, FetchConfig, LivenessConfig, LogConfig, QuorumConfig, ReplicationConfig, Roles,
     TopicCreationConfig,
 };
+#[cfg(feature = "host")]
+pub(crate) use connections::{ConnectionConfigs, ConnectionQuotas};
 pub use endpoint::{Endpoint, HostAndPort, SecurityProtocol, Voter};
 pub use listeners::ListenersConfig;
 pub use network::{ConnectionLimits, ListenerAddress, NetworkSettings};

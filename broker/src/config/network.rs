@@ -77,14 +77,18 @@ pub(super) fn read(reader: &mut Reader<'_>) -> NetworkSettings {
     NetworkSettings {
         max_request_bytes: reader.size("socket.request.max.bytes"),
         max_idle: reader.millis_or_forever("connections.max.idle.ms"),
-        limits: ConnectionLimits {
-            total: reader.size("max.connections"),
-            per_ip: reader.size("max.connections.per.ip"),
-            per_ip_overrides: read_overrides(reader),
-        },
+        limits: read_limits(reader),
         backlog: reader.int("socket.listen.backlog.size").unsigned_abs(),
         send_buffer_bytes: send_buffer_bytes(reader),
         receive_buffer_bytes: buffer_bytes(reader, "socket.receive.buffer.bytes"),
+    }
+}
+
+pub(super) fn read_limits(reader: &mut Reader<'_>) -> ConnectionLimits {
+    ConnectionLimits {
+        total: reader.size("max.connections"),
+        per_ip: reader.size("max.connections.per.ip"),
+        per_ip_overrides: read_overrides(reader),
     }
 }
 

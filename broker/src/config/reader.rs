@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
         let (catalogue, topic_defaults) = (ConfigCatalogue::broker(), topic_default_keys());
         let mut warnings = Vec::new();
         for key in self.settings.keys() {
-            if is_listener_key(key) {
+            if is_listener_key(key) || super::connections::is_listener_limit(key) {
                 continue;
             }
             let by_prefix = PREFIXES.iter().any(|prefix| key.starts_with(prefix));

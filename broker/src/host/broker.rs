@@ -16,6 +16,7 @@ use storage::{DynDisk, RealDisk};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use super::connection_limits::ConnectionLimitUpdater;
 use super::drive;
 use super::errors::{DirsFailure, StartError};
 use super::fetchers::{self, FetcherRegistry, FetcherSettings, RealFetcherLink};
@@ -80,6 +81,7 @@ impl RunningBroker {
         let mut listeners =
             BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
         security.encrypt(&mut listeners);
+        let connections = ConnectionLimitUpdater::new(config.node_id, listeners.quota());
         let client = client_config(config, &options.cluster_id, security);
         let client =
             ControllerClient::new(client).map_err(|error| StartError::Voters(error.to_string()))?;
@@ -139,6 +141,7 @@ impl RunningBroker {
                     client,
                     applied_sender,
                     drive::Observers {
+                        connections,
                         security: security.clone(),
                         observability: observability.clone(),
                     },

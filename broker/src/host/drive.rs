@@ -11,6 +11,7 @@ use controller::{ClusterImage, ImageDelta};
 use protocol::Offset;
 use tokio::sync::watch;
 
+use super::connection_limits::ConnectionLimitUpdater;
 use super::errors::DirsFailure;
 use super::links::WakeUp;
 use super::observability::Observability;
@@ -104,6 +105,7 @@ pub(super) async fn clean(core: Arc<Broker>, mut stopped: watch::Receiver<bool>)
 
 /// Host components that also react to metadata changes.
 pub(super) struct Observers {
+    pub(super) connections: Arc<ConnectionLimitUpdater>,
     pub(super) security: Arc<NodeSecurity>,
     pub(super) observability: Arc<Observability>,
 }
@@ -146,6 +148,7 @@ pub(super) async fn apply_metadata(
             delta = ImageDelta::between(&before, &image);
         }
         let caught_up = committed.is_some_and(|committed| image.offset() >= committed);
+        observers.connections.on_metadata(&image, core.replicas.static_configs());
         observers.security.on_metadata(&image, &delta);
         core.on_metadata(image.clone(), &delta, caught_up);
         observers.observability.on_metadata(&image, core.replicas.static_configs());

@@ -8,10 +8,12 @@
 //! | `log_dirs.rs` | directory locking and formatting; the cluster ID |
 //! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
+//! | `connection_limits.rs` | applies dynamic connection limits |
 //! | `security.rs` | TLS configuration and certificate reloading |
 //! | `observability.rs` | metrics, the request log and the trace file |
 
 mod broker;
+mod connection_limits;
 mod drive;
 mod errors;
 mod fetchers;

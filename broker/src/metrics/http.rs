@@ -20,22 +20,12 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Renders the metrics page.
 pub type Render = dyn Fn() -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync;
 
-/// Binds the endpoint. An empty `host` means all interfaces.
+/// Binds the endpoint. An empty `host` or `0.0.0.0` means all IPv4 and IPv6 interfaces.
 ///
 /// # Errors
 /// The host cannot be resolved or the address cannot be bound.
 pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
-    if host.is_empty() {
-        // Like the broker's listeners, prefer a dual-stack socket and fall back to IPv4.
-        return match TcpListener::bind(("::", port)).await {
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-                TcpListener::bind(("0.0.0.0", port)).await
-            }
-            bound => bound,
-        };
-    }
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    TcpListener::bind((host, port)).await
+    crate::network::bind(host, port).await
 }
 
 /// Serves the endpoint until the future is dropped.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,15 +13,16 @@ use std::time::Duration;
 use controller::handshake::Acceptor as TlsAcceptor;
 use controller::tasks::{TaskGroup, propagate_panic};
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+use super::bind::bind_with;
 use super::connection::{Connection, ConnectionHandle, ConnectionShared};
 use super::counters::{ListenerCounters, NetworkCounters};
 use super::kernel_tls::KernelTls;
-use super::limits::ConnectionQuota;
+use super::limits::{ConnectionQuota, QuotaListener};
 use super::log_limiter::{LogLimiter, LogPermit};
 use super::observer::ServerObserver;
 use super::request_slot::RequestSlot;
@@ -31,7 +32,7 @@ use crate::config::{ListenerAddress, NetworkSettings};
 use crate::open_files;
 
 /// Backoff after `accept` fails, typically for lack of file descriptors or memory.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A listener could not be bound.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +53,7 @@ pub struct ListenError {
 pub struct BoundListeners {
     listeners: Vec<BoundListener>,
     settings: NetworkSettings,
+    quota: Arc<ConnectionQuota>,
 }
 
 #[derive(Debug)]
@@ -59,7 +61,7 @@ struct BoundListener {
     name: Arc<str>,
     address: SocketAddr,
     socket: TcpListener,
-    is_protected: bool,
+    limited: QuotaListener,
     tls: Option<ListenerTls>,
 }
 
@@ -82,11 +84,17 @@ impl BoundListeners {
                 name: address.name.as_str().into(),
                 address: bound_to,
                 socket,
-                is_protected: address.is_protected,
+                limited: QuotaListener::new(&address.name, address.is_protected),
                 tls: None,
             });
         }
-        Ok(BoundListeners { listeners, settings })
+        let quota = ConnectionQuota::new(settings.limits.clone());
+        Ok(BoundListeners { listeners, settings, quota })
+    }
+
+    /// The connection limits, which may be updated before or after serving starts.
+    pub(crate) fn quota(&self) -> Arc<ConnectionQuota> {
+        Arc::clone(&self.quota)
     }
 
     /// Enables TLS on a listener. If `kernel` is given, the cipher suites it supports are
@@ -124,7 +132,7 @@ impl BoundListeners {
         let (stop, stopped) = watch::channel(false);
         let server = Arc::new(ServerShared {
             connections: Mutex::default(),
-            quota: ConnectionQuota::new(self.settings.limits.clone()),
+            quota: self.quota,
             shared: Arc::new(ConnectionShared {
                 service,
                 counters: Arc::clone(&counters),
@@ -156,44 +164,19 @@ impl BoundListeners {
     }
 }
 
-/// Binds to the first usable address that the host resolves to.
+/// Binds one listener and returns its address.
 async fn bind_one(
     address: &ListenerAddress,
     settings: &NetworkSettings,
 ) -> io::Result<(TcpListener, SocketAddr)> {
-    let candidates: Vec<SocketAddr> = if address.host.is_empty() {
-        // Like Java, prefer a dual-stack socket and fall back to IPv4.
-        let any: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
-        any.map(|ip| SocketAddr::new(ip, address.port)).to_vec()
-    } else {
-        let host = address.host.trim_start_matches('[').trim_end_matches(']');
-        tokio::net::lookup_host((host, address.port)).await?.collect()
-    };
-    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for candidate in candidates {
-        match listen(candidate, settings) {
-            Ok(socket) => {
-                let bound_to = socket.local_addr()?;
-                return Ok((socket, bound_to));
-            }
-            // A port conflict is final. Other errors may only mean that the address family is
-            // unavailable.
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
-            Err(error) => failure = error,
-        }
+    let (backlog, buffer_bytes) = (settings.backlog, settings.receive_buffer_bytes);
+    let socket = bind_with(&address.host, address.port, backlog, buffer_bytes).await?;
+    let mut bound_to = socket.local_addr()?;
+    if address.host == "0.0.0.0" {
+        // Report the configured address, although the socket also accepts IPv6 clients.
+        bound_to.set_ip(Ipv4Addr::UNSPECIFIED.into());
     }
-    Err(failure)
-}
-
-fn listen(address: SocketAddr, settings: &NetworkSettings) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    socket.set_reuseaddr(true)?;
-    // Set before listening: connections inherit it, and the TCP handshake fixes the window scale.
-    if let Some(bytes) = settings.receive_buffer_bytes {
-        socket.set_recv_buffer_size(u32::try_from(bytes).unwrap_or(u32::MAX))?;
-    }
-    socket.bind(address)?;
-    socket.listen(settings.backlog)
+    Ok((socket, bound_to))
 }
 
 /// A running server. Dropping it aborts all connections; [`NetworkServer::shutdown`] is graceful.
@@ -278,16 +261,19 @@ impl std::fmt::Debug for ServerShared {
 }
 
 impl ServerShared {
-    /// Evicts the longest-idle unprotected connection to make room for a protected one.
-    fn close_longest_idle(&self) {
+    /// Closes the longest-idle unprotected connections until `spare` more fit in `max.connections`.
+    fn close_excess(&self, spare: usize) {
+        let limit = self.quota.max_connections();
         let connections = self.connections.lock();
-        let longest_idle = connections
-            .values()
-            .filter(|entry| !entry.is_protected && !entry.slot.is_stopping())
-            .min_by_key(|entry| entry.last_active_ms.load(Ordering::Relaxed));
-        if let Some(entry) = longest_idle {
-            entry.slot.request_stop();
+        if connections.len() + spare <= limit {
+            return;
         }
+        let mut open: Vec<&Entry> =
+            connections.values().filter(|entry| !entry.slot.is_stopping()).collect();
+        let excess = (open.len() + spare).saturating_sub(limit);
+        open.retain(|entry| !entry.is_protected);
+        open.sort_by_cached_key(|entry| entry.last_active_ms.load(Ordering::Relaxed));
+        open.iter().take(excess).for_each(|entry| entry.slot.request_stop());
     }
 }
 
@@ -319,9 +305,11 @@ impl Acceptor {
     async fn run(self) {
         let mut tasks = JoinSet::new();
         let mut stopped = self.stopped.clone();
+        let mut limits = self.server.quota.subscribe();
         loop {
             tokio::select! {
                 _ = stopped.changed() => break,
+                Ok(()) = limits.changed() => self.server.close_excess(0),
                 Some(joined) = tasks.join_next(), if !tasks.is_empty() => {
                     propagate_panic(joined);
                 }
@@ -348,13 +336,20 @@ impl Acceptor {
         }
     }
 
-    /// Counts a rejected connection and pauses accepting, so that others have time to close.
-    async fn back_off(&self, message: &str) {
+    /// Counts a rejected connection.
+    fn count_refused(&self) {
         self.server.shared.counters.connections_refused.add(1);
         self.counters.refused.add(1);
-        if let Some(LogPermit { suppressed }) =
-            self.server.shared.log_limiter.try_acquire(Instant::now().into_std())
-        {
+    }
+
+    fn log_permit(&self) -> Option<LogPermit> {
+        self.server.shared.log_limiter.try_acquire(Instant::now().into_std())
+    }
+
+    /// Counts a rejected connection and pauses accepting, so that others have time to close.
+    async fn back_off(&self, message: &str) {
+        self.count_refused();
+        if let Some(LogPermit { suppressed }) = self.log_permit() {
             tracing::warn!(listener = %self.bound.name, suppressed, "{message}");
         }
         let mut stopped = self.stopped.clone();
@@ -365,27 +360,37 @@ impl Acceptor {
         }
     }
 
-    /// Waits while `max.connections` is reached. A protected listener evicts a connection instead.
+    /// Waits until the limits allow another connection. At `max.connections`, a protected listener
+    /// evicts a connection instead.
     async fn make_room(&self) {
-        if !self.bound.is_protected {
-            self.server.quota.wait_for_room().await;
-        } else if self.server.quota.is_full() {
-            self.server.close_longest_idle();
+        let mut limits = self.server.quota.subscribe();
+        limits.mark_changed();
+        let mut room = std::pin::pin!(self.server.quota.wait_for_room(&self.bound.limited));
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut room => break,
+                Ok(()) = limits.changed() => self.server.close_excess(0),
+            }
+        }
+        if self.bound.limited.is_protected {
+            self.server.close_excess(1);
         }
     }
 
     fn start(&self, stream: TcpStream, peer: SocketAddr, tasks: &mut JoinSet<()>) {
         let (server, counters) = (&self.server, &self.server.shared.counters);
-        let Some(permit) = server.quota.admit(peer.ip().to_canonical()) else {
-            counters.connections_refused.add(1);
-            self.counters.refused.add(1);
-            tracing::info!(%peer, listener = %self.bound.name, "rejecting connection: max.connections.per.ip reached");
+        let peer = canonical(peer);
+        let Some(permit) = server.quota.admit(&self.bound.limited, peer.ip()) else {
+            self.count_refused();
+            if let Some(LogPermit { suppressed }) = self.log_permit() {
+                tracing::info!(%peer, listener = %self.bound.name, suppressed, "rejecting connection: max.connections.per.ip reached");
+            }
             return;
         };
-        let hold = server.shared.service.hold_connection(peer.ip().to_canonical());
+        let hold = server.shared.service.hold_connection(peer.ip());
         if !hold.is_zero() {
-            counters.connections_refused.add(1);
-            self.counters.refused.add(1);
+            self.count_refused();
             tracing::debug!(%peer, listener = %self.bound.name, "rejecting connection: connection_creation_rate exceeded");
             let mut stopped = self.stopped.clone();
             tasks.spawn(async move {
@@ -408,7 +413,7 @@ impl Acceptor {
             info: Arc::new(ConnectionInfo {
                 id,
                 listener: Arc::clone(&self.bound.name),
-                peer: canonical(peer),
+                peer,
                 local: canonical(stream.local_addr().unwrap_or(self.bound.address)),
             }),
             slot: Arc::new(RequestSlot::default()),
@@ -418,7 +423,8 @@ impl Acceptor {
         counters.connections_open.add(1);
         self.counters.accepted.add(1);
         self.counters.open.add(1);
-        let entry = Entry { handle: Arc::clone(&handle), is_protected: self.bound.is_protected };
+        let entry =
+            Entry { handle: Arc::clone(&handle), is_protected: self.bound.limited.is_protected };
         server.connections.lock().insert(id, entry);
         let counters = Arc::clone(&self.counters);
         let registration = Registration { server: Arc::clone(server), counters, id };

@@ -12,7 +12,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 
 /// A fixed-window rate limiter.
 #[derive(Debug, Default)]
-pub(super) struct LogLimiter {
+pub(crate) struct LogLimiter {
     state: Mutex<State>,
 }
 
@@ -25,13 +25,13 @@ struct State {
 
 /// Permission to log a message, with the number suppressed since the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct LogPermit {
-    pub(super) suppressed: Option<u64>,
+pub(crate) struct LogPermit {
+    pub(crate) suppressed: Option<u64>,
 }
 
 impl LogLimiter {
     /// Returns a permit if a message may be logged at `now`.
-    pub(super) fn try_acquire(&self, now: Instant) -> Option<LogPermit> {
+    pub(crate) fn try_acquire(&self, now: Instant) -> Option<LogPermit> {
         let mut state = self.state.lock();
         let is_over = |began: Instant| now.saturating_duration_since(began) >= WINDOW;
         if state.window_began.is_none_or(is_over) {

@@ -7,7 +7,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `listener.rs`, `limits.rs` | bind, accept, shut down; connection limits |
+//! | `bind.rs`, `listener.rs`, `limits.rs` | bind; accept and shut down; connection limits |
 //! | `connection.rs` | the request loop |
 //! | `inbound.rs` | framing |
 //! | `service.rs`, `request_slot.rs` | the handler interface; completion and cancellation |
@@ -17,6 +17,7 @@
 //! | `observer.rs`, `timing.rs`, `counters.rs` | hooks, timings and counters for metrics |
 //! | `log_limiter.rs` | rate limit for client-triggered log messages |
 
+mod bind;
 mod connection;
 mod counters;
 mod encrypted_writer;
@@ -37,9 +38,13 @@ mod timing;
 mod writer;
 
 pub use crate::config::{ConnectionLimits, ListenerAddress, NetworkSettings};
+pub(crate) use bind::bind;
 pub use counters::{ListenerCounters, NetworkCounters};
 pub use kernel_tls::KernelTls;
+pub(crate) use limits::ConnectionQuota;
+pub(crate) use listener::ACCEPT_BACKOFF;
 pub use listener::{BoundListeners, ListenError, NetworkServer};
+pub(crate) use log_limiter::{LogLimiter, LogPermit};
 pub use observer::CompletedRequest;
 pub(crate) use observer::{RequestObserver, ServerObserver};
 pub use request_slot::{Cancellation, Reply};

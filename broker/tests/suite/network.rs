@@ -412,6 +412,20 @@ async fn an_empty_host_listens_on_every_address() {
     assert!(server.connections()[0].peer.is_ipv4(), "the address is not IPv4-mapped");
 }
 
+#[tokio::test]
+async fn the_ipv4_wildcard_serves_ipv6_clients_where_ipv6_is_available() {
+    let address = ListenerAddress { host: "0.0.0.0".to_owned(), ..loopback("PLAINTEXT") };
+    let bound = BoundListeners::bind(&[address], NetworkSettings::default()).await.expect("bound");
+    let address = bound.address("PLAINTEXT").expect("the listener");
+    assert_eq!(address.ip().to_string(), "0.0.0.0");
+    let _server = bound.serve(echoing());
+    let host = if std::net::TcpListener::bind("[::1]:0").is_ok() { "::1" } else { "127.0.0.1" };
+    let stream = tokio::net::TcpStream::connect((host, address.port())).await.expect("connected");
+    let mut client = Client { stream };
+    client.send(&heartbeat(1)).await;
+    assert_eq!(client.receive_id().await, 1);
+}
+
 /// Polls `condition` until it holds. Panics on timeout.
 async fn until(condition: impl Fn() -> bool) {
     let waiting = async {

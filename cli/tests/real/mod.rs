@@ -5,6 +5,7 @@ mod amplification;
 mod check;
 mod clients;
 mod command_line;
+mod connections;
 mod control_api;
 mod eligible_leaders;
 mod event_log;
