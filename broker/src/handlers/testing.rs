@@ -113,6 +113,11 @@ pub struct TestClock {
 }
 
 impl TestClock {
+    /// Advances the clock once.
+    pub fn advance(&self, by_ms: u64) {
+        self.now_ms.fetch_add(by_ms, Ordering::Relaxed);
+    }
+
     /// Makes each subsequent read advance the clock by `step_ms`.
     pub fn run(&self, step_ms: u64) {
         self.step_ms.store(step_ms, Ordering::Relaxed);

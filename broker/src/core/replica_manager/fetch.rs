@@ -456,8 +456,9 @@ impl ReplicaManager {
         if is_throttled {
             data.records = Records::empty();
         }
-        let deferred = self.update_follower(replica, request, data.start, &facts)?;
+        // The response has the high watermark from before this fetch advances it (H01).
         let mut result = self.offsets_result(replica, request);
+        let deferred = self.update_follower(replica, request, data.start, &facts)?;
         if params.isolation == FetchIsolation::TransactionCommitted && is_readable {
             let upper = data.upper_bound_offset;
             let aborted = replica.log.aborted_transactions(fetch.fetch_offset, upper)?;

@@ -160,3 +160,40 @@ fn f01_negative_partition_max_bytes_fails_only_with_data() {
     }
     assert_eq!(topic_id(1), id);
 }
+
+/// Broker 1 leads `t` and has one record that its follower, broker 2, lacks.
+fn with_unreplicated_record() -> TestBroker {
+    let broker = TestBroker::new();
+    broker.add_topic("t", 1, &[(1, &[1, 2])]);
+    broker.call(9, produce(1, "t", &[(0, batch(&[1], ProducerStamp::NONE))]));
+    broker
+}
+
+fn follower_fetch(offset: i64, session: (i32, i32), max_wait_ms: i32) -> FetchRequest {
+    let mut topic = topic("t", Uuid::ZERO, &[0]);
+    topic.partitions[0].fetch_offset = offset;
+    FetchRequest { replica_id: 2, ..fetch(vec![topic], session, max_wait_ms) }
+}
+
+#[test]
+fn h01_follower_learns_the_high_watermark_one_fetch_after_advancing_it() {
+    let broker = with_unreplicated_record();
+    let reported = [0, 1, 1].map(|offset| {
+        let response = broker.call(12, follower_fetch(offset, (0, -1), 0));
+        let partition = &response.responses[0].partitions[0];
+        (partition.high_watermark, partition.last_stable_offset)
+    });
+    assert_eq!(reported, [(0, 0), (0, 0), (1, 1)]);
+}
+
+#[test]
+fn h01_delayed_fetch_returns_the_high_watermark_that_it_advanced() {
+    let broker = with_unreplicated_record();
+    let session = broker.call(12, follower_fetch(0, (0, 0), 500)).session_id;
+    let inbox = broker.send(12, follower_fetch(1, (session, 1), 500));
+    assert!(inbox.is_empty(), "a new high watermark does not end the wait");
+    broker.clock.advance(500);
+    broker.core.on_tick();
+    let response = response_of::<FetchRequest>(&inbox, 12);
+    assert_eq!(response.responses[0].partitions[0].high_watermark, 1);
+}
