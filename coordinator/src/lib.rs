@@ -42,5 +42,5 @@ pub use compat::root::*;
 pub use record::{Record, RecordError};
 pub use shard::{
     Caller, MigrationPolicy, Output, Response, Shard, ShardConfig, Token, Topics, Write,
-    append_error, fail_response, reject_request,
+    append_error, fail_response, reject_request, validate_request,
 };

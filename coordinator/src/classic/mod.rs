@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use protocol::messages::{
     GroupMetadataKey, GroupMetadataValue, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest,
-    LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
+    LeaveGroupRequest, SyncGroupRequest,
 };
 use protocol::{ErrorCode, ResponseBody};
 
@@ -122,11 +122,6 @@ pub(crate) fn join(
     if call.version == 0 {
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
-    if let Err(error) = check_join(context, &request) {
-        return context
-            .output
-            .respond(call.token, join_error(call.version, &request.member_id, error));
-    }
     let id = request.group_id.clone();
     let replaced = match groups.get(&*id).map(|group| &group.kind) {
         Some(GroupKind::Consumer(group)) if !group.is_empty() => {
@@ -173,19 +168,6 @@ fn create_and_join(
     with_group(groups, context, &id, |classic| classic.join(call, request));
 }
 
-fn check_join(context: &Context<'_>, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
-    if request.group_id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId);
-    }
-    let timeout = i64::from(request.session_timeout_ms);
-    let ms = |limit: std::time::Duration| i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
-    let (min, max) = (context.config.min_session_timeout, context.config.max_session_timeout);
-    if timeout < ms(min) || timeout > ms(max) {
-        return Err(ErrorCode::InvalidSessionTimeout);
-    }
-    Ok(())
-}
-
 /// Routes SyncGroup by group type.
 pub(crate) fn sync(
     groups: &mut Groups,
@@ -193,25 +175,16 @@ pub(crate) fn sync(
     call: Call<'_>,
     request: SyncGroupRequest,
 ) {
-    let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-    let error = if call.version >= 5 && !names_protocol {
-        ErrorCode::InconsistentGroupProtocol
-    } else if request.group_id.is_empty() {
-        ErrorCode::InvalidGroupId
-    } else {
-        match groups.get(&*request.group_id).map(|group| (group.is_empty(), &group.kind)) {
-            Some((false, GroupKind::Consumer(_))) => {
-                return consumer::sync(groups, context, call, request);
-            }
-            Some((false, GroupKind::Classic(_))) => {
-                let id = request.group_id.clone();
-                with_group(groups, context, &id, |classic| classic.sync(call, request));
-                return;
-            }
-            Some((true, _)) | None => ErrorCode::UnknownMemberId,
+    match groups.get(&*request.group_id).map(|group| (group.is_empty(), &group.kind)) {
+        Some((false, GroupKind::Consumer(_))) => consumer::sync(groups, context, call, request),
+        Some((false, GroupKind::Classic(_))) => {
+            let id = request.group_id.clone();
+            with_group(groups, context, &id, |classic| classic.sync(call, request));
         }
-    };
-    context.output.respond(call.token, sync_error(error));
+        Some((true, _)) | None => {
+            context.output.respond(call.token, sync_error(ErrorCode::UnknownMemberId));
+        }
+    }
 }
 
 /// Routes Heartbeat by group type.
@@ -221,24 +194,20 @@ pub(crate) fn heartbeat(
     call: Call<'_>,
     request: HeartbeatRequest,
 ) {
-    let error = if request.group_id.is_empty() {
-        ErrorCode::InvalidGroupId
-    } else {
-        match groups.get(&*request.group_id).map(|group| &group.kind) {
-            Some(GroupKind::Consumer(_)) => {
-                return consumer::classic_heartbeat(groups, context, call, request);
-            }
-            Some(GroupKind::Classic(_)) => {
-                with_group(groups, context, &request.group_id, |classic| {
-                    classic.heartbeat(call, &request);
-                });
-                return;
-            }
-            None => ErrorCode::UnknownMemberId,
+    match groups.get(&*request.group_id).map(|group| &group.kind) {
+        Some(GroupKind::Consumer(_)) => consumer::classic_heartbeat(groups, context, call, request),
+        Some(GroupKind::Classic(_)) => {
+            with_group(groups, context, &request.group_id, |classic| {
+                classic.heartbeat(call, &request);
+            });
         }
-    };
-    let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-    context.output.respond(call.token, response);
+        None => {
+            let error_code = ErrorCode::UnknownMemberId.code();
+            context
+                .output
+                .respond(call.token, HeartbeatResponse { error_code, ..Default::default() });
+        }
+    }
 }
 
 /// Routes LeaveGroup by group type.
@@ -248,27 +217,18 @@ pub(crate) fn leave(
     call: Call<'_>,
     request: LeaveGroupRequest,
 ) {
-    let response = if request.group_id.is_empty() {
-        let error_code = ErrorCode::InvalidGroupId.code();
-        LeaveGroupResponse { error_code, ..LeaveGroupResponse::default() }
-    } else {
-        match groups.get(&*request.group_id).map(|group| &group.kind) {
-            Some(GroupKind::Consumer(_)) => {
-                return consumer::leave(groups, context, call, request);
-            }
-            Some(GroupKind::Classic(_)) => {
-                let id = request.group_id.clone();
-                with_group(groups, context, &id, |classic| classic.leave(call, request));
-                return;
-            }
-            None => {
-                let members = leaving_members(call.version, request);
-                let unknown = members.into_iter().map(|m| (m, Err(ErrorCode::UnknownMemberId)));
-                leave_response(call.version, unknown.collect())
-            }
+    match groups.get(&*request.group_id).map(|group| &group.kind) {
+        Some(GroupKind::Consumer(_)) => consumer::leave(groups, context, call, request),
+        Some(GroupKind::Classic(_)) => {
+            let id = request.group_id.clone();
+            with_group(groups, context, &id, |classic| classic.leave(call, request));
         }
-    };
-    context.output.respond(call.token, response);
+        None => {
+            let members = leaving_members(call.version, request);
+            let unknown = members.into_iter().map(|m| (m, Err(ErrorCode::UnknownMemberId)));
+            context.output.respond(call.token, leave_response(call.version, unknown.collect()));
+        }
+    }
 }
 
 /// Applies a classic group record. After loading, a live classic group is already up to date, so a

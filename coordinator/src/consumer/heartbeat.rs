@@ -18,7 +18,7 @@ use super::membership::{self, Joiner};
 use super::{settings, step, timers};
 use crate::assignor::Partitions;
 use crate::group::Groups;
-use crate::shard::{Call, Context};
+use crate::shard::{Call, Context, ShardConfig};
 
 /// The first version in which clients generate their member ids.
 const CLIENT_GENERATED_MEMBER_IDS: i16 = 1;
@@ -30,27 +30,38 @@ pub(crate) fn heartbeat(
     call: Call<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) {
-    let done = check(context, call.version, &request).and_then(|()| match request.member_epoch {
+    let done = match request.member_epoch {
         LEAVE_EPOCH | LEAVE_STATIC_EPOCH => membership::leave(groups, context, call, &request),
         _ => join_or_update(groups, context, call, &request),
-    });
+    };
     if let Err(error) = done {
-        let response = ConsumerGroupHeartbeatResponse {
-            error_code: error.code.code(),
-            error_message: error.message,
-            ..Default::default()
-        };
-        context.output.respond(call.token, response);
+        context.output.respond(call.token, error_response(error));
     }
 }
 
-/// Validation that does not depend on group state.
+/// The response to a heartbeat that is invalid in every group state.
+pub(crate) fn validate_heartbeat(
+    config: &ShardConfig,
+    version: i16,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Option<ConsumerGroupHeartbeatResponse> {
+    check(config, version, request).err().map(error_response)
+}
+
+fn error_response(error: ApiError) -> ConsumerGroupHeartbeatResponse {
+    ConsumerGroupHeartbeatResponse {
+        error_code: error.code.code(),
+        error_message: error.message,
+        ..Default::default()
+    }
+}
+
 fn check(
-    context: &Context<'_>,
+    config: &ShardConfig,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), ApiError> {
-    if !context.config.consumer_protocol_enabled {
+    if !config.consumer_protocol_enabled {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
     let not_empty = |text: Option<&str>, name: &str| match text {
@@ -75,7 +86,7 @@ fn check(
         }
         _ => {}
     }
-    let assignors = &context.config.consumer_assignors;
+    let assignors = &config.consumer_assignors;
     match &request.server_assignor {
         Some(name) if !assignors.contains(name) => Err(ApiError::new(
             ErrorCode::UnsupportedAssignor,

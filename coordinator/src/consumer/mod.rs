@@ -64,7 +64,7 @@ use protocol::{ErrorCode, Offset};
 pub(crate) use classic::{classic_heartbeat, join, leave, sync};
 pub(crate) use describe::describe;
 pub(crate) use group::ConsumerGroup;
-pub(crate) use heartbeat::heartbeat;
+pub(crate) use heartbeat::{heartbeat, validate_heartbeat};
 
 use crate::group::{Group, GroupKind, Groups};
 use crate::record::Record;

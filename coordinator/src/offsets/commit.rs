@@ -28,7 +28,7 @@ use super::Offsets;
 use crate::classic::State;
 use crate::group::{GroupKind, Groups};
 use crate::record::Record;
-use crate::shard::{Call, Context, TimerKey};
+use crate::shard::{Call, Context, TimerKey, Topics};
 
 /// The first version with topic ids.
 pub(super) const TOPIC_IDS: i16 = 10;
@@ -51,7 +51,7 @@ pub(crate) fn commit(
     mut request: OffsetCommitRequest,
 ) {
     let mut builder = ResponseBuilder::new(call.version);
-    let accepted = accept_partitions(context, call.version, &mut request, &mut builder);
+    let accepted = accept_partitions(context.topics, call.version, &mut request, &mut builder);
     if accepted.is_empty() {
         return context.output.respond(call.token, builder.into_response());
     }
@@ -87,7 +87,7 @@ pub(crate) fn commit(
 
 /// Returns the partitions that exist and adds errors for the others to `builder`.
 pub(super) fn accept_partitions(
-    context: &Context<'_>,
+    topics: &dyn Topics,
     version: i16,
     request: &mut OffsetCommitRequest,
     builder: &mut ResponseBuilder,
@@ -97,13 +97,13 @@ pub(super) fn accept_partitions(
         let (name, id, missing) = if version >= TOPIC_IDS {
             let name = Some(topic.topic_id)
                 .filter(|id| !id.is_zero())
-                .and_then(|id| context.topics.topic_name(id));
+                .and_then(|id| topics.topic_name(id));
             (name.unwrap_or_default(), topic.topic_id, ErrorCode::UnknownTopicId)
         } else {
-            let id = context.topics.topic_id(&topic.name).unwrap_or_default();
+            let id = topics.topic_id(&topic.name).unwrap_or_default();
             (topic.name, id, ErrorCode::UnknownTopicOrPartition)
         };
-        let count = context.topics.partition_count(&name);
+        let count = topics.partition_count(&name);
         let error = if count.is_some() { ErrorCode::UnknownTopicOrPartition } else { missing };
         let (known, unknown): (Vec<_>, Vec<_>) = topic
             .partitions

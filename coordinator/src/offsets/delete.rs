@@ -65,9 +65,6 @@ pub(crate) fn delete_offsets(
 }
 
 fn check_group<'g>(groups: &'g Groups, id: &str) -> Result<&'g Group, ErrorCode> {
-    if id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId);
-    }
     let group = groups.get(id).ok_or(ErrorCode::GroupIdNotFound)?;
     match &group.kind {
         GroupKind::Classic(classic) => classic.check_delete_offsets()?,

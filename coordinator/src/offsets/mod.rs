@@ -17,7 +17,7 @@ pub(crate) use commit::commit;
 pub(crate) use delete::{delete_groups, delete_offsets};
 pub(crate) use expiry::{expire, on_topics_changed};
 pub(crate) use fetch::fetch;
-pub(crate) use transactional::txn_commit;
+pub(crate) use transactional::{reject_txn_commit, txn_commit};
 
 use crate::classic::ClassicGroup;
 use crate::group::{Group, Groups};

@@ -22,7 +22,7 @@ use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use super::Offsets;
 use super::commit::{Accepted, ResponseBuilder, TOPIC_IDS, accept_partitions, record_of};
 use crate::group::{GroupKind, Groups};
-use crate::shard::{Call, Context};
+use crate::shard::{Call, Context, Topics};
 
 /// The first version with topic ids.
 const TXN_TOPIC_IDS: i16 = 6;
@@ -158,10 +158,10 @@ pub(crate) fn txn_commit(
     request: TxnOffsetCommitRequest,
 ) {
     let producer = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
-    let version = if call.version >= TXN_TOPIC_IDS { TOPIC_IDS } else { WITHOUT_TOPIC_IDS };
+    let version = commit_version(call.version);
     let mut commit = as_commit(request);
     let mut builder = ResponseBuilder::new(version);
-    let accepted = accept_partitions(context, version, &mut commit, &mut builder);
+    let accepted = accept_partitions(context.topics, version, &mut commit, &mut builder);
     let member_error = check_member(groups, &commit, &accepted).err();
     let mut records = Vec::new();
     for topic in &accepted {
@@ -189,6 +189,28 @@ pub(crate) fn txn_commit(
     } else {
         context.output.write_transactional(records, producer, call, response);
     }
+}
+
+/// Fails the partitions that exist with `error`, and reports the others as unknown.
+pub(crate) fn reject_txn_commit(
+    topics: &dyn Topics,
+    version: i16,
+    request: TxnOffsetCommitRequest,
+    error: ErrorCode,
+) -> TxnOffsetCommitResponse {
+    let version = commit_version(version);
+    let mut builder = ResponseBuilder::new(version);
+    for topic in accept_partitions(topics, version, &mut as_commit(request), &mut builder) {
+        for partition in &topic.partitions {
+            builder.add(&topic.name, topic.id, partition.partition_index, error);
+        }
+    }
+    to_txn_response(builder)
+}
+
+/// The OffsetCommit version whose rules a TxnOffsetCommit version follows.
+fn commit_version(version: i16) -> i16 {
+    if version >= TXN_TOPIC_IDS { TOPIC_IDS } else { WITHOUT_TOPIC_IDS }
 }
 
 fn check_member(

@@ -10,6 +10,7 @@ mod list;
 mod output;
 mod timers;
 mod topics;
+mod validation;
 
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub(crate) use output::Continuation;
 pub use output::{Output, Response, Token, Write};
 pub(crate) use timers::{TimerKey, Timers};
 pub use topics::Topics;
+pub use validation::validate_request;
 
 use crate::classic;
 use crate::consumer;
@@ -287,6 +289,10 @@ fn dispatch(
     call: Call<'_>,
     request: RequestBody,
 ) {
+    if let Some(response) = validate_request(context.config, context.topics, call.version, &request)
+    {
+        return context.output.respond(call.token, response);
+    }
     match request {
         RequestBody::OffsetCommit(request) => {
             offsets::commit(groups, offsets, context, call, request);

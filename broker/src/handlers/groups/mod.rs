@@ -10,6 +10,8 @@
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod validation_tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -66,6 +66,9 @@ pub(in crate::handlers) fn commit(
     let index = core.groups.partition_of(&request.group_id);
     let request = RequestBody::TxnOffsetCommit(request);
     let on_response: GroupReply = Box::new(move |response| reply(Outcome::Answer(response)));
+    if let Some(rejection) = core.groups.validate(version, &request) {
+        return on_response(rejection);
+    }
     let Some(index) = index else {
         return core.groups.request(None, &caller, version, request, on_response);
     };

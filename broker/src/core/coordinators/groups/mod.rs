@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::ImageDelta;
-use coordinator::{Caller, ShardConfig, reject_request};
+use coordinator::{Caller, ShardConfig, reject_request, validate_request};
 use parking_lot::Mutex;
 use protocol::records::Codec;
 use protocol::{ErrorCode, LeaderEpoch, RequestBody, ResponseBody, TopicPartition};
@@ -157,7 +157,15 @@ impl GroupCoordinator {
         request: RequestBody,
         reply: GroupReply,
     ) {
-        self.submit(partition, caller, version, request, None, reply);
+        match self.validate(version, &request) {
+            Some(rejection) => reply(rejection),
+            None => self.submit(partition, caller, version, request, None, reply),
+        }
+    }
+
+    /// The response to an invalid request, whichever broker is its group's coordinator.
+    pub(crate) fn validate(&self, version: i16, request: &RequestBody) -> Option<ResponseBody> {
+        validate_request(&self.config.shard, &self.topics(), version, request)
     }
 
     fn submit(
