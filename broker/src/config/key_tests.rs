@@ -80,6 +80,8 @@ fn every_honoured_key_is_read() {
         .filter(|name| !reader.read_keys().contains(name) && !topics.contains(name))
         // These keys are dynamic, so the log cleaner reads them itself on each run.
         .filter(|name| !name.starts_with("log.cleaner."))
+        // The Produce handler reads these when it retries.
+        .filter(|name| !name.starts_with("add.partitions.to.txn."))
         .collect();
     assert_eq!(unread, Vec::<&str>::new());
 }

@@ -27,6 +27,7 @@ pub mod partition;
 pub mod producer_ids;
 pub mod quotas;
 pub mod replica_manager;
+mod scheduler;
 pub mod settings;
 
 use std::collections::BTreeSet;
@@ -48,6 +49,7 @@ use metadata_cache::MetadataCache;
 use producer_ids::ProducerIds;
 use quotas::{Meter, QuotaManager};
 use replica_manager::{DelayedRequest, ReplicaManager};
+use scheduler::Scheduler;
 
 #[doc(hidden)]
 pub use crate::compat::core::root_names::*;
@@ -163,6 +165,8 @@ pub struct Broker {
     pub quotas: QuotaManager,
     /// The producer id allocator.
     pub producer_ids: Arc<ProducerIds>,
+    /// Delayed callbacks of request handlers.
+    pub(crate) scheduler: Scheduler,
     /// Topics with an auto-creation request in flight.
     pub(crate) creating_topics: Arc<Mutex<BTreeSet<String>>>,
     strays_removed: Mutex<bool>,
@@ -197,6 +201,7 @@ impl Broker {
             node: replicas.node(),
             cluster_id,
             quotas: QuotaManager::new(config.quota_window),
+            scheduler: Scheduler::new(host.clone()),
             config,
             producer_ids,
             host,
@@ -252,7 +257,7 @@ impl Broker {
         let lifecycle = self.lifecycle.on_tick(self.host.clock.now());
         let wanted =
             lifecycle.into_iter().chain(self.groups.on_tick()).chain(self.transactions.on_tick());
-        wanted.fold(next, Instant::min)
+        wanted.chain(self.scheduler.on_tick()).fold(next, Instant::min)
     }
 
     /// Begins controlled shutdown, which moves leadership away (C03). The host keeps ticking until
@@ -275,6 +280,7 @@ impl Broker {
         self.groups.drop_pending_requests();
         self.transactions.drop_pending_requests();
         self.producer_ids.drop_pending_requests();
+        self.scheduler.clear();
     }
 
     /// Closes all logs and writes the clean shutdown marker.

@@ -3,19 +3,27 @@
 //! A transaction's first batch in a partition waits for the coordinator. Up to v11 the coordinator
 //! confirms that the producer added the partition; from v12 it adds the partition itself.
 //!
+//! From v12 a producer begins its next transaction as soon as EndTxn returns, usually before the
+//! previous one's markers are written. The coordinator then returns `CONCURRENT_TRANSACTIONS`, and
+//! the broker retries because its backoff is much shorter than a client's.
+//!
 //! Errors are mapped to codes that the request version supports. An unavailable coordinator becomes
 //! `NOT_ENOUGH_REPLICAS`, which every producer retries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator::transactions::{ProducerIdAndEpoch, TxnPartition};
 use protocol::ErrorCode;
 use replication::bugs::{self, Bug};
+use replication::time::Instant;
 
 use super::{ProduceParams, Slot};
+use crate::core::coordinators::transactions::VerificationReply;
 use crate::core::partition::PendingVerification;
 use crate::core::replica_manager::{ProduceEntry, ProduceOutcome};
+use crate::core::settings::broker_layers;
 use crate::core::{Broker, Responder};
 
 /// The first version that adds partitions to the transaction implicitly.
@@ -64,7 +72,50 @@ pub(super) fn append(
         super::append(&broker, params, slots, entries, reply);
     });
     let producer = ProducerIdAndEpoch { id: producer_id, epoch };
-    core.transactions.verify_partitions(id, producer, partitions, add, on_verified);
+    if add {
+        let started = core.host.clock.now().monotonic;
+        Addition { id: id.to_owned(), producer, partitions, started }.send(core, on_verified);
+    } else {
+        core.transactions.verify_partitions(id, producer, partitions, false, on_verified);
+    }
+}
+
+/// A request to add partitions to a transaction, retried while the previous transaction completes.
+struct Addition {
+    id: String,
+    producer: ProducerIdAndEpoch,
+    partitions: Vec<TxnPartition>,
+    started: Instant,
+}
+
+impl Addition {
+    fn send(self, core: &Arc<Broker>, reply: VerificationReply) {
+        let (id, producer, partitions) = (self.id.clone(), self.producer, self.partitions.clone());
+        let broker = core.clone();
+        let on_response = Box::new(move |results: BTreeMap<TxnPartition, ErrorCode>| {
+            let is_busy = results.values().any(|error| *error == ErrorCode::ConcurrentTransactions);
+            let Some(backoff) = is_busy.then(|| self.backoff(&broker)).flatten() else {
+                return reply(results);
+            };
+            let core = broker.clone();
+            broker.scheduler.after(backoff, move || self.send(&core, reply));
+        });
+        core.transactions.verify_partitions(&id, producer, partitions, true, on_response);
+    }
+
+    /// The delay before the next attempt, or `None` once the time for retries has run out.
+    fn backoff(&self, core: &Broker) -> Option<Duration> {
+        let metadata = core.metadata();
+        let layers = broker_layers(&metadata.image, core.node, core.replicas.static_configs());
+        let millis = |key| {
+            let millis = layers.broker_value(key)?.as_i64()?;
+            u64::try_from(millis).ok().map(Duration::from_millis)
+        };
+        let limit =
+            millis("add.partitions.to.txn.retry.backoff.max.ms")?.min(core.config.request_timeout);
+        let elapsed = core.host.clock.now().monotonic.since(self.started);
+        millis("add.partitions.to.txn.retry.backoff.ms").filter(|_| elapsed < limit)
+    }
 }
 
 /// A partition missing from the coordinator's response counts as failed.

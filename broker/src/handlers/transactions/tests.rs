@@ -2,6 +2,7 @@
 //! brokers.
 
 mod offsets;
+mod retries;
 mod verification;
 
 use bytes::Bytes;
@@ -206,6 +207,10 @@ fn produce_v12_adds_partition_and_end_txn_bumps_epoch() {
 
 /// Approves the pending verification as the coordinator, broker 2.
 fn approve(broker: &TestBroker, verify_only: bool) {
+    respond_as_coordinator(broker, verify_only, ErrorCode::None);
+}
+
+fn respond_as_coordinator(broker: &TestBroker, verify_only: bool, error: ErrorCode) {
     let (peer, call) = broker.peer_calls().remove(0);
     assert_eq!((peer.get(), call.version), (2, 5));
     let RequestBody::AddPartitionsToTxn(request) = &call.request else {
@@ -219,7 +224,10 @@ fn approve(broker: &TestBroker, verify_only: bool) {
             transactional_id: TX.into(),
             topic_results: vec![AddPartitionsToTxnTopicResult {
                 name: "t".into(),
-                results_by_partition: vec![AddPartitionsToTxnPartitionResult::default()],
+                results_by_partition: vec![AddPartitionsToTxnPartitionResult {
+                    partition_error_code: error.code(),
+                    ..AddPartitionsToTxnPartitionResult::default()
+                }],
                 ..AddPartitionsToTxnTopicResult::default()
             }],
             ..AddPartitionsToTxnResult::default()

@@ -11,7 +11,7 @@ use super::{
 use crate::core::host::CallError;
 use crate::handlers::testing::{Inbox, TestBroker, log_end, response_of};
 
-fn error_of(inbox: &Inbox, version: i16) -> ErrorCode {
+pub(super) fn error_of(inbox: &Inbox, version: i16) -> ErrorCode {
     let response = response_of::<ProduceRequest>(inbox, version);
     ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
 }
