@@ -12,6 +12,7 @@
 
 mod describe;
 mod sink;
+mod unregister;
 mod voter_changes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -231,6 +232,10 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
         if matches!(body.api_key(), ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter) {
             self.on_voter_change(body, token, now);
+            return;
+        }
+        if let RequestBody::UnregisterController(request) = body {
+            self.on_unregister_controller(NodeId(request.controller_id), token, now);
             return;
         }
         if !is_served(body.api_key()) {
@@ -522,7 +527,13 @@ impl<S: QuorumStorage> ControllerNode<S> {
 
 /// Whether the node handles this API itself instead of passing it to [`ControllerState`].
 pub fn is_handled_by_node(api_key: ApiKey) -> bool {
-    matches!(api_key, ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter)
+    matches!(
+        api_key,
+        ApiKey::DescribeQuorum
+            | ApiKey::AddRaftVoter
+            | ApiKey::RemoveRaftVoter
+            | ApiKey::UnregisterController
+    )
 }
 
 fn image_of(snapshot: &QuorumSnapshot) -> Result<ClusterImage, NodeError> {

@@ -116,6 +116,7 @@ record_from!(
     ProducerIds,
     ClientQuota,
     Voters,
+    FormerVoter,
 );
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Forwards admin requests to the active controller and relays its responses.
 //!
 //! DeleteTopics, CreatePartitions, ElectLeaders, AlterPartitionReassignments,
-//! ListPartitionReassignments, DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UpdateFeatures and
-//! AlterClientQuotas arrive directly. CreateTopics and config changes go through their own handlers
-//! first. Messages keep the client's version. The controller responds after committing; as in
-//! Kafka, this broker's metadata may lag briefly.
+//! ListPartitionReassignments, DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UnregisterBroker,
+//! UnregisterController, UpdateFeatures and AlterClientQuotas arrive directly. CreateTopics and
+//! config changes go through their own handlers first. Messages keep the client's version. The
+//! controller responds after committing; as in Kafka, this broker's metadata may lag briefly.
 //!
 //! If no response arrives, every item (or the top level, if the API has one) gets
 //! `REQUEST_TIMED_OUT`, although the request may have taken effect. `timeout_ms` can shorten the
@@ -87,6 +87,7 @@ mod tests {
     use protocol::messages::{
         DeleteTopicsRequest, DeleteTopicsResponse, DescribeQuorumRequest, ElectLeadersRequest,
         IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
+        UnregisterBrokerRequest, UnregisterControllerRequest,
     };
     use protocol::{ErrorCode, RequestBody};
 
@@ -164,6 +165,14 @@ mod tests {
         let inbox = broker.send(2, DescribeQuorumRequest::default());
         broker.one_call().fail(CallError::TimedOut);
         assert_eq!(response_of::<DescribeQuorumRequest>(&inbox, 2).error_code, timed_out);
+
+        let inbox = broker.send(0, UnregisterBrokerRequest::default());
+        broker.one_call().fail(CallError::TimedOut);
+        assert_eq!(response_of::<UnregisterBrokerRequest>(&inbox, 0).error_code, timed_out);
+
+        let inbox = broker.send(0, UnregisterControllerRequest::default());
+        broker.one_call().fail(CallError::TimedOut);
+        assert_eq!(response_of::<UnregisterControllerRequest>(&inbox, 0).error_code, timed_out);
 
         let inbox = broker.send(2, ElectLeadersRequest::default());
         broker.one_call().fail(CallError::TimedOut);

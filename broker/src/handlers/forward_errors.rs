@@ -18,7 +18,7 @@ use protocol::messages::{
     CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeQuorumResponse,
     ElectLeadersRequest, ElectLeadersResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsResponse, RemoveRaftVoterResponse,
-    UpdateFeaturesResponse,
+    UnregisterBrokerResponse, UnregisterControllerResponse, UpdateFeaturesResponse,
 };
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
@@ -62,6 +62,18 @@ pub(super) fn response(request: &RequestBody, version: i16, error: ErrorCode) ->
         }
         .into(),
         RequestBody::RemoveRaftVoter(_) => RemoveRaftVoterResponse {
+            error_code: error.code(),
+            error_message: message(error),
+            ..Default::default()
+        }
+        .into(),
+        RequestBody::UnregisterBroker(_) => UnregisterBrokerResponse {
+            error_code: error.code(),
+            error_message: message(error),
+            ..Default::default()
+        }
+        .into(),
+        RequestBody::UnregisterController(_) => UnregisterControllerResponse {
             error_code: error.code(),
             error_message: message(error),
             ..Default::default()

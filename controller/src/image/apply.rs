@@ -107,14 +107,31 @@ impl ClusterImage {
             Kind::Config(config) => self.apply_config(config, delta)?,
             Kind::ClientQuota(quota) => self.apply_client_quota(quota, delta),
             Kind::Voters(voters) => {
-                self.voters = VoterSet::from_record(voters).into();
+                self.apply_voters(VoterSet::from_record(voters));
                 delta.voters_changed = true;
+            }
+            Kind::FormerVoter(record) => {
+                let former = Arc::make_mut(&mut self.former_voters);
+                if record.registered {
+                    former.insert(NodeId(record.node_id));
+                } else {
+                    former.remove(&NodeId(record.node_id));
+                }
             }
             Kind::ProducerIds(block) => {
                 self.next_producer_id = ProducerId(block.next_producer_id);
             }
         }
         Ok(())
+    }
+
+    fn apply_voters(&mut self, set: VoterSet) {
+        let former = Arc::make_mut(&mut self.former_voters);
+        former.extend(self.voters.voters().chain(self.voters.learner()).map(|voter| voter.node_id));
+        for member in set.voters().chain(set.learner()) {
+            former.remove(&member.node_id);
+        }
+        self.voters = set.into();
     }
 
     fn apply_feature(

@@ -16,7 +16,7 @@ mod topic;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::types::{LeaderEpoch, NodeId, Offset, ProducerId, TopicId};
@@ -47,6 +47,8 @@ pub struct ClusterImage {
     pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) voters: Arc<VoterSet>,
+    /// Controllers that have left the quorum and have not been unregistered.
+    pub(crate) former_voters: Arc<BTreeSet<NodeId>>,
 }
 
 impl Default for ClusterImage {
@@ -64,6 +66,7 @@ impl Default for ClusterImage {
             quotas: Arc::default(),
             next_producer_id: ProducerId(0),
             voters: Arc::default(),
+            former_voters: Arc::default(),
         }
     }
 }

@@ -4,7 +4,8 @@ use protocol::types::{LeaderEpoch, Offset, ProducerId};
 
 use super::{ApplyError, ClusterImage, ImageDelta};
 use crate::records::{
-    ClusterBoot, Config, FeatureLevel, MetadataRecord, MetadataSnapshot, ProducerIds, Topic,
+    ClusterBoot, Config, FeatureLevel, FormerVoter, MetadataRecord, MetadataSnapshot, ProducerIds,
+    Topic,
 };
 use crate::voters::VoterSet;
 
@@ -20,6 +21,9 @@ impl ClusterImage {
             records.push(FeatureLevel { name: name.clone(), level: i32::from(*level) }.into());
         }
         records.extend(self.brokers.values().map(|broker| broker.to_record().into()));
+        for id in self.former_voters.iter() {
+            records.push(FormerVoter { node_id: id.get(), registered: true }.into());
+        }
         for topic in self.topics.values() {
             let record = Topic { name: topic.name.to_string(), topic_id: Some(topic.id.into()) };
             records.push(record.into());

@@ -231,7 +231,8 @@ impl ControllerState {
                 ..Default::default()
             };
         };
-        self.remove_from_isrs(id);
+        // Without a registration, the broker could not later prove that it shut down cleanly.
+        self.handle_unclean_shutdown(id);
         self.sessions.remove(id);
         self.emit(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });
         UnregisterBrokerResponse::default()

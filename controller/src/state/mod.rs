@@ -216,7 +216,12 @@ impl ControllerState {
 
     /// Emits a new voter set (Q06). The caller validates the change.
     pub fn decide_voters(&mut self, voters: &VoterSet) -> Vec<MetadataRecord> {
-        self.emit(voters.to_record());
+        self.decide(voters.to_record())
+    }
+
+    /// Applies one record and returns it as a batch of its own.
+    pub(crate) fn decide(&mut self, record: impl Into<MetadataRecord>) -> Vec<MetadataRecord> {
+        self.emit(record);
         self.take_batch()
     }
 

@@ -18,7 +18,7 @@ use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::{
     AddRaftVoterRequest, BrokerRegistrationRequest, DescribeQuorumRequest, RemoveRaftVoterRequest,
-    RequestBody, ResponseBody,
+    RequestBody, ResponseBody, UnregisterControllerRequest,
 };
 use protocol::{ErrorCode, NodeId, Offset, Uuid};
 use replication::time::{Instant, Now};
@@ -433,6 +433,29 @@ fn remove(cluster: &str, voter_id: i32, directory: u8) -> RequestBody {
 }
 
 /// KIP-853 error codes, recorded from Kafka 4.4.0 with single-voter dynamic and static quorums.
+#[test]
+fn removed_controller_stays_registered_until_it_is_unregistered() {
+    let mut all = Controllers::start_as(3, true);
+    let active = all.become_active();
+    assert!(all.run_until(|all| !all.nodes[&active].image().voters().is_empty()));
+    let unregister = |all: &mut Controllers, controller_id| {
+        let request = UnregisterControllerRequest { controller_id, ..Default::default() };
+        let token = all.send(active, 0, request);
+        let ResponseBody::UnregisterController(response) = all.response(token) else { panic!() };
+        ErrorCode::from_code(response.error_code)
+    };
+    let other = active.get() % 3 + 1;
+    assert_eq!(unregister(&mut all, active.get()), ErrorCode::InvalidRequest);
+    assert_eq!(unregister(&mut all, 9), ErrorCode::ControllerIdNotRegistered);
+    assert_eq!(unregister(&mut all, other), ErrorCode::None);
+    let token = all.send(active, 0, remove(CLUSTER, other, other as u8));
+    all.response(token);
+    let image = all.nodes[&active].image();
+    assert_eq!(ClusterImage::from_snapshot(&image.to_snapshot()).expect("restores"), *image);
+    assert_eq!(unregister(&mut all, other), ErrorCode::None);
+    assert_eq!(unregister(&mut all, other), ErrorCode::ControllerIdNotRegistered);
+}
+
 #[test]
 fn invalid_voter_changes_return_kafka_errors() {
     let listener = Some("CONTROLLER");

@@ -45,7 +45,7 @@ impl Message {
             Message::MetadataStream | Message::Raft => Some(Plane::Control),
             Message::Request(key) | Message::Answer(key) => match key {
                 Fetch | ListOffsets | AddPartitionsToTxn | WriteTxnMarkers => Some(Plane::Data),
-                DescribeQuorum | AddRaftVoter | RemoveRaftVoter => Some(Plane::Control),
+                _ if controller::node::is_handled_by_node(key) => Some(Plane::Control),
                 _ => controller::state::is_served(key).then_some(Plane::Control),
             },
         }
