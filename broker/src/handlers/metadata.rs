@@ -1,8 +1,9 @@
 //! Metadata: returns brokers, topics and partition leaders from this broker's metadata cache.
 //!
 //! - In v0 an empty topic list selects all topics. From v1, null selects all and empty selects
-//!   none.
+//!   none. v0 also omits unavailable replicas and reports `REPLICA_NOT_AVAILABLE`.
 //! - v4 lets the client disable automatic creation; older versions always allow it.
+//! - v6 adds `LISTENER_NOT_FOUND`; older versions get `LEADER_NOT_AVAILABLE`.
 //! - v8 adds authorized operations (for the cluster, only up to v10).
 //! - v10 returns topic ids. In v10 and v11, an id or null name in the request fails every topic
 //!   with `INVALID_REQUEST` and leaves the rest of the response empty.
@@ -28,6 +29,8 @@ use crate::core::internal_topics::INTERNAL_TOPICS;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, CallContext, Responder};
 
+/// The first version that supports `LISTENER_NOT_FOUND`.
+const FIRST_WITH_LISTENER_ERROR: i16 = 6;
 /// The first version that takes topic ids.
 const FIRST_BY_ID: i16 = 12;
 /// The first version with a top-level error code.
@@ -79,6 +82,11 @@ pub(super) fn handle(
         }
         topics
     };
+    if version < FIRST_WITH_LISTENER_ERROR {
+        for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            downgrade(partition, version, |id| metadata.endpoint(NodeId(id), &listener).is_some());
+        }
+    }
     if request.include_topic_authorized_operations {
         for topic in topics.iter_mut().filter(|topic| topic.name.is_some()) {
             topic.topic_authorized_operations = operations::TOPIC;
@@ -88,7 +96,26 @@ pub(super) fn handle(
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
-    super::respond(reply, response);
+    super::local_leaders::respond(core, response, reply);
+}
+
+/// Adapts a partition to versions before v6.
+fn downgrade(
+    partition: &mut MetadataResponsePartition,
+    version: i16,
+    is_available: impl Fn(i32) -> bool,
+) {
+    if partition.error_code == ErrorCode::ListenerNotFound.code() {
+        partition.error_code = ErrorCode::LeaderNotAvailable.code();
+    }
+    if version == 0 {
+        let assigned = partition.replica_nodes.len();
+        partition.replica_nodes.retain(|id| is_available(*id));
+        partition.isr_nodes.retain(|id| is_available(*id));
+        if partition.error_code == 0 && partition.replica_nodes.len() < assigned {
+            partition.error_code = ErrorCode::ReplicaNotAvailable.code();
+        }
+    }
 }
 
 /// Fails every requested topic with `error`.
@@ -342,6 +369,36 @@ mod tests {
         assert_eq!((of_b.leader_epoch, &of_b.isr_nodes[..]), (5, &[1, 3][..]));
         assert_eq!(response.brokers[1].rack.as_deref(), Some("b"));
         assert_eq!(response.controller_id, 1);
+    }
+
+    #[test]
+    fn v0_omits_fenced_replicas_and_reports_them_as_an_error() {
+        let broker = cluster();
+        let partitions = |version, topics| -> Vec<_> {
+            let topics = broker.call(version, request(topics)).topics.into_iter();
+            let partitions = topics.flat_map(|topic| topic.partitions);
+            partitions.map(|of| (of.error_code, of.replica_nodes, of.isr_nodes)).collect()
+        };
+        let (no_leader, no_replica) =
+            (ErrorCode::LeaderNotAvailable.code(), ErrorCode::ReplicaNotAvailable.code());
+        assert_eq!(
+            partitions(0, Some(Vec::new())),
+            [(0, vec![2], vec![2]), (no_leader, vec![], vec![]), (no_replica, vec![1], vec![1])]
+        );
+        assert_eq!(
+            partitions(1, None),
+            [(0, vec![2], vec![2]), (no_leader, vec![3], vec![3]), (0, vec![1, 3], vec![1, 3])]
+        );
+    }
+
+    #[test]
+    fn listener_not_found_needs_v6() {
+        for version in 0..FIRST_WITH_LISTENER_ERROR {
+            let error_code = ErrorCode::ListenerNotFound.code();
+            let mut partition = MetadataResponsePartition { error_code, ..Default::default() };
+            downgrade(&mut partition, version, |_| true);
+            assert_eq!(partition.error_code, ErrorCode::LeaderNotAvailable.code());
+        }
     }
 
     #[test]

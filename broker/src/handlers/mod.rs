@@ -19,6 +19,7 @@ mod groups;
 mod init_producer_id;
 mod list_config_resources;
 mod list_offsets;
+mod local_leaders;
 mod loggers;
 mod metadata;
 mod metering;
@@ -66,6 +67,8 @@ pub const SERVED: &[ApiKey] = &[
     ApiKey::DescribeQuorum,
     ApiKey::AddRaftVoter,
     ApiKey::RemoveRaftVoter,
+    ApiKey::UnregisterBroker,
+    ApiKey::UnregisterController,
     ApiKey::DescribeClientQuotas,
     ApiKey::AlterClientQuotas,
     ApiKey::UpdateFeatures,
@@ -154,7 +157,8 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
             respond(reply, list_config_resources::handle(core, &context, &request));
         }
         RequestBody::DescribeTopicPartitions(request) => {
-            respond(reply, describe_topic_partitions::handle(core, &context, &request));
+            let response = describe_topic_partitions::handle(core, &context, &request);
+            local_leaders::respond(core, response, reply);
         }
         RequestBody::AlterConfigs(request) => {
             alter_configs::handle(core, &context, request, reply);

@@ -8,7 +8,7 @@ mod verification;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use protocol::{LeaderEpoch, TopicIdPartition};
@@ -49,6 +49,8 @@ pub struct Partition {
     durable: AtomicBool,
     /// Counts the changes that could affect a fetch response.
     changes: AtomicU64,
+    /// The epoch in which this replica leads, or -1. Published when the lock is released.
+    led_epoch: AtomicI32,
     counts: Arc<TopicCounts>,
 }
 
@@ -175,6 +177,7 @@ impl Partition {
             removed: AtomicBool::new(false),
             durable: AtomicBool::new(false),
             changes: AtomicU64::new(0),
+            led_epoch: AtomicI32::new(LeaderEpoch::NONE.get()),
             counts,
         }
     }
@@ -197,7 +200,13 @@ impl Partition {
     /// Locks the state and log. Never hold this lock while sending a response, checking a purgatory
     /// or calling the controller.
     pub fn lock(&self) -> ReplicaGuard<'_> {
-        ReplicaGuard { replica: self.replica.lock(), changes: &self.changes, is_changed: false }
+        let Self { changes, led_epoch, .. } = self;
+        ReplicaGuard { replica: self.replica.lock(), changes, led_epoch, is_changed: false }
+    }
+
+    /// Whether this replica leads in `epoch` or a later one. Does not wait for the lock.
+    pub(crate) fn leads_since(&self, epoch: LeaderEpoch) -> bool {
+        self.led_epoch.load(Ordering::Acquire) >= epoch.get().max(0)
     }
 
     /// The number of changes so far that could affect a fetch response.
@@ -245,6 +254,7 @@ impl Partition {
 pub struct ReplicaGuard<'a> {
     replica: MutexGuard<'a, Option<Replica>>,
     changes: &'a AtomicU64,
+    led_epoch: &'a AtomicI32,
     is_changed: bool,
 }
 
@@ -293,6 +303,9 @@ impl Drop for ReplicaGuard<'_> {
     fn drop(&mut self) {
         if self.is_changed {
             self.changes.fetch_add(1, Ordering::Release);
+            let leader = self.replica.as_ref().filter(|replica| replica.state.is_leader());
+            let epoch = leader.map_or(LeaderEpoch::NONE, |replica| replica.state.leader_epoch());
+            self.led_epoch.store(epoch.get(), Ordering::Release);
         }
     }
 }
