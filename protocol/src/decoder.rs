@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::budget::Budget;
 use crate::codec::{MAX_STRING_BYTES, Message, UnknownTaggedField};
 use crate::error::DecodeError;
 use crate::parts::Records;
@@ -13,6 +14,7 @@ pub struct Decoder {
     frame: Bytes,
     at: usize,
     end: usize,
+    pub(crate) budget: Budget,
 }
 
 // Generated code calls the primitives at thousands of sites, so they are not inlined.
@@ -20,7 +22,28 @@ impl Decoder {
     /// A reader at the start of `frame`.
     pub fn new(frame: Bytes) -> Decoder {
         let end = frame.len();
-        Decoder { frame, at: 0, end }
+        Decoder { frame, at: 0, end, budget: Budget::default() }
+    }
+
+    /// Limits the estimated cost of what is read from here on; see [`crate::budget`]. A length over
+    /// the limit is a [`DecodeError::InvalidLength`]. Byte values other than records are copied, so
+    /// that storing one does not keep the whole frame alive.
+    #[must_use]
+    pub fn with_budget(self, budget_bytes: usize) -> Decoder {
+        Decoder { budget: Budget::of(budget_bytes), ..self }
+    }
+
+    /// Charges the budget for a value of this length that starts at `at`.
+    fn charge(
+        &mut self,
+        charge: fn(&mut Budget, usize) -> bool,
+        at: usize,
+        length: usize,
+    ) -> Result<(), DecodeError> {
+        if charge(&mut self.budget, length) {
+            return Ok(());
+        }
+        Err(DecodeError::InvalidLength { at, length: length as i64, left: self.remaining() })
     }
 
     /// How many bytes are left to read.
@@ -179,7 +202,9 @@ impl Decoder {
         if text.len() > MAX_STRING_BYTES {
             return Err(DecodeError::InvalidUtf8 { at: start });
         }
-        Ok(Some(text.into_owned()))
+        let text = text.into_owned();
+        self.charge(Budget::charge_string, at, text.len())?;
+        Ok(Some(text))
     }
 
     /// A string.
@@ -198,6 +223,17 @@ impl Decoder {
 
     /// Bytes that may be null.
     pub fn get_nullable_bytes(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
+        let at = self.at;
+        match self.get_nullable_slice(flexible)? {
+            Some(bytes) if self.budget.is_limited() => {
+                self.charge(Budget::charge_bytes, at, bytes.len())?;
+                Ok(Some(Bytes::copy_from_slice(&bytes)))
+            }
+            shared => Ok(shared),
+        }
+    }
+
+    fn get_nullable_slice(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
         let Some(length) = self.get_length(flexible, Decoder::get_i32)? else {
             return Ok(None);
         };
@@ -214,7 +250,7 @@ impl Decoder {
 
     /// Record batches that may be null; not checked here.
     pub fn get_nullable_records(&mut self, flexible: bool) -> Result<Option<Records>, DecodeError> {
-        Ok(self.get_nullable_bytes(flexible)?.map(Records::Bytes))
+        Ok(self.get_nullable_slice(flexible)?.map(Records::Bytes))
     }
 
     /// Record batches; not checked here.
@@ -237,13 +273,15 @@ impl Decoder {
         // the first allocation. The vector grows as elements are actually decoded.
         let affordable = 4 * self.remaining() / size_of::<T>().max(1);
         let mut elements = Vec::with_capacity(length.min(affordable));
+        let enclosing_bytes = self.budget.enclosing_bytes;
         for _ in 0..length {
             elements.push(read(self)?);
+            self.budget.enclosing_bytes = enclosing_bytes;
         }
         Ok(Some(elements))
     }
 
-    /// Reads an element count and checks that the remaining input can hold that many elements.
+    /// Reads an element count and checks it against the remaining input and the budget.
     #[inline(never)]
     fn get_array_length(
         &mut self,
@@ -257,7 +295,8 @@ impl Decoder {
             Some(length) if length > left / min_element_size.max(1) => {
                 Err(DecodeError::InvalidLength { at, length: length as i64, left })
             }
-            _ => Ok(length),
+            Some(count) => self.charge(Budget::charge_elements, at, count).map(|()| length),
+            None => Ok(None),
         }
     }
 
@@ -342,6 +381,7 @@ impl Decoder {
                     return Err(DecodeError::TaggedFieldSize { tag, left });
                 }
             } else {
+                self.charge(Budget::charge_elements, start, 1)?;
                 unknown.push(UnknownTaggedField { tag, data: self.take_rest() });
             }
             self.end = outer_end;

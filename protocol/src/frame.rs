@@ -8,6 +8,7 @@
 use bytes::Bytes;
 
 use crate::api_key::ApiKey;
+use crate::budget::{Budget, BudgetError};
 use crate::codec::{Decoder, Encoder, Message};
 use crate::error::{DecodeError, EncodeError};
 use crate::error_code::ErrorCode;
@@ -16,6 +17,9 @@ use crate::parts::Part;
 
 /// Length of the size prefix of a frame.
 pub const SIZE_PREFIX_BYTES: usize = 4;
+
+/// The decoding budget of a request header, which fits the longest client id and some tags.
+const HEADER_BUDGET_BYTES: usize = 1024 * 1024;
 
 /// An invalid frame. The connection is closed without a response (P02, P03).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -89,7 +93,7 @@ impl RequestStart {
     /// Decodes a request header. The key and version must be supported (P02), except that
     /// ApiVersions may use any version (P01).
     pub fn read(frame: Bytes) -> Result<RequestStart, FrameError> {
-        let mut decoder = Decoder::new(frame);
+        let mut decoder = Decoder::new(frame).with_budget(HEADER_BUDGET_BYTES);
         let mut peek = decoder.clone();
         let (key, api_version) = (peek.get_i16()?, peek.get_i16()?);
         let api_key = ApiKey::from_i16(key).ok_or(FrameError::UnknownApiKey { api_key: key })?;
@@ -98,6 +102,7 @@ impl RequestStart {
         }
         let header_version = api_key.request_header_version(api_version);
         let header = RequestHeader::decode(&mut decoder, header_version)?;
+        decoder.budget = Budget::default();
         Ok(RequestStart { api_key, api_version, header, body: decoder })
     }
 
@@ -115,6 +120,20 @@ impl RequestStart {
     /// Decodes the body. Trailing bytes are ignored as in Kafka 4.4.0, because librdkafka 2.16
     /// appends three to some Metadata v13 requests.
     pub fn read_body(mut self) -> Result<RequestBody, FrameError> {
+        self.decode_body()
+    }
+
+    /// Like [`RequestStart::read_body`], but rejects a body whose estimated cost is over
+    /// `budget_bytes`; see [`crate::budget`].
+    pub fn read_body_within(mut self, budget_bytes: usize) -> Result<RequestBody, BudgetError> {
+        self.body.budget = Budget::of(budget_bytes);
+        self.decode_body().map_err(|error| match self.body.budget.is_exceeded() {
+            true => BudgetError::Exceeded,
+            false => BudgetError::Invalid(error),
+        })
+    }
+
+    fn decode_body(&mut self) -> Result<RequestBody, FrameError> {
         if self.is_unknown_api_versions() {
             let (api_key, version) = (self.api_key, self.api_version);
             return Err(FrameError::UnsupportedVersion { api_key, version });

@@ -2,10 +2,12 @@
 //!
 //! - [`messages`]: requests and responses, generated from `schemas/`.
 //! - [`frame`]: size prefixes and headers.
+//! - [`budget`]: a bound on the memory that a request can take.
 //! - [`records`]: record batches, their validation and compression.
 //! - [`types`]: newtypes for offsets, epochs and ids.
 
 pub mod api_key;
+pub mod budget;
 pub mod codec;
 mod decoder;
 mod encoder;

@@ -13,6 +13,7 @@
 //! and, on request, Highwater's own documentation strings.
 
 mod listener_keys;
+mod response_budget;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +32,7 @@ use super::create_topics::is_valid_name;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::settings::StaticConfigs;
 use crate::core::{Broker, CallContext};
+use response_budget::ResponseBudget;
 
 /// The config type reported for an unknown key.
 const UNKNOWN_TYPE: i8 = 0;
@@ -60,16 +62,12 @@ pub(super) fn handle(
         let name = resource.resource_name.as_str();
         described.insert((resource.resource_type, name, &resource.configuration_keys))
     });
+    let mut budget = ResponseBudget::default();
     let results = resources.into_iter().map(|resource| {
-        let (rejection, mut configs) = match describer.describe(resource) {
+        let (rejection, configs) = match budget.select(resource, || describer.describe(resource)) {
             Ok(configs) => ((ErrorCode::None, Some(String::new())), configs),
             Err(rejection) => (rejection, Vec::new()),
         };
-        if let Some(keys) = &resource.configuration_keys
-            && !keys.is_empty()
-        {
-            configs.retain(|config| keys.contains(&config.name));
-        }
         DescribeConfigsResult {
             error_code: rejection.0.code(),
             error_message: rejection.1,

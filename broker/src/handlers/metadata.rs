@@ -73,8 +73,9 @@ pub(super) fn handle(
         let mut seen = BTreeSet::new();
         let requested = request.topics.iter().flatten();
         let requested = requested.filter(|topic| !by_id || !topic.topic_id.is_zero());
-        let requested =
-            requested.filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
+        let requested = requested.filter(|topic| {
+            seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| !by_id)))
+        });
         let topics =
             requested.map(|topic| look_up(&metadata, topic, &listener, &mut missing)).collect();
         if core.config.auto_create_topics && request.allow_auto_topic_creation {

@@ -28,6 +28,7 @@ mod operations;
 mod produce;
 #[cfg(test)]
 mod quota_tests;
+mod repeats;
 #[cfg(test)]
 pub(crate) mod testing;
 mod transactions;

@@ -81,6 +81,7 @@ impl RunningBroker {
         let mut listeners =
             BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
         security.encrypt(&mut listeners);
+        listeners.limit_queued_bytes(config.queued_max_request_bytes());
         let connections = ConnectionLimitUpdater::new(config.node_id, listeners.quota());
         let client = client_config(config, &options.cluster_id, security);
         let client =

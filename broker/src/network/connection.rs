@@ -14,18 +14,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
-use protocol::frame::{FrameError, RequestStart, encode_response};
+use protocol::budget::BudgetError;
+use protocol::frame::{RequestStart, encode_response};
 use protocol::messages::{ApiVersionsResponse, ResponseBody, api_versions_response::ApiVersion};
-use protocol::{ApiKey, EncodeError, ErrorCode, Part};
+use protocol::{ApiKey, ErrorCode, Part, parts_len};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
+use super::close_reason::CloseReason;
 use super::counters::NetworkCounters;
-use super::inbound::Inbound;
+use super::inbound::{Inbound, SMALL_FRAME_BYTES};
 use super::limits::ConnectionPermit;
 use super::log_limiter::{LogLimiter, LogPermit};
+use super::memory::RequestMemory;
 use super::observer::{CompletedRequest, RequestObserver, ServerObserver};
 use super::request_slot::{Outcome, RequestSlot};
 use super::service::{ConnectionInfo, RequestContext, RequestService};
@@ -41,6 +45,8 @@ const DRAIN_BYTES: usize = 1024 * 1024;
 const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Larger requests may take long to process; see [`run_request_work`].
 const LARGE_REQUEST_BYTES: usize = 256 * 1024;
+/// How long the buffer of a large frame is kept for the next one.
+const BUFFER_RETENTION: Duration = Duration::from_secs(1);
 
 /// The server's handle to a connection, used to identify it, stop it and check how long it has been
 /// idle.
@@ -58,55 +64,12 @@ pub(super) struct ConnectionShared {
     pub(super) counters: Arc<NetworkCounters>,
     pub(super) observer: Option<Arc<dyn ServerObserver>>,
     pub(super) max_request_bytes: usize,
+    pub(super) memory: RequestMemory,
     pub(super) max_idle: Duration,
     pub(super) started: Instant,
     pub(super) streams: Arc<Streams>,
     /// Rate limit for log messages that clients can trigger at will.
     pub(super) log_limiter: LogLimiter,
-}
-
-/// Recognizes other protocols from the four bytes that were misread as a frame size.
-fn protocol_hint(error: &FrameError) -> &'static str {
-    match error {
-        FrameError::TooLarge { size: 0x1603_0000..=0x1603_04ff, .. } => {
-            "; this looks like a TLS handshake, but the listener is PLAINTEXT"
-        }
-        FrameError::TooLarge { size, .. } if matches!(*size, HTTP_GET | HTTP_POST) => {
-            "; this looks like an HTTP request"
-        }
-        _ => "",
-    }
-}
-
-/// `GET ` and `POST`, interpreted as frame sizes.
-const HTTP_GET: usize = 0x4745_5420;
-const HTTP_POST: usize = 0x504f_5354;
-
-/// The reason a connection was closed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum CloseReason {
-    #[error("closed by the client")]
-    ByClient,
-    #[error("closed by the client in the middle of a request")]
-    WithinRequest,
-    #[error("idle for longer than connections.max.idle.ms")]
-    Idle,
-    #[error("server shutdown")]
-    Stopping,
-    #[error("the TLS session keys reached their usage limit")]
-    KeyLimitReached,
-    #[error("invalid request: {}{}", .0, protocol_hint(.0))]
-    InvalidRequest(#[from] FrameError),
-    #[error("{api_key} version {version} is not supported on this listener")]
-    Unsupported { api_key: ApiKey, version: i16 },
-    #[error("closed by the {api_key} handler")]
-    ByHandler { api_key: ApiKey },
-    #[error("cannot encode the {api_key} response in version {version}: {error}")]
-    Encode { api_key: ApiKey, version: i16, error: EncodeError },
-    #[error("read failed: {0}")]
-    Read(io::Error),
-    #[error(transparent)]
-    Send(#[from] SendError),
 }
 
 /// One connection, driven by [`Connection::run`].
@@ -119,6 +82,14 @@ pub(super) struct Connection {
     observer: Option<Box<dyn RequestObserver>>,
     last_active: Instant,
     idle: Pin<Box<Sleep>>,
+    /// When to release the receive buffer, if a large frame has made it grow.
+    release_at: Option<Instant>,
+    /// The current frame's share of `queued.max.request.bytes`.
+    reservation: Option<OwnedSemaphorePermit>,
+    /// Held while an expensive request is decoded, handled and encoded.
+    expensive: Option<OwnedSemaphorePermit>,
+    /// An expensive request that a streaming thread left to the task.
+    pub(super) deferred: Option<Bytes>,
     /// Counts against the connection limits until dropped.
     _permit: ConnectionPermit,
 }
@@ -163,6 +134,10 @@ impl Connection {
             observer: shared.observer.clone().map(ServerObserver::observe_connection),
             shared,
             last_active,
+            release_at: None,
+            reservation: None,
+            expensive: None,
+            deferred: None,
             _permit: permit,
         }
     }
@@ -174,6 +149,7 @@ impl Connection {
                 break reason;
             }
         };
+        (self.reservation, self.expensive) = (None, None);
         self.handle.slot.cancel();
         if !matches!(reason, CloseReason::Read(_) | CloseReason::Send(_)) {
             self.stream.close_notify().await;
@@ -184,7 +160,9 @@ impl Connection {
     fn finish(&self, reason: &CloseReason) {
         let (info, counters) = (&self.handle.info, &self.shared.counters);
         match reason {
-            CloseReason::InvalidRequest(_) | CloseReason::Unsupported { .. } => {
+            CloseReason::InvalidRequest(_)
+            | CloseReason::Unsupported { .. }
+            | CloseReason::OverBudget { .. } => {
                 counters.requests_refused.add(1);
                 let (peer, listener) = (info.peer, &info.listener);
                 if let Some(LogPermit { suppressed }) =
@@ -236,7 +214,15 @@ impl Connection {
                 return Err(CloseReason::Stopping);
             }
             match self.inbound.take_frame()? {
-                Some(frame) => return Ok(frame),
+                Some(frame) => {
+                    if self.reservation.is_some() {
+                        // The pool would not account for a retained buffer.
+                        self.inbound.release();
+                    } else if frame.len() > SMALL_FRAME_BYTES {
+                        self.release_at = Some(self.last_active + BUFFER_RETENTION);
+                    }
+                    return Ok(frame);
+                }
                 None if self.stream.key_limit_reached() => {
                     return Err(CloseReason::KeyLimitReached);
                 }
@@ -247,8 +233,30 @@ impl Connection {
         }
     }
 
-    /// Reads once. Fails on idle timeout or server shutdown.
+    /// Runs `wait` unless the server shuts down first.
+    async fn unless_stopped<T>(&self, wait: impl Future<Output = T>) -> Result<T, CloseReason> {
+        tokio::select! {
+            biased;
+            value = wait => Ok(value),
+            () = self.handle.slot.stop_requested() => Err(CloseReason::Stopping),
+        }
+    }
+
+    async fn acquire_expensive_permit(&mut self) -> Result<(), CloseReason> {
+        self.expensive = self.unless_stopped(self.shared.memory.expensive_permit()).await?;
+        Ok(())
+    }
+
+    /// Reads once, after reserving memory for a large frame. Fails on idle timeout or server
+    /// shutdown.
     async fn read_more(&mut self) -> Result<(), CloseReason> {
+        if self.shared.memory.has_pool()
+            && self.reservation.is_none()
+            && let Some(frame_bytes) = self.inbound.large_frame_bytes()
+        {
+            self.reservation = self.unless_stopped(self.shared.memory.reserve(frame_bytes)).await?;
+            self.record_activity();
+        }
         loop {
             tokio::select! {
                 biased;
@@ -258,6 +266,10 @@ impl Connection {
                     return Ok(());
                 }
                 () = self.handle.slot.stop_requested() => return Err(CloseReason::Stopping),
+                () = sleep_until(self.release_at) => {
+                    self.release_at = None;
+                    self.inbound.release();
+                }
                 () = self.idle.as_mut() => {
                     // The timer is not reset on every read, so check whether it has really expired.
                     let expires = self.last_active + self.shared.max_idle;
@@ -283,8 +295,21 @@ impl Connection {
 
     /// Serves the next request, and any that follow it on a dedicated streaming thread.
     async fn serve_next(&mut self) -> Result<(), CloseReason> {
-        let frame = self.next_frame().await?;
-        let (call, outcome) = self.call(frame)?;
+        let frame = match self.deferred.take() {
+            Some(frame) => {
+                self.acquire_expensive_permit().await?;
+                frame
+            }
+            None => self.next_frame().await?,
+        };
+        let (call, outcome) = loop {
+            match self.call(&frame)? {
+                Some(called) => break called,
+                None => self.acquire_expensive_permit().await?,
+            }
+        };
+        drop(frame);
+        self.reservation = None;
         self.complete(call, outcome).await?;
         if let Stream::Plain(_) = &self.stream
             && let Some(thread) = self.streak.thread()
@@ -300,20 +325,27 @@ impl Connection {
     }
 
     /// Decodes and dispatches a request. Also returns the outcome if the handler completed inline.
-    pub(super) fn call(&mut self, frame: Bytes) -> Result<(Call, Option<Outcome>), CloseReason> {
+    /// Returns `None` if the request is expensive and the permit is not held.
+    pub(super) fn call(
+        &mut self,
+        frame: &Bytes,
+    ) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
         let size_bytes = frame.len();
+        let is_expensive = self.expensive.is_some();
+        let is_large = is_expensive || size_bytes > LARGE_REQUEST_BYTES;
         let is_observed = self.observer.as_ref().is_some_and(|observer| observer.is_enabled());
         let mut timer = RequestTimer::start(is_observed);
-        let start = RequestStart::read(frame)?;
+        let start = RequestStart::read(frame.clone())?;
         let pending = Pending {
             api_key: start.api_key,
             version: start.response_version(),
             correlation_id: start.header.correlation_id,
         };
-        self.shared.counters.requests.add(1);
+        // An expensive request was counted on its first attempt.
+        self.shared.counters.requests.add(u64::from(!is_expensive));
         if start.is_unknown_api_versions() {
             let outcome = Outcome::Response(unknown_api_versions());
-            return Ok((Call { pending, timer, is_observed: false }, Some(outcome)));
+            return Ok(Some((Call { pending, timer, is_observed: false }, Some(outcome))));
         }
         let (api_key, api_version) = (start.api_key, start.api_version);
         let info = &self.handle.info;
@@ -321,7 +353,13 @@ impl Connection {
             return Err(CloseReason::Unsupported { api_key, version: api_version });
         }
         let client_id = start.header.client_id.clone();
-        let body = run_request_work(size_bytes, || start.read_body())?;
+        let budget_bytes = self.shared.memory.budget_bytes(api_key, is_expensive);
+        let body = match run_request_work(is_large, || start.read_body_within(budget_bytes)) {
+            Ok(body) => body,
+            Err(BudgetError::Invalid(error)) => return Err(error.into()),
+            Err(_) if !is_expensive => return Ok(None),
+            Err(_) => return Err(CloseReason::OverBudget { api_key, size_bytes, budget_bytes }),
+        };
 
         let (reply, cancellation) = self.handle.slot.begin();
         let context = RequestContext {
@@ -337,9 +375,9 @@ impl Connection {
             observer.begin(&context, &body);
         }
         timer.times.queue = timer.end_phase();
-        run_request_work(size_bytes, || self.shared.service.call(context, body, reply));
+        run_request_work(is_large, || self.shared.service.call(context, body, reply));
         timer.times.local = timer.end_phase();
-        Ok((Call { pending, timer, is_observed }, self.handle.slot.try_take()))
+        Ok(Some((Call { pending, timer, is_observed }, self.handle.slot.try_take())))
     }
 
     /// Waits for the outcome if necessary, then sends the response.
@@ -348,9 +386,17 @@ impl Connection {
         mut call: Call,
         outcome: Option<Outcome>,
     ) -> Result<(), CloseReason> {
+        let expensive = self.expensive.take();
         let outcome = match outcome {
-            Some(outcome) => outcome,
+            Some(Outcome::Response(body)) if expensive.is_some() => {
+                return self.respond_expensive(call, body, expensive).await;
+            }
+            Some(outcome) => {
+                drop(expensive);
+                outcome
+            }
             None => {
+                drop(expensive);
                 self.streak.end();
                 let (outcome, completed_at) = self.wait_for_outcome().await?;
                 call.timer.times.remote = call.timer.end_phase_at(completed_at);
@@ -388,20 +434,47 @@ impl Connection {
         }
     }
 
+    /// Sends the response to an expensive request. It is reported and dropped before it is sent, so
+    /// that a slow reader holds only its encoding.
+    async fn respond_expensive(
+        &mut self,
+        call: Call,
+        body: ResponseBody,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), CloseReason> {
+        let parts = run_request_work(true, || {
+            let parts = call.pending.encode(&body);
+            let size_bytes = parts.as_ref().map_or(0, |parts| parts_len(parts));
+            self.report(call, Some(&body), size_bytes as u64);
+            drop((body, permit));
+            parts
+        })?;
+        let mut sent = Sent::default();
+        let result = self.stream.send(parts, self.shared.max_idle, &mut sent).await;
+        self.record_sent(&sent);
+        Ok(result?)
+    }
+
     /// Updates the counters and reports the completed request to the observer.
     pub(super) fn end(&mut self, call: Call, response: Option<&ResponseBody>, sent: &Sent) {
         if response.is_some() {
-            self.shared.counters.bytes_sent_by_write.add(sent.bytes - sent.by_sendfile);
-            self.shared.counters.bytes_sent_by_sendfile.add(sent.by_sendfile);
-            self.streak.record(sent.by_sendfile);
-            self.record_activity();
+            self.record_sent(sent);
         }
+        self.report(call, response, sent.bytes);
+    }
+
+    fn record_sent(&mut self, sent: &Sent) {
+        self.shared.counters.bytes_sent_by_write.add(sent.bytes - sent.by_sendfile);
+        self.shared.counters.bytes_sent_by_sendfile.add(sent.by_sendfile);
+        self.streak.record(sent.by_sendfile);
+        self.record_activity();
+    }
+
+    fn report(&mut self, call: Call, response: Option<&ResponseBody>, response_bytes: u64) {
         if call.is_observed
             && let Some(observer) = &mut self.observer
         {
-            let ended =
-                CompletedRequest { times: call.timer.times, response, response_bytes: sent.bytes };
-            observer.end(&ended);
+            observer.end(&CompletedRequest { times: call.timer.times, response, response_bytes });
         }
     }
 
@@ -453,17 +526,21 @@ impl Connection {
     }
 }
 
-/// Runs `work` for a request of the given size. A large request can occupy a worker for seconds,
+/// Runs `work` for a request. A large request can occupy a worker for seconds,
 /// and one per worker would stall all other connections, heartbeats and replication. Large requests
 /// therefore run under `block_in_place`, which replaces the worker in the meantime.
-fn run_request_work<T>(size_bytes: usize, work: impl FnOnce() -> T) -> T {
+fn run_request_work<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
     // `block_in_place` requires a multi-threaded runtime.
     let is_multi_threaded =
         || Handle::current().runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread;
-    if size_bytes > LARGE_REQUEST_BYTES && is_multi_threaded() {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
+    if is_large && is_multi_threaded() { tokio::task::block_in_place(work) } else { work() }
+}
+
+/// Sleeps until `deadline`, or forever if there is none.
+async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -1,18 +1,26 @@
 //! Splits input into frames, without copying. A frame's size is validated before any allocation
 //! (P03), and the buffer grows only in proportion to the bytes received: a frame that declares 100
 //! MB but delivers ten bytes costs one chunk.
+//!
+//! A buffer that grew is reused for the next large frame until [`Inbound::release`]. A very large
+//! frame gets its own memory mapping instead, which returns to the OS when the frame is dropped;
+//! the allocator might keep that much memory indefinitely.
 
 use std::io;
 
 use bytes::{Bytes, BytesMut};
+use memmap2::MmapMut;
 use protocol::frame::{FrameError, SIZE_PREFIX_BYTES, check_frame_size};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The initial buffer size, enough for many small requests.
 const CHUNK_BYTES: usize = 32 * 1024;
 
-/// Maximum growth step, used only once that many bytes have arrived.
-const LARGEST_STEP_BYTES: usize = 4 * 1024 * 1024;
+/// Larger frames count against `queued.max.request.bytes`, and their buffer is released when idle.
+pub(super) const SMALL_FRAME_BYTES: usize = 64 * 1024;
+
+/// A larger frame moves to a mapping once half this much has arrived.
+const MAX_BUFFERED_FRAME_BYTES: usize = 2 * 1024 * 1024;
 
 /// Read-ahead limit while a request is in flight: enough for a few requests followed by a
 /// disconnect.
@@ -22,19 +30,31 @@ const READ_AHEAD_BYTES: usize = 64 * 1024;
 #[derive(Debug)]
 pub(super) struct Inbound {
     buffer: BytesMut,
+    /// The current frame, if it is very large. `buffer` is empty meanwhile.
+    mapped: Option<MappedFrame>,
     max_frame_bytes: usize,
     ended: bool,
+}
+
+/// A frame without its size prefix. Pages take memory only once they are written.
+#[derive(Debug)]
+struct MappedFrame {
+    bytes: MmapMut,
+    received: usize,
 }
 
 impl Inbound {
     /// A buffer for frames of at most `max_frame_bytes`.
     pub(super) fn new(max_frame_bytes: usize) -> Inbound {
-        Inbound { buffer: BytesMut::new(), max_frame_bytes, ended: false }
+        Inbound { buffer: BytesMut::new(), mapped: None, max_frame_bytes, ended: false }
     }
 
     /// Removes the next complete frame, without its size prefix. Returns `None` if it is
     /// incomplete.
     pub(super) fn take_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
+        if let Some(frame) = self.mapped.take_if(|frame| frame.received == frame.bytes.len()) {
+            return Ok(Some(Bytes::from_owner(frame.bytes)));
+        }
         let Some(size) = self.frame_size()? else {
             return Ok(None);
         };
@@ -53,6 +73,19 @@ impl Inbound {
         }
     }
 
+    /// The size of the frame being received, if it is known and not small.
+    pub(super) fn large_frame_bytes(&self) -> Option<usize> {
+        match &self.mapped {
+            Some(frame) => Some(frame.bytes.len()),
+            None => self.frame_size().ok()?.filter(|size| *size > SMALL_FRAME_BYTES),
+        }
+    }
+
+    /// Gives up spare capacity. The memory is freed once the frames taken from it are dropped.
+    pub(super) fn release(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+    }
+
     /// Whether the input has reached EOF.
     pub(super) fn has_ended(&self) -> bool {
         self.ended
@@ -60,7 +93,7 @@ impl Inbound {
 
     /// Whether no input is buffered.
     pub(super) fn is_empty(&self) -> bool {
-        self.buffer.is_empty()
+        self.buffer.is_empty() && self.mapped.is_none()
     }
 
     /// Whether more may be read while a request is in flight.
@@ -73,13 +106,34 @@ impl Inbound {
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> io::Result<usize> {
-        self.make_room();
-        let read = stream.read_buf(&mut self.buffer).await?;
+        self.map_very_large_frame()?;
+        let read = if let Some(frame) = &mut self.mapped {
+            let read = stream.read(&mut frame.bytes[frame.received..]).await?;
+            frame.received += read;
+            read
+        } else {
+            self.make_room();
+            stream.read_buf(&mut self.buffer).await?
+        };
         self.ended |= read == 0;
         Ok(read)
     }
 
-    /// Appends bytes read by the caller. An empty slice means EOF.
+    fn map_very_large_frame(&mut self) -> io::Result<()> {
+        let received = self.buffer.len().saturating_sub(SIZE_PREFIX_BYTES);
+        if received >= MAX_BUFFERED_FRAME_BYTES / 2
+            && let Ok(Some(size)) = self.frame_size()
+            && size > MAX_BUFFERED_FRAME_BYTES.max(received)
+        {
+            let mut bytes = MmapMut::map_anon(size)?;
+            bytes[..received].copy_from_slice(&self.buffer[SIZE_PREFIX_BYTES..]);
+            self.mapped = Some(MappedFrame { bytes, received });
+            self.buffer = BytesMut::new();
+        }
+        Ok(())
+    }
+
+    /// Appends bytes of small frames read by the caller. An empty slice means EOF.
     pub(super) fn take(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
         self.ended |= bytes.is_empty();
@@ -92,7 +146,7 @@ impl Inbound {
         let whole = self.frame_size().ok().flatten().map_or(0, |size| SIZE_PREFIX_BYTES + size);
         let missing = whole.saturating_sub(buffered);
         let step = if missing > CHUNK_BYTES {
-            missing.min(buffered.clamp(CHUNK_BYTES, LARGEST_STEP_BYTES))
+            missing.min(buffered.max(CHUNK_BYTES))
         } else {
             // Small frames share a buffer, which is used up before another is allocated.
             missing.max(CHUNK_BYTES / 8)
@@ -176,6 +230,27 @@ mod tests {
             let next = (inbound.buffer.capacity() - inbound.buffer.len()).min(1_000_000);
             feed(&mut inbound, &vec![7; next]).await;
             arrived += next;
+        }
+    }
+
+    #[tokio::test]
+    async fn large_frames_leave_no_buffer_behind_and_lose_no_following_bytes() {
+        for size in [SMALL_FRAME_BYTES + 1, MAX_BUFFERED_FRAME_BYTES, 3 * MAX_BUFFERED_FRAME_BYTES]
+        {
+            let mut inbound = Inbound::new(LIMIT);
+            let bytes = [frame(size), frame(5)].concat();
+            let (mut input, mut frames) = (&bytes[..], Vec::new());
+            while frames.len() < 2 {
+                match inbound.take_frame().expect("fine") {
+                    Some(frame) => {
+                        inbound.release();
+                        assert!(frame.len() == 5 || inbound.buffer.capacity() <= CHUNK_BYTES);
+                        frames.push(frame);
+                    }
+                    None => assert!(inbound.read(&mut input).await.expect("read") > 0),
+                }
+            }
+            assert!(frames[0] == frame(size)[4..] && frames[1] == frame(5)[4..], "{size}");
         }
     }
 

@@ -24,6 +24,7 @@ use super::counters::{ListenerCounters, NetworkCounters};
 use super::kernel_tls::KernelTls;
 use super::limits::{ConnectionQuota, QuotaListener};
 use super::log_limiter::{LogLimiter, LogPermit};
+use super::memory::RequestMemory;
 use super::observer::ServerObserver;
 use super::request_slot::RequestSlot;
 use super::service::{ConnectionInfo, RequestService};
@@ -54,6 +55,7 @@ pub struct BoundListeners {
     listeners: Vec<BoundListener>,
     settings: NetworkSettings,
     quota: Arc<ConnectionQuota>,
+    queued_bytes: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -89,7 +91,13 @@ impl BoundListeners {
             });
         }
         let quota = ConnectionQuota::new(settings.limits.clone());
-        Ok(BoundListeners { listeners, settings, quota })
+        Ok(BoundListeners { listeners, settings, quota, queued_bytes: None })
+    }
+
+    /// Sets `queued.max.request.bytes`, the total size of the large requests that may be in memory
+    /// until their handlers return. The default, `None`, is no limit.
+    pub fn limit_queued_bytes(&mut self, bytes: Option<usize>) {
+        self.queued_bytes = bytes;
     }
 
     /// The connection limits, which may be updated before or after serving starts.
@@ -138,6 +146,7 @@ impl BoundListeners {
                 counters: Arc::clone(&counters),
                 observer: observer.clone(),
                 max_request_bytes: self.settings.max_request_bytes,
+                memory: RequestMemory::new(self.settings.max_request_bytes, self.queued_bytes),
                 max_idle: self.settings.max_idle,
                 started: Instant::now(),
                 streams: Arc::default(),

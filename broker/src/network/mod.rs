@@ -8,8 +8,8 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `bind.rs`, `listener.rs`, `limits.rs` | bind; accept and shut down; connection limits |
-//! | `connection.rs` | the request loop |
-//! | `inbound.rs` | framing |
+//! | `connection.rs`, `close_reason.rs` | the request loop; why it ends |
+//! | `inbound.rs`, `memory.rs` | framing and buffers; limits on request memory |
 //! | `service.rs`, `request_slot.rs` | the handler interface; completion and cancellation |
 //! | `writer.rs`, `streaming.rs` | vectored writes and `sendfile`; threads for bulk readers |
 //! | `stream.rs`, `encrypted_writer.rs` | plaintext and TLS transports; userspace TLS writes |
@@ -18,6 +18,7 @@
 //! | `log_limiter.rs` | rate limit for client-triggered log messages |
 
 mod bind;
+mod close_reason;
 mod connection;
 mod counters;
 mod encrypted_writer;
@@ -26,6 +27,7 @@ mod kernel_tls;
 mod limits;
 mod listener;
 mod log_limiter;
+mod memory;
 mod observer;
 mod record_reader;
 mod request_slot;

@@ -20,7 +20,8 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{RecvFlags, recv};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::connection::{Call, CloseReason, Connection};
+use super::close_reason::CloseReason;
+use super::connection::{Call, Connection};
 use super::request_slot::Outcome;
 use super::writer::{Sent, send_parts_blocking};
 
@@ -122,13 +123,18 @@ impl Connection {
     fn serve_blocking(&mut self) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
         while self.streak.is_worth_a_thread() && !self.handle.slot.is_stopping() {
             let Some(frame) = self.inbound.take_frame()? else {
-                if self.read_blocking()? {
+                // Only the async task can wait for the memory that a large frame needs.
+                if self.inbound.large_frame_bytes().is_none() && self.read_blocking()? {
                     continue;
                 }
                 self.streak.end();
                 break;
             };
-            let (call, outcome) = self.call(frame)?;
+            let Some((call, outcome)) = self.call(&frame)? else {
+                self.deferred = Some(frame);
+                self.streak.end();
+                break;
+            };
             let Some(Outcome::Response(body)) = outcome else { return Ok(Some((call, outcome))) };
             self.respond_blocking(call, &body)?;
         }

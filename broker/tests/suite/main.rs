@@ -4,6 +4,7 @@ mod large_requests;
 mod network;
 #[cfg(target_os = "linux")]
 mod portable;
+mod request_memory;
 mod send_parts;
 mod support;
 mod throttling;

@@ -17,6 +17,8 @@ mod group_failover;
 mod group_kcat;
 mod groups;
 mod log_dirs;
+#[cfg(target_os = "linux")]
+mod memory;
 mod metrics;
 mod node_failures;
 mod open_files;

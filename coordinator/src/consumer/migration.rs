@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use protocol::budget::DEFAULT_BUDGET_BYTES;
 use protocol::messages::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,
 };
@@ -141,18 +142,18 @@ pub(super) fn classic_metadata(
 /// Decodes a subscription prefixed with an int16 version. Newer versions are decoded as the latest
 /// known one, ignoring trailing bytes.
 pub(super) fn read_subscription(bytes: &Bytes) -> Option<ConsumerProtocolSubscription> {
-    let (version, rest) = versioned(bytes)?;
+    let (version, mut decoder) = versioned(bytes)?;
     let version = version.min(*ConsumerProtocolSubscription::VERSIONS.end());
-    ConsumerProtocolSubscription::decode(&mut Decoder::new(rest), version).ok()
+    ConsumerProtocolSubscription::decode(&mut decoder, version).ok()
 }
 
-fn versioned(bytes: &Bytes) -> Option<(i16, Bytes)> {
+fn versioned(bytes: &Bytes) -> Option<(i16, Decoder)> {
     let mut rest = bytes.clone();
     if rest.len() < 2 {
         return None;
     }
     let version = rest.get_i16();
-    (version >= 0).then_some((version, rest))
+    (version >= 0).then(|| (version, Decoder::new(rest).with_budget(DEFAULT_BUDGET_BYTES)))
 }
 
 /// Decodes a classic assignment, dropping unknown topics. Empty input is an empty assignment.
@@ -160,9 +161,9 @@ fn read_assignment(bytes: &Bytes, topics: &dyn Topics) -> Result<Partitions, Upg
     if bytes.is_empty() {
         return Ok(Partitions::new());
     }
-    let (version, rest) = versioned(bytes).ok_or(UpgradeError::Malformed)?;
+    let (version, mut decoder) = versioned(bytes).ok_or(UpgradeError::Malformed)?;
     let version = version.min(*ConsumerProtocolAssignment::VERSIONS.end());
-    let assignment = ConsumerProtocolAssignment::decode(&mut Decoder::new(rest), version)
+    let assignment = ConsumerProtocolAssignment::decode(&mut decoder, version)
         .map_err(|_| UpgradeError::Malformed)?;
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(UpgradeError::CustomAssignor);

@@ -4,7 +4,7 @@
 //! 16-byte header, then blocks with a 4-byte length). LZ4 frames must have independent blocks, as
 //! in Kafka.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
@@ -276,49 +276,77 @@ impl From<Compression> for Codec {
 /// Appends `records` compressed to `out`. Fails only when the codec's library does.
 pub(super) fn compress(codec: Codec, records: &[u8], out: &mut Vec<u8>) -> Result<(), BatchError> {
     let result = match codec.compression {
-        Compression::None => {
-            out.extend_from_slice(records);
-            Ok(())
-        }
-        Compression::Gzip => compress_gzip(codec.level, records, out),
-        Compression::Snappy => compress_snappy(records, out),
-        Compression::Lz4 => compress_lz4(records, out),
         Compression::Zstd => zstandard::compress(codec.level, records, out),
+        _ => compress_stream(codec, &mut &*records, records.len() as u64, out),
     };
     result.map_err(|error| decoding_error(codec.compression, usize::MAX, &error))
 }
 
-fn compress_gzip(level: Option<i32>, records: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+/// Compresses `records`, which are `records_bytes` long, holding one block at a time.
+pub(super) fn compress_stream(
+    codec: Codec,
+    records: &mut dyn BufRead,
+    records_bytes: u64,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    match codec.compression {
+        Compression::None => copy(records, out),
+        Compression::Gzip => compress_gzip(codec.level, records, out),
+        Compression::Snappy => compress_snappy(records, out),
+        Compression::Lz4 => compress_lz4(records, out),
+        Compression::Zstd => zstandard::compress_stream(codec.level, records, records_bytes, out),
+    }
+}
+
+/// Like [`io::copy`], without an intermediate buffer.
+fn copy(from: &mut dyn BufRead, to: &mut dyn Write) -> io::Result<()> {
+    loop {
+        let bytes = from.fill_buf()?;
+        let length = bytes.len();
+        if length == 0 {
+            return Ok(());
+        }
+        to.write_all(bytes)?;
+        from.consume(length);
+    }
+}
+
+fn compress_gzip(
+    level: Option<i32>,
+    records: &mut dyn BufRead,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     let level = match level {
         Some(level @ 0..=9) => flate2::Compression::new(level as u32),
         _ => flate2::Compression::default(),
     };
     let mut encoder = GzEncoder::new(out, level);
-    encoder.write_all(records)?;
+    copy(records, &mut encoder)?;
     encoder.finish().map(|_| ())
 }
 
-fn compress_snappy(records: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    out.extend_from_slice(&XERIAL_MAGIC);
-    out.extend_from_slice(&1u32.to_be_bytes());
-    out.extend_from_slice(&1u32.to_be_bytes());
+fn compress_snappy(records: &mut dyn BufRead, out: &mut dyn Write) -> io::Result<()> {
+    out.write_all(&XERIAL_MAGIC)?;
+    out.write_all(&1u32.to_be_bytes())?;
+    out.write_all(&1u32.to_be_bytes())?;
     let mut encoder = snap::raw::Encoder::new();
-    for block in records.chunks(XERIAL_BLOCK_BYTES) {
-        let start = out.len();
-        out.resize(start + 4 + snap::raw::max_compress_len(block.len()), 0);
-        let length = encoder.compress(block, &mut out[start + 4..])?;
-        out[start..start + 4].copy_from_slice(&(length as u32).to_be_bytes());
-        out.truncate(start + 4 + length);
+    let (mut block, mut compressed) = (Vec::new(), Vec::new());
+    while Read::take(&mut *records, XERIAL_BLOCK_BYTES as u64).read_to_end(&mut block)? > 0 {
+        compressed.resize(snap::raw::max_compress_len(block.len()), 0);
+        let length = encoder.compress(&block, &mut compressed)?;
+        out.write_all(&(length as u32).to_be_bytes())?;
+        out.write_all(&compressed[..length])?;
+        block.clear();
     }
     Ok(())
 }
 
-fn compress_lz4(records: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+fn compress_lz4(records: &mut dyn BufRead, out: &mut dyn Write) -> io::Result<()> {
     let info = lz4_flex::frame::FrameInfo::new()
         .block_size(lz4_flex::frame::BlockSize::Max64KB)
         .block_mode(lz4_flex::frame::BlockMode::Independent);
     let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, out);
-    encoder.write_all(records)?;
+    copy(records, &mut encoder)?;
     encoder.finish()?;
     Ok(())
 }

@@ -18,6 +18,7 @@ mod control;
 mod error;
 mod header;
 pub mod patch;
+mod recompress;
 mod record;
 mod validate;
 mod varint;

@@ -8,26 +8,32 @@
 //! rejected with `INVALID_RECORD`. Kafka appends such a batch if it is uncompressed and returns
 //! `UNKNOWN_SERVER_ERROR` otherwise.
 //!
+//! A batch for a compacted topic may decompress to at most 64 MiB, or `max.message.bytes` if that is
+//! larger, because the log cleaner holds a whole batch in memory. Kafka has no such limit.
+//!
 //! Only the header is modified, so records are copied only if `compression.type` requires another
 //! codec.
 
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
 
-use super::builder::{BatchBuilder, BuildError, ProducerStamp};
+use super::builder::BuildError;
 use super::compression::{Codec, ReadBuffer};
 use super::error::{BatchError, RecordProblem};
 use super::header::{
     BATCH_HEADER_BYTES, BatchHeader, Compression, NO_TIMESTAMP, TimestampType, at,
 };
+use super::recompress::recompress;
 use super::view::{Batch, BatchView, Batches};
 use super::walk::{ReadLimits, RecordFacts, WalkSummary};
-use crate::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use crate::{ErrorCode, LeaderEpoch, Offset};
 
 /// Produce requests below this version may not carry zstd (KIP-110).
 const FIRST_ZSTD_PRODUCE_VERSION: i16 = 7;
 /// Limit on the listed record errors, since a batch may hold millions of records.
 const MAX_LISTED_RECORD_ERRORS: usize = 1000;
+/// Limit on the decompressed records of one batch for a compacted topic.
+const MAX_COMPACTED_BATCH_BYTES: usize = 64 * 1024 * 1024;
 
 /// The topic and request settings used for validation. The defaults are Kafka's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,7 +102,7 @@ pub enum ClientBatchError {
     /// The batch exceeds `max.message.bytes`, before or after recompression.
     #[error("record batch of {size_bytes} bytes is larger than the allowed {max_bytes}")]
     TooLarge {
-        /// The whole batch.
+        /// The whole batch or, if recompression was abandoned, the part written until then.
         size_bytes: usize,
         /// The topic's limit.
         max_bytes: usize,
@@ -254,18 +260,14 @@ pub fn validate_client_batch(
     check_header(&batch, rules)?;
     let compression = batch.compression()?;
     let summary = check_records(&batch.view(), rules, buffer)?;
-    let validated = match rules.compression {
+    Ok(match rules.compression {
         Some(codec) if codec.compression != compression => {
-            recompress(&batch, codec, rules, buffer, &summary)?
+            let max_bytes = rules.max_message_bytes;
+            let batch = recompress(&batch, summary.records_bytes, codec, max_bytes, buffer)?;
+            ValidatedBatch { changed: true, ..stamp(batch, rules, &summary) }
         }
         _ => stamp(batch, rules, &summary),
-    };
-    let size_bytes = validated.bytes.len();
-    let max_bytes = rules.max_message_bytes;
-    if size_bytes > max_bytes {
-        return Err(ClientBatchError::TooLarge { size_bytes, max_bytes });
-    }
-    Ok(validated)
+    })
 }
 
 /// Extracts the only batch, dropping a partial batch after it.
@@ -319,7 +321,12 @@ fn check_records(
 ) -> Result<WalkSummary, ClientBatchError> {
     let batch_type = batch.timestamp_type();
     let (mut errors, mut count, mut code) = (Vec::new(), 0u64, ErrorCode::InvalidRecord);
-    let summary = batch.walk(buffer, rules.limits, |record| {
+    let mut limits = rules.limits;
+    if rules.compacted {
+        let max_bytes = MAX_COMPACTED_BATCH_BYTES.max(rules.max_message_bytes);
+        limits.batch_bytes = limits.batch_bytes.min(max_bytes);
+    }
+    let summary = batch.walk(buffer, limits, |record| {
         if record.offset_delta != record.index {
             let (found, expected) = (record.offset_delta, record.index);
             return Err(RecordProblem::OffsetDelta { found, expected });
@@ -384,43 +391,6 @@ fn stamp(batch: Batch, rules: &ProduceRules, summary: &WalkSummary) -> Validated
     }
     let offset_delta_of_max_timestamp = max_timestamp_delta(rules, summary);
     ValidatedBatch { header, bytes, changed, offset_delta_of_max_timestamp, log_append_time }
-}
-
-/// Recompresses the batch with the topic's codec.
-fn recompress(
-    batch: &Batch,
-    codec: Codec,
-    rules: &ProduceRules,
-    buffer: &mut ReadBuffer,
-    summary: &WalkSummary,
-) -> Result<ValidatedBatch, ClientBatchError> {
-    let log_append_time = append_time(rules);
-    let records_bytes = usize::try_from(summary.records_bytes).unwrap_or(usize::MAX);
-    let mut builder =
-        BatchBuilder::with_capacity(Offset::ZERO, records_bytes.min(rules.limits.batch_bytes))
-            .compression(codec)
-            .producer(ProducerStamp {
-                id: ProducerId(batch.producer_id),
-                epoch: ProducerEpoch(batch.producer_epoch),
-                base_sequence: batch.base_sequence,
-            });
-    if batch.is_transactional() {
-        builder = builder.transactional();
-    }
-    if let Some(now) = log_append_time {
-        builder = builder.log_append_time(now);
-    }
-    for record in batch.view().records(buffer, rules.limits.batch_bytes)? {
-        builder.append_record(&record?).map_err(ClientBatchError::Recompress)?;
-    }
-    let bytes = builder.build().map_err(ClientBatchError::Recompress)?;
-    Ok(ValidatedBatch {
-        header: BatchHeader::parse(&bytes)?,
-        bytes,
-        changed: true,
-        offset_delta_of_max_timestamp: max_timestamp_delta(rules, summary),
-        log_append_time,
-    })
 }
 
 fn append_time(rules: &ProduceRules) -> Option<i64> {

@@ -1,5 +1,6 @@
 //! Integration tests of the wire protocol.
 
+mod budget;
 mod common;
 mod errors;
 mod frames;

@@ -1,11 +1,10 @@
 //! Record-exact timestamp lookup for ListOffsets (F07). The time index gives a starting point, a
 //! header scan finds the batch, and its records give the offset.
 
-use protocol::records::{BatchView, ReadBuffer, Record};
+use protocol::records::{BatchView, ReadBuffer, ReadLimits};
 use protocol::{LeaderEpoch, Offset};
 
 use super::Log;
-use crate::batches::MAX_RECORDS_BYTES;
 use crate::disk::Disk;
 use crate::error::{LogError, Result};
 use crate::files;
@@ -83,19 +82,25 @@ impl Segment {
                 reason: error.to_string(),
             };
             let view = BatchView::parse(&bytes).map_err(corrupt)?;
-            let mut buffer = ReadBuffer::new();
-            let fits =
-                |record: &Record<'_>| record.timestamp >= timestamp_ms && record.offset >= from;
-            for record in view.records(&mut buffer, MAX_RECORDS_BYTES).map_err(corrupt)? {
-                let record = record.map_err(corrupt)?;
-                if fits(&record) {
-                    return Ok(Some(TimestampAndOffset {
+            // A walk takes constant memory, however large the records are once decompressed.
+            let mut found = None;
+            let walked = view.walk(&mut ReadBuffer::new(), ReadLimits::default(), |record| {
+                let offset =
+                    Offset(header.base_offset().0.wrapping_add(record.offset_delta.into()));
+                if found.is_none() && record.timestamp >= timestamp_ms && offset >= from {
+                    let leader_epoch = header.partition_leader_epoch();
+                    found = Some(TimestampAndOffset {
                         timestamp_ms: record.timestamp,
-                        offset: record.offset,
-                        leader_epoch: header.partition_leader_epoch(),
-                    }));
+                        offset,
+                        leader_epoch,
+                    });
                 }
+                Ok(())
+            });
+            if found.is_some() {
+                return Ok(found);
             }
+            walked.map_err(corrupt)?;
         }
         Ok(None)
     }

@@ -104,6 +104,9 @@ pub(super) struct Appended {
     pub(super) required: Offset,
 }
 
+/// Once a response lists this many record errors, each further partition lists only its first.
+const MAX_RECORD_ERRORS: usize = 10_000;
+
 impl ReplicaManager {
     /// Appends the entries and calls `reply`. With acks=all that may happen later, from any thread,
     /// in which case a handle for cancelling the wait is returned.
@@ -118,6 +121,7 @@ impl ReplicaManager {
         let now = self.now();
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut waiting = Vec::new();
+        let mut record_errors_left = MAX_RECORD_ERRORS;
         for entry in &entries {
             let found = self.partition(&entry.partition, entry.topic_id);
             let partition = match found {
@@ -146,6 +150,10 @@ impl ReplicaManager {
                     outcomes.push(appended.outcome);
                 }
                 Err(mut outcome) => {
+                    outcome.record_errors.truncate(record_errors_left.max(1));
+                    outcome.record_errors.shrink_to_fit();
+                    record_errors_left =
+                        record_errors_left.saturating_sub(outcome.record_errors.len());
                     outcome.current_leader = self.leader_hint(outcome.error, &entry.partition);
                     outcomes.push(outcome);
                 }

@@ -36,9 +36,10 @@ const FIRST_BATCHED_FETCH: i16 = 8;
 pub(super) fn handle(
     core: &Arc<Broker>,
     context: &CallContext,
-    request: RequestBody,
+    mut request: RequestBody,
     reply: Responder,
 ) {
+    super::repeats::drop_repeats(&mut request);
     let version = context.api_version;
     match request {
         RequestBody::OffsetFetch(request) if version >= FIRST_BATCHED_FETCH => {
@@ -88,14 +89,15 @@ struct Gather {
     finish: Option<Box<dyn FnOnce(Vec<ResponseBody>) + Send>>,
 }
 
-/// Sends each part to its shard and calls `finish` with the responses, in the same order.
+/// Sends each part to its shard and calls `finish` with the responses, in the same order. The parts
+/// are built one at a time, because each may be a copy of the whole request.
 fn fan_out<P: TryFrom<ResponseBody>>(
     core: &Arc<Broker>,
     context: &CallContext,
-    parts: Vec<(Option<i32>, RequestBody)>,
+    parts: impl ExactSizeIterator<Item = (Option<i32>, RequestBody)>,
     finish: impl FnOnce(Vec<P>) + Send + 'static,
 ) {
-    if parts.is_empty() {
+    if parts.len() == 0 {
         return finish(Vec::new());
     }
     let gather = Arc::new(Mutex::new(Gather {
@@ -106,7 +108,7 @@ fn fan_out<P: TryFrom<ResponseBody>>(
         })),
     }));
     let caller = caller(context);
-    for (at, (partition, request)) in parts.into_iter().enumerate() {
+    for (at, (partition, request)) in parts.enumerate() {
         let gather = gather.clone();
         let reply = Box::new(move |response| {
             let mut gathered = gather.lock();
@@ -130,7 +132,7 @@ fn fan_out<P: TryFrom<ResponseBody>>(
 fn fan_out_by_group<G, P: TryFrom<ResponseBody>>(
     core: &Arc<Broker>,
     context: &CallContext,
-    groups: impl IntoIterator<Item = G>,
+    groups: Vec<G>,
     id: fn(&G) -> &str,
     part: impl Fn(Vec<G>) -> RequestBody,
     finish: impl FnOnce(Vec<P>) + Send + 'static,
@@ -139,7 +141,7 @@ fn fan_out_by_group<G, P: TryFrom<ResponseBody>>(
         let partition = core.groups.partition_of(id(&group));
         (partition, part(vec![group]))
     });
-    fan_out(core, context, parts.collect(), finish);
+    fan_out(core, context, parts, finish);
 }
 
 fn fetch_offsets(
@@ -208,7 +210,8 @@ fn delete(
 ) {
     // Duplicate group ids are deleted and reported once.
     let mut seen = BTreeSet::new();
-    let groups = request.groups_names.into_iter().filter(|group| seen.insert(group.clone()));
+    let mut groups = request.groups_names;
+    groups.retain(|group| seen.insert(group.clone()));
     let part = |groups_names| DeleteGroupsRequest { groups_names, ..Default::default() }.into();
     fan_out_by_group(
         core,
@@ -228,7 +231,7 @@ fn delete(
 fn list(core: &Arc<Broker>, context: &CallContext, request: &ListGroupsRequest, reply: Responder) {
     let partitions = core.groups.partitions().into_iter();
     let parts = partitions.map(|index| (Some(index), request.clone().into()));
-    fan_out(core, context, parts.collect(), |parts: Vec<ListGroupsResponse>| {
+    fan_out(core, context, parts, |parts: Vec<ListGroupsResponse>| {
         let mut joined = ListGroupsResponse::default();
         for part in parts {
             if part.error_code == 0 {
