@@ -154,7 +154,8 @@ impl<S: QuorumStorage> ControllerNode<S> {
     /// If the storage or its snapshot is unusable.
     pub fn new(config: NodeConfig, storage: S, now: Now) -> Result<Self, NodeError> {
         let snapshot = storage.snapshot()?;
-        let quorum = QuorumNode::new(config.quorum.clone(), storage, now)?;
+        let mut quorum = QuorumNode::new(config.quorum.clone(), storage, now)?;
+        quorum.infer_commit_from_proposals()?;
         let committed = match &snapshot {
             Some(snapshot) => image_of(snapshot)?,
             None => ClusterImage::default(),

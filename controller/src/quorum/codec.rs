@@ -8,8 +8,9 @@ use raft::eraftpb::{Message, MessageType, Snapshot};
 
 use super::members::Members;
 use super::storage::{LogEntry, from_raft_entry, to_raft_entry};
+use super::stored_vote::MAX_LOG_ID;
 use super::{QuorumError, node_id};
-use crate::control_proto::{RaftEntry, RaftMessage, RaftSnapshot};
+use crate::control_proto::{RaftEntry, RaftMessage, RaftSender, RaftSnapshot, RaftTrailer};
 use crate::records;
 use crate::voters::VoterSet;
 
@@ -29,11 +30,43 @@ pub(super) enum PeerMessage {
 }
 
 /// Encodes `message` and returns its recipient, or `None` if the recipient id is invalid.
-pub(super) fn encode(message: Message, members: &Members) -> Option<(NodeId, Bytes)> {
+pub(super) fn encode(
+    message: Message,
+    members: &Members,
+    sender: RaftSender,
+) -> Option<(NodeId, Bytes)> {
     let to = node_id(message.to)?;
     let mut wire = to_wire(message);
     address(&mut wire, members);
-    Some((to, Bytes::from(wire.encode_to_vec())))
+    let trailer = RaftTrailer { sender: Some(sender) };
+    let mut bytes = Vec::with_capacity(wire.encoded_len() + trailer.encoded_len());
+    wire.encode(&mut bytes).and_then(|()| trailer.encode(&mut bytes)).ok()?;
+    Some((to, bytes.into()))
+}
+
+/// Decodes the sender's state from a message. `None` if its release does not send one.
+pub(super) fn decode_sender(bytes: Bytes) -> Result<Option<RaftSender>, QuorumError> {
+    let trailer = RaftTrailer::decode(bytes)
+        .map_err(|error| QuorumError::BadMessage(format!("malformed message: {error}")))?;
+    match trailer.sender {
+        Some(sender) if sender.last_index >= u64::MAX / 2 || sender.log_id > MAX_LOG_ID => {
+            Err(QuorumError::BadMessage("sender state out of range".to_owned()))
+        }
+        sender => Ok(sender),
+    }
+}
+
+/// Whether a message is for this node id with a different directory id.
+pub(super) fn is_for_other_directory(bytes: Bytes, members: &Members) -> bool {
+    RaftMessage::decode(bytes).is_ok_and(|wire| {
+        let is_other = |to: Uuid| to != Uuid::ZERO && to != members.directory_id;
+        wire.to == members.me && directory(&wire.to_directory).is_ok_and(is_other)
+    })
+}
+
+/// Names a member by its node id, for a message to the operator.
+pub(super) fn name(raft_id: u64) -> String {
+    node_id(raft_id).map_or("an invalid node".to_owned(), |id| format!("node {id}"))
 }
 
 /// Encodes the current voter set for `to`, a non-voter that requested votes.
@@ -197,10 +230,10 @@ fn message_type(kind: u32) -> Option<MessageType> {
 /// Returns the sender's directory id.
 fn check_addresses(wire: &RaftMessage, members: &Members) -> Result<Uuid, String> {
     if wire.to != members.me {
-        return Err(format!("addressed to Raft id {}, but this node is {}", wire.to, members.me));
+        return Err(format!("addressed to {}, but this is {}", name(wire.to), name(members.me)));
     }
     if !members.accepts_from(wire.from) {
-        return Err(format!("sender with Raft id {} is not a peer voter", wire.from));
+        return Err(format!("the sender, {}, is not a peer voter", name(wire.from)));
     }
     let (from, to) = (directory(&wire.from_directory)?, directory(&wire.to_directory)?);
     if to != Uuid::ZERO && members.directory_id != Uuid::ZERO && to != members.directory_id {
@@ -216,8 +249,8 @@ fn check_addresses(wire: &RaftMessage, members: &Members) -> Result<Uuid, String
         && !members.admits(wire.from, from)
     {
         return Err(format!(
-            "sender with Raft id {} and directory {from} is not a member",
-            wire.from
+            "the sender, {} with directory {from}, is not a member",
+            name(wire.from)
         ));
     }
     Ok(from)
@@ -279,7 +312,7 @@ mod tests {
     }
 
     fn encoded(message: Message) -> Bytes {
-        encode(message, &member(1, &[1, 2])).expect("a receiver").1
+        encode(message, &member(1, &[1, 2]), RaftSender::default()).expect("a receiver").1
     }
 
     #[test]
@@ -300,6 +333,13 @@ mod tests {
         local.set_msg_type(MessageType::MsgPropose);
         assert!(decode(encoded(local), &member(2, &[1, 2])).is_err());
         assert!(decode(Bytes::from_static(b"\xff\xff\xff"), &member(2, &[1, 2])).is_err());
+    }
+
+    #[test]
+    fn errors_name_node_ids_instead_of_raft_ids() {
+        let error = |receiver| decode(encoded(append()), &receiver).unwrap_err().to_string();
+        assert!(error(member(3, &[1, 3])).ends_with("addressed to node 1, but this is node 2"));
+        assert!(error(member(2, &[2, 3])).ends_with("the sender, node 0, is not a peer voter"));
     }
 
     /// A node that accepts the notice stops campaigning.
@@ -339,13 +379,15 @@ mod tests {
             is_observer: false,
         }));
         let (one, other) = (of(0, 1, set.clone()), of(1, 2, set.clone()));
-        let bytes = encode(append(), &one).expect("a receiver").1;
+        let bytes = encode(append(), &one, RaftSender::default()).expect("a receiver").1;
         assert!(decode(bytes.clone(), &other).is_ok());
         assert!(decode(bytes, &of(1, 9, set.clone())).is_err(), "receiver directory differs");
         let mut response = append();
         response.set_msg_type(MessageType::MsgAppendResponse);
         response.entries.clear();
-        let bytes = |sender: &Members| encode(response.clone(), sender).expect("a receiver").1;
+        let bytes = |sender: &Members| {
+            encode(response.clone(), sender, RaftSender::default()).expect("a receiver").1
+        };
         assert!(decode(bytes(&one), &other).is_ok());
         assert!(decode(bytes(&of(0, 9, set)), &other).is_err(), "sender directory differs");
     }

@@ -51,6 +51,13 @@ impl Members {
         directory_matches && self.votes(self.me)
     }
 
+    /// The voters other than this node.
+    pub(super) fn peers(&self) -> Vec<u64> {
+        let mut voters = self.conf_state(&self.set).voters;
+        voters.retain(|voter| *voter != self.me);
+        voters
+    }
+
     /// The size of a majority.
     pub(super) fn majority(&self) -> usize {
         let count =

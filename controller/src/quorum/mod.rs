@@ -8,7 +8,8 @@
 //! 4. Return committed entries, once each and in order (INV-I13).
 //!
 //! The module implements elections (Q01), leadership transfer (Q02), check-quorum with a leader
-//! lease (Q03), pre-vote (Q04) and membership changes (Q06, in `node/membership.rs`).
+//! lease (Q03), pre-vote (Q04), membership changes (Q06, in `node/membership.rs`) and the recovery
+//! of a voter that lost its log (Q08, in `node/recovery.rs`).
 //!
 //! An offset is a Raft index and an epoch is a Raft term. The first entry has offset 1; offset 0
 //! denotes the empty snapshot.
@@ -19,6 +20,7 @@ mod file;
 mod members;
 mod node;
 mod storage;
+mod stored_vote;
 mod timing;
 
 pub use codec::is_granted_vote;
@@ -26,7 +28,7 @@ pub use codec::is_granted_vote;
 pub use file::FileQuorumStorage;
 pub use node::{
     CatchUp, Committed, ProposeError, QuorumNode, QuorumRole, QuorumStatus, QuorumUpdate,
-    VoterProgress,
+    QuorumWait, VoterProgress,
 };
 pub use storage::{HardState, LogEntry, MemoryQuorumStorage, QuorumSnapshot, QuorumStorage};
 pub use timing::QuorumConfig;
@@ -85,4 +87,9 @@ pub(crate) fn raft_id(node: NodeId) -> u64 {
 /// Converts a Raft id to a node id. `None` for 0 (no node) and out-of-range values.
 pub(crate) fn node_id(raft_id: u64) -> Option<NodeId> {
     raft_id.checked_sub(1).and_then(|id| i32::try_from(id).ok()).map(NodeId)
+}
+
+/// Converts Raft ids to node ids for a message to the operator, who never sees Raft ids.
+pub(crate) fn node_ids(raft_ids: Vec<u64>) -> Vec<i32> {
+    raft_ids.into_iter().filter_map(node_id).map(NodeId::get).collect()
 }

@@ -2,23 +2,28 @@
 //!
 //! This wrapper schedules elections (quickly after startup, then on the normal timeout, with
 //! pre-vote: Q04), tracks the leader lease (Q03) and filters messages that are unsafe to pass to
-//! `raft`. [`QuorumNode::drain`] processes all ready work in a fixed order.
+//! `raft` (`inbound.rs`). [`QuorumNode::drain`] processes all ready work in a fixed order.
 
 mod contacts;
+mod divergence;
+mod formation;
+mod inbound;
 mod log;
 mod membership;
+mod recovery;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::types::{NodeId, Uuid};
+use protocol::types::NodeId;
 use raft::eraftpb::{Entry, Message, MessageType};
-use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
+use raft::{RawNode, SnapshotStatus, StateRole};
 use replication::time::{Instant, Now};
 
-use super::codec::PeerMessage;
 use super::members::Members;
 use super::storage::{RaftStorage, from_raft_entry};
+use super::stored_vote::StoredVote;
 use super::{
     HardState, LogEntry, QuorumConfig, QuorumError, QuorumSnapshot, QuorumStorage, codec, node_id,
     raft_id,
@@ -28,7 +33,10 @@ use crate::voters::VoterSet;
 
 use contacts::Contact;
 pub use contacts::VoterProgress;
+use formation::Formation;
 pub use membership::CatchUp;
+use recovery::Standing;
+pub use waiting::QuorumWait;
 
 /// Maximum proposal size. The caller must split anything larger.
 const MAX_PROPOSAL_BYTES: usize = 16 * 1024 * 1024;
@@ -123,6 +131,18 @@ pub struct QuorumNode<S: QuorumStorage> {
     contacts: BTreeMap<u64, Contact>,
     /// Send time of the snapshot in flight to each peer.
     snapshots_sent: BTreeMap<u64, Instant>,
+    standing: Standing,
+    formation: Formation,
+    /// The ids of recovering peers' polls that await a response.
+    polls: BTreeMap<u64, u64>,
+    /// Zero unless the cluster was formed without some of its voters.
+    log_id: u32,
+    /// Whether the log's contents prove that an entry has committed.
+    has_proven_commit: bool,
+    /// Whether the last leader to make contact expected another directory id.
+    is_replaced: bool,
+    /// A log end that the leader reported, and when.
+    leader_log_end: Option<(u64, Instant)>,
 }
 
 impl<S: QuorumStorage> QuorumNode<S> {
@@ -170,6 +190,8 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let raw = RawNode::new(&raft_config, storage, &logger)?;
         let first_try = now.monotonic + config.startup_delay(last_index == 0);
         let seen = (raw.raft.term, raw.raft.state);
+        let vote = StoredVote::decode(stored.vote);
+        let standing = Standing::at_startup(vote, last_index, config.draw_id(now));
         let mut node = Self {
             raw,
             config,
@@ -184,6 +206,13 @@ impl<S: QuorumStorage> QuorumNode<S> {
             leader_since: now.monotonic,
             contacts: BTreeMap::new(),
             snapshots_sent: BTreeMap::new(),
+            standing,
+            formation: Formation::default(),
+            polls: BTreeMap::new(),
+            log_id: vote.log_id,
+            has_proven_commit: false,
+            is_replaced: false,
+            leader_log_end: None,
         };
         node.after_input(now);
         Ok(node)
@@ -199,14 +228,14 @@ impl<S: QuorumStorage> QuorumNode<S> {
             self.last_tick = self.last_tick + interval * due as u32;
         }
         let ticks = due.min(MAX_CATCH_UP_TICKS);
-        if self.members.is_local_voter() || self.raw.raft.state == StateRole::Leader {
+        if self.may_campaign() || self.raw.raft.state == StateRole::Leader {
             for _ in 0..ticks {
                 self.raw.tick();
                 self.after_input(now);
             }
         } else {
-            // A non-voter never campaigns. But it may have been promoted without knowing, so it
-            // must still expire a silent leader's lease in order to grant votes.
+            // This member cannot campaign, but its vote may count: a non-voter can have been promoted
+            // without knowing. So it must still expire a silent leader's lease.
             self.raw.raft.election_elapsed += ticks as usize;
         }
         self.maybe_campaign(now);
@@ -218,20 +247,6 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let tick = self.last_tick + self.config.tick_interval();
         let early = self.startup.map(|(at, _)| at).filter(|_| self.may_campaign_early());
         early.into_iter().chain(self.campaign_deadline).fold(tick, Instant::min)
-    }
-
-    /// Handles a peer's message.
-    ///
-    /// # Errors
-    /// [`QuorumError::BadMessage`] if it is invalid. The message is dropped.
-    pub fn step(&mut self, bytes: Bytes, now: Now) -> Result<(), QuorumError> {
-        match codec::decode(bytes, &self.members)? {
-            PeerMessage::Message(message, directory_id) => {
-                self.note_non_voter(&message, directory_id);
-                self.step_message(message, directory_id, now)
-            }
-            PeerMessage::NotAVoter { members, index } => self.on_not_a_voter(members, index, now),
-        }
     }
 
     /// Appends non-empty `data` on the leader and returns its offset. The proposal is committed
@@ -297,6 +312,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
             self.raw.advance_apply();
             update.has_new_voters |= self.apply_voter_changes(&update.committed[before..])?;
         }
+        if !self.raw.has_ready() {
+            self.advance_recovery(now, send)?;
+        }
         self.after_input(now);
         Ok(update)
     }
@@ -306,18 +324,18 @@ impl<S: QuorumStorage> QuorumNode<S> {
         ready: &raft::Ready,
         update: &mut QuorumUpdate,
     ) -> Result<(), QuorumError> {
+        let state = self.raw.raft.hard_state();
+        let vote = self.stored_vote(state.vote);
         let storage = &mut self.raw.raft.mut_store().inner;
         let stored = storage.hard_state();
-        if let Some(state) = ready.hs()
-            && (state.term, state.vote) != (stored.term, stored.vote)
-        {
+        if (state.term, vote) != (stored.term, stored.vote) {
             // Persist the hard state first: an entry must not reach the disk before its epoch. The
             // commit index must exclude unwritten entries, or a crash in between would mark another
             // leader's stale entries as committed.
             let written = ready.entries().first().map_or(state.commit, |entry| entry.index - 1);
             let is_replaced = !ready.snapshot().is_empty();
             let commit = if is_replaced { stored.commit } else { state.commit.min(written) };
-            storage.set_hard_state(HardState { term: state.term, vote: state.vote, commit })?;
+            storage.set_hard_state(HardState { term: state.term, vote, commit })?;
         }
         if !ready.snapshot().is_empty() {
             let metadata = ready.snapshot().get_metadata();
@@ -345,90 +363,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.snapshots_sent.insert(message.to, now.monotonic);
             }
-            if let Some((to, bytes)) = codec::encode(message, &self.members) {
+            if let Some((to, bytes)) = codec::encode(message, &self.members, self.sender()) {
                 send(to, bytes);
             }
-        }
-    }
-
-    fn step_message(
-        &mut self,
-        mut message: Message,
-        directory_id: Uuid,
-        now: Now,
-    ) -> Result<(), QuorumError> {
-        let (from, term) = (message.from, message.term);
-        let last_index = self.raw.raft.raft_log.last_index();
-        match message.get_msg_type() {
-            // The leader expects more entries than this log has, so the disk was lost or replaced.
-            // `raft` would panic. Notify the leader instead and leave the commit index unchanged.
-            MessageType::MsgHeartbeat if message.commit > last_index => {
-                self.report_log_loss(&message, last_index);
-                message.commit = self.raw.raft.raft_log.committed;
-            }
-            MessageType::MsgTimeoutNow if !self.members.is_local_voter() => return Ok(()),
-            MessageType::MsgAppendResponse if message.reject => {
-                self.rewind_progress(&message);
-            }
-            MessageType::MsgAppendResponse
-                if message.index > last_index
-                    && term == self.term()
-                    && self.raw.raft.state == StateRole::Leader =>
-            {
-                return Err(QuorumError::BadMessage(format!(
-                    "{from} acknowledges {} but the log ends at {last_index}",
-                    message.index
-                )));
-            }
-            _ => {}
-        }
-        match self.raw.step(message) {
-            // A response from a removed member.
-            Err(raft::Error::StepPeerNotFound) => return Ok(()),
-            stepped => stepped?,
-        }
-        if term == self.term() {
-            self.note_contact(from, directory_id, now);
-        }
-        self.after_input(now);
-        Ok(())
-    }
-
-    /// Rejects the log position implied by `heartbeat`, so that the leader resends entries.
-    fn report_log_loss(&mut self, heartbeat: &Message, last_index: u64) {
-        let raft = &mut self.raw.raft;
-        if heartbeat.term < raft.term {
-            return;
-        }
-        tracing::error!(
-            last_index,
-            known = heartbeat.commit,
-            "the metadata log has lost acknowledged entries"
-        );
-        let mut rejection = Message::default();
-        rejection.set_msg_type(MessageType::MsgAppendResponse);
-        rejection.from = raft.id;
-        rejection.to = heartbeat.from;
-        rejection.term = heartbeat.term;
-        rejection.index = heartbeat.commit;
-        rejection.reject = true;
-        rejection.reject_hint = last_index;
-        rejection.log_term = raft.raft_log.term(last_index).unwrap_or(0);
-        raft.msgs.push(rejection);
-    }
-
-    /// A follower that rejects below its acknowledged offset has lost its disk. Lowering its match
-    /// index is always safe; otherwise the leader would retry the same append forever.
-    fn rewind_progress(&mut self, message: &Message) {
-        if message.term != self.term() || self.raw.raft.state != StateRole::Leader {
-            return;
-        }
-        if let Some(progress) = self.raw.raft.mut_prs().get_mut(message.from)
-            && progress.state == ProgressState::Replicate
-            && message.reject_hint < progress.matched
-        {
-            progress.matched = message.reject_hint;
-            progress.become_probe();
         }
     }
 
@@ -461,10 +398,18 @@ impl<S: QuorumStorage> QuorumNode<S> {
         if self.raw.raft.leader_id != 0 {
             self.startup = None;
         }
+        if matches!(self.standing, Standing::Blank) && self.raw.raft.vote != 0 {
+            // A voter in the first election has nothing earlier to remember.
+            self.standing = Standing::Intact;
+        }
         let ticks = self.config.draw_election_ticks(current.0, self.round);
         if self.raw.raft.randomized_election_timeout() != ticks {
             self.raw.raft.set_randomized_election_timeout(ticks);
         }
+    }
+
+    fn may_campaign(&self) -> bool {
+        self.members.is_local_voter() && !self.is_recovering()
     }
 
     /// Startup campaigns run only while no leader is known. A candidate, or a member that has just
@@ -473,7 +418,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let raft = &self.raw.raft;
         let waits_for_outcome = raft.state == StateRole::Candidate
             || (raft.vote != 0 && raft.vote != raft.id && self.round == 0 && self.voted_recently());
-        raft.leader_id == 0 && !waits_for_outcome && self.members.is_local_voter()
+        raft.leader_id == 0 && !waits_for_outcome && self.may_campaign()
     }
 
     fn voted_recently(&self) -> bool {
@@ -486,7 +431,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
             None => false,
         };
         let again = self.campaign_deadline.is_some_and(|deadline| now.monotonic >= deadline);
-        if (!early && !again) || !self.members.is_local_voter() {
+        if (!early && !again) || !self.may_campaign() {
             return;
         }
         if let Some((at, tries)) = &mut self.startup {

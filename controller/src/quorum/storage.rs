@@ -6,6 +6,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, Snapshot as RaftSnapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 
 use super::QuorumError;
+use super::stored_vote::StoredVote;
 use crate::records::changes_voters;
 
 /// One entry of the quorum's log.
@@ -24,7 +25,8 @@ pub struct LogEntry {
 pub struct HardState {
     /// The highest epoch ever seen.
     pub term: u64,
-    /// Raft id of the candidate voted for in that epoch, or 0.
+    /// Raft id of the candidate voted for in that epoch, or 0. The upper 32 bits hold the member's
+    /// recovery state, so a storage must preserve all 64.
     pub vote: u64,
     /// A lower bound on the commit index. It is only a hint and may be written lazily.
     pub commit: u64,
@@ -208,7 +210,7 @@ impl<S: QuorumStorage> raft::Storage for RaftStorage<S> {
         let stored = self.inner.hard_state();
         let hard_state = raft::eraftpb::HardState {
             term: stored.term,
-            vote: stored.vote,
+            vote: StoredVote::decode(stored.vote).candidate,
             // The snapshot is committed even if the lazily written hint is behind it.
             commit: stored.commit.max(self.inner.snapshot_position().0).max(self.committed),
             ..Default::default()

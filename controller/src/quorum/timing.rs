@@ -4,6 +4,7 @@
 use protocol::types::{NodeId, Uuid};
 use rand::{RngCore, SeedableRng};
 use rand_xoshiro::SplitMix64;
+use replication::time::Now;
 use std::time::Duration;
 
 use super::QuorumError;
@@ -131,6 +132,16 @@ impl QuorumConfig {
     /// Backoff between startup campaigns after `tries` attempts.
     pub(super) fn startup_retry(tries: u32) -> Duration {
         if tries < 40 { Duration::from_millis(25) } else { Duration::from_millis(100) }
+    }
+
+    /// How long a majority of empty voters waits for the others before it forms a new cluster.
+    pub fn formation_grace(&self) -> Duration {
+        self.fetch_timeout + self.election_timeout
+    }
+
+    /// A non-zero id that differs between incarnations, even if they share a seed.
+    pub(super) fn draw_id(&self, now: Now) -> u64 {
+        self.draw(now.wall_clock_ms as u64, now.monotonic.0.as_micros() as u64) | 1
     }
 
     fn draw(&self, term: u64, round: u64) -> u64 {

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use protocol::types::{NodeId, Uuid};
 use raft::StateRole;
 use raft::eraftpb::{
-    ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, EntryType, Message, MessageType,
+    ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, EntryType, Message,
 };
 use replication::time::Now;
 
+use super::inbound::is_vote_request;
 use super::{Committed, QuorumNode};
 use crate::quorum::{HardState, QuorumError, QuorumStorage, codec, node_id, raft_id};
 use crate::records::{changes_voters, decode_batch};
@@ -167,13 +168,9 @@ impl<S: QuorumStorage> QuorumNode<S> {
 
     /// Queues a notice for a non-voter that requests votes.
     pub(super) fn note_non_voter(&mut self, message: &Message, directory_id: Uuid) {
-        let is_vote_request = matches!(
-            message.get_msg_type(),
-            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
-        );
         let members = &self.members;
         let is_member = members.votes(message.from) && members.admits(message.from, directory_id);
-        if is_vote_request && !members.set.is_empty() && !is_member {
+        if is_vote_request(message) && !members.set.is_empty() && !is_member {
             self.non_voters_to_notify.insert(message.from);
         }
     }

@@ -140,6 +140,9 @@ pub struct Network<S: QuorumStorage> {
     seed: u64,
     /// The leader of every epoch that had one.
     pub leaders: BTreeMap<i32, NodeId>,
+    /// Set in tests that destroy more disks than the quorum tolerates. Collects the members that
+    /// stopped because their log diverged, with the error and their storage.
+    pub diverged: Option<BTreeMap<NodeId, (String, S)>>,
     /// The one committed log.
     pub committed: BTreeMap<u64, (u64, Bytes)>,
 }
@@ -177,6 +180,7 @@ impl<S: QuorumStorage> Network<S> {
             sent: 0,
             seed,
             leaders: BTreeMap::new(),
+            diverged: None,
             committed: BTreeMap::new(),
         }
     }
@@ -338,9 +342,18 @@ impl<S: QuorumStorage> Network<S> {
             }
             if let Some(member) = self.members.get_mut(&in_transit.to) {
                 let stepped = member.node.step(in_transit.message, now);
-                // In a dynamic quorum, a message may be addressed to a replaced disk.
-                let is_expected =
-                    |error: &QuorumError| error.is_recoverable() && self.first_voters.is_some();
+                if let Err(error @ QuorumError::Diverged(_)) = &stepped {
+                    let stopped = (error.to_string(), self.stop(in_transit.to));
+                    let diverged = self.diverged.as_mut().unwrap_or_else(|| panic!("{error}"));
+                    diverged.insert(in_transit.to, stopped);
+                    continue;
+                }
+                // In a dynamic quorum, a message may be addressed to a replaced disk. In any quorum,
+                // it may come from a first leader that was deposed before it committed anything.
+                let is_expected = |error: &QuorumError| {
+                    error.is_recoverable()
+                        && (self.first_voters.is_some() || error.to_string().contains("separately"))
+                };
                 assert!(stepped.as_ref().err().is_none_or(is_expected), "{stepped:?}");
                 crashed.extend(
                     self.drain(in_transit.to).err().map(|storage| (in_transit.to, storage)),

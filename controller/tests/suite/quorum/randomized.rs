@@ -15,6 +15,8 @@ struct ChaosRun {
     network: Network<CrashStorage>,
     down: BTreeMap<NodeId, CrashStorage>,
     proposed: u32,
+    /// Disks wiped so far, or `None` if this run wipes none.
+    wipes: Option<u32>,
 }
 
 impl ChaosRun {
@@ -25,7 +27,7 @@ impl ChaosRun {
         for id in network.voters.clone() {
             network.start(id, CrashStorage::default());
         }
-        Self { network, down: BTreeMap::new(), proposed: 0 }
+        Self { network, down: BTreeMap::new(), proposed: 0, wipes: None }
     }
 
     fn any(&mut self) -> NodeId {
@@ -57,6 +59,7 @@ impl ChaosRun {
                     self.network.crash(id, &mut self.down);
                 }
             }
+            72..75 => self.wipe(id),
             _ => {}
         }
         let crashed = self.network.step();
@@ -67,6 +70,21 @@ impl ChaosRun {
         let data = Bytes::from(format!("decision {}", self.proposed));
         if self.network.propose(id, data).is_some() {
             self.proposed += 1;
+        }
+    }
+
+    /// Restarts `id` with empty storage, if every other voter has an intact log.
+    fn wipe(&mut self, id: NodeId) {
+        let is_intact = |other: &NodeId| {
+            let member = self.network.members.get(other);
+            member.is_some_and(|member| !member.node.is_recovering() && !member.applied.is_empty())
+        };
+        let is_tolerated = self.network.voters.iter().filter(|other| **other != id).all(is_intact);
+        if let Some(wipes) = self.wipes.as_mut().filter(|_| is_tolerated) {
+            *wipes += 1;
+            self.network.crash(id, &mut self.down);
+            self.down.remove(&id);
+            self.network.start(id, CrashStorage::default());
         }
     }
 
@@ -129,6 +147,21 @@ fn five_voters_preserve_log_safety() {
     for seed in 1000..1040 {
         chaos(5, seed);
     }
+}
+
+#[test]
+fn wiping_one_voter_at_a_time_preserves_log_safety() {
+    let mut wipes = 0;
+    for seed in 0..150 {
+        let mut chaos = ChaosRun::new(if seed % 5 == 4 { 5 } else { 3 }, seed);
+        chaos.wipes = Some(0);
+        for _ in 0..1000 {
+            chaos.random_step();
+        }
+        wipes += chaos.wipes.unwrap_or(0);
+        chaos.heal_and_converge(seed);
+    }
+    assert!(wipes > 150, "too few wipes: {wipes}");
 }
 
 #[test]

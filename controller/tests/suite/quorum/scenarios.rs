@@ -9,7 +9,7 @@ use protocol::NodeId;
 
 use super::network::{CrashStorage, Network, STEP};
 
-const LONG: Duration = Duration::from_secs(5);
+pub const LONG: Duration = Duration::from_secs(5);
 
 fn fresh(voters: i32, seed: u64) -> Network<CrashStorage> {
     let mut network = Network::new(voters, seed);
@@ -20,7 +20,7 @@ fn fresh(voters: i32, seed: u64) -> Network<CrashStorage> {
 }
 
 /// A new quorum in which all members follow an established leader.
-fn settled(voters: i32, seed: u64) -> (Network<CrashStorage>, NodeId) {
+pub fn settled(voters: i32, seed: u64) -> (Network<CrashStorage>, NodeId) {
     let mut network = fresh(voters, seed);
     let follows = |network: &Network<CrashStorage>| {
         let leader = network.leader();
@@ -34,7 +34,7 @@ fn settled(voters: i32, seed: u64) -> (Network<CrashStorage>, NodeId) {
     (network, leader)
 }
 
-fn commit(network: &mut Network<CrashStorage>, leader: NodeId, data: &'static str) -> u64 {
+pub fn commit(network: &mut Network<CrashStorage>, leader: NodeId, data: &'static str) -> u64 {
     let index = network.propose(leader, data).expect("leads");
     let _ = network.drain(leader);
     let done = |network: &Network<CrashStorage>| network.committed.contains_key(&index);
@@ -61,11 +61,12 @@ fn a_fresh_quorum_elects_its_lowest_voter_within_tens_of_milliseconds() {
 }
 
 #[test]
-fn lowest_voter_campaigns_until_a_peer_starts() {
+fn lowest_voter_campaigns_until_its_peers_start() {
     let mut network = Network::<CrashStorage>::new(3, 7);
     network.start(NodeId(1), CrashStorage::default());
     network.run(Duration::from_millis(90));
     assert_eq!(network.leader(), None, "one of three is not a majority");
+    network.start(NodeId(2), CrashStorage::default());
     network.start(NodeId(3), CrashStorage::default());
     let elected = |network: &Network<CrashStorage>| network.leader().is_some();
     assert!(network.run_until(Duration::from_millis(40), elected));
