@@ -1,14 +1,20 @@
-//! `highwater health`: a single Metadata request, for container health checks.
+//! `highwater health`: checks that one node serves requests and follows the metadata quorum.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use broker::host::HEALTH_TAG;
 use clap::Args;
+use protocol::UnknownTaggedField;
+use protocol::messages::DescribeClusterRequest;
 use testkit::client::Client;
 
 use crate::tls::TlsArguments;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the node may take to follow the quorum again, as it does after a leadership transfer.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Options of `health`.
 #[derive(Debug, Args)]
@@ -23,7 +29,7 @@ pub struct HealthArguments {
     brokers: usize,
 }
 
-/// Fails unless the broker responds and reports enough live brokers.
+/// Fails unless the broker responds, follows the quorum and reports enough live brokers.
 pub fn run(arguments: &HealthArguments) -> Result<()> {
     let is_single_address = arguments.bootstrap.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && !host.contains(',') && port.parse::<u16>().is_ok()
@@ -35,6 +41,7 @@ pub fn run(arguments: &HealthArguments) -> Result<()> {
     );
     let tls = arguments.tls.read()?;
     let mut client = Client::connect_over(&arguments.bootstrap, TIMEOUT, tls.as_ref())?;
+    check_quorum(&mut client, &arguments.bootstrap)?;
     let live = client.metadata()?.brokers.len();
     let (address, requested) = (&arguments.bootstrap, arguments.brokers);
     ensure!(
@@ -44,6 +51,25 @@ pub fn run(arguments: &HealthArguments) -> Result<()> {
     );
     println!("{address} sees {}", live_brokers(live));
     Ok(())
+}
+
+/// Fails if the node's broker or controller is waiting for the quorum.
+fn check_quorum(client: &mut Client, address: &str) -> Result<()> {
+    let deadline = Instant::now() + SETTLE_TIME;
+    loop {
+        let field = UnknownTaggedField { tag: HEALTH_TAG, data: Default::default() };
+        let request =
+            DescribeClusterRequest { unknown_tagged_fields: vec![field], ..Default::default() };
+        let fields = client.call(0, request)?.unknown_tagged_fields;
+        let wait = fields.iter().find(|field| field.tag == HEALTH_TAG && !field.data.is_empty());
+        let Some(wait) = wait else { return Ok(()) };
+        ensure!(
+            Instant::now() < deadline,
+            "{address} is not following the metadata quorum: {}",
+            String::from_utf8_lossy(&wait.data).escape_debug()
+        );
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 fn live_brokers(count: usize) -> String {

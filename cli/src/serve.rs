@@ -1,11 +1,12 @@
 //! `highwater serve`: runs a single node until SIGINT or SIGTERM.
 
 use std::path::PathBuf;
+use std::pin::pin;
 
 use anyhow::{Result, anyhow, bail};
 use broker::config::environment;
 use broker::config::properties::{self, PropertiesError};
-use broker::host::{Node, NodeOptions, cluster_id_of};
+use broker::host::{Node, NodeOptions, find_cluster_id};
 use clap::Args;
 
 use crate::settings::{Settings, configure, parse_sets};
@@ -40,21 +41,27 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         bail!("no configuration; pass a properties file, KAFKA_* environment variables or --set");
     }
     let config = configure(&[&file, &from_environment.settings, &sets])?;
-    let cluster_id = match from_environment.cluster_id {
-        Some(id) => id,
-        None => cluster_id_of(&config)?,
-    };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let while_stdin = arguments.while_stdin;
     let result = runtime.block_on(async move {
-        let shutdown = signals::shutdown()?;
+        let mut shutdown = pin!(signals::shutdown()?);
+        let mut end_of_stdin = pin!(end_of_stdin(while_stdin));
+        let cluster_id = match from_environment.cluster_id {
+            Some(id) => id,
+            None => tokio::select! {
+                biased;
+                id = find_cluster_id(&config) => id?,
+                () = &mut end_of_stdin => return Ok(()),
+                () = &mut shutdown => return Ok(()),
+            },
+        };
         let id = config.node_id;
         let own = config.listeners.broker.iter().chain(&config.listeners.controller);
         let listeners = own.map(ToString::to_string).collect::<Vec<_>>().join(",");
         let mut node = Node::start(config, NodeOptions::new(cluster_id)).await?;
         tracing::info!(%id, %listeners, version = env!("CARGO_PKG_VERSION"), "node started");
         tokio::select! {
-            () = end_of_stdin(while_stdin) => tracing::info!(%id, "standard input closed"),
+            () = end_of_stdin => tracing::info!(%id, "standard input closed"),
             () = shutdown => {}
             error = node.wait_for_failure() => return Err(error.into()),
         }

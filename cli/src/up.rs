@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use controller::rpc::WaitLog;
 use testkit::real::control::DEFAULT_ADDRESS;
 use testkit::real::foreground::{self, Observer, Ready};
 use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
@@ -59,7 +60,7 @@ pub struct UpArguments {
 
 /// Runs the cluster until SIGINT or SIGTERM.
 pub fn run(arguments: &UpArguments) -> Result<()> {
-    logging::start("error");
+    logging::start(&format!("error,{}=warn", WaitLog::TARGET));
     let spec = arguments.spec()?;
     let stop = signals::shutdown_channel()?;
     foreground::run(&spec, arguments.control.as_deref(), &stop, &mut Console(arguments))
@@ -125,6 +126,10 @@ struct Console<'a>(&'a UpArguments);
 impl Observer for Console<'_> {
     fn warning(&mut self, warning: &str) {
         eprintln!("highwater: {warning}");
+    }
+
+    fn waiting(&mut self, wait: &str) {
+        eprintln!("highwater: {wait}");
     }
 
     fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()> {

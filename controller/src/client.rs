@@ -110,6 +110,10 @@ pub struct ControllerClient {
 struct Shared {
     config: ControllerClientConfig,
     router: Mutex<Router>,
+    /// Why the metadata stream is not following a quorum with a leader.
+    stream_error: Mutex<Option<String>>,
+    /// The failure of the latest attempt at a call.
+    call_error: Mutex<Option<String>>,
 }
 
 /// The failure of a single attempt.
@@ -130,7 +134,23 @@ impl ControllerClient {
         }
         let router =
             Router::new(&config.controllers, config.tls.as_ref()).map_err(CallError::Address)?;
-        Ok(Self { shared: Arc::new(Shared { config, router: Mutex::new(router) }) })
+        let shared = Shared {
+            config,
+            router: Mutex::new(router),
+            stream_error: Mutex::new(Some("no controller has responded yet".to_owned())),
+            call_error: Mutex::new(None),
+        };
+        Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Why the metadata stream is not up to date, or `None` while its controller has a leader.
+    pub fn stream_error(&self) -> Option<String> {
+        self.shared.stream_error.lock().clone()
+    }
+
+    /// The controller and cause of the latest attempt at a call, if that attempt failed.
+    pub fn call_error(&self) -> Option<String> {
+        self.shared.call_error.lock().clone()
     }
 
     /// The last known leader.
@@ -216,6 +236,10 @@ impl ControllerClient {
                     Err(AttemptError::Retry("attempt timed out".to_owned()))
                 }
             };
+            *self.shared.call_error.lock() = outcome.as_ref().err().map(|error| match error {
+                AttemptError::Retry(reason) => format!("{}: {reason}", target.address),
+                AttemptError::Final(error) => format!("{}: {error}", target.address),
+            });
             let last = match outcome {
                 Ok(bytes) => return Ok(bytes),
                 Err(AttemptError::Final(error)) => return Err(error),

@@ -141,6 +141,11 @@ impl BrokerLifecycle {
         self.inner.lock().state
     }
 
+    /// The error of the last registration attempt that the controller rejected, until one succeeds.
+    pub fn last_rejection(&self) -> Option<ErrorCode> {
+        self.inner.lock().last_rejection
+    }
+
     /// The current broker epoch.
     pub fn epoch(&self) -> BrokerEpoch {
         self.inner.lock().epoch

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::client::ControllerClient;
-use controller::rpc::MonotonicClock;
+use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::FetcherConfig;
 use fetcher::host::ConnectionConfig;
@@ -20,6 +20,7 @@ use super::connection_limits::ConnectionLimitUpdater;
 use super::drive;
 use super::errors::{DirsFailure, StartError};
 use super::fetchers::{self, FetcherRegistry, FetcherSettings, RealFetcherLink};
+use super::health::Health;
 use super::links::{RealClock, RealControllerLink, WakeUp};
 use super::log_dirs::new_uuid;
 use super::observability::Observability;
@@ -51,6 +52,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct NodeServices<'a> {
     pub(super) security: &'a Arc<NodeSecurity>,
     pub(super) observability: &'a Arc<Observability>,
+    pub(super) controller: Option<&'a ControllerHost>,
 }
 
 pub(super) struct RunningBroker {
@@ -77,7 +79,7 @@ impl RunningBroker {
         clock: MonotonicClock,
         dirs: Vec<DirToLoad>,
     ) -> Result<Self, StartError> {
-        let NodeServices { security, observability } = services;
+        let NodeServices { security, observability, controller } = services;
         let mut listeners =
             BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
         security.encrypt(&mut listeners);
@@ -115,8 +117,11 @@ impl RunningBroker {
         observability.register_broker(&handle, &registry);
         let observer = observability.observer();
         let group = TaskGroup::current();
-        let server = group
-            .spawn("the network server", serve_once_caught_up(handle.clone(), listeners, observer));
+        let controller = controller.map(ControllerHost::handle);
+        let health = Arc::new(Health { client: client.clone(), controller });
+        let service = CoreService(handle.clone(), health.clone());
+        let server =
+            group.spawn("the network server", serve_once_caught_up(service, listeners, observer));
         let (applied_sender, applied) = watch::channel(Offset::NONE);
         let (stop_ticks, ticks_stopped) = watch::channel(false);
         let (dirs_sender, dirs_failed) = watch::channel(None);
@@ -131,6 +136,7 @@ impl RunningBroker {
             group.spawn("the heartbeat task", heartbeats),
         ];
         let tasks = vec![
+            group.spawn("the wait log", health.log_waits(core.clone())),
             group.spawn(
                 "the fetcher manager",
                 fetchers::run(core.clone(), fetcher_settings(config, security), changes, registry),
@@ -204,16 +210,16 @@ impl RunningBroker {
 /// metadata is stale, and may show a previous incarnation as alive. Clients that connect earlier
 /// wait in the listen backlog.
 async fn serve_once_caught_up(
-    core: Arc<BrokerCore<RealDisk>>,
+    service: CoreService,
     listeners: BoundListeners,
     observer: Arc<Observer>,
 ) -> NetworkServer {
     let mut pause = Duration::from_millis(1);
-    while !core.lifecycle.has_caught_up() {
+    while !service.0.lifecycle.has_caught_up() {
         tokio::time::sleep(pause).await;
         pause = (pause + pause / 4).min(MAX_POLL_INTERVAL);
     }
-    listeners.serve_with(Arc::new(CoreService(core)), Some(observer))
+    listeners.serve_with(Arc::new(service), Some(observer))
 }
 
 fn advertised(config: &BrokerConfig, listeners: &BoundListeners) -> Vec<AdvertisedListener> {

@@ -1,44 +1,12 @@
-//! Locks and formats a node's directories at startup, and determines its cluster ID.
-
-use std::collections::hash_map::DefaultHasher;
-use std::hash::{Hash, Hasher};
+//! Locks and formats a node's directories at startup.
 
 use protocol::Uuid;
 use rand::RngCore;
-use storage::{DynDisk, Identity, LogDir, RealDisk, checkpoint};
+use storage::{DynDisk, Identity, LogDir, RealDisk};
 
 use super::errors::StartError;
 use crate::config::BrokerConfig;
 use crate::core::log_manager::{DirToLoad, StartupError, open_dirs};
-
-/// Determines the cluster ID when none is configured. It is read from a formatted log directory if
-/// there is one. Otherwise it is derived from the initial quorum, so that all nodes agree on it
-/// without a format step.
-///
-/// # Errors
-/// A `meta.properties` file is malformed.
-pub fn cluster_id_of(config: &BrokerConfig) -> Result<String, storage::LogError> {
-    for dir in &config.log.dirs {
-        match checkpoint::read_meta_properties(&RealDisk, dir) {
-            Ok(Some(meta)) => return Ok(meta.cluster_id),
-            // Unformatted or offline; try the next directory.
-            Ok(None) | Err(storage::LogError::Storage { .. }) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    // Bootstrap servers come first: a controller that joins later has no
-    // `controller.quorum.voters`.
-    let first = ["controller.quorum.bootstrap.servers", "controller.quorum.voters"];
-    let named = first.iter().filter_map(|key| config.properties.get(*key));
-    let voters = named.map(String::as_str).find(|text| !text.is_empty()).unwrap_or_default();
-    let mut bytes = [0; 16];
-    for (at, half) in bytes.chunks_mut(8).enumerate() {
-        let mut hasher = DefaultHasher::new();
-        (at, "highwater", voters).hash(&mut hasher);
-        half.copy_from_slice(&hasher.finish().to_be_bytes());
-    }
-    Ok(Uuid(bytes).to_base64())
-}
 
 /// A node's directories, locked from before the first write until the node stops.
 pub(super) struct LockedDirs {

@@ -5,7 +5,9 @@
 //! |---|---|
 //! | `node.rs`, `options.rs`, `errors.rs` | the public API; startup and shutdown order |
 //! | `broker.rs`, `quorum.rs` | the broker role and the controller role |
-//! | `log_dirs.rs` | directory locking and formatting; the cluster ID |
+//! | `log_dirs.rs` | directory locking and formatting |
+//! | `cluster_id.rs` | the stored, discovered or derived cluster ID |
+//! | `health.rs` | what the node is waiting for, for its log and health checks |
 //! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
 //! | `connection_limits.rs` | applies dynamic connection limits |
@@ -13,10 +15,12 @@
 //! | `observability.rs` | metrics, the request log and the trace file |
 
 mod broker;
+mod cluster_id;
 mod connection_limits;
 mod drive;
 mod errors;
 mod fetchers;
+mod health;
 mod links;
 mod log_dirs;
 mod node;
@@ -27,8 +31,9 @@ mod quorum;
 mod security;
 mod service;
 
+pub use cluster_id::{cluster_id_of, derive_cluster_id, find_cluster_id};
 pub use errors::{DirsFailure, FatalError, StartError};
-pub use log_dirs::cluster_id_of;
+pub use health::HEALTH_TAG;
 pub use node::Node;
 pub use options::NodeOptions;
 

@@ -124,7 +124,11 @@ impl Node {
             let LockedDirs { logs, locked } = dirs;
             let broker = if config.roles.broker {
                 let options = observability.with_trace_sinks(TraceRole::Broker, &options);
-                let services = NodeServices { security: &security, observability: &observability };
+                let services = NodeServices {
+                    security: &security,
+                    observability: &observability,
+                    controller: controller.as_ref(),
+                };
                 Some(RunningBroker::start(&config, &options, services, clock, logs).await?)
             } else {
                 None

@@ -5,6 +5,7 @@
 //! controller that joins later. Otherwise the voter set is static.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use controller::client::ControllerClientConfig;
 use controller::node::{ControllerEndpoint, NodeConfig};
@@ -15,11 +16,13 @@ use controller::voters::VoterEndpoint;
 use protocol::{NodeId, Uuid};
 use rand::RngCore;
 use storage::METADATA_DIR;
+use tokio::net::TcpListener;
 
 use super::errors::StartError;
 use super::options::NodeOptions;
 use super::security::NodeSecurity;
-use crate::config::{BrokerConfig, HostAndPort};
+use crate::config::{BrokerConfig, Endpoint, HostAndPort};
+use crate::network;
 
 /// The inputs for starting a controller.
 pub(super) struct ControllerStart<'a> {
@@ -37,16 +40,8 @@ impl ControllerStart<'_> {
     ) -> Result<ControllerHost, StartError> {
         let config = self.config;
         let cluster_id = options.cluster_id.as_str();
-        let endpoint = config
-            .listeners
-            .controller
-            .first()
-            .ok_or_else(|| StartError::Voters("no controller listener".into()))?;
-        let host = if endpoint.host.is_empty() { "0.0.0.0" } else { &endpoint.host };
-        let address = format!("{host}:{}", endpoint.port);
-        let listener = tokio::net::TcpListener::bind(&address)
-            .await
-            .map_err(|source| StartError::ControllerListen { address, source })?;
+        let endpoint = controller_endpoint(config)?;
+        let listener = bind_controller(config).await?;
         let host = HostConfig {
             cluster_id: cluster_id.to_owned(),
             node: self.node(cluster_id, &endpoint.listener)?,
@@ -64,12 +59,9 @@ impl ControllerStart<'_> {
         let config = self.config;
         let mut random = rand::rng();
         let quorum = QuorumConfig {
-            election_timeout: config.quorum.election_timeout,
-            fetch_timeout: config.quorum.fetch_timeout,
             seed: random.next_u64(),
-            is_dynamic: is_dynamic(config),
             directory_id: self.directory_id,
-            ..QuorumConfig::new(config.node_id, voters(config))
+            ..quorum_config(config)
         };
         let state = ControllerConfig::from_properties(
             cluster_id,
@@ -92,6 +84,33 @@ impl ControllerStart<'_> {
             ..NodeConfig::new(quorum, state)
         })
     }
+}
+
+fn controller_endpoint(config: &BrokerConfig) -> Result<&Endpoint, StartError> {
+    let endpoint = config.listeners.controller.first();
+    endpoint.ok_or_else(|| StartError::Voters("no controller listener".into()))
+}
+
+pub(super) async fn bind_controller(config: &BrokerConfig) -> Result<TcpListener, StartError> {
+    let endpoint = controller_endpoint(config)?;
+    let host = if endpoint.host.is_empty() { "0.0.0.0" } else { &endpoint.host };
+    let address = host_and_port(&HostAndPort { host: host.to_owned(), port: endpoint.port });
+    let bound = network::bind(host, endpoint.port).await;
+    bound.map_err(|source| StartError::ControllerListen { address, source })
+}
+
+fn quorum_config(config: &BrokerConfig) -> QuorumConfig {
+    QuorumConfig {
+        election_timeout: config.quorum.election_timeout,
+        fetch_timeout: config.quorum.fetch_timeout,
+        is_dynamic: is_dynamic(config),
+        ..QuorumConfig::new(config.node_id, voters(config))
+    }
+}
+
+/// How long a majority of empty voters waits for the others.
+pub(super) fn formation_grace(config: &BrokerConfig) -> Duration {
+    quorum_config(config).formation_grace()
 }
 
 fn is_dynamic(config: &BrokerConfig) -> bool {
@@ -125,7 +144,7 @@ fn own_address(config: &BrokerConfig) -> String {
     host_and_port(&HostAndPort { host, port: endpoint.port })
 }
 
-fn host_and_port(address: &HostAndPort) -> String {
+pub(super) fn host_and_port(address: &HostAndPort) -> String {
     if address.host.contains(':') {
         format!("[{}]:{}", address.host, address.port)
     } else {

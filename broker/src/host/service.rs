@@ -8,12 +8,13 @@ use std::time::Duration;
 use protocol::{ApiKey, FileRegion, RequestBody};
 use storage::RealDisk;
 
+use super::health::Health;
 use crate::core::{BrokerCore, CallContext, ClientGone, Outcome};
 use crate::handlers;
 use crate::network::{Cancellation, Reply, RequestContext, RequestService};
 
 /// Exposes the broker as a [`RequestService`].
-pub(super) struct CoreService(pub(super) Arc<BrokerCore<RealDisk>>);
+pub(super) struct CoreService(pub(super) Arc<BrokerCore<RealDisk>>, pub(super) Arc<Health>);
 
 struct ConnectionGone(Cancellation);
 
@@ -29,6 +30,9 @@ impl RequestService for CoreService {
     }
 
     fn call(&self, context: RequestContext, body: RequestBody, reply: Reply) {
+        if let Some(response) = self.1.respond(self.0.broker(), &body) {
+            return reply.send(response);
+        }
         let context = CallContext {
             api_version: context.api_version,
             client_id: context.client_id,

@@ -1,6 +1,7 @@
 //! The binary as users run it. Each cluster costs seconds, so behaviour that the simulator or a pure
 //! crate can demonstrate is tested there instead.
 
+mod accept_backoff;
 mod amplification;
 mod check;
 mod clients;
@@ -22,6 +23,7 @@ mod memory;
 mod metrics;
 mod node_failures;
 mod open_files;
+mod quorum_identity;
 mod scenarios;
 pub mod simulator;
 mod tls;

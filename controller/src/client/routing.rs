@@ -17,7 +17,7 @@ const ATTEMPTS_PER_VOTER: usize = 2;
 pub(super) struct Target {
     /// The node id, or a unique negative placeholder until it is known.
     pub(super) id: NodeId,
-    address: String,
+    pub(super) address: String,
     pub(super) channel: Channel,
 }
 

@@ -106,10 +106,16 @@ impl Reader {
                 backoff = self.shared.config.backoff;
             }
             match ended {
-                Ended::Permanently => return,
+                Ended::Permanently => {
+                    let error = format!("{}: the metadata stream has ended", target.address);
+                    *self.shared.stream_error.lock() = Some(error);
+                    return;
+                }
                 Ended::Redirected => {}
                 Ended::Broken(reason) => {
                     tracing::debug!(controller = %target.id, reason, "metadata stream ended");
+                    *self.shared.stream_error.lock() =
+                        Some(format!("{}: {reason}", target.address));
                     self.note_unreachable(target.id);
                     self.shared.router.lock().try_next(target.id);
                 }
@@ -212,6 +218,8 @@ impl Reader {
         let serving = NodeId(status.node_id);
         self.shared.router.lock().resolve_id(target.id, serving);
         let leader = (status.leader_id >= 0).then_some(NodeId(status.leader_id));
+        *self.shared.stream_error.lock() =
+            leader.is_none().then(|| format!("controller {serving} has no leader"));
         let epoch = status.leader_epoch;
         let high_watermark = Offset(status.high_watermark);
         self.emit(MetadataUpdate::Status { leader, epoch, high_watermark }).await?;

@@ -4,12 +4,14 @@
 //! - `hard-state`: epoch and vote, replaced atomically and durable before the vote is sent (Q01).
 //! - `<sequence>.log`: entries, see [`segment`]. Synced once per batch of entries.
 //! - `<index>-<epoch>.checkpoint`: the latest snapshot.
+//! - `voters`: the configured voters, see [`static_voters`].
 //!
 //! Recovery truncates a torn write at the end of the last segment. Any other corruption is an error
 //! naming the file, because acknowledged entries must not be lost (INV-I13).
 
 mod retry;
 mod segment;
+pub(super) mod static_voters;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, OpenOptions};

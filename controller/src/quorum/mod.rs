@@ -25,7 +25,11 @@ mod timing;
 
 pub use codec::is_granted_vote;
 #[cfg(feature = "host")]
-pub use file::FileQuorumStorage;
+pub(crate) use file::static_voters::{
+    HOW_TO_CHANGE_VOTERS, check_voters, list_voters, record_voters,
+};
+#[cfg(feature = "host")]
+pub use file::{FileQuorumStorage, static_voters::stored_voters};
 pub use node::{
     CatchUp, Committed, ProposeError, QuorumNode, QuorumRole, QuorumStatus, QuorumUpdate,
     QuorumWait, VoterProgress,

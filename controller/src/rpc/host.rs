@@ -15,13 +15,16 @@ use replication::trace::{Event, NoTrace, TraceSink};
 use tokio::sync::{oneshot, watch};
 
 use super::peers::{PeerContext, Peers};
-use super::server;
 use super::tls::ControlSecurity;
+use super::{WaitLog, server};
 use crate::image::ClusterImage;
 use crate::node::{
     ControllerNode, MetadataRead, NodeConfig, NodeError, NodeSink, NodeStatus, Reply, ReplyToken,
 };
-use crate::quorum::{FileQuorumStorage, QuorumError};
+use crate::quorum::{
+    FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, check_voters,
+    record_voters,
+};
 use crate::records::MetadataRecord;
 use crate::state::RequestContext;
 use crate::tasks::TaskGroup;
@@ -108,7 +111,9 @@ pub enum CallFailure {
 pub(crate) enum Input {
     Raft(Bytes),
     Unreachable(NodeId),
-    /// The address that a peer advertises.
+    /// A peer has a log whose static voters do not include this node, with its explanation.
+    NotAVoter(String),
+    /// A peer has connected, and advertises this address.
     Address(NodeId, String),
     Call {
         context: RequestContext,
@@ -126,15 +131,44 @@ pub(crate) enum Input {
     Stop,
 }
 
+/// The part of the controller's state that [`NodeStatus`] does not cover.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct QuorumView {
+    waiting_for: Option<QuorumWait>,
+    /// The voters of a static quorum that has committed metadata. Otherwise empty.
+    pub(super) static_voters: Vec<NodeId>,
+}
+
 /// A handle to the controller in this process. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
     inputs: SyncSender<Input>,
     status: watch::Receiver<NodeStatus>,
+    pub(super) view: watch::Receiver<QuorumView>,
     pub(crate) cluster_id: Arc<str>,
 }
 
 impl ControllerHandle {
+    /// A handle without a controller or a cluster id, for a node that has yet to be formatted.
+    pub(super) fn unformatted() -> Self {
+        let status = NodeStatus {
+            node_id: NodeId(-1),
+            role: QuorumRole::Follower,
+            leader: None,
+            epoch: 0,
+            high_watermark: Offset::NONE,
+            is_active: false,
+            is_voter: false,
+        };
+        let (status, view) = (watch::channel(status).1, watch::channel(QuorumView::default()).1);
+        Self { inputs: sync_channel(0).0, status, view, cluster_id: "".into() }
+    }
+
+    /// What the controller is waiting for, or `None` if it leads or follows a leader.
+    pub fn waiting_for(&self) -> Option<QuorumWait> {
+        self.view.borrow().waiting_for.clone()
+    }
+
     /// Sends a request to this controller, whether or not it is the leader.
     ///
     /// # Errors
@@ -254,8 +288,8 @@ impl ControllerHost {
             .map_err(HostError::Thread)?;
         let stopped_early =
             || HostError::Service("the controller thread exited during startup".to_owned());
-        let status = on_start.await.map_err(|_| stopped_early())??;
-        let handle = ControllerHandle { inputs, status, cluster_id };
+        let (status, view) = on_start.await.map_err(|_| stopped_early())??;
+        let handle = ControllerHandle { inputs, status, view, cluster_id };
         let (stop_service, service_stops) = oneshot::channel();
         let service = server::spawn(&tasks, handle.clone(), listener, tls, service_stops);
         Ok(Self { handle, tasks, ended: Some(ended), stop_service: Some(stop_service), service })
@@ -314,7 +348,7 @@ impl Drop for ControllerHost {
     }
 }
 
-type Started = Result<watch::Receiver<NodeStatus>, HostError>;
+type Started = Result<(watch::Receiver<NodeStatus>, watch::Receiver<QuorumView>), HostError>;
 
 fn run_thread(
     tasks: &TaskGroup,
@@ -326,17 +360,15 @@ fn run_thread(
     end: oneshot::Sender<Result<(), HostError>>,
 ) {
     let clock = config.clock;
-    let opened = FileQuorumStorage::open(&config.folder)
-        .map_err(NodeError::from)
-        .and_then(|storage| ControllerNode::new(config.node.clone(), storage, clock.now()));
-    let node = match opened {
-        Ok(node) => node,
+    let (node, must_record_voters) = match open(&config) {
+        Ok(opened) => opened,
         Err(error) => {
             let _ = started.send(Err(error.into()));
             return;
         }
     };
     let (status, status_receiver) = watch::channel(node.status());
+    let (view, view_receiver) = watch::channel(QuorumView::default());
     let peer_context = PeerContext {
         tasks: tasks.clone(),
         cluster_id: config.cluster_id,
@@ -351,6 +383,9 @@ fn run_thread(
         node,
         clock,
         status,
+        view,
+        wait_log: WaitLog::new(config.node.quorum.node_id, "controller"),
+        must_record_voters,
         effects: Effects {
             peers,
             waiting: BTreeMap::new(),
@@ -362,7 +397,8 @@ fn run_thread(
         stopping: None,
         handover_timeout: config.handover_patience,
     };
-    if started.send(Ok(status_receiver)).is_err() {
+    thread.publish(clock.now());
+    if started.send(Ok((status_receiver, view_receiver))).is_err() {
         return;
     }
     let result = match tasks.run("the controller thread", || thread.run(queue)) {
@@ -377,10 +413,24 @@ fn run_thread(
     let _ = end.send(result);
 }
 
+/// Restores the controller, and returns whether its configured voters have yet to be recorded.
+fn open(config: &HostConfig) -> Result<(ControllerNode<FileQuorumStorage>, bool), NodeError> {
+    let storage = FileQuorumStorage::open(&config.folder)?;
+    let node = ControllerNode::new(config.node.clone(), storage, config.clock.now())?;
+    let voters = &node.quorum().config().voters;
+    let must_record = node.quorum().voter_set().is_empty()
+        && !check_voters(&config.folder, voters)?
+        && !voters.is_empty();
+    Ok((node, must_record))
+}
+
 struct Thread {
     node: ControllerNode<FileQuorumStorage>,
     clock: MonotonicClock,
     status: watch::Sender<NodeStatus>,
+    view: watch::Sender<QuorumView>,
+    wait_log: WaitLog,
+    must_record_voters: bool,
     effects: Effects,
     next_token: u64,
     stopping: Option<Stopping>,
@@ -416,16 +466,28 @@ impl Thread {
                     && self.node.resign(&stopping.unreachable, now).is_some()
             });
             self.node.drain(now, &mut self.effects)?;
-            let status = self.node.status();
-            self.status.send_if_modified(|known| {
-                let changed = *known != status;
-                *known = status;
-                changed
-            });
+            // Only a leader confirms the list. Recording it sooner would make a typo permanent.
+            if self.must_record_voters && self.node.status().leader.is_some() {
+                let quorum = self.node.quorum();
+                record_voters(quorum.storage().dir(), &quorum.config().voters)?;
+                self.must_record_voters = false;
+            }
+            self.publish(now);
             if has_successor == Some(false) {
                 return Ok(());
             }
         }
+    }
+
+    fn publish(&mut self, now: Now) {
+        let (status, quorum) = (self.node.status(), self.node.quorum());
+        let waiting_for = quorum.waiting_for(now);
+        self.wait_log.observe(waiting_for.as_ref());
+        let is_static = !quorum.config().is_dynamic && quorum.voter_set().is_empty();
+        let is_formed = is_static && status.high_watermark > Offset::ZERO;
+        let static_voters = if is_formed { quorum.config().voters.clone() } else { Vec::new() };
+        self.view.send_replace(QuorumView { waiting_for, static_voters });
+        self.status.send_if_modified(|known| std::mem::replace(known, status) != status);
     }
 
     fn on_input(&mut self, input: Input) -> Result<(), NodeError> {
@@ -438,10 +500,18 @@ impl Thread {
                     stopping.unreachable.insert(peer);
                 }
             }
-            Input::Address(id, address) if self.node.quorum().config().is_dynamic => {
-                self.effects.peers.add_advertised_address(id, &address);
+            // Going on would form a second quorum beside the one that has the metadata.
+            Input::NotAVoter(reason) if self.node.quorum().status().last == 0 => {
+                let reason = format!("{reason}. {HOW_TO_CHANGE_VOTERS}");
+                return Err(QuorumError::Config(reason).into());
             }
-            Input::Address(..) => {}
+            Input::NotAVoter(_) => {}
+            Input::Address(id, address) => {
+                if self.node.quorum().config().is_dynamic {
+                    self.effects.peers.add_advertised_address(id, &address);
+                }
+                self.effects.peers.end_backoff(id);
+            }
             Input::Call { context, api_version, body, reply } => {
                 self.next_token += 1;
                 self.effects.waiting.insert(self.next_token, reply);

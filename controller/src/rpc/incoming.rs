@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::handshake::Acceptor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio::time::Sleep;
 use tokio_stream::Stream;
 
 use super::tls::ControlStream;
@@ -22,17 +23,45 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval while the preface is incomplete.
 const PEEK_INTERVAL: Duration = Duration::from_millis(10);
+/// Pause after a failed accept. The connection stays in the backlog, so a retry would fail at once.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A stream of established connections. Dropping it closes the listener.
 pub(super) struct Incoming {
     listener: TcpListener,
     tls: Option<Acceptor>,
     handshakes: JoinSet<Option<ControlStream>>,
+    backoff: Option<Pin<Box<Sleep>>>,
+    /// Whether the current run of failed accepts has been logged.
+    is_failing: bool,
 }
 
 impl Incoming {
     pub(super) fn new(listener: TcpListener, tls: Option<Acceptor>) -> Self {
-        Self { listener, tls, handshakes: JoinSet::new() }
+        Self { listener, tls, handshakes: JoinSet::new(), backoff: None, is_failing: false }
+    }
+
+    /// Starts a handshake for every waiting connection, and arranges to be woken for the next.
+    fn accept_all(&mut self, context: &mut Context<'_>) {
+        while self.backoff.as_mut().is_none_or(|backoff| backoff.as_mut().poll(context).is_ready())
+        {
+            self.backoff = None;
+            match self.listener.poll_accept(context) {
+                Poll::Pending => return,
+                Poll::Ready(Ok((stream, peer))) => {
+                    self.is_failing = false;
+                    self.handshakes.spawn(await_handshake(stream, peer, self.tls.clone()));
+                }
+                // The peer gave up while it was in the backlog.
+                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+                Poll::Ready(Err(error)) => {
+                    if !std::mem::replace(&mut self.is_failing, true) {
+                        tracing::warn!(%error, "the controller cannot accept connections; retrying");
+                    }
+                    self.backoff = Some(Box::pin(tokio::time::sleep(ACCEPT_BACKOFF)));
+                }
+            }
+        }
     }
 }
 
@@ -40,15 +69,7 @@ impl Stream for Incoming {
     type Item = io::Result<ControlStream>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        while let Poll::Ready(accepted) = self.listener.poll_accept(context) {
-            match accepted {
-                Ok((stream, peer)) => {
-                    let tls = self.tls.clone();
-                    self.handshakes.spawn(await_handshake(stream, peer, tls));
-                }
-                Err(error) => return Poll::Ready(Some(Err(error))),
-            }
-        }
+        self.accept_all(context);
         loop {
             match self.handshakes.poll_join_next(context) {
                 Poll::Ready(Some(Ok(Some(stream)))) => return Poll::Ready(Some(Ok(stream))),

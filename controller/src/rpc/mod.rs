@@ -4,17 +4,21 @@
 //! writes. `server` implements the Control service and `peers` maintains the outbound Raft streams.
 //! None of them contains consensus logic. Brokers connect through [`crate::client`].
 
+mod discovery;
 pub mod host;
 mod incoming;
 pub(crate) mod peers;
 mod server;
 pub(crate) mod tls;
+mod wait_log;
 
+pub use discovery::Discovery;
 pub use host::{
     CallFailure, ControllerHandle, ControllerHost, HANDOVER_TIMEOUT, HostConfig, HostError,
     MonotonicClock,
 };
 pub use tls::ControlSecurity;
+pub use wait_log::WaitLog;
 
 #[doc(hidden)]
 pub use crate::compat::rpc::*;

@@ -16,10 +16,10 @@ use crate::voters::VoterSet;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::types::NodeId;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
 
 use super::FRAME_PAYLOAD_BYTES;
 use super::host::Input;
@@ -95,6 +95,7 @@ struct PeerHandle {
     preferred_address: String,
     addresses: Arc<Mutex<Addresses>>,
     queue: mpsc::Sender<Bytes>,
+    is_up: Arc<Notify>,
 }
 
 /// Send queues to all peers. Dropping this ends their tasks.
@@ -135,6 +136,13 @@ impl Peers {
         }
     }
 
+    /// Reconnects to a peer without delay, because it has just connected to this node.
+    pub(super) fn end_backoff(&self, id: NodeId) {
+        if let Some(peer_handle) = self.handles.get(&id) {
+            peer_handle.is_up.notify_waiters();
+        }
+    }
+
     fn set_address(&mut self, id: NodeId, address: &str) {
         let known = self.handles.get(&id);
         if known.is_some_and(|peer_handle| peer_handle.preferred_address == address)
@@ -145,7 +153,9 @@ impl Peers {
         let addresses = known.map(|peer_handle| peer_handle.addresses.clone()).unwrap_or_default();
         addresses.lock().prefer(address);
         let (queue, messages) = mpsc::channel(QUEUE);
+        let is_up = Arc::new(Notify::new());
         let peer = Peer {
+            is_up: is_up.clone(),
             id,
             me: self.peer_context.me,
             cluster_id: self.peer_context.cluster_id.clone(),
@@ -156,8 +166,10 @@ impl Peers {
             feedback: self.peer_context.feedback.clone(),
         };
         self.peer_context.tasks.spawn("a Raft connection", peer.run());
-        self.handles
-            .insert(id, PeerHandle { preferred_address: address.to_owned(), addresses, queue });
+        self.handles.insert(
+            id,
+            PeerHandle { preferred_address: address.to_owned(), addresses, queue, is_up },
+        );
     }
 
     pub(super) fn send(&self, to: NodeId, message: Bytes) {
@@ -177,6 +189,7 @@ struct Peer {
     addresses: Arc<Mutex<Addresses>>,
     tls: Option<Connector>,
     messages: mpsc::Receiver<Bytes>,
+    is_up: Arc<Notify>,
     feedback: SyncSender<Input>,
 }
 
@@ -190,9 +203,14 @@ impl Peer {
                     backoff = INITIAL_BACKOFF;
                     let ended = self.stream(client, first).await;
                     tracing::debug!(peer = %self.id, reason = ended.message(), "quorum stream ended");
-                    if ended.code() == tonic::Code::FailedPrecondition {
-                        tracing::error!(%address, reason = ended.message(), "peer controller rejected the Raft stream");
+                    if ended.code() == Code::PermissionDenied {
+                        let _ =
+                            self.feedback.try_send(Input::NotAVoter(ended.message().to_owned()));
+                    }
+                    if matches!(ended.code(), Code::FailedPrecondition | Code::PermissionDenied) {
+                        tracing::error!(peer = %self.id, %address, reason = ended.message(), "peer controller rejected the Raft stream");
                         self.addresses.lock().try_next();
+                        backoff = MAX_BACKOFF;
                     }
                 }
                 Err(error) => {
@@ -203,8 +221,9 @@ impl Peer {
             }
             // Report once per attempt, without blocking on the controller thread.
             let _ = self.feedback.try_send(Input::Unreachable(self.id));
-            tokio::time::sleep(backoff).await;
-            while self.messages.try_recv().is_ok() {}
+            if tokio::time::timeout(backoff, self.is_up.notified()).await.is_err() {
+                while self.messages.try_recv().is_ok() {}
+            }
         }
     }
 
@@ -263,7 +282,7 @@ pub(crate) fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Erro
         .keep_alive_timeout(KEEP_ALIVE))
 }
 
-async fn connect(
+pub(super) async fn connect(
     address: &str,
     tls: Option<&Connector>,
 ) -> Result<ControlClient<Channel>, tonic::transport::Error> {

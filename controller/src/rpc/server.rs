@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::{RequestBody, ResponseBody};
+use protocol::messages::{DescribeClusterResponse, RequestBody, ResponseBody};
 use protocol::types::{NodeId, Offset};
 use protocol::{ApiKey, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
@@ -24,6 +24,7 @@ use super::{
     FRAME_PAYLOAD_BYTES, MAX_GRPC_MESSAGE_BYTES, MAX_RAFT_MESSAGE_BYTES, METADATA_STATUS_INTERVAL,
 };
 use crate::node::{MetadataRead, NodeStatus, Reply};
+use crate::quorum::list_voters;
 use crate::state::RequestContext;
 use crate::tasks::TaskGroup;
 
@@ -77,6 +78,9 @@ struct Service {
 impl Service {
     /// Rejects a node from another cluster with `INCONSISTENT_CLUSTER_ID`, as a gRPC status.
     fn check_cluster(&self, cluster_id: &str) -> Result<(), Status> {
+        if self.handle.cluster_id.is_empty() {
+            return Err(Status::unavailable("the controller is waiting for the cluster id"));
+        }
         if cluster_id == &*self.handle.cluster_id {
             return Ok(());
         }
@@ -86,6 +90,20 @@ impl Service {
             format!("{code}: cluster id {cluster_id} does not match this cluster's id {own}");
         tracing::warn!(%message, "rejected a node from another cluster");
         Err(Status::failed_precondition(message))
+    }
+
+    /// Rejects a controller that a static quorum does not list. This node has no address to reach it
+    /// by, so only the status can stop it from forming a quorum of its own.
+    fn check_voter(&self, peer: NodeId) -> Result<(), Status> {
+        let voters = self.handle.view.borrow().static_voters.clone();
+        if voters.is_empty() || voters.contains(&peer) {
+            return Ok(());
+        }
+        let (own, voters) = (self.handle.status().borrow().node_id, list_voters(&voters));
+        Err(Status::permission_denied(format!(
+            "controller.quorum.voters lists node {peer}, but node {own} has a metadata log that \
+             belongs to voters [{voters}]"
+        )))
     }
 }
 
@@ -108,6 +126,7 @@ impl Control for Service {
             let Some(frame) = frame else { break };
             if !is_known {
                 self.check_cluster(&frame.cluster_id)?;
+                self.check_voter(NodeId(frame.from))?;
                 self.handle.offer(Input::Address(NodeId(frame.from), frame.address));
                 is_known = true;
             }
@@ -128,6 +147,12 @@ impl Control for Service {
 
     async fn call(&self, request: Request<CallRequest>) -> Result<Response<CallResponse>, Status> {
         let request = request.into_inner();
+        if request.cluster_id.is_empty() && request.api_key == ApiKey::DescribeCluster as i32 {
+            // A node without a cluster id is asking for it (see `discovery.rs`).
+            let cluster_id = self.handle.cluster_id.to_string();
+            let body = DescribeClusterResponse { cluster_id, ..Default::default() };
+            return Ok(Response::new(self.success_response(0, &body.into())));
+        }
         self.check_cluster(&request.cluster_id)?;
         let version = i16::try_from(request.api_version).unwrap_or(-1);
         let api_key = i16::try_from(request.api_key).ok().and_then(ApiKey::from_i16);

@@ -211,6 +211,13 @@ async fn restart_on_new_port(cluster: &mut Cluster, id: NodeId) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_stay_reachable_after_rolling_address_change_q06() {
     let mut cluster = start(3).await;
+    // A voter that never had the log could not stand in for one that is restarting (Q08).
+    let formed = async {
+        while cluster.hosts.values().any(|host| host.handle().waiting_for().is_some()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, formed).await.expect("all voters follow a leader");
     for round in 0..2 {
         for id in (1..=3).map(NodeId) {
             restart_on_new_port(&mut cluster, id).await;

@@ -19,12 +19,13 @@ use testkit_client::Client;
 use crate::control::ControlServer;
 use crate::plan::Plan;
 use crate::sessions::METRICS_LISTENER;
-use crate::supervisor::STOP_TIMEOUT;
+use crate::supervisor::{OUTPUT_FILE, STOP_TIMEOUT};
 use crate::{Cluster, ClusterSpec, NodeId, RunMode};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Receives the progress of [`run`].
 pub trait Observer {
@@ -32,6 +33,8 @@ pub trait Observer {
     fn warning(&mut self, warning: &str);
     /// A node was started as a child process. Dedicated controllers have no client port.
     fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()>;
+    /// Called every few seconds while the cluster is not ready, with what it is waiting for.
+    fn waiting(&mut self, _wait: &str) {}
     /// Every broker sees all brokers as live, so fully replicated topics can be created and written.
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()>;
     /// A node exited unexpectedly. `error` is known only for in-process nodes.
@@ -76,7 +79,7 @@ pub fn run(
             observer.spawned(node.id, pid, node.is_broker.then_some(node.client_port))?;
         }
     }
-    if !wait_until_ready(&mut cluster, stop)? {
+    if !wait_until_ready(&mut cluster, stop, observer)? {
         return shut_down(&mut cluster);
     }
     let control_address = control.as_ref().map(TcpListener::local_addr).transpose()?;
@@ -133,15 +136,31 @@ fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
 }
 
 /// Returns `false` if a stop is requested before the cluster is ready.
-fn wait_until_ready(cluster: &mut Cluster, stop: &Receiver<()>) -> Result<bool> {
+fn wait_until_ready(
+    cluster: &mut Cluster,
+    stop: &Receiver<()>,
+    observer: &mut dyn Observer,
+) -> Result<bool> {
+    let mut last_report = Instant::now();
+    let mut is_report_due = || {
+        let is_due = last_report.elapsed() >= WAIT_REPORT_INTERVAL;
+        if is_due {
+            last_report = Instant::now();
+        }
+        is_due
+    };
     // Log recovery on a shared runtime does not count towards the timeout.
     while cluster.supervisor.is_starting() {
         check_started(cluster)?;
+        if is_report_due() {
+            observer.waiting("waiting for the nodes to open and recover their logs");
+        }
         std::thread::sleep(PROBE_INTERVAL);
     }
     let brokers = endpoints(&cluster.plan, None).brokers;
     let (started, timeout) = (Instant::now(), cluster.plan.spec.timeout);
-    for address in &brokers {
+    let nodes: Vec<_> = cluster.plan.brokers().map(|node| node.id).collect();
+    for (node, address) in nodes.into_iter().zip(&brokers) {
         let mut connection = None;
         loop {
             // If one of our nodes has exited, another cluster may be responding on its port.
@@ -149,6 +168,11 @@ fn wait_until_ready(cluster: &mut Cluster, stop: &Receiver<()>) -> Result<bool> 
             let Err(error) = probe(&mut connection, address, brokers.len()) else { break };
             if started.elapsed() > timeout {
                 return Err(error).context(format!("{address} is not ready after {timeout:?}"));
+            }
+            if is_report_due() {
+                let log = cluster.pid(node).map(|_| cluster.plan.node_dir(node).join(OUTPUT_FILE));
+                let log = log.map_or(String::new(), |log| format!("; see {}", log.display()));
+                observer.waiting(&format!("waiting for node {node} at {address}: {error:#}{log}"));
             }
             if should_stop(stop, PROBE_INTERVAL) {
                 return Ok(false);

@@ -10,6 +10,7 @@ use protocol::Uuid;
 use tempfile::TempDir;
 
 use crate::ports::PortLease;
+use crate::process::CLUSTER_ID;
 use crate::sessions::METRICS_LISTENER;
 use crate::spec::Settings;
 use crate::stored_topology::StoredTopology;
@@ -56,6 +57,7 @@ pub(crate) struct Plan {
     pub(crate) nodes: Vec<NodeLayout>,
     pub(crate) directory: PathBuf,
     pub(crate) namespaces: Option<NetworkNamespaces>,
+    stored_cluster_id: Option<String>,
     _temporary: Option<TempDir>,
     _ports: Option<PortLease>,
 }
@@ -70,7 +72,7 @@ impl Plan {
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
-        let stored = StoredTopology::read(&directory)?;
+        let stored = StoredTopology::read(&directory, spec)?;
         let mut ids: Vec<NodeId> = (1..=spec.brokers).collect();
         let controllers = match spec.quorum {
             Quorum::Combined { max_controllers } => {
@@ -82,7 +84,8 @@ impl Plan {
             Quorum::Dynamic { .. } => 1..=spec.brokers,
         };
         let controllers: Vec<NodeId> = controllers.collect();
-        stored.check(&directory, &ids, &controllers)?;
+        let is_dynamic = matches!(spec.quorum, Quorum::Dynamic { .. });
+        stored.check(&directory, &ids, &controllers, is_dynamic)?;
         ids.extend(controllers.iter().filter(|id| **id > spec.brokers));
 
         let (first_port, lease) = match spec.first_port {
@@ -98,7 +101,15 @@ impl Plan {
         std::fs::create_dir_all(&directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
         let spec = spec.clone();
-        Ok(Plan { spec, nodes, directory, namespaces, _temporary: temporary, _ports: lease })
+        Ok(Plan {
+            spec,
+            nodes,
+            directory,
+            namespaces,
+            stored_cluster_id: stored.cluster_id,
+            _temporary: temporary,
+            _ports: lease,
+        })
     }
 
     pub(crate) fn node(&self, id: NodeId) -> Option<&NodeLayout> {
@@ -205,14 +216,18 @@ impl Plan {
         }
     }
 
-    /// The id to give every node, or `None` if each reads it from disk or derives it from the voters.
+    /// The id to give every node, or `None` if child processes inherit one from the environment.
     fn cluster_id(&self) -> Result<Option<String>> {
         let spec = &self.spec;
+        if self.stored_cluster_id.is_some() {
+            return Ok(self.stored_cluster_id.clone());
+        }
         if spec.first_port.is_none() && spec.data_dir.is_none() {
             // Ports are reused, so a derived id would not tell two throwaway clusters apart.
             return Ok(Some(Uuid(rand::random()).to_base64()));
         }
-        if !spec.fault_proxy {
+        let has_children = matches!(spec.mode, RunMode::Processes(_));
+        if has_children && !spec.fault_proxy && std::env::var_os(CLUSTER_ID).is_some() {
             return Ok(None);
         }
         // Behind the proxy each node has different voter addresses and would derive a different id.

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const WORKER_THREADS: &str = "TOKIO_WORKER_THREADS";
 
 /// The environment variable that sets a node's cluster id.
-const CLUSTER_ID: &str = "CLUSTER_ID";
+pub(crate) const CLUSTER_ID: &str = "CLUSTER_ID";
 
 /// A running node. Dropping it kills the process.
 #[derive(Debug)]

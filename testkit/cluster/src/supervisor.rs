@@ -18,7 +18,7 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Extension of a log directory during an injected failure. It persists in data directories.
 const FAILED_DIR_EXTENSION: &str = "taken-away";
 /// The file that collects a child process's standard output and standard error.
-const OUTPUT_FILE: &str = "output";
+pub(crate) const OUTPUT_FILE: &str = "output";
 
 /// The location of a supervisor's nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,7 +116,7 @@ impl Supervisor {
     /// Creates a supervisor without starting any node.
     ///
     /// Without a `cluster_id`, each node reads the id from its log directory or derives it from its
-    /// configured voters, which must then be identical on all nodes.
+    /// configured voters. Only an empty child process asks the controllers first.
     pub fn new(
         hosting: Hosting,
         cluster_id: Option<String>,

@@ -7,6 +7,7 @@ use raft::{ProgressState, StateRole};
 use replication::time::Now;
 
 use super::QuorumNode;
+use super::recovery::Standing;
 use crate::control_proto::RaftSender;
 use crate::quorum::codec::{self, PeerMessage};
 use crate::quorum::{QuorumError, QuorumStorage};
@@ -68,7 +69,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
             last_term,
             log_id: self.log_id,
             has_committed: self.has_committed(),
-            is_recovering: self.is_recovering(),
+            is_recovering: !matches!(self.standing, Standing::Intact),
             poll_id: 0,
         }
     }

@@ -39,7 +39,8 @@ impl std::fmt::Display for QuorumWait {
             Self::Recovery(voters) => write!(
                 f,
                 "waiting for voters {voters:?}: the local metadata log was empty or incomplete, and \
-                 they may hold committed entries that the other voters lack"
+                 they may hold committed entries that the other voters lack. Start them, with an \
+                 empty directory if their data is lost"
             ),
             Self::CatchUp(offset) => {
                 write!(f, "waiting to replicate the metadata log up to offset {offset}")

@@ -132,9 +132,11 @@ impl Drop for Proxy {
 
 async fn accept(listener: TcpListener, registry: Arc<FaultRegistry>, endpoints: Endpoints) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut is_failing = false;
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
+                is_failing = false;
                 let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
                 let (registry, endpoints) = (registry.clone(), endpoints.clone());
                 tokio::spawn(async move {
@@ -143,7 +145,9 @@ async fn accept(listener: TcpListener, registry: Arc<FaultRegistry>, endpoints: 
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "the proxy could not accept a connection");
+                if !std::mem::replace(&mut is_failing, true) {
+                    tracing::error!(%error, "the fault proxy cannot accept connections; retrying");
+                }
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }

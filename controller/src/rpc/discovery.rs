@@ -1,0 +1,182 @@
+//! Lets a node with empty directories learn the cluster id from the controllers.
+//!
+//! The request is a DescribeCluster call without a cluster id. A voter that is itself still asking
+//! responds with an empty id, so that the voters of a new cluster find out that none has one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::time::Duration;
+
+use protocol::ApiKey;
+use protocol::messages::ResponseBody;
+use protocol::types::NodeId;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::proto::CallRequest;
+use super::{ControlSecurity, ControllerHandle, WaitLog, peers, server};
+use crate::handshake::Connector;
+use crate::tasks::TaskGroup;
+
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// How long peers get to close their connections before the controller takes over the port.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// A search for the cluster id.
+#[derive(Debug)]
+pub struct Discovery {
+    node: NodeId,
+    controllers: BTreeSet<String>,
+    security: ControlSecurity,
+    /// On an initial voter, its controller listener and the formation grace period.
+    voter: Option<(TcpListener, Duration)>,
+}
+
+impl Discovery {
+    /// Prepares to ask the `controllers`, given as `host:port`, until one of them has an id.
+    pub fn new(node: NodeId, controllers: BTreeSet<String>, security: ControlSecurity) -> Self {
+        Self { node, controllers, security, voter: None }
+    }
+
+    /// Makes this node an initial voter, and the controllers its fellow voters. It responds to them
+    /// on `listener`, and gives up once none has an id, or once a majority has had none for `grace`.
+    pub fn for_voter(self, listener: TcpListener, grace: Duration) -> Self {
+        Self { voter: Some((listener, grace)), ..self }
+    }
+
+    /// Returns the cluster's id, or `None` if the cluster is new. The listener is closed by then.
+    #[inline(never)]
+    pub fn run(mut self) -> Pin<Box<dyn Future<Output = Option<String>> + Send>> {
+        Box::pin(async move {
+            let Some((listener, grace)) = self.voter.take() else {
+                return self.ask_all(None).await;
+            };
+            let (stop, stopped) = oneshot::channel();
+            let (handle, tls) = (ControllerHandle::unformatted(), self.security.server.clone());
+            let mut service = server::spawn(&TaskGroup::current(), handle, listener, tls, stopped);
+            let cluster_id = self.ask_all(Some(grace)).await;
+            let _ = stop.send(());
+            if timeout(CLOSE_TIMEOUT, &mut service).await.is_err() {
+                service.abort();
+                let _ = service.await;
+            }
+            cluster_id
+        })
+    }
+
+    async fn ask_all(&self, grace: Option<Duration>) -> Option<String> {
+        let (sender, mut responses) = mpsc::channel(1);
+        let mut tasks = JoinSet::new();
+        // The controllers that have not responded, with the last error.
+        let mut silent = BTreeMap::new();
+        for address in &self.controllers {
+            tasks.spawn(keep_asking(address.clone(), self.security.client.clone(), sender.clone()));
+            silent.insert(address.clone(), "no response".to_owned());
+        }
+        let voters = self.controllers.len() + 1;
+        let (mut log, mut majority_since) = (WaitLog::new(self.node, "node"), None);
+        loop {
+            if let Some(grace) = grace
+                && (voters - silent.len()) * 2 > voters
+                && (silent.is_empty()
+                    || majority_since.get_or_insert_with(Instant::now).elapsed() >= grace)
+            {
+                return None;
+            }
+            log.observe(Some(describe_wait(&silent)));
+            match timeout(MAX_BACKOFF, responses.recv()).await {
+                Ok(Some((_, Ok(cluster_id)))) if !cluster_id.is_empty() => return Some(cluster_id),
+                Ok(Some((address, Ok(_)))) => drop(silent.remove(&address)),
+                Ok(Some((address, Err(error)))) => {
+                    silent.entry(address).and_modify(|last| *last = error);
+                }
+                Ok(None) | Err(_) => {}
+            }
+        }
+    }
+}
+
+fn describe_wait(silent: &BTreeMap<String, String>) -> String {
+    let mut text = "waiting for a controller to provide the cluster id".to_owned();
+    for (address, error) in silent {
+        text += &format!("; {address}: {error}");
+    }
+    text
+}
+
+type Response = (String, Result<String, String>);
+
+async fn keep_asking(address: String, tls: Option<Connector>, responses: mpsc::Sender<Response>) {
+    let mut backoff = INITIAL_BACKOFF;
+    loop {
+        let response = timeout(ATTEMPT_TIMEOUT, ask(&address, tls.as_ref())).await;
+        let response = response.unwrap_or_else(|_| Err("timed out".to_owned()));
+        if responses.send((address.clone(), response)).await.is_err() {
+            return;
+        }
+        sleep(backoff).await;
+        backoff = (backoff + backoff / 4).min(MAX_BACKOFF);
+    }
+}
+
+async fn ask(address: &str, tls: Option<&Connector>) -> Result<String, String> {
+    let mut client = peers::connect(address, tls).await.map_err(|error| root_cause(&error))?;
+    let request = CallRequest { api_key: ApiKey::DescribeCluster as i32, ..Default::default() };
+    let body = match client.call(request).await {
+        Ok(response) => response.into_inner().body,
+        Err(status) => return id_in_rejection(status.message()).ok_or(status.message().to_owned()),
+    };
+    match ResponseBody::from_bytes(ApiKey::DescribeCluster, 0, body) {
+        Ok(ResponseBody::DescribeCluster(response)) => Ok(response.cluster_id),
+        _ => Err("invalid response".to_owned()),
+    }
+}
+
+/// A controller of the first release rejects the request, but names its cluster in doing so.
+fn id_in_rejection(message: &str) -> Option<String> {
+    let rest = message.strip_prefix("INCONSISTENT_CLUSTER_ID: this is cluster ")?;
+    Some(rest.rsplit_once(", not")?.0.to_owned())
+}
+
+fn root_cause(mut error: &(dyn std::error::Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_is_read_from_the_rejection_of_a_released_controller() {
+        let message = "INCONSISTENT_CLUSTER_ID: this is cluster jAJBXY5Awe63HdLMD0QInA, not ";
+        assert_eq!(id_in_rejection(message).as_deref(), Some("jAJBXY5Awe63HdLMD0QInA"));
+        assert_eq!(id_in_rejection("the controller stopped"), None);
+    }
+
+    #[tokio::test]
+    async fn unformatted_voters_agree_that_the_cluster_is_new_without_the_grace_period() {
+        let mut listeners = Vec::new();
+        for _ in 0..3 {
+            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        }
+        let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
+        let all: BTreeSet<_> = listeners.iter().map(address).collect();
+        let mut searches = JoinSet::new();
+        for listener in listeners {
+            let own = address(&listener);
+            let others = all.iter().filter(|other| **other != own).cloned().collect();
+            let discovery = Discovery::new(NodeId(1), others, ControlSecurity::default());
+            searches.spawn(discovery.for_voter(listener, Duration::from_secs(600)).run());
+        }
+        // The last voter may only finish once the first has a controller that responds.
+        let first = timeout(Duration::from_secs(60), searches.join_next()).await;
+        assert_eq!(first.unwrap().unwrap().unwrap(), None);
+    }
+}
