@@ -21,6 +21,7 @@ mod log;
 pub mod log_dir;
 pub mod memory;
 mod offset_index;
+mod parallel;
 mod patch;
 mod recent;
 mod scan;
@@ -39,10 +40,12 @@ pub use dyn_disk::{DynDisk, DynFile};
 pub use error::{LogError, Result, is_out_of_descriptors};
 pub use files::METADATA_DIR;
 pub use log::{
-    AppendInfo, BatchTimestamp, Cleanable, FetchDataInfo, FlushTicket, LeaderAppend,
-    LeaderAppendOptions, Log, OpenLog, TimestampAndOffset, remove_partition_dir,
+    AppendInfo, BatchTimestamp, Cleanable, FetchDataInfo, FlushScope, FlushTicket, LeaderAppend,
+    LeaderAppendOptions, Log, OpenLog, Repair, Swap, TimestampAndOffset, remove_partition_dir,
 };
 pub use log_dir::{Identity, LoadOptions, LoadedLogs, LogDir, LogDirError, choose_dir};
+pub use parallel::map_in_parallel;
+pub use segment_recover::PrefixCopy;
 pub use slice::LogSlice;
 pub use txn_index::AbortedTransaction;
 

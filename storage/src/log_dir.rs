@@ -18,6 +18,7 @@ use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
 use crate::log::{Log, OpenLog, remove_partition_dir};
+use crate::parallel::map_in_parallel;
 
 const LOCK: &str = ".lock";
 
@@ -236,7 +237,9 @@ impl<D: Disk> LogDir<D> {
                 }
             }
         }
-        loaded.logs = open_all(work, options.threads, now)?.into_iter().map(Log::cast).collect();
+        for opened in map_in_parallel(work, options.threads, |open| Log::open(open, now)) {
+            loaded.logs.push(opened?.cast());
+        }
         Ok(loaded)
     }
 
@@ -269,14 +272,32 @@ impl<D: Disk> LogDir<D> {
     /// id matches.
     ///
     /// No directory is synced, so that many new partitions can share one sync. Call
-    /// [`LogDir::sync_dir`] before allowing writes. The partition directory itself is synced by the
-    /// first append, which checkpoints an epoch. An earlier crash leaves no log or an empty one,
-    /// with or without a topic id.
+    /// [`LogDir::sync_dir`] before allowing writes. The partition directory itself is synced before the
+    /// first append. An earlier crash leaves no log or an empty one, with or without a topic id.
     ///
     /// # Errors
     /// [`LogError::CorruptFile`] if the directory exists with another topic id, or a storage
     /// failure.
     pub fn create_log(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        config: LogConfig,
+        now: Now,
+    ) -> Result<Log<D>, LogDirError> {
+        let mut log = self.create_log_unsynced(partition, topic_id, config, now)?;
+        if !topic_id.is_zero() {
+            log.assign_topic_id(topic_id)?;
+        }
+        Ok(log)
+    }
+
+    /// Like [`LogDir::create_log`], but leaves `partition.metadata` to the log's pending sync, so
+    /// that the syncs of many new logs can run concurrently.
+    ///
+    /// # Errors
+    /// See [`LogDir::create_log`].
+    pub fn create_log_unsynced(
         &self,
         partition: &TopicPartition,
         topic_id: TopicId,
@@ -298,7 +319,7 @@ impl<D: Disk> LogDir<D> {
         };
         let mut log = Log::open(open, now)?;
         if !topic_id.is_zero() {
-            log.assign_topic_id(topic_id)?;
+            log.assign_topic_id_unsynced(topic_id)?;
         }
         Ok(log.cast())
     }
@@ -366,10 +387,24 @@ impl<D: Disk> LogDir<D> {
         high_watermarks: &PartitionOffsets,
         broker_epoch: BrokerEpoch,
     ) -> Result<(), LogError> {
+        self.shut_down_in_parallel(logs.collect(), high_watermarks, broker_epoch, 1)
+    }
+
+    /// Like [`LogDir::shut_down`], closing the logs on up to `threads` threads.
+    ///
+    /// # Errors
+    /// See [`LogDir::shut_down`].
+    pub fn shut_down_in_parallel(
+        &self,
+        logs: Vec<&mut Log<D>>,
+        high_watermarks: &PartitionOffsets,
+        broker_epoch: BrokerEpoch,
+        threads: usize,
+    ) -> Result<(), LogError> {
         let mut points = PartitionOffsets::new();
         let mut starts = PartitionOffsets::new();
-        for log in logs {
-            log.close()?;
+        for closed in map_in_parallel(logs, threads, |log| log.close().map(|()| log)) {
+            let log = closed?;
             points.insert(log.topic_partition().clone(), log.recovery_point());
             starts
                 .extend(log.checkpointed_log_start().map(|at| (log.topic_partition().clone(), at)));
@@ -420,43 +455,4 @@ fn check_owner(path: &Path, meta: &MetaProperties, identity: &Identity) -> Resul
         });
     }
     Ok(())
-}
-
-fn open_all(
-    work: Vec<OpenLog<'_, DynDisk>>,
-    threads: usize,
-    now: Now,
-) -> Result<Vec<Log>, LogError> {
-    // Without `host` the target may have no threads.
-    if cfg!(not(feature = "host")) || threads <= 1 || work.len() <= 1 {
-        return work.into_iter().map(|open| Log::open(open, now)).collect();
-    }
-    let chunk = work.len().div_ceil(threads);
-    let mut work = work.into_iter();
-    let chunks: Vec<Vec<OpenLog<'_, DynDisk>>> = std::iter::from_fn(|| {
-        let next: Vec<_> = work.by_ref().take(chunk).collect();
-        (!next.is_empty()).then_some(next)
-    })
-    .collect();
-    std::thread::scope(|scope| {
-        let running: Vec<_> = chunks
-            .into_iter()
-            .map(|chunk| {
-                scope.spawn(move || {
-                    chunk
-                        .into_iter()
-                        .map(|open| Log::open(open, now))
-                        .collect::<Result<Vec<_>, _>>()
-                })
-            })
-            .collect();
-        let mut logs = Vec::new();
-        for thread in running {
-            match thread.join() {
-                Ok(opened) => logs.extend(opened?),
-                Err(panic) => std::panic::resume_unwind(panic),
-            }
-        }
-        Ok(logs)
-    })
 }

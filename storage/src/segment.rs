@@ -422,7 +422,7 @@ impl Segment {
     }
 
     /// Handles of the segment's files.
-    pub(crate) fn files(&self) -> Result<Vec<DynFile>> {
+    fn files(&self) -> Result<Vec<DynFile>> {
         let offset_index = self.offset_index.file().handle();
         let time_index = self.time_index.file().handle();
         let mut all = vec![
@@ -432,6 +432,12 @@ impl Segment {
         ];
         all.extend(self.txn_index.handle().map_err(self.failed("open", files::TXN_INDEX))?);
         Ok(all)
+    }
+
+    /// The paths of the segment's indexes.
+    pub(crate) fn index_paths(&self) -> impl Iterator<Item = PathBuf> {
+        let indexes = self.extensions().filter(|extension| *extension != files::LOG);
+        indexes.map(|extension| self.path(extension))
     }
 
     /// A handle to the log file.

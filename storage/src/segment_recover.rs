@@ -4,7 +4,8 @@
 //! after its last index entry. After an unclean shutdown, every batch is validated, the file is
 //! truncated at the first invalid one, and the indexes are rebuilt.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::Offset;
@@ -226,7 +227,11 @@ impl Segment {
 
     /// Removes every batch that ends at or above `offset`. Returns the new end offset: `offset`, or
     /// the base offset of a straddling batch.
-    pub(crate) fn truncate_to(&mut self, offset: Offset) -> Result<Offset> {
+    pub(crate) fn truncate_to(
+        &mut self,
+        offset: Offset,
+        copy: Option<PrefixCopy>,
+    ) -> Result<Offset> {
         let Some(first_dropped) = self.locate(offset)? else {
             self.load_tail()?;
             self.next_offset = offset;
@@ -237,40 +242,81 @@ impl Segment {
         self.offset_index.truncate_to(end).at("truncate", &index_path)?;
         self.time_index.truncate_to(end).at("truncate", &index_path)?;
         self.txn_index.truncate_to(end).at("truncate", &self.path(files::TXN_INDEX))?;
-        self.truncate_file(u64::from(first_dropped.position))?;
+        self.truncate_file(u64::from(first_dropped.position), copy)?;
         self.load_tail()?;
         self.next_offset = end;
         Ok(end)
     }
 
-    /// Truncates the log file. If a reader holds a slice, the retained prefix is copied to a new
-    /// file so that the slice's bytes do not change (F08).
-    fn truncate_file(&mut self, position: u64) -> Result<()> {
+    /// Truncates the log file, or replaces it with a copy of its prefix if a reader holds a slice.
+    fn truncate_file(&mut self, position: u64, copy: Option<PrefixCopy>) -> Result<()> {
         let path = self.path(files::LOG);
-        if Arc::strong_count(&self.log) == 1 {
-            self.log.set_len(position).at("truncate", &path)?;
+        let copy = copy.filter(|copy| copy.len_bytes == position && copy.target == path);
+        if let Some(mut copy) = copy.or_else(|| self.prefix_copy(position)) {
+            let file = copy.finish()?;
+            self.disk.rename(&copy.temporary, &path).at("rename", &copy.temporary)?;
+            self.log = Arc::new(file);
         } else {
-            self.log = Arc::new(self.copy_prefix(&path, position)?);
+            self.log.set_len(position).at("truncate", &path)?;
         }
         self.size_bytes = position;
         self.synced = false;
         Ok(())
     }
 
-    fn copy_prefix(&self, path: &Path, len: u64) -> Result<DynFile> {
+    /// Plans a copy of the first `len_bytes`. Returns `None` if no reader holds a slice.
+    pub(crate) fn prefix_copy(&self, len_bytes: u64) -> Option<PrefixCopy> {
+        (Arc::strong_count(&self.log) > 1).then(|| PrefixCopy {
+            disk: self.disk.clone(),
+            source: self.log_file(),
+            len_bytes,
+            // Recovery discards `.tmp` files. The `.cleaned` name may be in use by the log cleaner.
+            temporary: self.path(&format!("{}.{}", files::LOG, files::TEMPORARY)),
+            target: self.path(files::LOG),
+            finished: None,
+        })
+    }
+}
+
+/// A copy of the part of a segment that a truncation retains. It replaces the file, so that the
+/// bytes of a reader's slice do not change (F08).
+#[derive(Debug)]
+pub struct PrefixCopy {
+    disk: DynDisk,
+    source: DynFile,
+    len_bytes: u64,
+    temporary: PathBuf,
+    target: PathBuf,
+    finished: Option<DynFile>,
+}
+
+impl PrefixCopy {
+    /// Writes and syncs the copy.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn run(&mut self) -> Result<()> {
+        self.finish().map(drop)
+    }
+
+    fn finish(&mut self) -> Result<DynFile> {
         const COPY_BYTES: u64 = 1 << 20;
-        // Recovery discards `.tmp` files. The `.cleaned` name may be in use by the log cleaner.
-        let temporary = self.path(&format!("{}.{}", files::LOG, files::TEMPORARY));
-        let copy = self.disk.open(&temporary, OpenMode::Truncate).at("create", &temporary)?;
+        if let Some(copy) = &self.finished {
+            return Ok(copy.clone());
+        }
+        let temporary = &self.temporary;
+        let copy = self.disk.open(temporary, OpenMode::Truncate).at("create", temporary)?;
         let mut position = 0;
-        while position < len {
-            let bytes = self.read_batch(position, (len - position).min(COPY_BYTES) as usize)?;
-            copy.write_at(&[&bytes], position).at("write", &temporary)?;
+        while position < self.len_bytes {
+            let mut bytes = vec![0; (self.len_bytes - position).min(COPY_BYTES) as usize];
+            if self.source.read_at(&mut bytes, position).at("read", &self.target)? != bytes.len() {
+                let error = io::Error::from(io::ErrorKind::UnexpectedEof);
+                return Err(error).at("read", &self.target);
+            }
+            copy.write_at(&[&bytes], position).at("write", temporary)?;
             position += bytes.len() as u64;
         }
-        copy.sync_data().at("sync", &temporary)?;
-        self.disk.rename(&temporary, path).at("rename", &temporary)?;
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
-        Ok(copy)
+        copy.sync_data().at("sync", temporary)?;
+        Ok(self.finished.insert(copy).clone())
     }
 }

@@ -2,9 +2,10 @@
 //! patches a stack copy of each header and uses one vectored write, and a follower writes the
 //! fetched bytes unchanged.
 //!
-//! An append persists any new leader epoch, writes the batches, then updates the producer state and
+//! An append records any new leader epoch, writes the batches, then updates the producer state and
 //! transaction index. All required files are opened before the batches are written, so file
-//! descriptor exhaustion appends nothing.
+//! descriptor exhaustion appends nothing. After [`Log::defer_flushes`], and with no pending sync,
+//! neither an append nor a roll syncs anything.
 
 use bytes::Bytes;
 use protocol::records::{BATCH_HEADER_BYTES, BatchView, BatchViews, TimestampType};
@@ -15,7 +16,7 @@ use replication::producer_state::{
 };
 use replication::time::Now;
 
-use super::{Log, segment_jitter_ms};
+use super::{FlushScope, Log, segment_jitter_ms};
 use crate::batches;
 use crate::disk::Disk;
 use crate::error::{LogError, Result};
@@ -239,7 +240,14 @@ impl<D: Disk> Log<D> {
     fn accept_straddling(&mut self, first: BatchSummary, now: Now) -> Result<()> {
         let end = self.log_end_offset();
         if self.log_start_offset == end && self.size_bytes() == 0 && first.last_offset >= end {
-            self.truncate_fully_and_start_at(first.base_offset, Some(end), now)?;
+            self.flush_now(FlushScope::Pending)?;
+            self.truncate_fully_unsynced(first.base_offset, Some(end), now)?;
+            if self.defers_flushes {
+                // The sync can follow the append. The old segment was empty, and if a crash restores
+                // it, recovery discards it because it overlaps the new one.
+                self.pending_sync = None;
+                self.flush_target = first.last_offset.next();
+            }
         }
         Ok(())
     }
@@ -261,14 +269,11 @@ impl<D: Disk> Log<D> {
             [first, .., last] => (first.summary, last.summary),
         };
         let size_bytes = batches.iter().map(|batch| batch.summary.size_bytes).sum();
-        self.check_not_interrupted()?;
-        if self.epochs_dirty {
-            self.write_epochs()?;
-        }
-        self.assign_epochs_of(batches)?;
+        self.flush_now(FlushScope::Pending)?;
         let rolled = self.maybe_roll(&merged(batches, size_bytes), now)?;
         let end = last.last_offset.next();
-        let flushes = end.distance_from(self.recovery_point) >= self.config.flush_messages;
+        let is_flush_due = end.distance_from(self.recovery_point) >= self.config.flush_messages;
+        let flushes = is_flush_due && !self.defers_flushes;
         if flushes && !self.is_flush_ready() {
             self.flush()?;
         }
@@ -276,6 +281,12 @@ impl<D: Disk> Log<D> {
             true => Some(self.active_mut().open_txn_index()?),
             false => None,
         };
+        let epochs_before = flushes.then(|| self.epochs.clone());
+        self.assign_epochs_of(batches);
+        if let Some(before) = epochs_before {
+            // The flush after the write must not need a descriptor.
+            self.write_epochs_below(end).inspect_err(|_| self.epochs = before)?;
+        }
         let log_end = self.log_end();
         let start = LogOffsetMetadata { offset: first.base_offset, ..log_end };
         let summaries: Vec<BatchSummary> = batches.iter().map(|batch| batch.summary).collect();
@@ -296,6 +307,8 @@ impl<D: Disk> Log<D> {
         self.unflushed_since.get_or_insert(now.monotonic);
         if flushes {
             self.flush()?;
+        } else if is_flush_due {
+            self.flush_target = end;
         }
         Ok(AppendInfo {
             base_offset: first.base_offset,
@@ -309,25 +322,12 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    fn assign_epochs_of(&mut self, batches: &[Incoming<'_>]) -> Result<()> {
-        let is_newer = |epoch| epoch > self.epochs.latest_epoch().unwrap_or(LeaderEpoch::NONE);
-        if !batches.iter().any(|batch| is_newer(batch.epoch)) {
-            return Ok(());
-        }
-        let before = self.epochs.clone();
-        let mut changed = false;
+    fn assign_epochs_of(&mut self, batches: &[Incoming<'_>]) {
         for batch in batches {
-            let known = self.epochs.latest_epoch().unwrap_or(LeaderEpoch::NONE);
-            if batch.epoch > known {
-                changed |= self.epochs.assign(batch.epoch, batch.summary.base_offset);
+            if batch.epoch > self.epochs.latest_epoch().unwrap_or(LeaderEpoch::NONE) {
+                self.epochs.assign(batch.epoch, batch.summary.base_offset);
             }
         }
-        let written = if changed { self.write_epochs() } else { Ok(()) };
-        if written.is_err() {
-            // The batches will not be appended. The checkpoint stays marked dirty.
-            self.epochs = before;
-        }
-        written
     }
 
     fn maybe_roll(&mut self, next: &BatchSummary, now: Now) -> Result<bool> {
@@ -358,7 +358,7 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn roll(&mut self, now: Now) -> Result<bool> {
-        self.check_not_interrupted()?;
+        self.flush_now(FlushScope::Pending)?;
         if self.active().size_bytes() == 0 {
             return Ok(false);
         }

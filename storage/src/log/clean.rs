@@ -6,10 +6,11 @@
 //! The swap follows Kafka's protocol: sync the new `.cleaned` files, rename them to `.swap`, rename
 //! the old files to `.deleted`, then drop the `.swap` suffix. The directory is synced between the
 //! rename steps so that `recover_dir.rs` can interpret any crash state. Slices of the old files
-//! stay readable (F08).
+//! stay readable (F08). The syncs belong to a [`Swap`], so they can run without the partition lock.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::{Offset, ProducerId};
@@ -18,6 +19,7 @@ use replication::time::Now;
 use super::Log;
 use crate::cleaner::{CleanedSegment, Cleaning, LastRecord, Source};
 use crate::disk::Disk;
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::scan::Step;
 use crate::segment::Segment;
@@ -47,6 +49,36 @@ impl Cleanable {
     /// Whether the log exceeds `min.cleanable.dirty.ratio` or its maximum compaction lag.
     pub fn is_due(&self, min_dirty_ratio: f64) -> bool {
         self.dirty_bytes > 0 && (self.overdue_ms > 0 || self.dirty_ratio() > min_dirty_ratio)
+    }
+}
+
+/// A segment swap that is waiting for a directory sync. Until it ends, the log may be appended to
+/// and read, but not truncated, renamed or subjected to retention.
+#[derive(Debug)]
+pub struct Swap {
+    disk: DynDisk,
+    dir: PathBuf,
+    stage: SwapStage,
+}
+
+/// The renames that the next sync makes durable.
+#[derive(Debug)]
+enum SwapStage {
+    /// The new segment has the `.swap` suffix.
+    Staged(Box<CleanedSegment>),
+    /// The old segments are `.deleted`, and the new one with this base offset serves reads.
+    Replaced(Offset),
+    /// The new segment has its final name.
+    Renamed,
+}
+
+impl Swap {
+    /// Syncs the partition directory. Pass the result to [`Log::continue_swap`].
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn sync(&self) -> Result<()> {
+        self.disk.sync_dir(&self.dir).at("sync", &self.dir)
     }
 }
 
@@ -169,45 +201,85 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// A storage failure leaves the log unusable.
     pub fn install_cleaned(&mut self, cleaning: &mut Cleaning<D>, now: Now) -> Result<bool> {
+        let mut next = self.begin_swap(cleaning)?;
+        let is_accepted = next.is_some();
+        while let Some(swap) = next {
+            let synced = swap.sync();
+            next = self.continue_swap(swap, synced, cleaning, now)?;
+        }
+        Ok(is_accepted)
+    }
+
+    /// The first step of [`Log::install_cleaned`]. Returns `None` if the source segments have
+    /// changed.
+    ///
+    /// # Errors
+    /// A storage failure leaves the log unusable.
+    pub fn begin_swap(&mut self, cleaning: &mut Cleaning<D>) -> Result<Option<Swap>> {
         if let Some(ticket) = cleaning.flushed() {
             self.complete_flush(&ticket);
         }
-        let Some(cleaned) = cleaning.take_cleaned() else {
-            return Ok(false);
+        let Some(mut cleaned) = cleaning.take_cleaned() else {
+            return Ok(None);
         };
-        self.run_interruptible(|log| log.swap_in(cleaned, cleaning, now))
+        self.run_interruptible(|log| {
+            if !log.is_being_cleaned_by(cleaning) || log.range_of(&cleaned.sources).is_none() {
+                return cleaned.segment.remove_files().map(|()| None);
+            }
+            cleaned.segment.rename_suffix(".swap")?;
+            let stage = SwapStage::Staged(Box::new(cleaned));
+            Ok(Some(Swap { disk: log.disk.clone(), dir: log.dir.clone(), stage }))
+        })
     }
 
-    fn swap_in(
+    /// Performs the renames that follow [`Swap::sync`], whose result is `synced`. Returns `None`
+    /// once the swap has ended.
+    ///
+    /// # Errors
+    /// A storage failure leaves the log unusable.
+    pub fn continue_swap(
         &mut self,
-        cleaned: CleanedSegment,
+        swap: Swap,
+        synced: Result<()>,
         cleaning: &mut Cleaning<D>,
         now: Now,
-    ) -> Result<bool> {
-        let range = match self.range_of(&cleaned.sources) {
-            Some(range) if cleaning.truncations() == self.truncations => range,
-            _ => {
-                cleaned.segment.remove_files()?;
-                return Ok(false);
-            }
+    ) -> Result<Option<Swap>> {
+        self.run_interruptible(|log| {
+            synced?;
+            let stage = match swap.stage {
+                SwapStage::Staged(cleaned) => log.replace_sources(*cleaned, now)?,
+                SwapStage::Replaced(base_offset) => {
+                    let at = log.segment_at(base_offset);
+                    log.segments[at].rename_suffix("")?;
+                    Some(SwapStage::Renamed)
+                }
+                SwapStage::Renamed => {
+                    cleaning.installed();
+                    None
+                }
+            };
+            Ok(stage.map(|stage| Swap { disk: swap.disk, dir: swap.dir, stage }))
+        })
+    }
+
+    fn replace_sources(&mut self, cleaned: CleanedSegment, now: Now) -> Result<Option<SwapStage>> {
+        let Some(range) = self.range_of(&cleaned.sources) else {
+            // The next `begin_swap` finds no cleaned segment, which ends the cleaning.
+            self.dir_version += 1;
+            return cleaned.segment.remove_files().map(|()| None);
         };
         let mut segment = cleaned.segment;
-        segment.rename_suffix(".swap")?;
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
+        let base_offset = segment.base_offset();
         for at in range.clone() {
             self.retire_segment(at, now)?;
         }
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
-        segment.rename_suffix("")?;
-        self.dir_version += 1;
         segment.set_next_offset(self.segments[range.end].base_offset());
         let replaced: Vec<Offset> =
             self.segments[range.clone()].iter().skip(1).map(Segment::base_offset).collect();
         self.segments.splice(range, [segment]);
         self.swaps += 1;
         self.remove_snapshots(|offset| replaced.contains(&offset))?;
-        cleaning.installed();
-        Ok(true)
+        Ok(Some(SwapStage::Replaced(base_offset)))
     }
 
     /// The index range of the source segments, if all are present and unchanged.
@@ -242,7 +314,6 @@ impl<D: Disk> Log<D> {
         if cleaning.truncations() != self.truncations {
             return Ok(false);
         }
-        self.sync_dir()?;
         self.cleaner_offset = Some(cleaning.end_offset());
         Ok(true)
     }

@@ -4,18 +4,48 @@
 //! [`FlushTicket::sync`] outside it, and [`Log::complete_flush`] under it again. The last step
 //! advances the recovery point to the log end seen by the first, unless the log was truncated in
 //! between.
+//!
+//! Creation and truncation leave a *pending sync*, which must finish before the next append. A
+//! caller that shares the log runs it as a [`FlushScope::Pending`] flush. Otherwise the append does.
 
+use std::io;
 use std::marker::PhantomData;
 use std::path::PathBuf;
 
-use protocol::Offset;
+use protocol::{Offset, TopicId};
 use replication::time::{Instant, Now};
 
-use super::Log;
-use crate::disk::{Disk, DiskFile};
+use super::epoch_checkpoint::EpochWrite;
+use super::{Log, snapshot_path};
+use crate::checkpoint;
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, Result};
 use crate::segment::Segment;
+
+/// Bounds a [`FlushScope::Rolled`] flush, so that a backlog advances the recovery point in steps.
+const MAX_ROLLED_SEGMENTS: usize = 8;
+
+/// What a flush makes durable. Each scope includes the previous one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FlushScope {
+    /// The creation or truncation for which [`Log::has_pending_sync`] is true.
+    Pending,
+    /// The oldest rolled segments that are not yet durable, and the leader epochs.
+    Rolled,
+    /// Everything, including the active segment.
+    All,
+}
+
+/// What must be durable before the next append, in addition to the partition directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct PendingSync {
+    /// The active segment and the leader epochs were truncated.
+    pub(super) is_truncated: bool,
+    /// `partition.metadata` has not been written yet.
+    pub(super) topic_id: Option<TopicId>,
+}
 
 /// A flush in progress.
 #[derive(Debug)]
@@ -23,6 +53,10 @@ pub struct FlushTicket<D: Disk = DynDisk> {
     disk: DynDisk,
     dir: PathBuf,
     files: Vec<DynFile>,
+    /// Indexes and producer snapshots, opened one at a time to save descriptors.
+    paths: Vec<PathBuf>,
+    pending: Option<PendingSync>,
+    epochs: Option<EpochWrite>,
     /// The directory version that this flush covers, if the directory needs syncing.
     dir_version: Option<u64>,
     up_to: Offset,
@@ -40,7 +74,21 @@ impl<D: Disk> FlushTicket<D> {
         for file in &self.files {
             file.sync_data().at("sync", &self.dir)?;
         }
-        if self.dir_version.is_some() {
+        for path in &self.paths {
+            match self.disk.open(path, OpenMode::ReadWrite) {
+                // The segment was deleted after the flush began.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                opened => opened.and_then(|file| file.sync_data()).at("sync", path)?,
+            }
+        }
+        if let Some(topic_id) = self.pending.and_then(|pending| pending.topic_id) {
+            checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+        }
+        let needs_dir_sync = match &self.epochs {
+            Some(epochs) => !epochs.run(&self.disk, &self.dir)?,
+            None => self.dir_version.is_some(),
+        };
+        if needs_dir_sync {
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         }
         Ok(())
@@ -53,38 +101,66 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn begin_flush(&mut self) -> Result<Option<FlushTicket<D>>> {
+        self.begin_flush_of(FlushScope::All)
+    }
+
+    /// Like [`Log::begin_flush`], for a part of the log.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn begin_flush_of(&mut self, scope: FlushScope) -> Result<Option<FlushTicket<D>>> {
         self.check_not_interrupted()?;
-        let up_to = self.log_end_offset();
-        if up_to <= self.recovery_point && self.is_dir_synced() {
+        let end = self.log_end_offset();
+        let (has_work, max_sealed) = match scope {
+            FlushScope::Pending => (false, 0),
+            FlushScope::Rolled => {
+                (self.has_unflushed_segments() || self.has_unflushed_epochs(), MAX_ROLLED_SEGMENTS)
+            }
+            FlushScope::All => (end > self.recovery_point || !self.is_flush_ready(), usize::MAX),
+        };
+        if !has_work && self.pending_sync.is_none() {
             return Ok(None);
         }
-        let active = self.segments.len() - 1;
-        let mut files = Vec::new();
-        let mut sealed = Vec::new();
-        for (at, segment) in self.segments.iter_mut().enumerate() {
-            if segment.is_synced() {
-                continue;
-            }
-            // Recovery rebuilds the active segment's indexes but trusts those of sealed segments
-            // below the recovery point, so only the latter need syncing.
-            if at == active {
-                files.push(segment.log_file());
-            } else {
-                segment.persist_indexes()?;
-                files.extend(segment.files()?);
-                sealed.push(segment.base_offset());
-            }
-        }
-        Ok(Some(FlushTicket {
+        let mut ticket = FlushTicket {
             disk: self.disk.clone(),
             dir: self.dir.clone(),
-            files,
+            files: Vec::new(),
+            paths: Vec::new(),
+            pending: self.pending_sync,
+            epochs: self.epoch_checkpoint.prepare(&self.epochs, end),
             dir_version: (!self.is_dir_synced()).then_some(self.dir_version),
-            up_to,
-            sealed,
+            up_to: if scope == FlushScope::All { end } else { self.segments[0].base_offset() },
+            sealed: Vec::new(),
             truncations: self.truncations,
             disk_type: PhantomData,
-        }))
+        };
+        for at in 0..self.segments.len() - 1 {
+            if !self.segments[at].is_synced() && ticket.sealed.len() < max_sealed {
+                self.add_sealed(at, &mut ticket)?;
+            }
+        }
+        // Recovery rebuilds the active segment's indexes but trusts those of sealed segments below
+        // the recovery point, so only the latter need syncing.
+        let is_truncated = self.pending_sync.is_some_and(|pending| pending.is_truncated);
+        if is_truncated || (scope == FlushScope::All && !self.active().is_synced()) {
+            ticket.files.push(self.active().log_file());
+        }
+        Ok(Some(ticket))
+    }
+
+    /// Adds a sealed segment, and the producer snapshot from which recovery resumes after it.
+    fn add_sealed(&mut self, at: usize, ticket: &mut FlushTicket<D>) -> Result<()> {
+        let next = self.segments[at + 1].base_offset();
+        let segment = &mut self.segments[at];
+        segment.persist_indexes()?;
+        ticket.files.push(segment.log_file());
+        ticket.paths.extend(segment.index_paths());
+        ticket.sealed.push(segment.base_offset());
+        if self.snapshots.contains(&next) {
+            ticket.paths.push(snapshot_path(&self.dir, next));
+        }
+        ticket.up_to = ticket.up_to.max(next);
+        Ok(())
     }
 
     /// Advances the recovery point after `ticket` has been synced.
@@ -94,9 +170,15 @@ impl<D: Disk> Log<D> {
         }
         let last = self.segments.len() - 1;
         for segment in &mut self.segments[..last] {
-            if ticket.sealed.contains(&segment.base_offset()) {
+            if ticket.sealed.binary_search(&segment.base_offset()).is_ok() {
                 segment.mark_synced();
             }
+        }
+        if let Some(epochs) = &ticket.epochs {
+            self.epoch_checkpoint.complete(epochs);
+        }
+        if ticket.pending == self.pending_sync {
+            self.pending_sync = None;
         }
         self.recovery_point = self.recovery_point.max(ticket.up_to);
         if self.recovery_point == self.log_end_offset() {
@@ -111,11 +193,41 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn flush(&mut self) -> Result<()> {
-        if let Some(ticket) = self.begin_flush()? {
+        self.flush_now(FlushScope::All)
+    }
+
+    pub(super) fn flush_now(&mut self, scope: FlushScope) -> Result<()> {
+        if let Some(ticket) = self.begin_flush_of(scope)? {
             ticket.sync()?;
             self.complete_flush(&ticket);
         }
         Ok(())
+    }
+
+    /// Whether a creation or truncation is not durable yet. The next append would sync it.
+    pub fn has_pending_sync(&self) -> bool {
+        self.pending_sync.is_some()
+    }
+
+    /// Whether a rolled segment is not durable yet.
+    pub fn has_unflushed_segments(&self) -> bool {
+        !self.segments[..self.segments.len() - 1].iter().all(Segment::is_synced)
+    }
+
+    /// Whether `leader-epoch-checkpoint` lags the epoch cache.
+    pub fn has_unflushed_epochs(&self) -> bool {
+        !self.epoch_checkpoint.is_current(&self.epochs, self.log_end_offset())
+    }
+
+    /// Leaves the flushes that `flush.messages` requires to the caller, who must not acknowledge an
+    /// append while [`Log::is_flush_owed`]. By default an append flushes before it returns.
+    pub fn defer_flushes(&mut self) {
+        self.defers_flushes = true;
+    }
+
+    /// Whether an append has deferred a flush that has not completed.
+    pub fn is_flush_owed(&self) -> bool {
+        self.flush_target > self.recovery_point
     }
 
     /// Syncs the partition directory if its entries have changed.
@@ -123,6 +235,9 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn sync_dir(&mut self) -> Result<()> {
+        if self.has_pending_sync() {
+            self.flush_now(FlushScope::Pending)?;
+        }
         if !self.is_dir_synced() {
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
             self.synced_dir_version = self.dir_version;
@@ -134,10 +249,9 @@ impl<D: Disk> Log<D> {
         self.synced_dir_version == self.dir_version
     }
 
-    /// Whether a flush needs only the active log file, which is already open.
+    /// Whether a flush needs no segment file but the active log file, which is already open.
     pub(super) fn is_flush_ready(&self) -> bool {
-        let sealed = &self.segments[..self.segments.len() - 1];
-        self.is_dir_synced() && sealed.iter().all(Segment::is_synced)
+        self.is_dir_synced() && !self.has_unflushed_segments()
     }
 
     /// When the next flush is due according to `flush.ms`.
@@ -165,6 +279,9 @@ impl<D: Disk> Log<D> {
     pub fn close(&mut self) -> Result<()> {
         self.check_not_interrupted()?;
         let end = self.log_end_offset();
+        if self.topic_id.is_some() || !self.is_unused() {
+            self.flush_now(FlushScope::Pending)?;
+        }
         if self.is_unused() {
             return Ok(());
         }
@@ -176,11 +293,25 @@ impl<D: Disk> Log<D> {
                 segment.sync()?;
             }
         }
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
+        if !self.write_epochs_below(end)? {
+            self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
+        }
         self.synced_dir_version = self.dir_version;
         self.recovery_point = end;
         self.unflushed_since = None;
         Ok(())
+    }
+
+    /// Checkpoints the epochs that start below `end`, which also syncs the directory. Returns false
+    /// if the checkpoint was current.
+    pub(super) fn write_epochs_below(&mut self, end: Offset) -> Result<bool> {
+        let Some(write) = self.epoch_checkpoint.prepare(&self.epochs, end) else {
+            return Ok(false);
+        };
+        write.run(&self.disk, &self.dir)?;
+        self.epoch_checkpoint.complete(&write);
+        self.synced_dir_version = self.dir_version;
+        Ok(true)
     }
 
     /// Whether the log has never held data. It then needs no sync, because startup treats empty and

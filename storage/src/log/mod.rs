@@ -10,6 +10,7 @@
 //! | `truncate.rs` | truncation (T02, T11, F08), advancing the log start offset (I02) |
 //! | `retention.rs` | retention, two-step deletion, log removal |
 //! | `flush.rs` | fsync, recovery point, closing |
+//! | `epoch_checkpoint.rs` | when `leader-epoch-checkpoint` is written (T12) |
 //! | `producers.rs` | producer state snapshots and rebuilding (X02) |
 //! | `clean.rs` | the cleanable range and the segment swap |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
@@ -17,6 +18,7 @@
 
 mod append;
 mod clean;
+mod epoch_checkpoint;
 mod flush;
 mod open;
 mod producers;
@@ -45,10 +47,11 @@ use crate::files;
 use crate::segment::{IndexLimits, Segment};
 
 pub use append::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions};
-pub use clean::Cleanable;
-pub use flush::FlushTicket;
+pub use clean::{Cleanable, Swap};
+pub use flush::{FlushScope, FlushTicket};
 pub use open::OpenLog;
 pub use read::FetchDataInfo;
+pub use repair::Repair;
 pub use retention::remove_partition_dir;
 pub use timestamps::TimestampAndOffset;
 
@@ -56,8 +59,8 @@ pub use timestamps::TimestampAndOffset;
 ///
 /// Invariants:
 /// - `log_start_offset <= log_end_offset`, and the first segment starts at or below the former.
-/// - The epoch cache covers every batch, and each epoch is checkpointed before its first batch is
-///   written (INV-I9, T12).
+/// - The epoch cache covers every batch, and its checkpoint covers every batch below the recovery
+///   point (INV-I9, T12).
 /// - The producer state reflects every batch below the log end offset (INV-I14, X02).
 /// - Everything below the recovery point is durable.
 ///
@@ -96,9 +99,13 @@ pub struct Log<D: Disk = DynDisk> {
     cleaner_offset: Option<Offset>,
     /// The number of cleaned segments swapped in.
     swaps: u64,
-    /// The epoch checkpoint lags the cache in a way that startup could reconcile. It must be
-    /// written before the next append.
-    epochs_dirty: bool,
+    epoch_checkpoint: epoch_checkpoint::EpochCheckpoint,
+    /// A creation or truncation that must be durable before the next append.
+    pending_sync: Option<flush::PendingSync>,
+    /// See [`Log::defer_flushes`].
+    defers_flushes: bool,
+    /// The end of the last append that deferred a flush.
+    flush_target: Offset,
     /// A multi-file change stopped partway; see `repair.rs`.
     interrupted: bool,
     disk_type: PhantomData<fn() -> D>,
@@ -129,7 +136,10 @@ impl<D: Disk> Log<D> {
             truncations: self.truncations,
             cleaner_offset: self.cleaner_offset,
             swaps: self.swaps,
-            epochs_dirty: self.epochs_dirty,
+            epoch_checkpoint: self.epoch_checkpoint,
+            pending_sync: self.pending_sync,
+            defers_flushes: self.defers_flushes,
+            flush_target: self.flush_target,
             interrupted: self.interrupted,
             disk_type: PhantomData,
         }
@@ -145,12 +155,22 @@ impl<D: Disk> Log<D> {
         self.topic_id
     }
 
-    /// Writes `partition.metadata`. The file is durable after [`Log::sync_dir`] or the first flush.
+    /// Writes `partition.metadata`. The file is durable after [`Log::sync_dir`] or the first append.
     ///
     /// # Errors
     /// [`LogError::CorruptFile`] if the log already has a different id and so belongs to another
     /// topic (I01), or a storage failure.
     pub fn assign_topic_id(&mut self, topic_id: TopicId) -> Result<()> {
+        self.assign_topic_id_unsynced(topic_id)?;
+        if let Some(pending) = self.pending_sync.as_mut().filter(|sync| sync.topic_id.is_some()) {
+            checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+            pending.topic_id = None;
+        }
+        Ok(())
+    }
+
+    /// Like [`Log::assign_topic_id`], but leaves the file to the pending sync.
+    pub(crate) fn assign_topic_id_unsynced(&mut self, topic_id: TopicId) -> Result<()> {
         match self.topic_id {
             Some(known) if known == topic_id => Ok(()),
             Some(known) => Err(LogError::CorruptFile {
@@ -159,7 +179,7 @@ impl<D: Disk> Log<D> {
                 reason: format!("the log belongs to topic id {known}, not {topic_id}"),
             }),
             None => {
-                checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+                self.pending_sync.get_or_insert_default().topic_id = Some(topic_id);
                 self.dir_version += 1;
                 self.topic_id = Some(topic_id);
                 Ok(())
@@ -244,13 +264,12 @@ impl<D: Disk> Log<D> {
     }
 
     /// Starts `epoch` at the log end offset. A new leader must call this before serving requests
-    /// (INV-I9). The checkpoint write waits for the first batch, because startup discards empty
-    /// epochs and a broker may become leader of thousands of partitions at once.
+    /// (INV-I9). The checkpoint is written by the flush that covers the epoch's first batch.
     ///
     /// # Errors
     /// Returns an error on storage failure.
     pub fn assign_leader_epoch(&mut self, epoch: LeaderEpoch) -> Result<()> {
-        self.epochs_dirty |= self.epochs.assign(epoch, self.log_end_offset());
+        self.epochs.assign(epoch, self.log_end_offset());
         Ok(())
     }
 
@@ -304,16 +323,6 @@ impl<D: Disk> Log<D> {
             interval_bytes: self.config.index_interval_bytes,
             max_bytes: self.config.segment_index_bytes,
         }
-    }
-
-    fn write_epochs(&mut self) -> Result<()> {
-        self.epochs_dirty = true;
-        let entries: Vec<(LeaderEpoch, Offset)> =
-            self.epochs.entries().iter().map(|entry| (entry.epoch, entry.start_offset)).collect();
-        checkpoint::write_leader_epochs(&self.disk, &self.dir, &entries)?;
-        self.synced_dir_version = self.dir_version;
-        self.epochs_dirty = false;
-        Ok(())
     }
 }
 

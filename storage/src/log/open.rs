@@ -14,6 +14,8 @@ use replication::LeaderEpochCache;
 use replication::producer_state::ProducerStateManager;
 use replication::time::Now;
 
+use super::epoch_checkpoint::EpochCheckpoint;
+use super::flush::PendingSync;
 use super::recover_dir::recover_dir;
 use super::{Log, epoch_entries};
 use crate::batches;
@@ -62,11 +64,10 @@ impl<D: Disk> Log<D> {
         let was_empty = found.snapshots.is_empty();
         let mut producers = ProducerStateManager::new(config.producer_id_expiration);
         producers.clear(Offset::ZERO);
+        let checkpointed_epochs = checkpoint::read_leader_epochs(disk, &dir)?;
         let mut log = Log {
             topic_id: checkpoint::read_topic_id(disk, &dir)?,
-            epochs: LeaderEpochCache::from_entries(epoch_entries(checkpoint::read_leader_epochs(
-                disk, &dir,
-            )?)),
+            epochs: LeaderEpochCache::from_entries(epoch_entries(checkpointed_epochs.clone())),
             disk: disk.clone(),
             dir,
             topic_partition,
@@ -85,17 +86,19 @@ impl<D: Disk> Log<D> {
             truncations: 0,
             cleaner_offset: open.cleaner_offset,
             swaps: 0,
-            epochs_dirty: false,
+            epoch_checkpoint: EpochCheckpoint::new(checkpointed_epochs),
+            pending_sync: None,
+            defers_flushes: false,
+            flush_target: Offset::ZERO,
             interrupted: false,
             disk_type: PhantomData,
         };
-        let on_disk = log.epochs.clone();
         log.load_segments(found.segments, open.clean_shutdown, now)?;
         log.reconcile_offsets(open.clean_shutdown, now)?;
         let end = log.log_end_offset();
         log.epochs.trim_to(log.log_start_offset, end);
-        if log.epochs != on_disk {
-            log.write_epochs()?;
+        if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
+            log.write_epochs_below(end)?;
         }
         log.drop_stray_snapshots()?;
         log.reload_producers(now)?;
@@ -104,6 +107,10 @@ impl<D: Disk> Log<D> {
             // snapshots whose offsets have since been reused.
             disk.sync_dir(&log.dir).at("sync", &log.dir)?;
             log.synced_dir_version = log.dir_version;
+        } else if !open.clean_shutdown || (log.is_unused() && log.topic_id.is_none()) {
+            // `partition.metadata` (I01) and the first segment must be durable before any records.
+            // If only later segments survived a crash, the loss would look like retention.
+            log.pending_sync = Some(PendingSync::default());
         }
         Ok(log)
     }
@@ -183,8 +190,8 @@ impl<D: Disk> Log<D> {
             self.config.compact || self.cleaner_offset.is_some_and(|cleaned| next <= cleaned)
         };
         let end = self.segments[at].next_offset();
-        let keep_next =
-            truncated_bytes == 0 && next.is_none_or(|next| end == next || compacted(next));
+        let follows = |next| end == next || (end < next && compacted(next));
+        let keep_next = truncated_bytes == 0 && next.is_none_or(follows);
         let segment = &mut self.segments[at];
         if let Some(next) = next.filter(|_| keep_next) {
             segment.set_next_offset(next);

@@ -5,19 +5,57 @@
 //! |---|---|
 //! | append, roll, flush, lookup | none; it can be retried |
 //! | adding an index entry | deferred to the next batch |
-//! | dropping an epoch at the log start | applied in memory and checkpointed before the next batch |
+//! | syncing a truncation | stays pending until the next append |
 //! | truncation, segment swap | may stop partway, leaving the log interrupted |
 //!
 //! A partial change looks the same on disk as a process kill, which recovery already handles. An
 //! interrupted log therefore rejects operations until [`Log::repair`] reopens it.
 
 use std::io;
+use std::path::PathBuf;
 
+use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
 use super::{Log, OpenLog};
+use crate::config::LogConfig;
 use crate::disk::Disk;
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
+
+/// The reopening of an interrupted log, which can run without the partition lock.
+#[derive(Debug)]
+pub struct Repair {
+    disk: DynDisk,
+    dir: PathBuf,
+    topic_partition: TopicPartition,
+    config: LogConfig,
+    log_start_offset: Offset,
+    recovery_point: Offset,
+    high_watermark: Offset,
+    cleaner_offset: Option<Offset>,
+}
+
+impl Repair {
+    /// Recovers the log from its files. Pass the result to [`Log::complete_repair`].
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn run(self, now: Now) -> Result<Log> {
+        let open = OpenLog {
+            disk: &self.disk,
+            dir: self.dir,
+            topic_partition: self.topic_partition,
+            config: self.config,
+            log_start_offset: self.log_start_offset,
+            recovery_point: self.recovery_point,
+            high_watermark: self.high_watermark,
+            cleaner_offset: self.cleaner_offset,
+            clean_shutdown: false,
+        };
+        Log::open(open, now)
+    }
+}
 
 impl<D: Disk> Log<D> {
     /// Whether a multi-file change stopped partway, so that the log needs [`Log::repair`].
@@ -32,9 +70,15 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure. If descriptors are still exhausted, the log stays
     /// interrupted.
     pub fn repair(&mut self, now: Now) -> Result<()> {
-        let disk = self.disk.clone();
-        let open = OpenLog {
-            disk: &disk,
+        let repaired = self.begin_repair().run(now)?;
+        self.complete_repair(repaired, now)
+    }
+
+    /// The first step of [`Log::repair`]. The log keeps rejecting operations until the last.
+    pub fn begin_repair(&mut self) -> Repair {
+        self.epoch_checkpoint.cancel_writes();
+        Repair {
+            disk: self.disk.clone(),
             dir: self.dir.clone(),
             topic_partition: self.topic_partition.clone(),
             config: self.config.clone(),
@@ -42,13 +86,28 @@ impl<D: Disk> Log<D> {
             recovery_point: self.recovery_point,
             high_watermark: self.high_watermark,
             cleaner_offset: self.cleaner_offset,
-            clean_shutdown: false,
-        };
-        let mut repaired = Log::open(open, now)?;
+        }
+    }
+
+    /// Replaces this log with `repaired`, keeping the settings and offsets changed meanwhile.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn complete_repair(&mut self, mut repaired: Log, now: Now) -> Result<()> {
+        let end = repaired.log_end_offset();
+        repaired.set_config(self.config.clone());
+        repaired.on_high_watermark(self.high_watermark);
+        repaired.increment_log_start(self.log_start_offset.min(end))?;
         // Invalidate any flush or cleaning in progress.
         repaired.truncations = self.truncations + 1;
         repaired.swaps = self.swaps;
         repaired.unflushed_since = Some(now.monotonic);
+        repaired.defers_flushes = self.defers_flushes;
+        repaired.flush_target = self.flush_target.min(end);
+        if self.has_pending_sync() {
+            // Reopening finds an interrupted truncation in the page cache, but does not sync it.
+            repaired.pending_sync = self.pending_sync;
+        }
         *self = repaired.cast();
         Ok(())
     }
@@ -71,13 +130,5 @@ impl<D: Disk> Log<D> {
         let changed = change(self);
         self.interrupted = matches!(&changed, Err(error) if error.is_out_of_descriptors());
         changed
-    }
-
-    /// Writes the leader epoch checkpoint. If descriptors are exhausted, the next append writes it.
-    pub(super) fn write_or_defer_epochs(&mut self) -> Result<()> {
-        match self.write_epochs() {
-            Err(error) if error.is_out_of_descriptors() => Ok(()),
-            written => written,
-        }
     }
 }

@@ -102,12 +102,17 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure.
     pub fn remove_deleted_files(&mut self, now: Instant) -> Result<usize> {
         let mut removed = 0;
-        while self.deleted.front().is_some_and(|files| files.due <= now) {
-            for path in self.deleted.pop_front().into_iter().flat_map(|files| files.paths) {
-                removed += usize::from(remove_if_exists(&self.disk, &path)?);
-            }
+        for path in self.take_deleted_files(now) {
+            removed += usize::from(remove_if_exists(&self.disk, &path)?);
         }
         Ok(removed)
+    }
+
+    /// Returns the files whose delay has elapsed, for the caller to remove. Unlinking a large file
+    /// is too slow for the partition lock.
+    pub fn take_deleted_files(&mut self, now: Instant) -> Vec<PathBuf> {
+        let due = self.deleted.iter().take_while(|files| files.due <= now).count();
+        self.deleted.drain(..due).flat_map(|files| files.paths).collect()
     }
 
     /// When [`Log::remove_deleted_files`] is next due.
@@ -139,7 +144,26 @@ impl<D: Disk> Log<D> {
         }
     }
 
+    /// Like [`Log::rename_to_deleted`] or [`Log::rename_to_stray`], but syncs nothing. Call
+    /// [`crate::LogDir::sync_dir`] before creating another log of the same name.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn rename_unsynced(&mut self, is_stray: bool) -> Result<PathBuf> {
+        self.move_dir(if is_stray { files::STRAY_SUFFIX } else { files::DELETE_SUFFIX })
+    }
+
     fn rename_dir(&mut self, suffix: &str) -> Result<PathBuf> {
+        let target = self.move_dir(suffix)?;
+        match self.disk.sync_dir(self.parent_dir()).at("sync", self.parent_dir()) {
+            // Only real failures are fatal. Without the sync, a crash can at worst undo the rename,
+            // and startup then detects a stray log (I01).
+            Err(error) if !error.is_out_of_descriptors() => Err(error),
+            _ => Ok(target),
+        }
+    }
+
+    fn move_dir(&mut self, suffix: &str) -> Result<PathBuf> {
         let parent = self.parent_dir().to_path_buf();
         let unique = files::topic_id_hex(self.topic_id.unwrap_or(Uuid::ZERO));
         let target_of = |unique: &str| {
@@ -151,15 +175,10 @@ impl<D: Disk> Log<D> {
             attempt += 1;
             target = target_of(&format!("{unique}.{attempt}"));
         }
+        // A flush in progress refers to the old path.
+        self.epoch_checkpoint.cancel_writes();
+        self.truncations += 1;
         self.disk.rename(&self.dir, &target).at("rename", &self.dir)?;
-        let synced = self.disk.sync_dir(&parent).at("sync", &parent);
-        if let Err(error) = synced
-            && !error.is_out_of_descriptors()
-        {
-            // Only real failures are fatal. Without the sync, a crash can at worst undo the rename,
-            // and startup then detects a stray log (I01).
-            return Err(error);
-        }
         for waiting in &mut self.deleted {
             for path in &mut waiting.paths {
                 if let Some(name) = path.file_name() {

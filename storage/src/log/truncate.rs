@@ -1,18 +1,20 @@
 //! Truncating a diverged follower (T01-T05), resetting a log to a new offset (T11), and advancing
 //! the log start offset for DeleteRecords and retention (I02).
 //!
-//! Truncation syncs the file and directory before returning. Otherwise a crash could restore
-//! truncated batches below records synced afterwards. Callers must first lower the checkpoints with
-//! [`crate::LogDir::lower_checkpoints`].
+//! A truncation must be durable before the next append. Otherwise a crash could restore truncated
+//! batches below records synced afterwards. The `_unsynced` methods leave that as a pending sync,
+//! which can run without the partition lock (`flush.rs`). Callers must first lower the checkpoints
+//! with [`crate::LogDir::lower_checkpoints`].
 
 use protocol::Offset;
 use replication::bugs::{self, Bug};
 use replication::time::Now;
 
-use super::{Log, snapshot_path};
-use crate::disk::{Disk, DiskFile};
-use crate::error::{IoContext, LogError, Result};
+use super::{FlushScope, Log, snapshot_path};
+use crate::disk::Disk;
+use crate::error::{LogError, Result};
 use crate::segment::{Segment, remove_if_exists};
+use crate::segment_recover::PrefixCopy;
 
 impl<D: Disk> Log<D> {
     /// Removes all records at or above `target`. Returns true if any were removed. A batch that
@@ -23,7 +25,37 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn truncate_to(&mut self, target: Offset, now: Now) -> Result<bool> {
-        self.run_interruptible(|log| log.truncate_tail(target, now))
+        let is_truncated = self.truncate_unsynced(target, None, now)?;
+        self.flush_now(FlushScope::Pending).map(|()| is_truncated)
+    }
+
+    /// Like [`Log::truncate_to`], but leaves a pending sync. `copy` is the finished result of
+    /// [`Log::prefix_copy`] for the same target, with no truncation or swap since.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn truncate_unsynced(
+        &mut self,
+        target: Offset,
+        copy: Option<PrefixCopy>,
+        now: Now,
+    ) -> Result<bool> {
+        self.run_interruptible(|log| log.truncate_tail(target, copy, now))
+    }
+
+    /// The copy that truncating to `target` needs because a reader is using the segment (F08).
+    /// Running it first, without the partition lock, keeps the truncation itself short.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn prefix_copy(&self, target: Offset) -> Result<Option<PrefixCopy>> {
+        self.check_not_interrupted()?;
+        if !(self.segments[0].base_offset()..self.log_end_offset()).contains(&target) {
+            return Ok(None);
+        }
+        let segment = &self.segments[self.segment_at(target)];
+        let first_dropped = segment.locate(target)?;
+        Ok(first_dropped.and_then(|batch| segment.prefix_copy(u64::from(batch.position))))
     }
 
     /// The first offset that truncating to `target` would remove: the base offset of a straddling
@@ -40,25 +72,26 @@ impl<D: Disk> Log<D> {
         Ok(first_dropped.map_or(target, |batch| target.min(batch.base_offset)))
     }
 
-    fn truncate_tail(&mut self, target: Offset, now: Now) -> Result<bool> {
+    fn truncate_tail(
+        &mut self,
+        target: Offset,
+        copy: Option<PrefixCopy>,
+        now: Now,
+    ) -> Result<bool> {
         let end = self.log_end_offset();
         if target >= end {
             // An empty epoch started here may conflict with the new leader's epochs.
-            if self.epochs.truncate_from_end(end) {
-                self.write_or_defer_epochs()?;
-            }
+            self.epochs.truncate_from_end(end);
             return Ok(false);
         }
         if target < self.segments[0].base_offset() {
-            self.truncate_fully_and_start_at(target, None, now)?;
+            self.reset_to(target, None, now)?;
             return Ok(true);
         }
-        self.truncations += 1;
+        self.begin_truncation();
         let keep = self.segment_at(target);
         self.delete_segments(keep + 1..self.segments.len(), now)?;
-        let new_end = self.active_mut().truncate_to(target)?;
-        let file = self.active().log_file();
-        file.sync_data().at("sync", &self.dir)?;
+        let new_end = self.active_mut().truncate_to(target, copy)?;
         self.log_start_offset = self.log_start_offset.min(new_end);
         self.recovery_point = self.recovery_point.min(new_end);
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(new_end));
@@ -67,9 +100,16 @@ impl<D: Disk> Log<D> {
         if !bugs::is_on(Bug::EpochsOutliveTruncation) {
             self.epochs.truncate_from_end(new_end);
         }
-        self.write_epochs()?;
         self.reload_producers(now)?;
         Ok(true)
+    }
+
+    /// Invalidates flushes and cleanings in progress, and records the pending sync.
+    fn begin_truncation(&mut self) {
+        self.truncations += 1;
+        self.dir_version += 1;
+        self.flush_target = Offset::ZERO;
+        self.pending_sync.get_or_insert_default().is_truncated = true;
     }
 
     /// Empties the log and restarts it at `start`. Pass `log_start_offset` if the next batch
@@ -78,6 +118,20 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn truncate_fully_and_start_at(
+        &mut self,
+        start: Offset,
+        log_start_offset: Option<Offset>,
+        now: Now,
+    ) -> Result<()> {
+        self.truncate_fully_unsynced(start, log_start_offset, now)?;
+        self.flush_now(FlushScope::Pending)
+    }
+
+    /// Like [`Log::truncate_fully_and_start_at`], but leaves a pending sync.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn truncate_fully_unsynced(
         &mut self,
         start: Offset,
         log_start_offset: Option<Offset>,
@@ -92,7 +146,7 @@ impl<D: Disk> Log<D> {
         log_start_offset: Option<Offset>,
         now: Now,
     ) -> Result<()> {
-        self.truncations += 1;
+        self.begin_truncation();
         let retired = self.segments.len();
         for at in 0..retired {
             self.retire_segment(at, now)?;
@@ -104,10 +158,10 @@ impl<D: Disk> Log<D> {
         self.epochs.clear();
         self.producers.clear(start);
         self.log_start_offset = log_start_offset.unwrap_or(start);
-        self.recovery_point = start;
+        // The pending sync raises it to `start`. Until then a crash can restore the old segments.
+        self.recovery_point = self.recovery_point.min(start);
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(start));
-        // Writing the checkpoint also syncs the directory, making the renames durable.
-        self.write_epochs()
+        Ok(())
     }
 
     /// Advances the log start offset to `new_start`. Returns true if it moved. The next retention
@@ -128,9 +182,7 @@ impl<D: Disk> Log<D> {
             return Ok(false);
         }
         self.log_start_offset = new_start;
-        if self.epochs.truncate_from_start(new_start) {
-            self.write_or_defer_epochs()?;
-        }
+        self.epochs.truncate_from_start(new_start);
         self.producers.on_log_start(new_start);
         Ok(true)
     }

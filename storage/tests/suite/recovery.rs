@@ -6,10 +6,11 @@ use protocol::records::BATCH_HEADER_BYTES;
 use protocol::{LeaderEpoch, Offset};
 use replication::{FetchPosition, validate_fetch_position};
 use storage::memory::{Crash, SimDisk, SimFile};
-use storage::{Disk, DiskFile, Log, OpenMode, checkpoint};
+use storage::{Disk, DiskFile, FlushScope, Log, OpenMode, checkpoint};
 
 use crate::common::{
-    DIR, LogBuilder, append, append_records, batch, epochs, marker, producer_batch, read_all, small,
+    DIR, LogBuilder, append, append_records, batch, epochs, marker, now, producer_batch, read_all,
+    small,
 };
 
 fn fresh(disk: &SimDisk) -> Log<SimDisk> {
@@ -122,21 +123,87 @@ fn t12_epochs_below_the_log_start_collapse_into_one() {
 }
 
 #[test]
-fn t12_an_epoch_is_on_disk_before_its_first_batch() {
+fn t12_epochs_are_checkpointed_by_a_flush_and_rebuilt_above_it() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
     append_records(&mut log, 2, 1, 4);
+    log.flush().expect("flushed");
     let on_disk =
         checkpoint::read_leader_epochs(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR));
     assert_eq!(on_disk.expect("read"), [(LeaderEpoch(4), Offset(0))]);
-    // Startup would discard an empty epoch, so a new leader does not sync it.
     let before = disk.syncs();
-    log.assign_leader_epoch(LeaderEpoch(6)).expect("assigned");
-    assert_eq!((log.latest_epoch(), disk.syncs()), (Some(LeaderEpoch(6)), before));
-    append_records(&mut log, 2, 1, 6);
-    let on_disk =
-        checkpoint::read_leader_epochs(&disk.after_crash(Crash::LoseUnsynced), Path::new(DIR));
-    assert_eq!(on_disk.expect("read").last(), Some(&(LeaderEpoch(6), Offset(2))));
+    for epoch in 6..30 {
+        log.assign_leader_epoch(LeaderEpoch(epoch)).expect("assigned");
+        append_records(&mut log, 2, 1, epoch);
+    }
+    assert!(log.segment_count() > 2);
+    assert_eq!(disk.syncs(), before, "neither a new epoch nor a roll syncs");
+    for crash in (0..30).map(Crash::Torn).chain([Crash::LoseUnsynced, Crash::KeepAll]) {
+        let disk = disk.after_crash(crash);
+        let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
+        builder.recovery_point = 2;
+        let recovered = builder.open();
+        let mut expected = epochs(&log);
+        expected.retain(|(_, start)| *start < recovered.log_end_offset().0);
+        assert_eq!(epochs(&recovered), expected, "{crash:?}");
+    }
+}
+
+#[test]
+fn flushing_rolled_segments_limits_recovery_to_the_last_two() {
+    let disk = SimDisk::unordered();
+    let mut log = fresh(&disk);
+    for at in 0..200 {
+        append(&mut log, &producer_batch(9, at * 2, 2, false), 1 + at / 50);
+    }
+    while let Some(ticket) = log.begin_flush_of(FlushScope::Rolled).expect("begun") {
+        ticket.sync().expect("synced");
+        log.complete_flush(&ticket);
+    }
+    let bases: Vec<Offset> = log.segment_base_offsets().collect();
+    assert!(bases.len() > 10);
+    assert_eq!(Some(&log.recovery_point()), bases.last());
+    // Validation would truncate the log at the first of these.
+    let disk = disk.after_crash(Crash::LoseUnsynced);
+    for base in &bases[..bases.len() - 2] {
+        file(&disk, &format!("{:020}.log", base.0)).write_at(&[&[0xff; 70]], 0).expect("damaged");
+    }
+    let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
+    builder.recovery_point = log.recovery_point().0;
+    builder.high_watermark = log.recovery_point();
+    let recovered = builder.open();
+    assert_eq!(recovered.log_end_offset(), log.recovery_point());
+    assert_eq!(epochs(&recovered), epochs(&log));
+    let producer = recovered.producers().entry(protocol::ProducerId(9)).expect("known");
+    assert_eq!(i64::from(producer.last_sequence()), log.recovery_point().0 - 1);
+}
+
+#[test]
+fn t12_flush_that_began_before_a_truncation_cannot_restore_its_epochs() {
+    let disk = SimDisk::unordered();
+    let mut log = fresh(&disk);
+    append_records(&mut log, 2, 1, 1);
+    append_records(&mut log, 2, 1, 2);
+    let stale = log.begin_flush().expect("begun").expect("something to flush");
+    log.truncate_to(Offset(2), now(1)).expect("truncated");
+    stale.sync().expect("synced");
+    let on_disk = checkpoint::read_leader_epochs(&disk, Path::new(DIR)).expect("read");
+    assert_eq!(on_disk, [(LeaderEpoch(1), Offset(0))]);
+}
+
+#[test]
+fn unsynced_truncation_is_durable_before_the_next_append() {
+    let disk = SimDisk::unordered();
+    let mut log = fresh(&disk);
+    for at in 0..20 {
+        append_records(&mut log, 2, at, 1);
+    }
+    log.flush().expect("flushed");
+    let before = disk.syncs();
+    log.truncate_unsynced(Offset(4), None, now(1)).expect("truncated");
+    assert_eq!((disk.syncs(), log.has_pending_sync()), (before, true));
+    append_records(&mut log, 2, 1, 2);
+    assert_eq!(fresh(&disk.after_crash(Crash::LoseUnsynced)).log_end_offset(), Offset(4));
 }
 
 #[test]
@@ -237,8 +304,8 @@ fn c08_a_full_disk_is_a_storage_failure_with_its_path() {
     append_records(&mut log, 1, 1, 1);
     disk.set_full(true);
     let options = storage::LeaderAppendOptions::CLIENT;
-    let now = crate::common::now(1);
-    let error = log.append_as_leader(&batch(&[1]), LeaderEpoch(1), options, now).expect_err("full");
+    let error =
+        log.append_as_leader(&batch(&[1]), LeaderEpoch(1), options, now(1)).expect_err("full");
     assert!(error.is_storage_failure());
     assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
     assert_eq!(log.log_end_offset(), Offset(1));

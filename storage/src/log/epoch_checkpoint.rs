@@ -1,0 +1,103 @@
+//! Tracks what `leader-epoch-checkpoint` holds, and orders writes made without the log's lock.
+//!
+//! The file is written by flushes, not by appends. It must be correct below the recovery point;
+//! above it, recovery rebuilds the epochs from the batches (T12). Epochs without a batch are left
+//! out, because startup would discard them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use protocol::{LeaderEpoch, Offset};
+use replication::LeaderEpochCache;
+
+use crate::checkpoint;
+use crate::dyn_disk::DynDisk;
+use crate::error::Result;
+
+type Entries = Vec<(LeaderEpoch, Offset)>;
+
+#[derive(Debug)]
+pub(super) struct EpochCheckpoint {
+    /// The file's contents, or `None` if a write of unknown outcome may have replaced them.
+    durable: Option<Entries>,
+    /// The version of the most recently prepared write.
+    version: u64,
+    /// The version in the file. Held while writing.
+    written: Arc<Mutex<u64>>,
+}
+
+/// A prepared write of the file.
+#[derive(Debug)]
+pub(super) struct EpochWrite {
+    entries: Entries,
+    version: u64,
+    written: Arc<Mutex<u64>>,
+}
+
+impl EpochCheckpoint {
+    pub(super) fn new(on_disk: Entries) -> Self {
+        Self { durable: Some(on_disk), version: 0, written: Arc::default() }
+    }
+
+    /// Whether the file holds exactly the epochs that start below `end`.
+    pub(super) fn is_current(&self, epochs: &LeaderEpochCache, end: Offset) -> bool {
+        self.durable
+            .as_ref()
+            .is_some_and(|known| known.iter().copied().eq(entries_below(epochs, end)))
+    }
+
+    /// Prepares a write of the epochs that start below `end`, unless the file has them already.
+    pub(super) fn prepare(&mut self, epochs: &LeaderEpochCache, end: Offset) -> Option<EpochWrite> {
+        if self.is_current(epochs, end) {
+            return None;
+        }
+        let entries = entries_below(epochs, end).collect();
+        self.durable = None;
+        self.version += 1;
+        Some(EpochWrite { entries, version: self.version, written: self.written.clone() })
+    }
+
+    /// Records that `write` has run.
+    pub(super) fn complete(&mut self, write: &EpochWrite) {
+        if write.version == self.version {
+            self.durable = Some(write.entries.clone());
+        }
+    }
+
+    /// Cancels all prepared writes, because their directory may soon belong to another log.
+    pub(super) fn cancel_writes(&mut self) {
+        *std::mem::take(&mut self.written).lock() = u64::MAX;
+        self.version += 1;
+    }
+
+    /// Whether the file lacks only epochs that start at or above `recovery_point`.
+    pub(super) fn is_recoverable(&self, epochs: &LeaderEpochCache, recovery_point: Offset) -> bool {
+        let mut entries = epochs.entries().iter().map(|entry| (entry.epoch, entry.start_offset));
+        self.durable.as_ref().is_some_and(|durable| {
+            durable.iter().all(|known| entries.next() == Some(*known))
+                && entries.all(|(_, start_offset)| start_offset >= recovery_point)
+        })
+    }
+}
+
+fn entries_below(
+    epochs: &LeaderEpochCache,
+    end: Offset,
+) -> impl Iterator<Item = (LeaderEpoch, Offset)> {
+    let used = epochs.entries().iter().filter(move |entry| entry.start_offset < end);
+    used.map(|entry| (entry.epoch, entry.start_offset))
+}
+
+impl EpochWrite {
+    /// Replaces the file and syncs `dir`. Returns false, having done neither, if this write has
+    /// been superseded or cancelled.
+    pub(super) fn run(&self, disk: &DynDisk, dir: &Path) -> Result<bool> {
+        let mut written = self.written.lock();
+        if *written > self.version {
+            return Ok(false);
+        }
+        *written = self.version;
+        checkpoint::write_leader_epochs(disk, dir, &self.entries).map(|()| true)
+    }
+}
