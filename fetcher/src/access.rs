@@ -121,6 +121,11 @@ pub trait ReplicaAccess {
         Duration::ZERO
     }
 
+    /// Whether appended records are waiting for a flush, and must not be acknowledged yet.
+    fn is_flushing(&self, _partition: &TopicIdPartition) -> bool {
+        false
+    }
+
     /// Emits a fetcher trace event, such as a discarded response or a backoff.
     fn trace(&self, event: Event);
 
@@ -173,6 +178,10 @@ impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
 
     fn hold(&self, partition: &TopicIdPartition) -> Duration {
         self.0.hold(partition)
+    }
+
+    fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
+        self.0.is_flushing(partition)
     }
 
     fn trace(&self, event: Event) {

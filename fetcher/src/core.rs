@@ -90,6 +90,9 @@ pub struct FetcherCore {
     pub(crate) session: FetchSessionHandler,
     /// Partitions in backoff, ordered by deadline.
     delayed: BTreeSet<(Instant, PartitionKey)>,
+    /// Partitions whose log is being flushed, and since when.
+    pub(crate) flushing: BTreeMap<PartitionKey, Instant>,
+    pub(crate) flush_check_at: Option<Instant>,
     /// Partitions that need a ListOffsets request.
     needs_offsets: BTreeSet<PartitionKey>,
     pub(crate) in_flight: Option<InFlight>,
@@ -109,6 +112,8 @@ impl FetcherCore {
             partitions: BTreeMap::new(),
             session: FetchSessionHandler::new(),
             delayed: BTreeSet::new(),
+            flushing: BTreeMap::new(),
+            flush_check_at: None,
             needs_offsets: BTreeSet::new(),
             in_flight: None,
             backoff_until: None,
@@ -237,6 +242,7 @@ impl FetcherCore {
         }
         self.backoff_until = None;
         self.wake_delayed(access, now);
+        self.resume_flushed(access, now);
         if !self.needs_offsets.is_empty() {
             return Some(self.build_list_offsets());
         }
@@ -246,7 +252,11 @@ impl FetcherCore {
         self.sweep_log_starts(access);
         let fetch = self.session.build();
         self.in_flight = Some(InFlight::Fetch);
-        Some(FetcherRequest::Fetch(request::fetch_request(&self.config, broker_epoch, fetch)))
+        let mut config = self.config;
+        if let Some(at) = self.flush_check_at {
+            config.max_wait = config.max_wait.min(at.since(now));
+        }
+        Some(FetcherRequest::Fetch(request::fetch_request(&config, broker_epoch, fetch)))
     }
 
     /// The next time to call [`Self::poll`], which is `now` if a request is due. `None` while a
@@ -256,8 +266,9 @@ impl FetcherCore {
             return None;
         }
         let ready = !self.needs_offsets.is_empty() || !self.session.is_empty();
+        let delayed = self.delayed.first().map(|(until, _)| *until);
         let earliest =
-            if ready { Some(now) } else { self.delayed.first().map(|(until, _)| *until) };
+            if ready { Some(now) } else { delayed.into_iter().chain(self.flush_check_at).min() };
         earliest.map(|at| at.max(self.backoff_until.unwrap_or(at)))
     }
 
@@ -318,6 +329,7 @@ impl FetcherCore {
             }
             Ok(log)
         });
+        self.await_flush(access, key, now);
         match log {
             Ok(log) => self.resume_at(key, &log),
             Err(error) => self.on_replica_error(access, key, error, now),
@@ -339,7 +351,7 @@ impl FetcherCore {
     /// Updates the partition in the session if it is ready to fetch, and removes it otherwise.
     pub(crate) fn sync_session(&mut self, key: &PartitionKey) {
         match self.partitions.get(key) {
-            Some(state) if state.is_ready_for_fetch() => {
+            Some(state) if state.is_ready_for_fetch() && !self.flushing.contains_key(key) => {
                 self.session.set(key.clone(), state.fetch_params(self.config.partition_max_bytes));
             }
             _ => self.session.remove(key),

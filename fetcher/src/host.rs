@@ -15,12 +15,15 @@ use protocol::messages::FetchResponse;
 use protocol::{BrokerEpoch, NodeId, Records, TopicIdPartition};
 use replication::time::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, watch};
 
 /// The largest record payload that is appended on the async task.
 const MAX_INLINE_APPEND_BYTES: usize = 1024 * 1024;
+/// The most partitions that are appended to on the async task.
+const MAX_INLINE_PARTITIONS: usize = 256;
 
 /// The broker services that the fetch loop depends on.
 pub trait FetcherEnvironment: Send + Sync {
@@ -135,7 +138,14 @@ where
 
     /// Ignores lock poisoning, so that a panic in the fetch loop is the only one reported.
     fn core(&self) -> MutexGuard<'_, FetcherCore> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        match self.core.try_lock() {
+            Ok(core) => core,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            // The holder may be waiting for the disk.
+            Err(TryLockError::WouldBlock) => {
+                run_blocking(|| self.core.lock().unwrap_or_else(PoisonError::into_inner))
+            }
+        }
     }
 
     /// Runs until `shutdown` becomes true or its sender is dropped.
@@ -200,7 +210,12 @@ where
 
     async fn apply(self: &Arc<Self>, response: FetcherResponse) {
         let is_small = match &response {
-            FetcherResponse::Fetch(fetch) => records_bytes(fetch) <= MAX_INLINE_APPEND_BYTES,
+            FetcherResponse::Fetch(fetch) => {
+                let partitions: usize =
+                    fetch.responses.iter().map(|topic| topic.partitions.len()).sum();
+                partitions <= MAX_INLINE_PARTITIONS
+                    && records_bytes(fetch) <= MAX_INLINE_APPEND_BYTES
+            }
             FetcherResponse::ListOffsets(_) => false,
         };
         let fetcher = self.clone();
@@ -252,6 +267,17 @@ where
         let connecting = connect(&host, port, self.connection.tls.as_deref());
         let connected = tokio::time::timeout(self.connection.timeout, connecting).await;
         connected.map_err(|_| RoundTripError::TimedOut)?
+    }
+}
+
+/// Runs `work` on the calling thread. If that is a worker of a multi-threaded runtime, another
+/// thread takes over its tasks meanwhile.
+pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) if tokio::task::try_id().is_some() => {
+            tokio::task::block_in_place(work)
+        }
+        _ => work(),
     }
 }
 

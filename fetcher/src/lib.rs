@@ -28,6 +28,7 @@ pub mod access;
 #[cfg(feature = "host")]
 mod compat;
 pub mod core;
+mod flushing;
 #[cfg(feature = "host")]
 pub mod host;
 pub mod manager;

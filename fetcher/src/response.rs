@@ -205,6 +205,9 @@ impl FetcherCore {
                 }
                 let lags = state.lag.is_some_and(|lag| lag > 0);
                 let throttle = if lags { access.hold(&state.partition) } else { Duration::ZERO };
+                if has_records {
+                    self.await_flush(access, key, now);
+                }
                 self.resume_at(key, &log);
                 if !throttle.is_zero() {
                     self.delay_for(access, key, (ErrorCode::None, throttle), now);

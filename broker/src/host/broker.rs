@@ -9,7 +9,7 @@ use controller::client::ControllerClient;
 use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::FetcherConfig;
-use fetcher::host::ConnectionConfig;
+use fetcher::host::{ConnectionConfig, run_blocking};
 use protocol::Offset;
 use rand::RngCore;
 use storage::{DynDisk, RealDisk};
@@ -17,7 +17,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::connection_limits::ConnectionLimitUpdater;
-use super::drive;
 use super::errors::{DirsFailure, StartError};
 use super::fetchers::{self, FetcherRegistry, FetcherSettings, RealFetcherLink};
 use super::health::Health;
@@ -29,6 +28,7 @@ use super::peers::{RealPeerLink, RealPeers};
 use super::quorum::client_config;
 use super::security::NodeSecurity;
 use super::service::CoreService;
+use super::{disk, drive};
 use crate::config::BrokerConfig;
 use crate::core::host::Host;
 use crate::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
@@ -102,7 +102,7 @@ impl RunningBroker {
             wake_by: Arc::new(move |at| wake.by(at)),
         };
         let advertised = advertised(config, &listeners);
-        let core = open_core(config, &options.cluster_id, host, advertised, dirs)?;
+        let core = run_blocking(|| open_core(config, &options.cluster_id, host, advertised, dirs))?;
         let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
         peers.set_endpoints(Box::new(move |node| {
             let (host, port) = weak.upgrade()?.metadata().endpoint(node, &listener)?;
@@ -127,14 +127,13 @@ impl RunningBroker {
         let (dirs_sender, dirs_failed) = watch::channel(None);
         let metadata_dir = config.roles.controller.then(|| config.log.metadata_dir.clone());
         let dirs = drive::LogDirMonitor { metadata_dir, failed: dirs_sender };
-        let cleaning = drive::clean(core.clone(), ticks_stopped.clone());
+        let mut ticks = disk::start(&core, &group, &ticks_stopped);
         let heartbeats = drive::send_heartbeats(core.clone(), ticks_stopped.clone());
         let ticking = drive::tick(core.clone(), wake_up, ticks_stopped, dirs);
-        let ticks = vec![
+        ticks.extend([
             group.spawn("the timer task", ticking),
-            group.spawn("the log cleaner", cleaning),
             group.spawn("the heartbeat task", heartbeats),
-        ];
+        ]);
         let tasks = vec![
             group.spawn("the wait log", health.log_waits(core.clone())),
             group.spawn(
@@ -201,7 +200,7 @@ impl RunningBroker {
         if has_failed() {
             self.core.drop_pending_requests();
         } else {
-            self.core.shut_down();
+            run_blocking(|| self.core.shut_down());
         }
     }
 }

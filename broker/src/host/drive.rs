@@ -1,13 +1,13 @@
-//! Background tasks that drive the core: timers, heartbeats, the log cleaner and committed
-//! metadata.
+//! Background tasks that drive the core: timers, heartbeats and committed metadata.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use controller::client::{ControllerClient, MetadataUpdate};
-use controller::tasks::{TaskGroup, propagate_panic};
+use controller::tasks::TaskGroup;
 use controller::{ClusterImage, ImageDelta};
+use fetcher::host::run_blocking;
 use protocol::Offset;
 use tokio::sync::watch;
 
@@ -77,27 +77,13 @@ pub(super) async fn tick(
 }
 
 /// Sends heartbeats until `stopped` is set. This is a separate task so that a long tick, caused by
-/// a huge group or a slow disk, does not get the broker fenced.
+/// a huge group, does not get the broker fenced.
 pub(super) async fn send_heartbeats(core: Arc<Broker>, mut stopped: watch::Receiver<bool>) {
     while !*stopped.borrow() {
         let now = core.host.clock.now();
         let next = core.lifecycle.on_tick(now).unwrap_or(now.monotonic);
         tokio::select! {
             () = tokio::time::sleep(next.since(now.monotonic).max(MIN_POLL_INTERVAL)) => {}
-            _ = stopped.changed() => {}
-        }
-    }
-}
-
-/// Runs the log cleaner on blocking threads until `stopped` is set.
-pub(super) async fn clean(core: Arc<Broker>, mut stopped: watch::Receiver<bool>) {
-    while !*stopped.borrow() {
-        let cleaning = core.clone();
-        let ticked = tokio::task::spawn_blocking(move || cleaning.replicas.on_cleaner_tick()).await;
-        let Some(next) = propagate_panic(ticked) else { return };
-        let pause = next.since(core.host.clock.now().monotonic);
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
             _ = stopped.changed() => {}
         }
     }
@@ -149,8 +135,11 @@ pub(super) async fn apply_metadata(
         }
         let caught_up = committed.is_some_and(|committed| image.offset() >= committed);
         observers.connections.on_metadata(&image, core.replicas.static_configs());
-        observers.security.on_metadata(&image, &delta);
-        core.on_metadata(image.clone(), &delta, caught_up);
+        // These read keystores and create logs.
+        run_blocking(|| {
+            observers.security.on_metadata(&image, &delta);
+            core.on_metadata(image.clone(), &delta, caught_up);
+        });
         observers.observability.on_metadata(&image, core.replicas.static_configs());
         let _ = applied.send(image.offset());
     }

@@ -9,6 +9,7 @@
 //! | `cluster_id.rs` | the stored, discovered or derived cluster ID |
 //! | `health.rs` | what the node is waiting for, for its log and health checks |
 //! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
+//! | `disk.rs` | flushes, log maintenance and compaction, on blocking threads |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
 //! | `connection_limits.rs` | applies dynamic connection limits |
 //! | `security.rs` | TLS configuration and certificate reloading |
@@ -17,6 +18,7 @@
 mod broker;
 mod cluster_id;
 mod connection_limits;
+mod disk;
 mod drive;
 mod errors;
 mod fetchers;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use controller::node::NodeStatus;
 use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
+use fetcher::host::run_blocking;
 use protocol::Offset;
 use storage::{LogDir, RealDisk};
 use tokio::sync::watch;
@@ -112,7 +113,7 @@ impl Node {
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
             let security = Arc::new(NodeSecurity::of(&config)?);
             let listener = observability.bind(&config).await?;
-            let dirs = lock_dirs(&config, &options.cluster_id)?;
+            let dirs = run_blocking(|| lock_dirs(&config, &options.cluster_id))?;
             let controller = if config.roles.controller {
                 let options = observability.with_trace_sinks(TraceRole::Controller, &options);
                 let directory_id = dirs.metadata_directory_id(&config);

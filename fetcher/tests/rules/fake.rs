@@ -106,6 +106,8 @@ pub struct Replicas {
     pub calls: Mutex<Vec<String>>,
     pub events: Mutex<Vec<Event>>,
     pub next_error: Mutex<Option<ReplicaError>>,
+    /// The partition whose log is being flushed.
+    pub flushing: Mutex<Option<i32>>,
 }
 
 impl Replicas {
@@ -216,6 +218,10 @@ impl ReplicaAccess for Replicas {
             log.start = log.start.max(data.log_start_offset.get().min(log.high_watermark));
         });
         self.log(partition)
+    }
+
+    fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
+        *self.flushing.lock().unwrap() == Some(partition.topic_partition.partition)
     }
 
     fn trace(&self, event: Event) {

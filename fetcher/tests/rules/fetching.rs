@@ -220,3 +220,21 @@ fn a_failed_request_backs_off_and_the_next_one_is_full() {
     assert_eq!((again.session_id, again.session_epoch), (33, 0));
     assert_eq!(requested(&again), [(0, 0, -1)]);
 }
+
+#[test]
+fn records_are_not_acknowledged_until_flushed_while_other_partitions_continue() {
+    let replicas = Replicas::with(vec![Log::default(), Log::default()]);
+    let mut core = core();
+    core.add_partitions(&replicas, [assignment(0, 0), assignment(1, 0)], at(0));
+    let leader = Leader::new(0, vec![Log::of(&[(0, 2)]), Log::of(&[(0, 3)])]);
+    let first = poll_fetch(&mut core, &replicas, at(0));
+    *replicas.flushing.lock().unwrap() = Some(0);
+    core.on_response(&replicas, FetcherResponse::Fetch(leader.fetch(&first)), at(0));
+    let during = poll_fetch(&mut core, &replicas, at(40));
+    assert_eq!((requested(&during), during.max_wait_ms), (vec![(1, 3, 0)], 20));
+    core.on_response(&replicas, FetcherResponse::Fetch(leader.fetch(&during)), at(60));
+    *replicas.flushing.lock().unwrap() = None;
+    let after = poll_fetch(&mut core, &replicas, at(60));
+    assert!(requested(&after).contains(&(0, 2, 0)), "{after:?}");
+    assert_eq!(after.max_wait_ms, 500);
+}

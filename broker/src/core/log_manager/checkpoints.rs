@@ -37,9 +37,9 @@ impl LogManager {
         {
             let _writing = self.checkpoints.lock();
             let values = self.per_dir(|partition| value(&partition.lock()));
-            let dirs = self.dirs.lock();
+            let dirs = self.open_dirs();
             for (at, offsets) in values {
-                let Some(dir) = dirs.get(at).and_then(|state| state.online()) else {
+                let Some(dir) = dirs.get(&at) else {
                     continue;
                 };
                 if let Err(error) = write(dir, &offsets) {
@@ -99,7 +99,7 @@ impl LogManager {
     ) -> Result<MutexGuard<'_, ()>, LogError> {
         let writing = self.checkpoints.lock();
         let point = partition.lock().log.truncation_point(offset)?;
-        if let Some(dir) = self.dirs.lock()[partition.dir()].online() {
+        if let Some(dir) = self.open_dirs().get(&partition.dir()) {
             dir.lower_checkpoints(&partition.id().topic_partition, point)?;
         }
         Ok(writing)
@@ -108,14 +108,10 @@ impl LogManager {
     /// Closes every log, writes the checkpoints, and finally writes the clean shutdown marker.
     pub(crate) fn shut_down(&self, epoch: BrokerEpoch) {
         let partitions = self.online_partitions();
-        let dirs = self.dirs.lock();
-        for (at, state) in dirs.iter().enumerate() {
-            let Some(dir) = state.online() else {
-                continue;
-            };
+        for (at, dir) in self.open_dirs() {
             let here: Vec<&Arc<Partition>> =
                 partitions.iter().filter(|partition| partition.dir() == at).collect();
-            if let Err(error) = shut_down_dir(dir, &here, epoch) {
+            if let Err(error) = shut_down_dir(&dir, &here, epoch, self.threads()) {
                 tracing::error!(
                     dir = %dir.path().display(), %error,
                     "failed to shut down log directory cleanly"
@@ -129,7 +125,10 @@ fn shut_down_dir(
     dir: &storage::LogDir,
     partitions: &[&Arc<Partition>],
     epoch: BrokerEpoch,
+    threads: usize,
 ) -> Result<(), LogError> {
+    // A fetcher may still be truncating.
+    let _files: Vec<_> = partitions.iter().map(|partition| partition.lock_files()).collect();
     let mut locked: Vec<_> = partitions.iter().map(|partition| partition.lock()).collect();
     let high_watermarks = locked
         .iter()
@@ -142,6 +141,6 @@ fn shut_down_dir(
         // Reject further appends: a fetcher may still be processing a response.
         let _effects = replica.state.mark_offline();
     }
-    let logs = locked.iter_mut().map(|replica| &mut replica.log);
-    dir.shut_down(logs, &high_watermarks, epoch)
+    let logs = locked.iter_mut().map(|replica| &mut replica.log).collect();
+    dir.shut_down_in_parallel(logs, &high_watermarks, epoch, threads)
 }

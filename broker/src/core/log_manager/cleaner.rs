@@ -3,13 +3,12 @@
 //! Among the eligible logs (`min.cleanable.dirty.ratio`, `max.compaction.lag.ms`), the dirtiest
 //! goes first, and up to `log.cleaner.threads` are cleaned in rotation. Every replica cleans its
 //! own log, up to the last stable offset. A tick runs one bounded step of each job, and does not
-//! hold the partition lock while copying. The next tick is due when
+//! hold the partition lock while copying or syncing. The next tick is due when
 //! `log.cleaner.io.max.bytes.per.second` allows, or after `log.cleaner.backoff.ms` when idle.
 //!
 //! A corrupt log is reported once and skipped until restart, but keeps serving requests. Only an
 //! I/O failure takes its directory offline (C08).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use storage::{Cleanable, LogError};
 
 use super::{LogEvent, LogManager, Slot};
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::partition::{Partition, Replica};
+use crate::core::partition::{FilesGuard, Partition, Replica};
 use crate::core::settings::broker_layers;
 
 /// How often a disabled cleaner rereads its settings.
@@ -99,20 +98,12 @@ pub(super) struct Cleaner {
     next: Instant,
     /// When to scan for cleanable logs again.
     next_scan: Instant,
-    /// Corrupt logs.
-    uncleanable: BTreeSet<TopicIdPartition>,
     stopped: bool,
 }
 
 impl Default for Cleaner {
     fn default() -> Self {
-        Self {
-            jobs: Vec::new(),
-            next: Instant::ZERO,
-            next_scan: Instant::ZERO,
-            uncleanable: BTreeSet::new(),
-            stopped: false,
-        }
+        Self { jobs: Vec::new(), next: Instant::ZERO, next_scan: Instant::ZERO, stopped: false }
     }
 }
 
@@ -142,14 +133,14 @@ impl LogManager {
             return cleaner.next;
         }
         while cleaner.jobs.len() < threads && now.monotonic >= cleaner.next_scan {
-            match self.begin_job(&mut cleaner, &settings, now, events) {
+            match self.begin_job(&cleaner, &settings, now, events) {
                 Some(job) => cleaner.jobs.push(job),
                 None => cleaner.next_scan = now.monotonic + settings.backoff,
             }
         }
         let mut worked = 0;
         for mut job in std::mem::take(&mut cleaner.jobs) {
-            match self.step_job(&mut cleaner, &mut job, &settings, now, events) {
+            match self.step_job(&mut job, &settings, now, events) {
                 Outcome::Worked(bytes) => {
                     worked += bytes;
                     cleaner.jobs.push(job);
@@ -175,8 +166,7 @@ impl LogManager {
 
     /// The corrupt logs that the cleaner skips, each with its log directory index.
     pub fn uncleanable(&self) -> Vec<(usize, TopicIdPartition)> {
-        let uncleanable: Vec<TopicIdPartition> =
-            self.cleaner.lock().uncleanable.iter().cloned().collect();
+        let uncleanable: Vec<TopicIdPartition> = self.uncleanable.lock().iter().cloned().collect();
         let here = uncleanable.into_iter().filter_map(|id| {
             let Slot::Online(partition) = self.get(&id.topic_partition)? else { return None };
             (*partition.id() == id).then(|| (partition.dir(), id))
@@ -199,7 +189,7 @@ impl LogManager {
     /// Starts cleaning the dirtiest eligible log.
     fn begin_job(
         &self,
-        cleaner: &mut Cleaner,
+        cleaner: &Cleaner,
         settings: &CleanerSettings,
         now: Now,
         events: &mut Vec<LogEvent>,
@@ -217,7 +207,7 @@ impl LogManager {
                 Some(Job { partition, cleaning, map, began: now.monotonic })
             }
             Err(error) => {
-                self.on_cleaning_failed(cleaner, &partition, &error, events);
+                self.on_cleaning_failed(&partition, &error, events);
                 None
             }
         }
@@ -225,7 +215,7 @@ impl LogManager {
 
     fn dirtiest(
         &self,
-        cleaner: &mut Cleaner,
+        cleaner: &Cleaner,
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Option<(Arc<Partition>, Cleanable)> {
@@ -235,7 +225,7 @@ impl LogManager {
             let id = partition.id();
             let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id);
             let settings = partition.settings();
-            if busy || !settings.log.compact || cleaner.uncleanable.contains(id) {
+            if busy || !settings.log.compact || self.uncleanable.lock().contains(id) {
                 continue;
             }
             let cleanable = {
@@ -257,7 +247,7 @@ impl LogManager {
                     }
                 }
                 Ok(None) => {}
-                Err(error) => self.on_cleaning_failed(cleaner, &partition, &error, events),
+                Err(error) => self.on_cleaning_failed(&partition, &error, events),
             }
         }
         let counts = &self.counts.cleaner;
@@ -269,32 +259,26 @@ impl LogManager {
 
     fn step_job(
         &self,
-        cleaner: &mut Cleaner,
         job: &mut Job,
         settings: &CleanerSettings,
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Outcome {
         let partition = &job.partition;
+        let files = partition.lock_files();
         if !self.is_online(partition) || !partition.settings().log.compact {
             return Outcome::Finished;
         }
         let done = match job.cleaning.step(&mut job.map, settings.step_bytes) {
             Ok(CleaningStep::Worked(bytes)) => return Outcome::Worked(bytes),
-            Ok(CleaningStep::Install) => {
-                let mut replica = partition.lock();
-                if partition.is_removed() {
-                    return Outcome::Finished;
-                }
-                match replica.log.install_cleaned(&mut job.cleaning, now) {
-                    Ok(true) => return Outcome::Worked(0),
-                    Ok(false) => Ok(false),
-                    Err(error) => Err(error),
-                }
-            }
+            Ok(CleaningStep::Install) => match install(&files, &mut job.cleaning, now) {
+                Ok(true) => return Outcome::Worked(0),
+                not_installed => not_installed,
+            },
             Ok(CleaningStep::Done) => partition.lock().log.complete_cleaning(&job.cleaning),
             Err(error) => Err(error),
         };
+        drop(files);
         match done {
             Ok(true) => {
                 self.checkpoint_cleaner_offsets(events);
@@ -322,14 +306,13 @@ impl LogManager {
                 let name = &partition.id().topic_partition;
                 tracing::info!(partition = %name, "cleaning aborted because the log changed");
             }
-            Err(error) => self.on_cleaning_failed(cleaner, partition, &error, events),
+            Err(error) => self.on_cleaning_failed(partition, &error, events),
         }
         Outcome::Finished
     }
 
     fn on_cleaning_failed(
         &self,
-        cleaner: &mut Cleaner,
         partition: &Partition,
         error: &LogError,
         events: &mut Vec<LogEvent>,
@@ -341,11 +324,23 @@ impl LogManager {
         if let LogError::CorruptFile { .. } = error {
             let name = &partition.id().topic_partition;
             tracing::error!(partition = %name, %error, "log is corrupt; marking it uncleanable");
-            cleaner.uncleanable.insert(partition.id().clone());
+            self.uncleanable.lock().insert(partition.id().clone());
         } else {
             self.on_storage_failure(partition, error, events);
         }
     }
+}
+
+/// Swaps in the cleaned segment. Returns false if its sources have changed.
+fn install(files: &FilesGuard<'_>, cleaning: &mut Cleaning, now: Now) -> Result<bool, LogError> {
+    let partition = files.partition();
+    let mut next = partition.lock().log.begin_swap(cleaning)?;
+    let is_accepted = next.is_some();
+    while let Some(swap) = next {
+        let synced = swap.sync();
+        next = partition.lock().log.continue_swap(swap, synced, cleaning, now)?;
+    }
+    Ok(is_accepted)
 }
 
 fn last_stable_offset(replica: &Replica) -> Offset {

@@ -11,25 +11,29 @@ use replication::trace::Why;
 use storage::LogError;
 
 use super::LogManager;
-use crate::core::partition::{DeferredEffects, Replica};
+use crate::core::partition::{DeferredEffects, FilesGuard};
 
 /// Backoff after running out of file descriptors.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Minimum interval between log messages, since every request may hit the limit.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-impl Replica {
+impl FilesGuard<'_> {
     /// Repairs a log after an interrupted operation, and updates the replication state to match.
-    pub(super) fn repair(&mut self, now: Now) -> Result<DeferredEffects, LogError> {
-        self.log.repair(now)?;
-        if self.state.is_leader() {
-            // The epoch may not have reached the checkpoint file.
-            self.log.assign_leader_epoch(self.state.leader_epoch())?;
+    pub(super) fn repair(&self, now: Now) -> Result<DeferredEffects, LogError> {
+        let repair = self.partition().lock().untracked().log.begin_repair();
+        let repaired = repair.run(now)?;
+        let mut replica = self.partition().lock();
+        replica.log.complete_repair(repaired, now)?;
+        if replica.state.is_leader() {
+            // An epoch without a batch is not on disk.
+            let epoch = replica.state.leader_epoch();
+            replica.log.assign_leader_epoch(epoch)?;
             return Ok(DeferredEffects::default());
         }
-        let facts = self.facts();
-        let effects = self.state.on_truncated(&facts, Why::RecoveredFromDisk);
-        self.apply_effects(effects)
+        let facts = replica.facts();
+        let effects = replica.state.on_truncated(&facts, Why::RecoveredFromDisk);
+        replica.apply_effects(effects)
     }
 }
 
@@ -37,7 +41,9 @@ impl LogManager {
     /// Schedules a retry and logs the exhaustion, rate-limited.
     pub(super) fn on_descriptors_exhausted(&self, error: &LogError) {
         let now = self.now().monotonic;
-        (self.host.wake_by)(now + RETRY_BACKOFF);
+        if self.schedule.lock().scan_by(now + RETRY_BACKOFF) {
+            self.wake_maintenance_by(now + RETRY_BACKOFF);
+        }
         let mut logged_at = self.exhaustion_logged_at.lock();
         if logged_at.is_none_or(|logged_at| now >= logged_at + LOG_INTERVAL) {
             *logged_at = Some(now);

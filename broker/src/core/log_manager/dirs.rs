@@ -5,6 +5,7 @@
 //! informs the controller, which elects new leaders. The directory stays offline until restart. An
 //! I/O error or corrupt file at startup has the same effect.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -70,15 +71,12 @@ pub(super) struct DirState {
     /// Zero when the directory could never be opened.
     pub(super) id: Uuid,
     /// `None` if the directory could not be opened. It stays locked after a failure.
-    pub(super) dir: Option<LogDir>,
+    pub(super) dir: Option<Arc<LogDir>>,
     pub(super) offline: bool,
-}
-
-impl DirState {
-    /// The directory, if it is online.
-    pub(super) fn online(&self) -> Option<&LogDir> {
-        self.dir.as_ref().filter(|_| !self.offline)
-    }
+    /// Counts the partition directories renamed as deleted or stray. The directory needs syncing
+    /// while this is ahead of `synced_renames`.
+    pub(super) renames: u64,
+    pub(super) synced_renames: u64,
 }
 
 /// A log directory as reported by DescribeLogDirs.
@@ -93,6 +91,13 @@ pub struct DirDescription {
 }
 
 impl LogManager {
+    /// The online directories with their indexes, for I/O without the lock on the list.
+    pub(super) fn open_dirs(&self) -> BTreeMap<usize, Arc<LogDir>> {
+        let dirs = self.dirs.lock();
+        let online = dirs.iter().enumerate().filter(|(_, state)| !state.offline);
+        online.filter_map(|(at, state)| Some((at, state.dir.clone()?))).collect()
+    }
+
     /// Takes the partition's log directory offline after an I/O error (C08). Errors on a removed
     /// partition are expected and ignored, because its files may be deleted while still in use.
     pub(crate) fn on_storage_failure(
@@ -208,13 +213,13 @@ impl LogManager {
 
     /// The log directories, in the order of `log.dirs`.
     pub fn describe_dirs(&self) -> Vec<DirDescription> {
-        let dirs = self.dirs.lock();
-        dirs.iter()
-            .map(|state| DirDescription {
-                path: state.path.display().to_string(),
-                is_offline: state.offline,
-                space: self.disk.space(&state.path).ok().flatten(),
-            })
-            .collect()
+        let dirs: Vec<_> =
+            self.dirs.lock().iter().map(|state| (state.path.clone(), state.offline)).collect();
+        let describe = |(path, is_offline): (PathBuf, bool)| DirDescription {
+            path: path.display().to_string(),
+            is_offline,
+            space: self.disk.space(&path).ok().flatten(),
+        };
+        dirs.into_iter().map(describe).collect()
     }
 }

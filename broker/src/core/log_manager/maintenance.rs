@@ -1,14 +1,22 @@
 //! Periodic log maintenance: checkpoints, flushes, retention, repairs and delayed file deletion.
+//! All of it blocks on disk I/O, without holding a partition lock.
 
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use replication::time::{Instant, Now};
+use storage::{Disk, FlushScope, Log, LogError};
 
 use super::{LogEvent, LogManager, LogManagerConfig, RETRY_BACKOFF};
+use crate::core::partition::{DeferredEffects, FilesGuard, Partition};
 
 /// The interval at which ticks rescan the partitions for newly due flushes and deletions.
 const FILE_SCAN_INTERVAL: Duration = Duration::from_millis(100);
+/// Bounds one tick, so that deleting a large topic does not hold up checkpoints and flushes.
+const MAX_REMOVALS_PER_TICK: usize = 256;
+/// Recovery does not need these writes, so thousands of new leaders must not saturate the disk.
+const MAX_EPOCH_CHECKPOINTS_PER_SCAN: usize = 16;
 
 /// The timer of a periodic task.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +75,20 @@ impl Schedule {
         self.removals.push((at, path));
     }
 
+    /// Makes a scan of the partitions due no later than `at`. Returns false if it already was.
+    pub(super) fn scan_by(&mut self, at: Instant) -> bool {
+        let is_earlier = self.files_due.is_none_or(|due| at < due);
+        if is_earlier {
+            self.files_due = Some(at);
+        }
+        is_earlier
+    }
+
+    fn is_scan_due(&self, now: Instant) -> bool {
+        self.files_due.is_some_and(|due| now >= due)
+            || now >= self.files_scanned_at + FILE_SCAN_INTERVAL
+    }
+
     fn next(&self) -> Instant {
         let periodic =
             [self.high_watermarks, self.recovery_points, self.log_starts, self.retention];
@@ -85,10 +107,19 @@ struct Due {
     removals: Vec<PathBuf>,
 }
 
+/// What a scan did to one partition's files.
+enum Maintained {
+    Repaired(DeferredEffects),
+    Synced { has_flushed_segments: bool },
+}
+
 impl LogManager {
     /// Runs the tasks that are due.
     pub(crate) fn on_tick(&self, now: Now, events: &mut Vec<LogEvent>) {
         let due = self.take_due(now.monotonic);
+        for (at, error) in self.sync_renames() {
+            self.on_dir_error(at, &error, &"syncing deleted partition directories", events);
+        }
         if due.high_watermarks {
             self.checkpoint_high_watermarks(events);
         }
@@ -102,8 +133,9 @@ impl LogManager {
             self.delete_old_segments(now, events);
         }
         self.maintain_files_if_due(now, events);
-        for path in due.removals {
-            match storage::remove_partition_dir(&self.disk, &path) {
+        let remove = |path: PathBuf| (storage::remove_partition_dir(&self.disk, &path), path);
+        for (removed, path) in storage::map_in_parallel(due.removals, self.threads(), remove) {
+            match removed {
                 Err(error) if error.is_out_of_descriptors() => {
                     self.on_descriptors_exhausted(&error);
                     let again = now.monotonic + RETRY_BACKOFF;
@@ -122,10 +154,16 @@ impl LogManager {
         self.schedule.lock().next()
     }
 
+    /// Whether the partitions should be scanned for new rolled segments and deadlines.
+    pub(crate) fn is_scan_due(&self, now: Instant) -> bool {
+        self.schedule.lock().is_scan_due(now)
+    }
+
     fn take_due(&self, now: Instant) -> Due {
         let mut schedule = self.schedule.lock();
-        let (ready, later): (Vec<_>, Vec<_>) =
+        let (mut ready, mut later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut schedule.removals).into_iter().partition(|(at, _)| *at <= now);
+        later.extend(ready.split_off(ready.len().min(MAX_REMOVALS_PER_TICK)));
         schedule.removals = later;
         Due {
             high_watermarks: schedule.high_watermarks.is_due(now),
@@ -139,58 +177,85 @@ impl LogManager {
     /// Rate-limits the scan of all partitions, because every fetch timeout causes a tick.
     fn maintain_files_if_due(&self, now: Now, events: &mut Vec<LogEvent>) {
         {
-            let schedule = self.schedule.lock();
-            let is_due = schedule.files_due.is_some_and(|due| now.monotonic >= due);
-            if !is_due && now.monotonic < schedule.files_scanned_at + FILE_SCAN_INTERVAL {
+            let mut schedule = self.schedule.lock();
+            if !schedule.is_scan_due(now.monotonic) {
                 return;
             }
+            (schedule.files_scanned_at, schedule.files_due) = (now.monotonic, None);
         }
-        let next = self.maintain_files(now, events);
-        let mut schedule = self.schedule.lock();
-        (schedule.files_scanned_at, schedule.files_due) = (now.monotonic, next);
+        if let Some(next) = self.maintain_files(now, events) {
+            self.schedule.lock().scan_by(next);
+        }
     }
 
-    /// Repairs interrupted logs, flushes according to `flush.ms`, and removes `.deleted` files that
-    /// are due.
+    /// Maintains the files of every partition that needs it. Returns the earliest next deadline.
     fn maintain_files(&self, now: Now, events: &mut Vec<LogEvent>) -> Option<Instant> {
-        let mut next: Option<Instant> = None;
-        for partition in self.online_partitions() {
-            let mut locked = partition.lock();
-            if locked.log.is_interrupted() {
-                let repaired = locked.repair(now);
-                drop(locked);
-                match repaired {
-                    Ok(deferred) => events.push(LogEvent::Repaired(partition, deferred)),
-                    Err(error) => {
-                        self.on_storage_failure(&partition, &error, events);
-                        next = Some(now.monotonic + RETRY_BACKOFF).into_iter().chain(next).min();
-                    }
-                }
-                continue;
-            }
-            let replica = locked.untracked();
-            let maintained = replica
-                .log
-                .maybe_flush(now)
-                .and_then(|_| replica.log.remove_deleted_files(now.monotonic));
-            let wanted = [replica.log.next_flush(), replica.log.next_file_removal()];
-            drop(locked);
-            if let Err(error) = maintained {
-                self.on_storage_failure(&partition, &error, events);
-                if error.is_out_of_descriptors() {
-                    next = Some(now.monotonic + RETRY_BACKOFF).into_iter().chain(next).min();
-                }
-                continue;
-            }
-            next = wanted.into_iter().flatten().chain(next).min();
+        let mut deadlines = Vec::new();
+        let mut due = self.online_partitions();
+        let mut epoch_checkpoints = 0;
+        due.retain(|partition| {
+            let deadline = files_deadline(partition, now.monotonic);
+            deadlines.extend(deadline.filter(|at| *at > now.monotonic));
+            let has_new_epochs = partition.lock().log.has_unflushed_epochs();
+            epoch_checkpoints += usize::from(has_new_epochs);
+            deadline.is_some_and(|at| at <= now.monotonic)
+                || (has_new_epochs && epoch_checkpoints <= MAX_EPOCH_CHECKPOINTS_PER_SCAN)
+        });
+        if epoch_checkpoints > MAX_EPOCH_CHECKPOINTS_PER_SCAN {
+            deadlines.push(now.monotonic + FILE_SCAN_INTERVAL);
         }
-        next
+        let mut needs_checkpoint = false;
+        for (partition, maintained) in self.on_files_of(due, &|files| self.maintain(files, now)) {
+            if maintained.is_ok() {
+                deadlines.extend(files_deadline(&partition, now.monotonic));
+            }
+            match maintained {
+                Ok(Maintained::Repaired(deferred)) => {
+                    events.push(LogEvent::Repaired(partition, deferred));
+                }
+                Ok(Maintained::Synced { has_flushed_segments }) => {
+                    needs_checkpoint |= has_flushed_segments;
+                }
+                Err(error) => self.on_storage_failure(&partition, &error, events),
+            }
+        }
+        if needs_checkpoint {
+            // Until then, a crash would still scan the flushed segments.
+            self.checkpoint_recovery_points(events);
+        }
+        deadlines.into_iter().min()
+    }
+
+    /// Repairs an interrupted log. Otherwise flushes rolled segments and epochs, or everything if `flush.ms`
+    /// has elapsed, and removes the `.deleted` files that are due.
+    fn maintain(&self, files: &FilesGuard<'_>, now: Now) -> Result<Maintained, LogError> {
+        let mut replica = files.partition().lock();
+        let log = &mut replica.untracked().log;
+        if log.is_interrupted() {
+            drop(replica);
+            return files.repair(now).map(Maintained::Repaired);
+        }
+        let has_flushed_segments = log.has_unflushed_segments();
+        let is_flush_due = log.next_flush().is_some_and(|at| at <= now.monotonic);
+        let deleted = log.take_deleted_files(now.monotonic);
+        drop(replica);
+        for path in deleted {
+            match self.disk.remove_file(&path) {
+                Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                    return Err(LogError::Storage { path, action: "remove", source });
+                }
+                _ => {}
+            }
+        }
+        files.flush(if is_flush_due { FlushScope::All } else { FlushScope::Rolled })?;
+        Ok(Maintained::Synced { has_flushed_segments })
     }
 
     fn delete_old_segments(&self, now: Now, events: &mut Vec<LogEvent>) {
         for partition in self.online_partitions() {
+            let files = partition.lock_files();
             let mut locked = partition.lock();
-            if !locked.has_role() {
+            if !locked.has_role() || partition.is_removed() {
                 continue;
             }
             let replica = locked.untracked();
@@ -202,7 +267,7 @@ impl LogManager {
             if start != before || deleted.is_err() {
                 locked.note_change();
             }
-            drop(locked);
+            drop((locked, files));
             match deleted {
                 Ok(0) => {}
                 Ok(count) => {
@@ -215,4 +280,15 @@ impl LogManager {
             }
         }
     }
+}
+
+/// When a partition's files next need maintenance.
+fn files_deadline(partition: &Partition, now: Instant) -> Option<Instant> {
+    let log: &Log = &partition.lock().log;
+    // The pending sync of a new log belongs to its creation.
+    let needs_sync = log.has_pending_sync() && partition.is_durable();
+    if log.is_interrupted() || log.has_unflushed_segments() || needs_sync {
+        return Some(now);
+    }
+    log.next_flush().into_iter().chain(log.next_file_removal()).min()
 }

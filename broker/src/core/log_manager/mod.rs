@@ -4,18 +4,22 @@
 //! and compaction. It never calls the replica manager. Anything that affects replication or delayed
 //! requests is appended to a list of `LogEvent`s, which the caller handles with no lock held.
 //!
-//! Lock order: cleaner, checkpoints, directories, then a partition or the partition table.
+//! Lock order: cleaner, a partition's files, checkpoints, directories, then a partition or the
+//! partition table. Only the first three are held across a sync, and requests and timers never take
+//! them (`workers.rs`).
 
 mod checkpoints;
 mod cleaner;
 mod descriptors;
 mod dirs;
+mod flusher;
 mod maintenance;
 mod placement;
 mod recovery;
+mod workers;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -33,6 +37,7 @@ pub use dirs::{DirDescription, DirToLoad, open_dirs, previous_broker_epoch};
 pub(crate) use maintenance::Periodic;
 pub(crate) use placement::CreateError;
 pub use recovery::{OpenReplicas, StartupError};
+pub use workers::DiskWorkers;
 
 /// The broker settings that the log manager uses.
 #[derive(Debug)]
@@ -54,6 +59,8 @@ pub(crate) enum LogEvent {
     DirFailed(Vec<Arc<Partition>>),
     /// An interrupted operation on this partition's log was repaired.
     Repaired(Arc<Partition>, DeferredEffects),
+    /// A requested flush of this partition's log has completed.
+    Flushed(Arc<Partition>),
 }
 
 /// An entry in the partition table.
@@ -80,6 +87,10 @@ pub struct LogManager {
     /// When file descriptor exhaustion was last logged.
     exhaustion_logged_at: Mutex<Option<Instant>>,
     cleaner: Mutex<cleaner::Cleaner>,
+    /// Corrupt logs, which the cleaner skips.
+    uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
+    flush_queue: Mutex<flusher::FlushQueue>,
+    workers: OnceLock<Box<dyn DiskWorkers>>,
     counts: Arc<ReplicaCounts>,
 }
 

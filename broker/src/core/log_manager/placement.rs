@@ -6,10 +6,11 @@ use std::sync::Arc;
 use protocol::{Offset, TopicIdPartition, Uuid};
 use replication::partition::{LogFacts, PartitionState};
 use replication::time::Now;
-use storage::{Log, LogDirError};
+use storage::{FlushScope, Log, LogDirError, LogError};
 
+use super::dirs::DirState;
 use super::{LogEvent, LogManager, Slot};
-use crate::core::partition::{Partition, Replica, VerificationGuards};
+use crate::core::partition::{FilesGuard, Partition, Replica, VerificationGuards};
 use crate::core::settings::TopicSettings;
 
 /// Why a log could not be created.
@@ -62,11 +63,12 @@ impl LogManager {
     /// Wraps a log in a replica that has no role yet.
     pub(super) fn new_replica(
         &self,
-        log: Log,
+        mut log: Log,
         id: &TopicIdPartition,
         settings: &TopicSettings,
         checkpoint: Option<protocol::Offset>,
     ) -> Replica {
+        log.defer_flushes();
         let facts = LogFacts {
             log_start: log.log_start_offset(),
             log_end: log.log_end(),
@@ -91,15 +93,12 @@ impl LogManager {
         now: Now,
     ) -> Result<Option<(usize, Log)>, (usize, LogDirError)> {
         let _checkpoints = self.checkpoints.lock();
-        let dirs = self.dirs.lock();
-        let online = dirs.iter().enumerate().filter(|(_, state)| state.online().is_some());
-        let mut counts: Vec<(usize, usize)> = online.map(|(at, _)| (at, 0)).collect();
-        let holds = |at: usize| {
-            dirs[at].online().is_some_and(|dir| dir.holds(&id.topic_partition, id.topic_id))
-        };
+        let dirs = self.open_dirs();
+        let mut counts: Vec<(usize, usize)> = dirs.keys().map(|at| (*at, 0)).collect();
+        let holds = |at: usize| dirs[&at].holds(&id.topic_partition, id.topic_id);
         let holder = counts.iter().find(|(at, _)| counts.len() > 1 && holds(*at));
         if let Some(preferred) =
-            holder.or_else(|| counts.iter().find(|(at, _)| dirs[*at].id == assigned))
+            holder.or_else(|| counts.iter().find(|(at, _)| dirs[at].directory_id() == assigned))
         {
             counts = vec![*preferred];
         }
@@ -118,34 +117,60 @@ impl LogManager {
             return Ok(None);
         };
         let at = counts[chosen].0;
-        let Some(dir) = dirs[at].online() else {
-            return Ok(None);
-        };
-        let log = dir.create_log(&id.topic_partition, id.topic_id, settings.log.clone(), now);
+        // A deleted log of the same name must be gone for good before its name is reused.
+        self.sync_renames_in(at, &dirs[&at]).map_err(|error| (at, error.into()))?;
+        let (name, config) = (&id.topic_partition, settings.log.clone());
+        let log = dirs[&at].create_log_unsynced(name, id.topic_id, config, now);
         log.map(|log| Some((at, log))).map_err(|error| (at, error))
     }
 
-    /// Syncs the log directories of partitions whose directory entries may not be durable: new
-    /// ones, and those found at startup, which a killed process may have created. If file
-    /// descriptors are exhausted, they stay marked as not durable.
+    /// Prepares partitions for a role, so that their appends need no sync. Runs their logs' pending
+    /// syncs concurrently, then syncs the log directories of those whose directory entries may not
+    /// be durable: new ones, and those found at startup, which a killed process may have created.
+    /// If file descriptors are exhausted, they stay marked as not durable.
     pub(crate) fn sync_dirs<'a>(
         &self,
-        partitions: impl Iterator<Item = &'a Partition>,
+        partitions: impl Iterator<Item = &'a Arc<Partition>>,
         events: &mut Vec<LogEvent>,
     ) {
+        let (pending, mut ready): (Vec<_>, Vec<_>) =
+            partitions.cloned().partition(|partition| partition.lock().log.has_pending_sync());
+        let sync = |files: &FilesGuard<'_>| files.flush(FlushScope::Pending);
+        for (partition, synced) in self.on_files_of(pending, &sync) {
+            match synced {
+                Ok(()) => ready.push(partition),
+                Err(error) => self.on_storage_failure(&partition, &error, events),
+            }
+        }
         let mut by_dir: BTreeMap<usize, Vec<&Partition>> = BTreeMap::new();
-        for partition in partitions.filter(|partition| !partition.is_durable()) {
+        for partition in ready.iter().filter(|partition| !partition.is_durable()) {
             by_dir.entry(partition.dir()).or_default().push(partition);
         }
         for (at, created) in by_dir {
-            let synced = self.dirs.lock()[at].online().map_or(Ok(()), storage::LogDir::sync_dir);
-            match synced {
+            match self.open_dirs().get(&at).map_or(Ok(()), |dir| dir.sync_dir()) {
                 Ok(()) => created.into_iter().for_each(Partition::mark_durable),
                 Err(error) => {
                     self.on_dir_error(at, &error, &"syncing new partition directories", events)
                 }
             }
         }
+    }
+
+    /// Makes the renames of [`LogManager::discard`] durable, with one sync per log directory.
+    /// Returns the failures by directory index.
+    pub(super) fn sync_renames(&self) -> Vec<(usize, LogError)> {
+        let dirs = self.open_dirs().into_iter();
+        dirs.filter_map(|(at, dir)| Some((at, self.sync_renames_in(at, &dir).err()?))).collect()
+    }
+
+    fn sync_renames_in(&self, at: usize, dir: &storage::LogDir) -> Result<(), LogError> {
+        let DirState { renames, synced_renames, .. } = self.dirs.lock()[at];
+        if renames > synced_renames {
+            dir.sync_dir()?;
+            let synced = &mut self.dirs.lock()[at].synced_renames;
+            *synced = renames.max(*synced);
+        }
+        Ok(())
     }
 
     /// Schedules deletion of a removed partition's log, or renames it as a stray if it has records
@@ -156,13 +181,19 @@ impl LogManager {
     /// deleted automatically.
     pub(crate) fn discard(&self, removed: &Partition, now: Now, events: &mut Vec<LogEvent>) {
         removed.mark_removed();
-        let (renamed, is_stray) = {
-            let mut replica = removed.lock();
-            let is_stray = !replica.has_role() && replica.log.log_end_offset() != Offset::ZERO;
-            let log = &mut replica.log;
-            let renamed = if is_stray { log.rename_to_stray() } else { log.rename_to_deleted() };
-            (renamed, is_stray)
+        let files = removed.lock_files();
+        let is_stray = {
+            let replica = removed.lock();
+            !replica.has_role() && replica.log.log_end_offset() != Offset::ZERO
         };
+        let flushed = if is_stray { files.flush(FlushScope::All) } else { Ok(()) };
+        let renamed = match flushed {
+            // Descriptor exhaustion is harmless here: a restored log always runs crash recovery.
+            Err(error) if !error.is_out_of_descriptors() => Err(error),
+            _ => removed.lock().log.rename_unsynced(is_stray),
+        };
+        drop(files);
+        self.dirs.lock()[removed.dir()].renames += 1;
         match renamed {
             Ok(path) if is_stray => {
                 let TopicIdPartition { topic_id, topic_partition } = removed.id();
@@ -174,7 +205,7 @@ impl LogManager {
             Ok(path) => {
                 let delay = removed.settings().log.file_delete_delay;
                 self.schedule.lock().remove_later(path, now.monotonic + delay);
-                (self.host.wake_by)(now.monotonic + delay);
+                self.wake_maintenance_by(now.monotonic + delay);
             }
             Err(error) => {
                 self.on_dir_error(removed.dir(), &error, &removed.id().topic_partition, events)

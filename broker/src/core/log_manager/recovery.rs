@@ -3,7 +3,7 @@
 
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use protocol::{TopicIdPartition, TopicPartition, Uuid};
@@ -80,6 +80,9 @@ impl LogManager {
             duplicates: Mutex::default(),
             exhaustion_logged_at: Mutex::default(),
             cleaner: Mutex::default(),
+            uncleanable: Mutex::default(),
+            flush_queue: Mutex::default(),
+            workers: OnceLock::new(),
             counts,
         };
         let mut failures = Vec::new();
@@ -93,8 +96,10 @@ impl LogManager {
             manager.dirs.lock().push(DirState {
                 path: path.clone(),
                 id,
-                dir: opened.ok(),
+                dir: opened.ok().map(Arc::new),
                 offline,
+                renames: 0,
+                synced_renames: 0,
             });
             match loaded {
                 Ok(loaded) => manager.register_logs(at, loaded, reader, now)?,

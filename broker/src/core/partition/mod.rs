@@ -3,6 +3,9 @@
 //! [`Replica::apply_effects`] applies the effects that need the lock (epoch entry, log start
 //! offset, high watermark). It returns the rest (ISR proposals, wakeups, trace events) as
 //! [`DeferredEffects`], to be applied after unlocking.
+//!
+//! That lock is never held across a sync. Operations that sync take a second lock, [`FilesGuard`],
+//! for their whole duration, and the partition lock only for their in-memory steps.
 
 mod verification;
 
@@ -42,6 +45,8 @@ pub struct Partition {
     dir: usize,
     /// Always `Some` while unlocked; see [`ReplicaGuard::slot`].
     replica: Mutex<Option<Replica>>,
+    /// See [`FilesGuard`].
+    files: Mutex<()>,
     settings: RwLock<Arc<TopicSettings>>,
     /// Set once the log is deleted, set aside or offline. Holders must stop using the partition.
     removed: AtomicBool,
@@ -173,6 +178,7 @@ impl Partition {
             id,
             dir,
             replica: Mutex::new(Some(replica)),
+            files: Mutex::new(()),
             settings: RwLock::new(settings),
             removed: AtomicBool::new(false),
             durable: AtomicBool::new(false),
@@ -207,6 +213,12 @@ impl Partition {
     /// Whether this replica leads in `epoch` or a later one. Does not wait for the lock.
     pub(crate) fn leads_since(&self, epoch: LeaderEpoch) -> bool {
         self.led_epoch.load(Ordering::Acquire) >= epoch.get().max(0)
+    }
+
+    /// Waits for any flush, truncation or cleaner step. Take this before the partition lock, and
+    /// only on a thread that may block.
+    pub(crate) fn lock_files(&self) -> FilesGuard<'_> {
+        FilesGuard { partition: self, _files: self.files.lock() }
     }
 
     /// The number of changes so far that could affect a fetch response.
@@ -246,6 +258,19 @@ impl Partition {
     pub fn mark_removed(&self) {
         self.removed.store(true, Ordering::Release);
         self.changes.fetch_add(1, Ordering::Release);
+    }
+}
+
+/// The exclusive right to flush, truncate, clean, repair or delete a partition's files. Appends and
+/// reads do not need it.
+pub(crate) struct FilesGuard<'a> {
+    partition: &'a Partition,
+    _files: MutexGuard<'a, ()>,
+}
+
+impl FilesGuard<'_> {
+    pub(crate) fn partition(&self) -> &Partition {
+        self.partition
     }
 }
 

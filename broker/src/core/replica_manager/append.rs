@@ -1,5 +1,5 @@
 //! The produce path. Each batch is validated outside its partition's lock and appended under it.
-//! With acks=0 or 1 it completes immediately. With acks=all it waits for the maximal ISR (H03),
+//! With acks=0 or 1 it completes immediately, unless `flush.messages` requires a flush. With acks=all it waits for the maximal ISR (H03),
 //! subject to `min.insync.replicas` (H06, H07).
 
 use std::sync::Arc;
@@ -20,6 +20,9 @@ use storage::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions, Log
 use super::ReplicaManager;
 use super::delayed::{DelayedProduce, DelayedRequest, WaitingProduce};
 use crate::core::partition::{DeferredEffects, Partition, Replica};
+
+/// The request's timeout is meant for replication, and may be zero with acks=1.
+const MIN_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One partition's part of a produce request.
 #[derive(Clone, Debug)]
@@ -102,13 +105,15 @@ pub(super) struct Appended {
     /// The leader epoch of the append. The high watermark must reach `required` in this epoch.
     pub(super) epoch: LeaderEpoch,
     pub(super) required: Offset,
+    /// Whether `flush.messages` delays even an acks=1 response.
+    pub(super) awaits_flush: bool,
 }
 
 /// Once a response lists this many record errors, each further partition lists only its first.
 const MAX_RECORD_ERRORS: usize = 10_000;
 
 impl ReplicaManager {
-    /// Appends the entries and calls `reply`. With acks=all that may happen later, from any thread,
+    /// Appends the entries and calls `reply`. That may happen later, from any thread,
     /// in which case a handle for cancelling the wait is returned.
     pub fn append(
         self: &Arc<Self>,
@@ -139,12 +144,12 @@ impl ReplicaManager {
             partition.counts().on_produced(error, entry.records.len());
             match appended {
                 Ok(appended) => {
-                    if acks == -1 {
+                    if acks == -1 || (acks == 1 && appended.awaits_flush) {
                         waiting.push(WaitingProduce::new(
                             outcomes.len(),
                             partition,
-                            appended.epoch,
-                            appended.required,
+                            &appended,
+                            acks,
                         ));
                     }
                     outcomes.push(appended.outcome);
@@ -159,6 +164,7 @@ impl ReplicaManager {
                 }
             }
         }
+        let timeout = if acks == 1 { timeout.max(MIN_FLUSH_TIMEOUT) } else { timeout };
         self.acknowledge(DelayedProduce::new(waiting, outcomes, reply), timeout, now)
     }
 
@@ -249,7 +255,8 @@ impl ReplicaManager {
                     ..ProduceOutcome::appended(batch.first_offset(), log_start)
                 };
                 let required = batch.last_offset.next();
-                return Ok(Appended { outcome, epoch, required });
+                let awaits_flush = required > replica.acknowledgeable_end();
+                return Ok(Appended { outcome, epoch, required, awaits_flush });
             }
             Err(error) => {
                 let log_start = replica.log.log_start_offset();
@@ -260,10 +267,9 @@ impl ReplicaManager {
         if let Some(producer) = begins {
             replica.guards.forget(producer);
         }
-        let facts = replica.facts();
-        let effects = replica.state.on_leader_append(&facts, metadata.as_ref(), now.monotonic);
-        let deferred = replica.apply_effects(effects);
+        let deferred = self.after_leader_append(partition, &mut replica, &metadata, now);
         let log_start_offset = replica.log.log_start_offset();
+        let awaits_flush = replica.log.is_flush_owed();
         drop(replica);
         partition.counts().on_appended(appended.record_count, appended.size_bytes);
         let deferred = match deferred {
@@ -278,6 +284,7 @@ impl ReplicaManager {
             },
             epoch,
             required: appended.last_offset.next(),
+            awaits_flush,
         })
     }
 
@@ -377,10 +384,24 @@ pub(super) fn log_error_code(error: &LogError) -> ErrorCode {
     }
 }
 
-/// The replication status of an acks=all write. Fails if the partition has been removed.
-pub(super) fn ack_status(partition: &Partition, epoch: LeaderEpoch, required: Offset) -> AckStatus {
+/// The status of a write that waits for a flush and, with acks=all, for replication. Fails if the
+/// partition has been removed.
+pub(super) fn ack_status(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    required: Offset,
+    acks: i16,
+) -> AckStatus {
     if partition.is_removed() {
         return AckStatus::Failed(PartitionError::NotLeaderOrFollower);
     }
-    partition.lock().state.check_enough_replicas(epoch, required)
+    let replica = partition.lock();
+    let status = match acks {
+        -1 => replica.state.check_enough_replicas(epoch, required),
+        _ => AckStatus::Acknowledged,
+    };
+    match status {
+        AckStatus::Acknowledged if required > replica.acknowledgeable_end() => AckStatus::Waiting,
+        status => status,
+    }
 }

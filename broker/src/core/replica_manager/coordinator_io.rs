@@ -76,9 +76,9 @@ impl ReplicaManager {
             Err(error) => return Err(unsettled.refuse(error)),
         };
         partition.counts().on_appended(appended.record_count, appended.size_bytes);
-        let facts = replica.facts();
-        let effects = replica.state.on_leader_append(&facts, metadata.as_ref(), now.monotonic);
-        let deferred = replica.apply_effects(effects).map_err(|error| unsettled.refuse(error))?;
+        let deferred = self
+            .after_leader_append(partition, &mut replica, &metadata, now)
+            .map_err(|error| unsettled.refuse(error))?;
         unsettled.then(with_append_event(deferred, partition, &appended, epoch));
         Ok(appended.base_offset)
     }
@@ -119,11 +119,12 @@ impl ReplicaManager {
         found.records.read().map_err(|source| unsettled.refuse(failed(source)))
     }
 
-    /// The high watermark, as long as this broker leads in `epoch`.
+    /// The high watermark, as long as this broker leads in `epoch`. Records that still await a
+    /// flush do not count.
     pub fn high_watermark_of(&self, partition: &Partition, epoch: LeaderEpoch) -> Option<Offset> {
         let replica = partition.lock();
         let leads = replica.state.is_leader() && replica.state.leader_epoch() == epoch;
-        leads.then(|| replica.state.high_watermark().offset)
+        leads.then(|| replica.state.high_watermark().offset.min(replica.acknowledgeable_end()))
     }
 
     /// Registers the one watcher of `topic`. It is called with no lock held.

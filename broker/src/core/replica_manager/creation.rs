@@ -30,7 +30,20 @@ pub(super) struct Images<'a> {
 const MAX_RETRIES_PER_TICK: usize = 100;
 
 impl ReplicaManager {
-    /// Returns the local partition, creating its log if necessary.
+    /// Removes the log of a topic of the same name that was deleted while this broker was down
+    /// (I01).
+    pub(super) fn remove_namesake(&self, id: &TopicIdPartition, now: Now) {
+        if let Some(Slot::Online(known)) = self.logs.get(&id.topic_partition)
+            && known.id().topic_id != id.topic_id
+        {
+            let mut changes = FetcherChanges::default();
+            self.remove_replica(&id.topic_partition, known.id().topic_id, &mut changes, now);
+            self.host.fetchers.change(changes.stop, Vec::new());
+        }
+    }
+
+    /// Returns the local partition, creating its log if necessary. Call
+    /// [`ReplicaManager::remove_namesake`] first.
     pub(super) fn replica_for(
         &self,
         images: Images<'_>,
@@ -38,24 +51,13 @@ impl ReplicaManager {
         image: &PartitionImage,
         now: Now,
     ) -> Result<Arc<Partition>, CreateError> {
-        let known = match self.logs.get(&id.topic_partition) {
-            Some(Slot::Online(partition)) => Some(partition),
+        match self.logs.get(&id.topic_partition) {
+            Some(Slot::Online(partition)) => return Ok(partition),
             // Never recreate an offline replica in another directory (C08, KAFKA-16234).
             Some(Slot::Offline(topic_id)) if topic_id == id.topic_id => {
                 return Err(CreateError::Offline);
             }
-            Some(Slot::Offline(_)) | None => None,
-        };
-        if let Some(partition) = known {
-            if partition.id().topic_id == id.topic_id {
-                return Ok(partition);
-            }
-            // The log belongs to a topic of the same name that was deleted while this broker was
-            // down (I01).
-            let mut changes = FetcherChanges::default();
-            let old = partition.id().topic_id;
-            self.remove_replica(&id.topic_partition, old, &mut changes, now);
-            self.host.fetchers.change(changes.stop, Vec::new());
+            Some(Slot::Offline(_)) | None => {}
         }
         if !self.may_create(images, id, image) {
             self.mark_lost(id, image, now);

@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
@@ -14,7 +15,7 @@ use replication::delayed_produce::{Settlement, settle_delete_records};
 use replication::fetch_session::{FetchContext, PartitionSlot};
 use replication::purgatory::{DelayedOperation, Trigger};
 
-use super::append::{ProduceOutcome, ProduceReply, ack_status};
+use super::append::{Appended, ProduceOutcome, ProduceReply, ack_status};
 use super::delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
 use super::fetch::{FetchParams, FetchReply};
 use crate::core::partition::Partition;
@@ -40,7 +41,7 @@ impl fmt::Debug for DelayedRequest {
     }
 }
 
-/// An appended acks=all batch that is awaiting replication.
+/// An appended batch that is awaiting replication or a flush.
 #[derive(Debug)]
 pub(super) struct WaitingProduce {
     /// Index into the request's outcomes.
@@ -48,6 +49,7 @@ pub(super) struct WaitingProduce {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     required: Offset,
+    acks: i16,
     /// Final once set: losing leadership later does not revoke an acknowledgement.
     settled: Mutex<Settlement>,
 }
@@ -56,36 +58,49 @@ impl WaitingProduce {
     pub(super) fn new(
         at: usize,
         partition: Arc<Partition>,
-        epoch: LeaderEpoch,
-        required: Offset,
+        appended: &Appended,
+        acks: i16,
     ) -> Self {
-        Self { at, partition, epoch, required, settled: Mutex::new(Settlement::Pending) }
+        let Appended { epoch, required, .. } = *appended;
+        Self { at, partition, epoch, required, acks, settled: Mutex::new(Settlement::Pending) }
+    }
+
+    fn key(&self) -> &TopicPartition {
+        &self.partition.id().topic_partition
     }
 
     fn is_complete(&self) -> bool {
-        let status = || ack_status(&self.partition, self.epoch, self.required).into();
+        let status = || ack_status(&self.partition, self.epoch, self.required, self.acks).into();
         self.settled.lock().advance(status)
     }
 }
 
-/// A produce with acks=all whose records are appended.
+/// A produce whose records are appended. It is checked once per partition, so each check must be
+/// cheap even if there are thousands.
 pub(super) struct DelayedProduce {
+    /// Sorted by partition name.
     waiting: Vec<WaitingProduce>,
+    /// The number of leading entries known to be complete.
+    completed: AtomicUsize,
     outcomes: Vec<ProduceOutcome>,
     reply: ProduceReply,
 }
 
 impl DelayedProduce {
     pub(super) fn new(
-        waiting: Vec<WaitingProduce>,
+        mut waiting: Vec<WaitingProduce>,
         outcomes: Vec<ProduceOutcome>,
         reply: ProduceReply,
     ) -> Self {
-        Self { waiting, outcomes, reply }
+        waiting.sort_by(|a, b| a.key().cmp(b.key()));
+        Self { waiting, completed: AtomicUsize::new(0), outcomes, reply }
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.waiting.iter().all(WaitingProduce::is_complete)
+        let known = self.completed.load(Ordering::Relaxed);
+        let more = self.waiting[known..].iter().take_while(|waiting| waiting.is_complete()).count();
+        self.completed.fetch_max(known + more, Ordering::Relaxed);
+        known + more == self.waiting.len()
     }
 
     pub(super) fn keys(&self) -> Vec<TopicPartition> {
@@ -129,8 +144,10 @@ impl DelayedOperation for DelayedProduce {
     fn is_satisfied(&self, trigger: Trigger<'_, TopicPartition>) -> bool {
         if let Trigger::Key(key) = trigger {
             // Only this partition changed, so check the others only once it is complete.
-            let of_key = |waiting: &&WaitingProduce| waiting.partition.id().topic_partition == *key;
-            if !self.waiting.iter().filter(of_key).all(WaitingProduce::is_complete) {
+            let first = self.waiting.partition_point(|waiting| waiting.key() < key);
+            let mut of_key =
+                self.waiting[first..].iter().take_while(|waiting| waiting.key() == key);
+            if !of_key.all(WaitingProduce::is_complete) {
                 return false;
             }
         }

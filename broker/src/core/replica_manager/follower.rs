@@ -2,6 +2,9 @@
 //! watermark and log start offset, and truncating on divergence (T03, T04, T08, T11).
 //!
 //! Writes are rejected once the partition no longer follows the fetcher's leader epoch (T10).
+//!
+//! A truncation blocks its fetcher until it is durable, but holds the partition lock only for the
+//! in-memory change. Appends never wait for a sync.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +15,19 @@ use replication::EpochEndOffset;
 use replication::partition::{PartitionState, Wake};
 use replication::trace::{Event, Why};
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
-use storage::LogError;
+use storage::{FlushScope, LogError};
 
 use super::ReplicaManager;
 use crate::core::partition::{DeferredEffects, Partition, Replica};
+
+/// What a truncation removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    /// The records from the offset on.
+    Tail,
+    /// All records. The log restarts at the offset.
+    All,
+}
 
 impl ReplicaManager {
     fn followed(&self, partition: &TopicIdPartition) -> Result<Arc<Partition>, ReplicaError> {
@@ -44,40 +56,64 @@ impl ReplicaManager {
         }
     }
 
-    /// Lowers the checkpoints to `offset`, runs `truncate` if the replica still follows
-    /// `leader_epoch`, and applies the effects.
+    /// Truncates if the replica still follows `leader_epoch`, and applies the effects.
     fn truncate(
         &self,
         partition: &TopicIdPartition,
-        (leader_epoch, offset): (LeaderEpoch, Offset),
-        event: impl FnOnce(Offset, Offset) -> Event,
-        why: Why,
-        truncate: impl FnOnce(&mut Replica) -> Result<(), LogError>,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        removal: Removal,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        let checkpoints = self
-            .logs
-            .lower_checkpoints(&found, offset)
-            .map_err(|error| self.replica_error(&found, error))?;
-        let mut replica = found.lock();
-        check_follows(&replica.state, leader_epoch)?;
-        let from = replica.log.log_end_offset();
-        let truncate = truncate(&mut replica).and_then(|()| {
-            let facts = replica.facts();
-            let effects = replica.state.on_truncated(&facts, why);
-            replica.apply_effects(effects)
-        });
-        let to = replica.log.log_end_offset();
-        drop(replica);
-        drop(checkpoints);
-        match truncate {
-            Ok(mut deferred) => {
-                deferred.events.insert(0, event(from, to));
-                self.apply_deferred(&found, deferred);
-                Ok(())
-            }
-            Err(error) => Err(self.replica_error(&found, error)),
+        let mut deferred = DeferredEffects::default();
+        let truncate = || self.truncate_files(&found, leader_epoch, offset, removal, &mut deferred);
+        let truncated = self.logs.blocking(truncate);
+        self.apply_deferred(&found, deferred);
+        truncated.unwrap_or_else(|error| Err(self.replica_error(&found, error)))
+    }
+
+    /// Lowers the checkpoints, truncates and syncs. `deferred` is set even if the sync fails. The
+    /// inner error means that the role has changed.
+    fn truncate_files(
+        &self,
+        partition: &Partition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        removal: Removal,
+        deferred: &mut DeferredEffects,
+    ) -> Result<Result<(), ReplicaError>, LogError> {
+        let files = partition.lock_files();
+        let _checkpoints = self.logs.lower_checkpoints(partition, offset)?;
+        let mut replica = partition.lock();
+        let mut copy =
+            if removal == Removal::Tail { replica.log.prefix_copy(offset)? } else { None };
+        if let Some(copy) = &mut copy {
+            drop(replica);
+            copy.run()?;
+            replica = partition.lock();
         }
+        if let Err(error) = check_follows(&replica.state, leader_epoch) {
+            return Ok(Err(error));
+        }
+        let (name, from) = (partition.id().topic_partition.clone(), replica.log.log_end_offset());
+        let (why, event) = match removal {
+            Removal::Tail => {
+                replica.log.truncate_unsynced(offset, copy, self.now())?;
+                let (to, why) = (replica.log.log_end_offset(), Why::CommonEpochEnd);
+                (why, Event::Truncated { partition: name, from, to, complete: false, why })
+            }
+            Removal::All => {
+                replica.log.truncate_fully_unsynced(offset, None, self.now())?;
+                let why = Why::BelowLeaderLogStart;
+                (why, Event::TruncatedFully { partition: name, from, to: offset, why })
+            }
+        };
+        let facts = replica.facts();
+        let effects = replica.state.on_truncated(&facts, why);
+        *deferred = replica.apply_effects(effects)?;
+        deferred.events.insert(0, event);
+        drop(replica);
+        files.flush(FlushScope::Pending).map(Ok)
     }
 
     fn append_locked(
@@ -148,18 +184,7 @@ impl ReplicaAccess for ReplicaManager {
         leader_epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), ReplicaError> {
-        let topic_partition = partition.topic_partition.clone();
-        let event = move |from, to| Event::Truncated {
-            partition: topic_partition,
-            from,
-            to,
-            complete: false,
-            why: Why::CommonEpochEnd,
-        };
-        let now = self.now();
-        self.truncate(partition, (leader_epoch, offset), event, Why::CommonEpochEnd, |replica| {
-            replica.log.truncate_to(offset, now).map(|_| ())
-        })
+        self.truncate(partition, leader_epoch, offset, Removal::Tail)
     }
 
     fn truncate_fully_and_start_at(
@@ -168,21 +193,7 @@ impl ReplicaAccess for ReplicaManager {
         leader_epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), ReplicaError> {
-        let topic_partition = partition.topic_partition.clone();
-        let event = move |from, to| Event::TruncatedFully {
-            partition: topic_partition,
-            from,
-            to,
-            why: Why::BelowLeaderLogStart,
-        };
-        let now = self.now();
-        self.truncate(
-            partition,
-            (leader_epoch, offset),
-            event,
-            Why::BelowLeaderLogStart,
-            |replica| replica.log.truncate_fully_and_start_at(offset, None, now),
-        )
+        self.truncate(partition, leader_epoch, offset, Removal::All)
     }
 
     fn append_from_leader(
@@ -213,6 +224,9 @@ impl ReplicaAccess for ReplicaManager {
             Ok((appended, replica.apply_effects(effects)?))
         });
         let log = log_of(&replica);
+        if replica.log.is_flush_owed() {
+            self.logs.request_flush(&found);
+        }
         drop(replica);
         let (appended, mut deferred) = match done {
             Ok(done) => done,
@@ -238,6 +252,10 @@ impl ReplicaAccess for ReplicaManager {
 
     fn hold(&self, partition: &TopicIdPartition) -> Duration {
         self.followed(partition).map_or(Duration::ZERO, |found| self.follower_throttle_time(&found))
+    }
+
+    fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
+        self.followed(partition).is_ok_and(|found| found.lock().log.is_flush_owed())
     }
 
     fn trace(&self, event: Event) {

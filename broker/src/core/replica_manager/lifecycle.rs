@@ -74,7 +74,8 @@ impl ReplicaManager {
         }))
     }
 
-    /// Runs all due work, including log maintenance. Returns the deadline for the next call.
+    /// Runs all due work. Returns the deadline for the next call. This includes flushes and log
+    /// maintenance, unless the host has set [`DiskWorkers`](crate::core::log_manager::DiskWorkers).
     pub fn on_tick(self: &Arc<Self>) -> Instant {
         let now = self.now();
         let expiry = self.expire(now);
@@ -87,10 +88,22 @@ impl ReplicaManager {
         }
         let proposals = self.send_proposals(now);
         let assignments = self.send_assignments(now);
+        let mut disk_jobs = [None, None];
+        match self.logs.workers() {
+            None => disk_jobs = [self.on_flush_tick(), Some(self.on_maintenance_tick())],
+            Some(workers) if self.logs.is_scan_due(now.monotonic) => workers.wake_maintenance(),
+            Some(_) => {}
+        }
+        let deadlines = [expiry, proposals, assignments].into_iter().chain(disk_jobs);
+        deadlines.flatten().fold(next_isr_check, Instant::min)
+    }
+
+    /// Runs the log maintenance that is due, blocking on disk I/O. Returns the deadline for the
+    /// next call.
+    pub fn on_maintenance_tick(&self) -> Instant {
+        let now = self.now();
         self.with_logs(|logs, events| logs.on_tick(now, events));
-        let creations = self.retry_creations(now);
-        let next = self.logs.next_deadline().min(next_isr_check);
-        [expiry, proposals, assignments, creations].into_iter().flatten().fold(next, Instant::min)
+        self.retry_creations(now).into_iter().fold(self.logs.next_deadline(), Instant::min)
     }
 
     /// Drops all delayed requests without responding or touching the disk.

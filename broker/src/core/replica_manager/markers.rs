@@ -37,12 +37,7 @@ impl ReplicaManager {
                 .and_then(|at| Ok((self.append_marker(&at, *ending, bytes, now)?, at)));
             match appended {
                 Ok((appended, partition)) => {
-                    waiting.push(WaitingProduce::new(
-                        outcomes.len(),
-                        partition,
-                        appended.epoch,
-                        appended.required,
-                    ));
+                    waiting.push(WaitingProduce::new(outcomes.len(), partition, &appended, -1));
                     outcomes.push(appended.outcome);
                 }
                 Err(refused) => outcomes.push(refused),
@@ -80,14 +75,13 @@ impl ReplicaManager {
                 return Err(self.append_failed(partition, &error));
             }
         };
-        let facts = replica.facts();
-        let effects = replica.state.on_leader_append(&facts, metadata.as_ref(), now.monotonic);
-        let deferred = replica.apply_effects(effects);
+        let deferred = self.after_leader_append(partition, &mut replica, &metadata, now);
+        let awaits_flush = replica.log.is_flush_owed();
         drop(replica);
         partition.counts().on_appended(appended.record_count, appended.size_bytes);
         let deferred = deferred.map_err(|error| self.append_failed(partition, &error))?;
         self.apply_deferred(partition, with_append_event(deferred, partition, &appended, epoch));
         let outcome = ProduceOutcome::appended(appended.base_offset, log_start);
-        Ok(Appended { outcome, epoch, required: appended.last_offset.next() })
+        Ok(Appended { outcome, epoch, required: appended.last_offset.next(), awaits_flush })
     }
 }

@@ -36,7 +36,7 @@ impl ReplicaManager {
         let metadata = Arc::new(MetadataCache { image, local_epoch });
         let previous = std::mem::replace(&mut *self.metadata.write(), metadata.clone());
         let now = self.now();
-        // Held throughout, to exclude creation retries on the tick thread.
+        // Held throughout, to exclude creation retries during maintenance.
         let mut pending_creations = self.pending_creations.lock();
         let mut changes = FetcherChanges::default();
         self.resolve_duplicates(&metadata, &mut changes, now);
@@ -84,8 +84,7 @@ impl ReplicaManager {
     }
 
     /// Creates all logs and then assigns roles, so that one sync per log directory makes every new
-    /// partition directory durable before it is written to. The files inside become durable with
-    /// the first batch ([`storage::Log::assign_leader_epoch`]).
+    /// partition directory durable before it is written to.
     ///
     /// Returns the partitions left without a role because creating or syncing ran out of file
     /// descriptors.
@@ -99,6 +98,7 @@ impl ReplicaManager {
         let metadata = images.now;
         let mut here = Vec::with_capacity(affected.len());
         let mut pending_creations = Vec::new();
+        let mut assigned = Vec::with_capacity(affected.len());
         for (topic_id, index) in affected {
             let Some(topic) = metadata.image.topic(*topic_id) else {
                 continue;
@@ -114,14 +114,23 @@ impl ReplicaManager {
                 self.remove_replica(&id.topic_partition, *topic_id, changes, now);
                 continue;
             }
+            self.remove_namesake(&id, now);
+            assigned.push((id, image));
+        }
+        // Removals come first, so that they share the sync that precedes the first creation.
+        for (id, image) in assigned {
             match self.replica_for(images, &id, image, now) {
                 Ok(partition) => here.push((partition, image)),
                 Err(CreateError::Offline) => {}
-                Err(CreateError::NoDescriptor) => pending_creations.push((*topic_id, *index)),
+                Err(CreateError::NoDescriptor) => {
+                    pending_creations.push((id.topic_id, id.topic_partition.partition))
+                }
             }
         }
-        let partitions = here.iter().map(|(partition, _)| partition.as_ref());
+        let partitions = here.iter().map(|(partition, _)| partition);
         self.with_logs(|logs, events| logs.sync_dirs(partitions, events));
+        // Followers must not be charged for the time that the disk took.
+        let now = self.now();
         for (partition, image) in here {
             if !self.logs.is_online(&partition) {
                 // The log directory failed after the lookup. A heartbeat reports only the

@@ -15,6 +15,7 @@ mod creation;
 mod delayed;
 mod delete_records;
 mod fetch;
+mod flushes;
 mod follower;
 mod idle_fetch;
 mod isr;

@@ -3,4 +3,5 @@
 mod cleaner;
 mod descriptors;
 mod dir_failures;
+mod slow_disk;
 mod throttle;

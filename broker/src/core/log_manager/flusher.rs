@@ -1,0 +1,73 @@
+//! Flushes logs without their partition locks, and queues the flushes that `flush.messages`
+//! requires. Appends made during one flush share the next.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::TopicIdPartition;
+use replication::time::Instant;
+use storage::{FlushScope, LogError};
+
+use super::{LogEvent, LogManager, RETRY_BACKOFF};
+use crate::core::partition::{FilesGuard, Partition};
+
+/// The partitions whose acknowledgements are waiting for a flush.
+pub(super) type FlushQueue = BTreeMap<TopicIdPartition, Arc<Partition>>;
+
+impl FilesGuard<'_> {
+    /// Flushes the log, holding the partition lock only before and after the syncs.
+    pub(crate) fn flush(&self, scope: FlushScope) -> Result<(), LogError> {
+        let ticket = self.partition().lock().untracked().log.begin_flush_of(scope)?;
+        if let Some(ticket) = ticket {
+            ticket.sync()?;
+            self.partition().lock().untracked().log.complete_flush(&ticket);
+        }
+        Ok(())
+    }
+}
+
+impl LogManager {
+    /// Queues a flush, which ends with [`LogEvent::Flushed`]. The partition may be locked.
+    pub(crate) fn request_flush(&self, partition: &Arc<Partition>) {
+        self.flush_queue.lock().insert(partition.id().clone(), partition.clone());
+        match self.workers() {
+            Some(workers) => workers.wake_flusher(),
+            None => (self.host.wake_by)(self.now().monotonic),
+        }
+    }
+
+    /// Runs the queued flushes. Returns when to retry any that ran out of file descriptors.
+    pub(crate) fn on_flush_tick(&self, events: &mut Vec<LogEvent>) -> Option<Instant> {
+        let queued = std::mem::take(&mut *self.flush_queue.lock());
+        let mut retry_at = None;
+        let flush = |files: &FilesGuard<'_>| files.flush(FlushScope::All);
+        for (partition, flushed) in self.on_files_of(queued.into_values().collect(), &flush) {
+            let Err(error) = flushed else {
+                events.push(LogEvent::Flushed(partition));
+                continue;
+            };
+            self.on_storage_failure(&partition, &error, events);
+            if error.is_out_of_descriptors() {
+                self.flush_queue.lock().entry(partition.id().clone()).or_insert(partition);
+                retry_at = Some(self.now().monotonic + RETRY_BACKOFF);
+            }
+        }
+        retry_at
+    }
+
+    /// Runs `work` on the files of each partition, concurrently if the host has threads. Removed
+    /// partitions are skipped and left out of the result.
+    pub(super) fn on_files_of<T: Send>(
+        &self,
+        partitions: Vec<Arc<Partition>>,
+        work: &(dyn Fn(&FilesGuard<'_>) -> T + Sync),
+    ) -> Vec<(Arc<Partition>, T)> {
+        let done = storage::map_in_parallel(partitions, self.threads(), |partition| {
+            let files = partition.lock_files();
+            let result = (!partition.is_removed()).then(|| work(&files));
+            drop(files);
+            Some((partition, result?))
+        });
+        done.into_iter().flatten().collect()
+    }
+}
