@@ -478,6 +478,11 @@ impl<S: QuorumStorage> ControllerNode<S> {
         self.quorum.resign(lost, now)
     }
 
+    /// See [`QuorumNode::on_drained`].
+    pub fn on_drained(&mut self, elapsed: std::time::Duration, now: Now) {
+        self.quorum.on_drained(elapsed, now);
+    }
+
     /// Reports that messages to `peer` were lost.
     pub fn report_unreachable(&mut self, peer: NodeId) {
         self.quorum.report_unreachable(peer);

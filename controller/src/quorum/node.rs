@@ -11,6 +11,7 @@ mod inbound;
 mod log;
 mod membership;
 mod recovery;
+mod slow_disk;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -393,6 +394,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
                 self.contacts.clear();
                 self.snapshots_sent.clear();
             }
+            self.last_tick = self.last_tick.min(now.monotonic);
             self.seen = current;
         }
         if self.raw.raft.leader_id != 0 {

@@ -466,6 +466,8 @@ impl Thread {
                     && self.node.resign(&stopping.unreachable, now).is_some()
             });
             self.node.drain(now, &mut self.effects)?;
+            let drained = self.clock.now();
+            self.node.on_drained(drained.monotonic.since(now.monotonic), drained);
             // Only a leader confirms the list. Recording it sooner would make a typo permanent.
             if self.must_record_voters && self.node.status().leader.is_some() {
                 let quorum = self.node.quorum();
