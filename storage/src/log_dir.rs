@@ -43,8 +43,11 @@ pub enum LogDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// The directory has files but no `meta.properties`, so its owner is unknown.
-    #[error("{path} is not empty and has no meta.properties; found {found}")]
+    /// The directory has data but no `meta.properties`, so its owner is unknown.
+    #[error(
+        "{path} is not empty and has no meta.properties; found {found}. Restore \
+         meta.properties, move that entry away, or use another directory"
+    )]
     NotFormatted {
         /// The directory.
         path: PathBuf,
@@ -427,9 +430,8 @@ fn format(
     identity: &Identity,
     directory_id: Uuid,
 ) -> Result<MetaProperties, LogDirError> {
-    let allowed = [LOCK, "lost+found", "meta.properties.tmp"];
     let entries = disk.list(path).at("list", path)?;
-    if let Some(found) = entries.into_iter().find(|entry| !allowed.contains(&entry.name.as_str())) {
+    if let Some(found) = entries.into_iter().find(|entry| may_be_data(&entry.name, entry.is_dir)) {
         return Err(LogDirError::NotFormatted { path: path.to_path_buf(), found: found.name });
     }
     let meta = MetaProperties {
@@ -439,6 +441,23 @@ fn format(
     };
     checkpoint::write_meta_properties(disk, path, &meta)?;
     Ok(meta)
+}
+
+/// Whether an entry of an unformatted directory could be mistaken for this node's data. As in
+/// Kafka, other files, such as `.gitkeep`, are left alone.
+fn may_be_data(name: &str, is_dir: bool) -> bool {
+    if is_dir {
+        let is_system = name == "lost+found" || name.starts_with('.');
+        return !(is_system && matches!(dir_kind(name), DirKind::Other));
+    }
+    [
+        checkpoint::CLEAN_SHUTDOWN,
+        checkpoint::CLEANER_OFFSETS,
+        checkpoint::HIGH_WATERMARKS,
+        checkpoint::LOG_START_OFFSETS,
+        checkpoint::RECOVERY_POINTS,
+    ]
+    .contains(&name)
 }
 
 fn check_owner(path: &Path, meta: &MetaProperties, identity: &Identity) -> Result<(), LogDirError> {

@@ -40,11 +40,41 @@ fn empty_directory_is_formatted_and_locked() {
 }
 
 #[test]
-fn rejects_non_empty_unformatted_directory() {
+fn rejects_unformatted_directory_that_holds_data() {
+    for (name, is_dir) in [
+        ("orders-0", true),
+        (".orders-0", true),
+        ("__cluster_metadata-0", true),
+        ("documents", true),
+        (checkpoint::CLEAN_SHUTDOWN, false),
+        (checkpoint::HIGH_WATERMARKS, false),
+    ] {
+        let root = tempfile::tempdir().expect("temporary directory");
+        let path = root.path().join(name);
+        if is_dir { std::fs::create_dir(path) } else { std::fs::write(path, "") }.expect("created");
+        let rejected = open(root.path());
+        assert!(
+            matches!(&rejected, Err(LogDirError::NotFormatted { found, .. }) if found == name),
+            "{rejected:?}"
+        );
+    }
+}
+
+#[test]
+fn stray_files_in_a_new_directory_are_left_alone() {
     let root = tempfile::tempdir().expect("temporary directory");
-    std::fs::write(root.path().join("thesis.doc"), "text").expect("written");
-    let rejected = open(root.path());
-    assert!(matches!(rejected, Err(LogDirError::NotFormatted { .. })), "{rejected:?}");
+    let files = [".gitkeep", ".DS_Store", "README.md"];
+    for name in files {
+        std::fs::write(root.path().join(name), "kept").expect("written");
+    }
+    for name in ["lost+found", ".snapshot"] {
+        std::fs::create_dir(root.path().join(name)).expect("created");
+    }
+    let dir = open(root.path()).expect("formatted");
+    assert!(dir.load(options(&|_| small()), now(1)).expect("loads").logs.is_empty());
+    for name in files {
+        assert_eq!(std::fs::read_to_string(root.path().join(name)).expect("read"), "kept");
+    }
 }
 
 #[test]
