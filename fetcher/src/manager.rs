@@ -116,6 +116,27 @@ impl FetcherManager {
         self.finish(plan)
     }
 
+    /// Changes `num.replica.fetchers`, and moves the partitions whose fetcher id changes.
+    pub fn resize(&mut self, fetchers_per_leader: u32) -> Plan {
+        self.fetchers_per_leader = fetchers_per_leader.max(1);
+        let moved = self.assignments.iter().filter(|(partition, assigned)| {
+            let id = fetcher_id(&partition.topic_partition, self.fetchers_per_leader);
+            id != assigned.fetcher.fetcher_id
+        });
+        let follows: Vec<Follow> = moved
+            .map(|(partition, assigned)| Follow {
+                partition: partition.clone(),
+                leader: assigned.fetcher.leader,
+                leader_epoch: assigned.leader_epoch,
+            })
+            .collect();
+        let mut removed = Plan::default();
+        for follow in &follows {
+            self.unassign(&follow.partition, &mut removed);
+        }
+        Plan { removals: removed.removals, ..self.follow(follows) }
+    }
+
     fn unassign(&mut self, partition: &TopicIdPartition, plan: &mut Plan) {
         let Some(assigned) = self.assignments.remove(partition) else {
             return;

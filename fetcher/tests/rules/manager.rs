@@ -23,6 +23,21 @@ fn the_fetcher_id_uses_javas_string_hash() {
 }
 
 #[test]
+fn resizing_moves_only_the_partitions_whose_fetcher_changes() {
+    let mut manager = FetcherManager::new(1);
+    manager.follow([follow(0, 1, 4), follow(1, 1, 5)]);
+    let plan = manager.resize(2);
+    assert_eq!(plan.removals, [(fetcher_key(1, 0), vec![tip(1)])].into());
+    assert_eq!(plan.additions.keys().collect::<Vec<_>>(), [&fetcher_key(1, 1)]);
+    assert_eq!(plan.additions[&fetcher_key(1, 1)][0].leader_epoch, LeaderEpoch(5));
+    assert!(plan.idle.is_empty() && manager.resize(2).is_empty());
+
+    let plan = manager.resize(1);
+    assert_eq!(plan.idle, [fetcher_key(1, 1)]);
+    assert_eq!(manager.fetcher_of(&tip(1)), Some(fetcher_key(1, 0)));
+}
+
+#[test]
 fn inv_i12_a_partition_leaves_its_old_fetcher_before_it_enters_the_new_one() {
     let mut manager = FetcherManager::new(2);
     let plan = manager.follow([follow(0, 1, 0), follow(1, 1, 0), follow(2, 1, 0)]);
