@@ -20,6 +20,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_client(host)
         .build_server(host)
         .bytes(".highwater.control")
+        // Its value may be a password.
+        .skip_debug([".highwater.metadata.Config"])
         .compile_fds(descriptors)?;
     Ok(())
 }

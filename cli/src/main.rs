@@ -55,9 +55,10 @@ enum Command {
     Sim(sim::SimArguments),
 }
 
-fn main() -> ExitCode {
+fn run() -> anyhow::Result<()> {
+    settings::reject_split_secrets(std::env::args_os())?;
     let arguments = Arguments::parse();
-    let result = match arguments.command {
+    match arguments.command {
         None => up::run(&arguments.up),
         Some(Command::Up(arguments)) => up::run(&arguments),
         Some(Command::Serve(arguments)) => serve::run(&arguments),
@@ -68,8 +69,11 @@ fn main() -> ExitCode {
         Some(Command::Trace(arguments)) => trace::run(&arguments),
         Some(Command::Scenario(command)) => scenario::run(&command),
         Some(Command::Sim(arguments)) => sim::run(&arguments),
-    };
-    match result {
+    }
+}
+
+fn main() -> ExitCode {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("highwater: {}", testkit::real::error_chain(&*error));

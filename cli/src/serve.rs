@@ -35,7 +35,7 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         })?,
         None => Settings::new(),
     };
-    let from_environment = environment::from_variables(std::env::vars());
+    let from_environment = environment::from_os_variables(std::env::vars_os())?;
     let sets = parse_sets(&arguments.sets)?;
     if arguments.file.is_none() && from_environment.settings.is_empty() && sets.is_empty() {
         bail!("no configuration; pass a properties file, KAFKA_* environment variables or --set");

@@ -60,7 +60,7 @@ pub struct UpArguments {
 
 /// Runs the cluster until SIGINT or SIGTERM.
 pub fn run(arguments: &UpArguments) -> Result<()> {
-    logging::start(&format!("error,{}=warn", WaitLog::TARGET));
+    logging::start(&format!("error,{}=warn,broker::core::dynamic_config=warn", WaitLog::TARGET));
     let spec = arguments.spec()?;
     let stop = signals::shutdown_channel()?;
     foreground::run(&spec, arguments.control.as_deref(), &stop, &mut Console(arguments))

@@ -45,6 +45,18 @@ pub(crate) fn voters_of_snapshot(snapshot: &[u8]) -> Result<VoterSet, RecordDeco
     Ok(voters.as_ref().map(VoterSet::from_record).unwrap_or_default())
 }
 
+impl std::fmt::Debug for Config {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let value = self.value.as_deref().map(|value| crate::config::redact(&self.key, value));
+        f.debug_struct("Config")
+            .field("resource_type", &self.resource_type)
+            .field("resource_name", &self.resource_name)
+            .field("key", &self.key)
+            .field("value", &value)
+            .finish()
+    }
+}
+
 impl MetadataSnapshot {
     /// Encodes the snapshot.
     pub fn to_bytes(&self) -> bytes::Bytes {

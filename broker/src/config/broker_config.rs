@@ -1,22 +1,26 @@
 //! The typed configuration of a node, grouped by component. Each field names its Kafka key.
 //!
+//! A field for a key that the catalogue marks as having no effect is parsed but unused.
+//!
 //! Topic defaults such as `log.retention.ms` are not fields. They are resolved from
 //! [`BrokerConfig::properties`] by [`controller::config::ConfigLayers`].
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use controller::config::Redacted;
 use protocol::NodeId;
 use replication::quota::QuotaWindow;
 
-use super::checks;
 use super::endpoint::{Endpoint, HostAndPort, Voter};
 use super::listeners::ListenersConfig;
 use super::network::{self, ListenerAddress, NetworkSettings, buffer_bytes};
 use super::observability::{self, ObservabilityConfig};
 use super::reader::Reader;
 use super::report::{ConfigErrors, ConfigWarning};
+use super::{checks, warnings};
 use crate::core::coordinators::groups::GroupConfig;
 use crate::core::coordinators::transactions::TransactionSettings;
 
@@ -172,7 +176,7 @@ pub struct TopicCreationConfig {
 }
 
 /// The configuration of one node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct BrokerConfig {
     /// `node.id`.
     pub node_id: NodeId,
@@ -216,6 +220,33 @@ pub struct BrokerConfig {
     pub properties: BTreeMap<String, String>,
 }
 
+impl fmt::Debug for BrokerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BrokerConfig")
+            .field("node_id", &self.node_id)
+            .field("roles", &self.roles)
+            .field("rack", &self.rack)
+            .field("listeners", &self.listeners)
+            .field("quorum", &self.quorum)
+            .field("liveness", &self.liveness)
+            .field("replication", &self.replication)
+            .field("fetch", &self.fetch)
+            .field("log", &self.log)
+            .field("topics", &self.topics)
+            .field("quota_window", &self.quota_window)
+            .field("replication_quota_window", &self.replication_quota_window)
+            .field("groups", &self.groups)
+            .field("transactions", &self.transactions)
+            .field("network", &self.network)
+            .field("seeing", &self.seeing)
+            .field("kernel_tls", &self.kernel_tls)
+            .field("network_threads", &self.network_threads)
+            .field("io_threads", &self.io_threads)
+            .field("properties", &Redacted(&self.properties))
+            .finish()
+    }
+}
+
 impl BrokerConfig {
     /// Parses and validates merged settings (see [`super::merge`]). Returns the configuration with
     /// warnings for the caller to log, or every error found.
@@ -225,11 +256,12 @@ impl BrokerConfig {
         let settings = with_synonyms(settings);
         let mut reader = Reader::new(&settings);
         let config = BrokerConfig::read(&mut reader, settings.clone());
-        let mut warnings = reader.warnings();
-        checks::check(&config, &mut reader, &mut warnings);
+        checks::check(&config, &mut reader);
         if reader.errors.is_empty() {
+            let warnings = warnings::collect(&config);
             Ok((config, warnings))
         } else {
+            warnings::explain(&settings, &mut reader.errors);
             Err(ConfigErrors(reader.errors))
         }
     }
@@ -286,7 +318,10 @@ impl BrokerConfig {
 fn with_synonyms(settings: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut settings = settings.clone();
     for (key, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
-        if let (None, Some(id)) = (settings.get(key), settings.get(other)) {
+        // An invalid id is reported once, under the key that was set.
+        if let (None, Some(id)) = (settings.get(key), settings.get(other))
+            && id.trim().parse::<i32>().is_ok_and(|id| id >= 0)
+        {
             let id = id.clone();
             settings.insert(key.to_owned(), id);
         }
@@ -396,10 +431,14 @@ fn read_fetch(reader: &mut Reader<'_>) -> FetchConfig {
 fn read_log(reader: &mut Reader<'_>) -> LogConfig {
     let set = reader.list("log.dirs");
     let fallback = reader.list("log.dir");
-    let dirs: Vec<PathBuf> = if reader.is_set("log.dirs") { set } else { fallback }
-        .into_iter()
-        .map(PathBuf::from)
-        .collect();
+    let mut dirs: Vec<PathBuf> = Vec::new();
+    for dir in if reader.is_set("log.dirs") { set } else { fallback } {
+        // As in Kafka, a directory that is listed twice counts once.
+        let dir = PathBuf::from(dir);
+        if !dirs.contains(&dir) {
+            dirs.push(dir);
+        }
+    }
     let metadata_dir = reader.text("metadata.log.dir").map(PathBuf::from);
     LogConfig {
         metadata_dir: metadata_dir.or_else(|| dirs.first().cloned()).unwrap_or_default(),

@@ -1,43 +1,14 @@
 //! Cross-key validation, matching Kafka 4.4's startup checks.
 
-use std::collections::BTreeSet;
-
 use super::broker_config::BrokerConfig;
 use super::reader::Reader;
-use super::report::ConfigWarning;
-use super::tls::listener_prefix;
 
-/// Adds errors to `reader` and advice to `warnings`.
-pub(super) fn check(
-    config: &BrokerConfig,
-    reader: &mut Reader<'_>,
-    warnings: &mut Vec<ConfigWarning>,
-) {
+/// Adds errors to `reader`.
+pub(super) fn check(config: &BrokerConfig, reader: &mut Reader<'_>) {
     check_quorum(config, reader);
     check_replication(config, reader);
     check_log(config, reader);
     check_sockets(config, reader);
-    check_heartbeat(config, warnings);
-    check_prefixes(config, warnings);
-}
-
-/// Warns about keys for an unknown listener. Kafka ignores them silently, so a typo leaves the
-/// intended listener unconfigured.
-fn check_prefixes(config: &BrokerConfig, warnings: &mut Vec<ConfigWarning>) {
-    let listeners = &config.listeners;
-    let bound = listeners.broker.iter().chain(&listeners.controller);
-    let names = bound.map(|endpoint| &endpoint.listener).chain(&listeners.controller_names);
-    let prefixes: BTreeSet<String> =
-        names.chain([&listeners.inter_broker_name]).map(|name| listener_prefix(name)).collect();
-    for key in config.properties.keys().filter(|key| key.starts_with("listener.name.")) {
-        if !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
-            let known: Vec<&str> = prefixes.iter().map(String::as_str).collect();
-            warnings.push(ConfigWarning::Advice(format!(
-                "configuration {key} has no effect: no such listener; use the prefix {}",
-                known.join(" or ")
-            )));
-        }
-    }
 }
 
 fn check_quorum(config: &BrokerConfig, reader: &mut Reader<'_>) {
@@ -139,16 +110,5 @@ fn check_sockets(config: &BrokerConfig, reader: &mut Reader<'_>) {
         reader.conflict(format!(
             "queued.max.request.bytes ({queued}) must be at least socket.request.max.bytes ({frame}), or at most 0"
         ));
-    }
-}
-
-fn check_heartbeat(config: &BrokerConfig, warnings: &mut Vec<ConfigWarning>) {
-    let liveness = &config.liveness;
-    if liveness.heartbeat_interval * 2 > liveness.session_timeout {
-        let (interval, timeout) =
-            (liveness.heartbeat_interval.as_millis(), liveness.session_timeout.as_millis());
-        warnings.push(ConfigWarning::Advice(format!(
-            "broker.heartbeat.interval.ms ({interval}) should be at most half of broker.session.timeout.ms ({timeout}), or one missed heartbeat fences the broker"
-        )));
     }
 }

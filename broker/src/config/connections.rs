@@ -80,11 +80,6 @@ pub(super) fn read(
     quotas
 }
 
-/// Whether `key` is a per-listener connection limit.
-pub(super) fn is_listener_limit(key: &str) -> bool {
-    matches!(split_listener_key(key), Some((_, MAX_CONNECTIONS | CREATION_RATE)))
-}
-
 fn split_listener_key(key: &str) -> Option<(&str, &str)> {
     key.strip_prefix(LISTENER_PREFIX)?.split_once('.')
 }

@@ -3,6 +3,10 @@
 //! `.`. The image's JVM and logging variables are ignored.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt;
+
+use controller::config::{ConfigError, Redacted, Support};
 
 /// Variables used by the official image or Kafka's start scripts rather than by the broker.
 const NOT_CONFIGURATION: &[&str] = &[
@@ -21,7 +25,7 @@ const NOT_CONFIGURATION: &[&str] = &[
 const LOG4J_PREFIX: &str = "KAFKA_LOG4J_";
 
 /// Configuration read from the environment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct EnvironmentConfig {
     /// Keys in their dotted form with their values.
     pub settings: BTreeMap<String, String>,
@@ -29,7 +33,44 @@ pub struct EnvironmentConfig {
     pub cluster_id: Option<String>,
 }
 
-/// Extracts the configuration from environment variables, such as `std::env::vars()`.
+impl fmt::Debug for EnvironmentConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EnvironmentConfig")
+            .field("settings", &Redacted(&self.settings))
+            .field("cluster_id", &self.cluster_id)
+            .finish()
+    }
+}
+
+/// Extracts the configuration from `std::env::vars_os()`. Unrelated variables may hold any bytes.
+///
+/// # Errors
+/// The value of a configuration variable is not UTF-8.
+pub fn from_os_variables(
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<EnvironmentConfig, ConfigError> {
+    let mut readable = Vec::new();
+    for (name, value) in variables {
+        let name = name.to_string_lossy().into_owned();
+        match value.into_string() {
+            Ok(value) => readable.push((name, value)),
+            Err(_) if name == "CLUSTER_ID" || is_known_key(&name) => {
+                return Err(ConfigError::Conflict(format!(
+                    "the environment variable {name} is not valid UTF-8; re-encode or unset it"
+                )));
+            }
+            // An unknown `KAFKA_` variable still gets its warning.
+            Err(value) => readable.push((name, value.to_string_lossy().into_owned())),
+        }
+    }
+    Ok(from_variables(readable))
+}
+
+fn is_known_key(variable: &str) -> bool {
+    key_of_variable(variable).is_some_and(|key| Support::of_broker_key(&key).is_some())
+}
+
+/// Extracts the configuration from environment variables.
 pub fn from_variables(variables: impl IntoIterator<Item = (String, String)>) -> EnvironmentConfig {
     let mut config = EnvironmentConfig::default();
     for (name, value) in variables {

@@ -19,6 +19,13 @@ pub(super) fn read(reader: &mut Reader<'_>) -> GroupConfig {
 
 fn read_shard(reader: &mut Reader<'_>) -> ShardConfig {
     let protocols = reader.list("group.coordinator.rebalance.protocols");
+    if !protocols.iter().any(|name| name == "classic") {
+        reader.reject(
+            "group.coordinator.rebalance.protocols",
+            protocols.join(","),
+            "it must include classic, which cannot be disabled",
+        );
+    }
     let retention = reader.number("offsets.retention.minutes");
     ShardConfig {
         max_size: reader.size("group.max.size"),
@@ -31,7 +38,7 @@ fn read_shard(reader: &mut Reader<'_>) -> ShardConfig {
         consumer_protocol_enabled: protocols.iter().any(|name| name == "consumer"),
         migration_policy: read_policy(reader),
         consumer_max_size: reader.size("group.consumer.max.size"),
-        consumer_assignors: reader.list("group.consumer.assignors"),
+        consumer_assignors: read_assignors(reader),
         consumer_session_timeout: reader.millis("group.consumer.session.timeout.ms"),
         consumer_min_session_timeout: reader.millis("group.consumer.min.session.timeout.ms"),
         consumer_max_session_timeout: reader.millis("group.consumer.max.session.timeout.ms"),
@@ -46,6 +53,20 @@ fn read_shard(reader: &mut Reader<'_>) -> ShardConfig {
         consumer_regex_refresh_interval: reader.millis("group.consumer.regex.refresh.interval.ms"),
         ..ShardConfig::default()
     }
+}
+
+/// Kafka accepts a built-in assignor by name or by class.
+fn read_assignors(reader: &mut Reader<'_>) -> Vec<String> {
+    const KEY: &str = "group.consumer.assignors";
+    let mut names = Vec::new();
+    for text in reader.list(KEY) {
+        match text.trim_start_matches("org.apache.kafka.coordinator.group.assignor.") {
+            "uniform" | "UniformAssignor" => names.push("uniform".to_owned()),
+            "range" | "RangeAssignor" => names.push("range".to_owned()),
+            _ => reader.reject(KEY, &text, "only uniform and range are available"),
+        }
+    }
+    names
 }
 
 fn read_policy(reader: &mut Reader<'_>) -> MigrationPolicy {

@@ -1,13 +1,21 @@
-//! Checks that every key in the catalogue is accepted, and that every key marked as honoured is
-//! read.
+//! Checks the catalogue's classification of every key against the code.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use controller::config::{ConfigCatalogue, ConfigType};
+use controller::config::{ConfigCatalogue, ConfigDef, ConfigType, ConfigValue, ValidValues};
+use controller::records::Config;
+use controller::{ClusterImage, ImageDelta};
+use protocol::{LeaderEpoch, NodeId, Offset};
 
 use super::reader::Reader;
 use super::tests::{combined, loaded, with};
 use super::*;
+use crate::core::settings::{SettingsReader, StaticConfigs};
+
+const TOPIC: i32 = 2;
+const BROKER: i32 = 4;
 
 /// A valid value for `key`.
 fn sample(key: &str, kind: ConfigType, default: Option<&'static str>) -> String {
@@ -16,6 +24,7 @@ fn sample(key: &str, kind: ConfigType, default: Option<&'static str>) -> String 
         "compression.gzip.level" => "5",
         "num.replica.alter.log.dirs.threads" => "1",
         "controller.quorum.bootstrap.servers" => "h:9093",
+        "replica.selector.class" => "org.apache.kafka.common.replica.RackAwareReplicaSelector",
         "metadata.log.dir" => "/var/m",
         "advertised.listeners" => "PLAINTEXT://h:9092",
         "inter.broker.listener.name" => "PLAINTEXT",
@@ -37,17 +46,21 @@ fn sample(key: &str, kind: ConfigType, default: Option<&'static str>) -> String 
 }
 
 #[test]
-fn every_key_of_kafka_is_accepted_with_at_most_one_warning() {
-    let mut without_effect = 0;
+fn a_static_key_warns_exactly_if_it_has_no_effect() {
     for def in ConfigCatalogue::broker().iter() {
-        let value = sample(def.name, def.kind, def.default_text());
+        let value = match ConfigCatalogue::broker().support(def.name) {
+            Some(Support::Rejected) => def.default_text().unwrap_or_default().to_owned(),
+            _ => sample(def.name, def.kind, def.default_text()),
+        };
         let (_, warnings) = loaded(&[(def.name, &value)]);
-        assert!(warnings.len() <= 1, "{}: {warnings:?}", def.name);
-        let unknown = ConfigWarning::Unknown { key: def.name.to_owned() };
-        assert!(!warnings.contains(&unknown), "{} is not known", def.name);
-        without_effect += warnings.len();
+        if !def.honoured {
+            assert_eq!(warnings, [ConfigWarning::NoEffect { key: def.name.to_owned() }]);
+        } else {
+            // No listener uses TLS here.
+            let expected = usize::from(def.name.starts_with("ssl."));
+            assert_eq!(warnings.len(), expected, "{}: {warnings:?}", def.name);
+        }
     }
-    assert!(without_effect > 0, "some keys of Kafka have no effect yet");
 }
 
 #[test]
@@ -60,28 +73,152 @@ fn every_key_of_the_reference_table_is_known() {
     assert_eq!(keys.difference(&known).collect::<Vec<_>>(), Vec::<&&str>::new());
 }
 
+/// The source of the crates that make up a node: the code that uses the configuration, without the
+/// modules that parse it, and the tests.
+fn sources() -> (String, String) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let dirs = ["broker/src", "broker/tests", "cli/tests", "controller/src", "coordinator/src"];
+    let mut paths: Vec<PathBuf> = dirs.map(PathBuf::from).into();
+    let (mut users, mut tests) = (String::new(), String::new());
+    while let Some(path) = paths.pop() {
+        if let Ok(entries) = std::fs::read_dir(root.join(&path)) {
+            paths.extend(entries.map(|entry| path.join(entry.expect("an entry").file_name())));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = std::fs::read_to_string(root.join(&path)).expect("a source file");
+            let (code, test) = match path.to_string_lossy().contains("test") {
+                true => ("", text.as_str()),
+                false => text.split_once("mod tests {").unwrap_or((&text, "")),
+            };
+            if !path.iter().any(|part| part == "config" || part == "compat") {
+                users += code;
+            }
+            tests += test;
+        }
+    }
+    (users, tests)
+}
+
+/// A valid value of a key other than its default, if the type has one that can be derived.
+fn other_value(def: &ConfigDef) -> Option<String> {
+    let default = def.default_value();
+    let number = default.as_ref().and_then(ConfigValue::as_i64).unwrap_or(7);
+    let candidates = match (def.kind, &def.valid) {
+        (ConfigType::Boolean, _) => vec!["true".to_owned(), "false".to_owned()],
+        (ConfigType::Double, _) => vec!["0.25".to_owned()],
+        (ConfigType::Int | ConfigType::Long | ConfigType::Short, _) => [
+            number.checked_add(1).filter(|n| *n > 0),
+            Some(number - 1).filter(|n| *n > 0),
+            Some(1 << 30),
+        ]
+        .iter()
+        .flatten()
+        .map(i64::to_string)
+        .collect(),
+        (_, ValidValues::OneOf(names)) => names.iter().map(|name| (*name).to_owned()).collect(),
+        (_, ValidValues::ThrottledReplicas) => vec!["*".to_owned()],
+        _ => Vec::new(),
+    };
+    candidates.into_iter().find(|text| def.validate(text).is_ok_and(|v| Some(v) != default))
+}
+
+/// Whether `key`, set on a resource of this type, changes the settings of a topic's logs.
+fn changes_topic_settings(resource_type: i32, resource_name: &str, def: &ConfigDef) -> bool {
+    let record = Config {
+        resource_type,
+        resource_name: resource_name.to_owned(),
+        key: def.name.to_owned(),
+        value: other_value(def),
+    };
+    let mut image = ClusterImage::default();
+    let records = [record.into()];
+    image.apply_batch(Offset::ZERO, LeaderEpoch(1), &records, &mut ImageDelta::default()).unwrap();
+    let statics = StaticConfigs::new();
+    let settings = |image: &ClusterImage| {
+        SettingsReader::new(image, NodeId(1), &statics, Duration::ZERO).topic("t")
+    };
+    settings(&image) != settings(&ClusterImage::default())
+}
+
+/// The field of [`BrokerConfig`] that a number or flag is parsed into.
+fn field_of(def: &ConfigDef) -> Option<String> {
+    let parsed = |settings: &StaticConfigs| {
+        format!("{:#?}", BrokerConfig::read(&mut Reader::new(settings), StaticConfigs::new()))
+    };
+    let (before, after) = (parsed(&combined()), parsed(&with(&[(def.name, &other_value(def)?)])));
+    let changed = before.lines().zip(after.lines()).position(|(old, new)| old != new)?;
+    let lines: Vec<&str> = after.lines().take(changed + 1).collect();
+    lines.iter().rev().find_map(|line| Some(line.trim().split_once(": ")?.0.to_owned()))
+}
+
+/// Parsing a key into a field is not enough: something must use that field.
 #[test]
-fn every_honoured_key_is_read() {
+fn every_key_marked_as_effective_reaches_code_that_uses_it() {
+    let (users, _) = sources();
+    // TLS keys are read only if a listener uses TLS.
     let given = with(&[
         ("advertised.listeners", "PLAINTEXT://h:9092"),
-        // TLS keys are read only if a listener uses TLS.
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"),
     ]);
     let mut reader = Reader::new(&given);
-    BrokerConfig::read(&mut reader, given.clone());
-    let topics: BTreeSet<&str> = ConfigCatalogue::topic()
+    let config = BrokerConfig::read(&mut reader, given.clone());
+    connections::read(&mut reader, &config.properties);
+    let is_named = |def: &ConfigDef| users.contains(&format!("\"{}\"", def.name));
+    let is_used = |def: &ConfigDef| match field_of(def) {
+        Some(field) => users.contains(&format!(".{field}")),
+        // A key without a field may have an accessor of the same name.
+        None if users.contains(&format!(".{}()", def.name.replace('.', "_"))) => true,
+        None => reader.read_keys().contains(def.name),
+    };
+    let mut wrong = Vec::new();
+    for def in ConfigCatalogue::broker().iter() {
+        let is_effective = is_named(def) || changes_topic_settings(BROKER, "1", def);
+        if def.honoured != (is_effective || def.honoured && is_used(def)) {
+            wrong.push(def.name);
+        }
+    }
+    for def in ConfigCatalogue::topic().iter() {
+        let is_for_controller = def.name == "unclean.leader.election.enable" && is_named(def);
+        if def.honoured != (changes_topic_settings(TOPIC, "t", def) || is_for_controller) {
+            wrong.push(def.name);
+        }
+    }
+    let others = ConfigCatalogue::group().iter().chain(ConfigCatalogue::client_metrics().iter());
+    let others = others.filter(|def| def.name.contains('.') && def.honoured != is_named(def));
+    wrong.extend(others.map(|def| def.name));
+    assert_eq!(wrong, Vec::<&str>::new(), "correct the last column of controller/configs/*.tsv");
+}
+
+/// The dynamic keys outside the topic settings, by prefix, and a test that changes each at run time.
+const DYNAMIC_TESTS: [(&str, &str); 10] = [
+    (
+        "group.consumer.assignment.",
+        "dynamic_assignment_interval_applies_to_groups_without_their_own",
+    ),
+    ("highwater.request.log.enable", "secrets_stay_out_of_every_log"),
+    ("log.cleaner.", "cleaner_settings_change_at_run_time"),
+    ("max.connection", "dynamic_connection_limits_take_effect_and_survive_a_restart"),
+    ("num.replica.fetchers", "num_replica_fetchers_changes_at_run_time"),
+    ("ssl.key", "stores_are_reloaded_on_any_per_broker_config_change"),
+    ("ssl.truststore.", "certificates_are_reloaded_at_run_time_and_invalid_ones_are_rejected"),
+    ("transaction.partition.verification.", "verification_can_be_switched_at_run_time"),
+    ("unclean.leader.", "allowing_unclean_elections_later_elects_at_the_next_tick_c05"),
+    ("producer.id.expiration.ms", "idle_producers_expire_at_the_configured_age"),
+];
+
+/// A key that is read only at startup must be marked `startup` or `fixed`.
+#[test]
+fn every_effective_dynamic_key_changes_a_running_broker() {
+    let (_, tests) = sources();
+    let catalogue = ConfigCatalogue::broker();
+    let is_tested = |def: &ConfigDef| {
+        let mut covering = DYNAMIC_TESTS.iter().filter(|(prefix, _)| def.name.starts_with(prefix));
+        covering.any(|(_, test)| tests.contains(&format!("fn {test}(")))
+    };
+    let unproven: Vec<&str> = catalogue
         .iter()
-        .flat_map(|def| def.fallbacks.iter().map(|fallback| fallback.key))
-        .collect();
-    let unread: Vec<&str> = ConfigCatalogue::broker()
-        .iter()
-        .filter(|def| def.honoured)
+        .filter(|def| def.is_dynamic() && catalogue.support(def.name) == Some(Support::Effective))
+        .filter(|def| !changes_topic_settings(BROKER, "", def) && !is_tested(def))
         .map(|def| def.name)
-        .filter(|name| !reader.read_keys().contains(name) && !topics.contains(name))
-        // These keys are dynamic, so the log cleaner reads them itself on each run.
-        .filter(|name| !name.starts_with("log.cleaner."))
-        // The Produce handler reads these when it retries.
-        .filter(|name| !name.starts_with("add.partitions.to.txn."))
         .collect();
-    assert_eq!(unread, Vec::<&str>::new());
+    assert_eq!(unproven, Vec::<&str>::new());
 }

@@ -83,6 +83,7 @@ impl ListenersConfig {
             tls: BTreeMap::new(),
         };
         listeners.check_roles(reader, roles);
+        listeners.check_controller_protocol(reader, &protocols);
         if roles.broker {
             listeners.check_advertised(reader);
         }
@@ -122,6 +123,30 @@ impl ListenersConfig {
                 format!("a broker-only node must not have a listener from controller.listener.names ({names})"),
             );
         }
+    }
+
+    /// A broker-only node does not bind the controller listener, so no endpoint has checked its
+    /// protocol. It must not fall back to plaintext.
+    fn check_controller_protocol(
+        &self,
+        reader: &mut Reader<'_>,
+        protocols: &BTreeMap<String, SecurityProtocol>,
+    ) {
+        let Some(name) = self.controller_names.first().filter(|_| self.controller.is_empty())
+        else {
+            return;
+        };
+        let reason = match protocols.get(name) {
+            Some(SecurityProtocol::Plaintext | SecurityProtocol::Ssl) => return,
+            Some(other) => {
+                format!(
+                    "its protocol is {}, but only PLAINTEXT and SSL are supported",
+                    other.name()
+                )
+            }
+            None => format!("listener.security.protocol.map has no protocol for {name}"),
+        };
+        reader.reject("controller.listener.names", name, reason);
     }
 
     fn check_advertised(&self, reader: &mut Reader<'_>) {

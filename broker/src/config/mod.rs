@@ -3,8 +3,8 @@
 //!
 //! [`controller::config::ConfigCatalogue`] defines the keys with their types, defaults and ranges.
 //! This module converts the values, parses listeners and checks keys against each other. Invalid
-//! values prevent startup and are reported together. An unknown or unimplemented key produces one
-//! warning.
+//! values prevent startup and are reported together, as are access restrictions that Highwater
+//! cannot enforce. Any other key that has no effect produces one warning.
 //!
 //! ```
 //! use broker::config::{BrokerConfig, properties};
@@ -35,6 +35,7 @@ mod reader;
 mod report;
 mod tls;
 mod transactions;
+mod warnings;
 
 pub use broker_config::{
     BrokerConfig, FetchConfig, LivenessConfig, LogConfig, QuorumConfig, ReplicationConfig, Roles,
@@ -42,6 +43,7 @@ pub use broker_config::{
 };
 #[cfg(feature = "host")]
 pub(crate) use connections::{ConnectionConfigs, ConnectionQuotas};
+pub use controller::config::{Redacted, Support, is_sensitive};
 pub use endpoint::{Endpoint, HostAndPort, SecurityProtocol, Voter};
 pub use listeners::ListenersConfig;
 pub use network::{ConnectionLimits, ListenerAddress, NetworkSettings};
@@ -69,6 +71,8 @@ pub fn merge<'a>(
 
 #[cfg(test)]
 mod key_tests;
+#[cfg(test)]
+mod safety_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Reads Java properties files, the format of `server.properties`: `#` and `!` comments, keys ended by
 //! `=`, `:` or white space, lines continued by a backslash, the escapes `\t \n \r \f \uXXXX`. A key
-//! given twice keeps its last value, as in Java.
+//! given twice keeps its last value, as in Java. Unlike in Java, a byte order mark is skipped.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 use std::str::Chars;
@@ -19,25 +20,45 @@ pub enum PropertiesError {
         source: std::io::Error,
     },
     /// `\u` was not followed by four hexadecimal digits.
-    #[error("line {line}: \\u must be followed by four hexadecimal digits, not {found:?}")]
+    #[error(
+        "line {line}: \\u must be followed by four hexadecimal digits; write a literal backslash \
+         as \\\\"
+    )]
     MalformedUnicodeEscape {
         /// The 1-based line on which the entry starts.
         line: usize,
-        /// The characters after `\u`.
+        /// Always empty, since the characters after `\u` may be part of a password.
         found: String,
     },
 }
 
-/// Reads a properties file as UTF-8, falling back to Java's Latin-1 if it is not valid UTF-8.
+/// Reads a properties file as UTF-8 or UTF-16, falling back to Java's Latin-1.
 pub fn read_file(path: &Path) -> Result<BTreeMap<String, String>, PropertiesError> {
-    let bytes = std::fs::read(path)
-        .map_err(|source| PropertiesError::Unreadable { path: path.to_path_buf(), source })?;
-    match String::from_utf8(bytes) {
-        Ok(text) => parse(&text),
-        Err(error) => {
-            parse(&error.as_bytes().iter().map(|&byte| char::from(byte)).collect::<String>())
+    let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
+    parse(&text.map_err(|source| PropertiesError::Unreadable { path: path.to_path_buf(), source })?)
+}
+
+/// Detects UTF-16, which Windows PowerShell writes, by its byte order mark or its first character.
+fn decode(bytes: &[u8]) -> io::Result<String> {
+    let invalid = || {
+        let reason = "it is not text in UTF-8, UTF-16 or Latin-1; save it as UTF-8";
+        io::Error::new(io::ErrorKind::InvalidData, reason)
+    };
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks::<2>() else { return Err(invalid()) };
+        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
+        String::from_utf16(&units).map_err(|_| invalid())
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes)?,
+        _ => {
+            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+            let latin1 = || bytes.iter().map(|&byte| char::from(byte)).collect::<String>();
+            std::str::from_utf8(bytes).map_or_else(|_| latin1(), str::to_owned)
         }
-    }
+    };
+    if text.contains('\0') { Err(invalid()) } else { Ok(text) }
 }
 
 /// Parses the text of a properties file.
@@ -56,7 +77,8 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (index, natural) in natural_lines(text).into_iter().enumerate() {
-        let natural = natural.trim_start_matches(is_blank);
+        // A byte order mark can start any line of concatenated files.
+        let natural = natural.trim_start_matches('\u{feff}').trim_start_matches(is_blank);
         let (number, mut joined) = match open.take() {
             Some(started) => started,
             None if natural.is_empty() || natural.starts_with(['#', '!']) => continue,
@@ -153,7 +175,7 @@ fn unicode_unit(characters: &mut Peekable<Chars<'_>>, line: usize) -> Result<u16
     u16::from_str_radix(&digits, 16)
         .ok()
         .filter(|_| !malformed)
-        .ok_or(PropertiesError::MalformedUnicodeEscape { line, found: digits })
+        .ok_or(PropertiesError::MalformedUnicodeEscape { line, found: String::new() })
 }
 
 #[cfg(test)]
@@ -245,6 +267,22 @@ mod tests {
         assert_eq!(one("a=b "), pair("a", "b "));
         assert_eq!(one("rack"), pair("rack", ""));
         assert_eq!(one("rack="), pair("rack", ""));
+    }
+
+    #[test]
+    fn byte_order_marks_and_utf_16_do_not_change_the_keys() {
+        for text in ["\u{feff}rack=caf\u{e9}\r\n", "rack=caf\u{e9}\n"] {
+            let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+            let encodings: [Vec<u8>; 3] =
+                [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)];
+            for bytes in encodings {
+                assert_eq!(one(&decode(&bytes).expect("text")), pair("rack", "caf\u{e9}"));
+            }
+        }
+        assert_eq!(parse("a=1\n\u{feff}b=2").expect("well-formed")["b"], "2");
+        for binary in [&b"\xff\xfe\0\0a\0\0\0"[..], b"\xff\xfea", b"PK\x03\x04\0\0"] {
+            assert!(decode(binary).expect_err("binary").to_string().contains("save it as UTF-8"));
+        }
     }
 
     #[test]

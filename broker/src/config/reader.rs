@@ -1,20 +1,18 @@
 //! Typed access to merged settings, with defaults from the catalogue. All settings are validated up
-//! front, so the getters never fail. They record which keys were read, which lets a test verify the
-//! catalogue's `honoured` flags.
+//! front, so the getters never fail or return an invalid value. They record which keys were read,
+//! which lets a test verify the catalogue's classification.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use controller::config::{ConfigCatalogue, ConfigDef, ConfigDefault, ConfigError, ConfigValue};
+use controller::config::{
+    ConfigCatalogue, ConfigDef, ConfigDefault, ConfigError, ConfigValue, check_enforceable,
+};
 
-use super::report::ConfigWarning;
-use super::tls::{LISTENER_KEYS, listener_prefix};
+use super::tls::{listener_prefix, without_listener_prefix};
 
 /// Durations are capped at this value, which stands for "never" without overflowing a clock.
 const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-
-/// Prefixes of per-listener and plug-in keys, which have no catalogue entries.
-const PREFIXES: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config.", "config.providers."];
 
 pub(super) struct Reader<'a> {
     settings: &'a BTreeMap<String, String>,
@@ -26,12 +24,8 @@ impl<'a> Reader<'a> {
     /// Validates each setting individually.
     pub(super) fn new(settings: &'a BTreeMap<String, String>) -> Reader<'a> {
         let catalogue = ConfigCatalogue::broker();
-        let mut errors = Vec::new();
-        for (key, text) in settings {
-            if let Some(Err(error)) = catalogue.get(key).map(|def| def.validate(text)) {
-                errors.push(error);
-            }
-        }
+        let mut errors: Vec<ConfigError> =
+            settings.iter().filter_map(|(key, text)| validate(key, text).err()).collect();
         for def in catalogue.iter().filter(|def| def.default == ConfigDefault::Required) {
             if !settings.contains_key(def.name) {
                 errors.push(ConfigError::Missing(def.name.to_owned()));
@@ -119,9 +113,7 @@ impl<'a> Reader<'a> {
         };
         let def = definition(key);
         self.read.insert(def.name);
-        if let Err(ConfigError::Invalid { value, reason, .. }) = def.validate(text) {
-            self.reject(&own, value, reason);
-        }
+        def.validate(text).ok()?;
         Some(text.trim().to_owned()).filter(|text| !text.is_empty())
     }
 
@@ -154,24 +146,6 @@ impl<'a> Reader<'a> {
         self.errors.push(ConfigError::Conflict(text.into()));
     }
 
-    /// One warning for each key that is unknown or not honoured.
-    pub(super) fn warnings(&self) -> Vec<ConfigWarning> {
-        let (catalogue, topic_defaults) = (ConfigCatalogue::broker(), topic_default_keys());
-        let mut warnings = Vec::new();
-        for key in self.settings.keys() {
-            if is_listener_key(key) || super::connections::is_listener_limit(key) {
-                continue;
-            }
-            let by_prefix = PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-            match catalogue.get(key) {
-                None if !by_prefix => warnings.push(ConfigWarning::Unknown { key: key.clone() }),
-                Some(def) if def.honoured || topic_defaults.contains(def.name) => {}
-                _ => warnings.push(ConfigWarning::NoEffect { key: key.clone() }),
-            }
-        }
-        warnings
-    }
-
     /// The keys read so far.
     #[cfg(test)]
     pub(super) fn read_keys(&self) -> &BTreeSet<&'static str> {
@@ -179,16 +153,17 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Whether `key` is a supported per-listener override.
-fn is_listener_key(key: &str) -> bool {
-    let rest = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
-    rest.is_some_and(|(_, key)| LISTENER_KEYS.contains(&key))
-}
-
-/// Broker keys that take effect as defaults for honoured topic keys.
-fn topic_default_keys() -> BTreeSet<&'static str> {
-    let honoured = ConfigCatalogue::topic().iter().filter(|def| def.honoured);
-    honoured.flat_map(|def| def.fallbacks.iter().map(|fallback| fallback.key)).collect()
+/// Validates one setting. A per-listener key has the constraints of the key that it overrides.
+fn validate(key: &str, text: &str) -> Result<(), ConfigError> {
+    check_enforceable(key, text)?;
+    let def = ConfigCatalogue::broker().get(without_listener_prefix(key).unwrap_or(key));
+    match def.map(|def| def.validate(text)) {
+        Some(Err(ConfigError::Invalid { value, reason, .. })) => {
+            Err(ConfigError::Invalid { key: key.to_owned(), value, reason })
+        }
+        Some(Err(error)) => Err(error),
+        Some(Ok(_)) | None => Ok(()),
+    }
 }
 
 fn definition(key: &'static str) -> &'static ConfigDef {

@@ -14,9 +14,25 @@ impl fmt::Display for ConfigErrors {
             if index > 0 {
                 f.write_str("\n")?;
             }
-            error.fmt(f)?;
+            match error {
+                ConfigError::Invalid { key, value, reason } => {
+                    let (key, value, reason) = (key.clone(), visible(value), reason.clone());
+                    ConfigError::Invalid { key, value, reason }.fmt(f)?;
+                }
+                other => other.fmt(f)?,
+            }
         }
         Ok(())
+    }
+}
+
+/// Quotes and escapes a value that is empty or has line breaks or invisible characters.
+fn visible(value: &str) -> String {
+    let is_invisible = |char: char| !"\"'\\".contains(char) && char.escape_debug().len() > 1;
+    if value.is_empty() || value.contains(is_invisible) {
+        format!("{value:?}")
+    } else {
+        value.into()
     }
 }
 

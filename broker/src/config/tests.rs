@@ -42,8 +42,9 @@ fn keys_for_an_unknown_listener_warn_and_list_the_valid_prefixes() {
     let (known, wrong, upper_case) = (key("plaintext"), key("nosuch"), key("PLAINTEXT"));
     let (_, warnings) = loaded(&[(&known, "none"), (&wrong, "none"), (&upper_case, "none")]);
     let reported: Vec<String> = warnings.iter().map(ToString::to_string).collect();
-    assert_eq!(reported.len(), 2, "{reported:?}");
+    assert_eq!(reported.len(), 3, "{reported:?}");
     assert!(reported[0].contains(&upper_case) && reported[1].contains(&wrong), "{reported:?}");
+    assert!(reported[2].ends_with("no listener with the protocol SSL"), "{reported:?}");
     let known = "listener.name.controller. or listener.name.plaintext.";
     assert!(reported[0].ends_with(known), "{reported:?}");
 }
@@ -297,6 +298,8 @@ fn wrong_values_name_the_key_the_value_and_what_is_allowed() {
             &["h for", "controller.quorum.bootstrap.servers", "host:port"],
         ),
         (&[("log.dirs", "")], &["log.dirs", "at least one directory"]),
+        (&[("group.consumer.assignors", "range,sticky")], &["sticky", "uniform and range"]),
+        (&[("group.coordinator.rebalance.protocols", "consumer")], &["consumer", "classic"]),
         (
             &[("log.retention.ms", "0")],
             &["0 for configuration log.retention.ms", "-1 for no limit"],
@@ -329,6 +332,33 @@ fn required_keys_are_named() {
 }
 
 #[test]
+fn a_misspelled_required_key_is_pointed_out() {
+    for spelling in ["Node.Id", "node_id", "KAFKA_NODE_ID", "\u{200b}node.id", "\"node.id\""] {
+        let mut given = with(&[(spelling, "1")]);
+        given.remove("node.id");
+        let errors = BrokerConfig::from_settings(&given).expect_err(spelling).to_string();
+        assert!(errors.contains("a misspelling of node.id"), "{errors}");
+    }
+}
+
+#[test]
+fn errors_point_out_quotes_and_invisible_characters() {
+    assert_eq!(
+        refused(&[("num.partitions", "\"3\"")]),
+        "Invalid value \"3\" for configuration num.partitions: Not a number of type INT. \
+         The value is read literally, including its quotes"
+    );
+    assert!(refused(&[("num.partitions", "3\u{200b}")]).contains(r#""3\u{200b}""#));
+    assert!(refused(&[("num.partitions", "")]).starts_with("Invalid value \"\" for"));
+    assert!(!refused(&[("node.id", "one")]).contains("broker.id"), "broker.id is not set");
+}
+
+#[test]
+fn a_log_directory_listed_twice_counts_once() {
+    assert_eq!(loaded(&[("log.dirs", "/var/a,/var/b,/var/a/")]).0.log.dirs.len(), 2);
+}
+
+#[test]
 fn all_errors_are_reported_together_once_per_key() {
     let errors = BrokerConfig::from_settings(&with(&[
         ("node.id", "x"),
@@ -354,21 +384,31 @@ fn unknown_keys_and_keys_without_effect_are_one_warning_each() {
         ("background.threads", "2"),
         ("ssl.provider", "a"),
         ("ssl.client.auth", "none"),
-        ("listener.name.plaintext.ssl.client.auth", "none"),
         ("listener.name.plaintext.ssl.provider", "a"),
         ("log.retention.hours", "5"),
         ("log.dir.failure.timeout.ms", "20000"),
         ("max.request.partition.size.limit", "500"),
         ("metadata.log.max.record.bytes.between.snapshots", "100000"),
         ("num.recovery.threads.per.data.dir", "4"),
+        ("transaction.state.log.min.isr", "1"),
+        ("Broker.Rack", "a"),
+        ("broker.rack", "a # east"),
+        ("replica.selector.class", "com.example.Selector"),
     ]);
     let texts: Vec<_> = warnings.iter().map(ToString::to_string).collect();
     assert_eq!(
         texts,
         [
+            "configuration Broker.Rack is not known and is ignored; did you mean broker.rack?",
             "configuration background.threads is accepted but has no effect yet",
+            "configuration broker.rack is read literally, including the text after #; put a \
+             comment on its own line",
             "configuration listener.name.plaintext.ssl.provider is accepted but has no effect yet",
             "configuration nonsense.key is not known and is ignored",
+            "configuration replica.selector.class has no effect: only \
+             org.apache.kafka.common.replica.RackAwareReplicaSelector is available",
+            "configuration ssl.client.auth has no effect: it applies to no listener with the \
+             protocol SSL",
             "configuration ssl.provider is accepted but has no effect yet",
         ]
     );

@@ -2,8 +2,8 @@
 //! `<key>`. Only PEM stores are supported (KIP-651); other types prevent startup.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 
+use controller::config::HIDDEN;
 #[cfg(feature = "host")]
 use controller::config::STORE_KEYS;
 
@@ -11,26 +11,6 @@ use super::endpoint::SecurityProtocol;
 use super::listeners::ListenersConfig;
 use super::reader::Reader;
 use crate::tls::{ClientAuth, KeyStore, TlsSettings};
-
-/// The keys that can be overridden per listener.
-pub(super) const LISTENER_KEYS: &[&str] = &[
-    "ssl.allow.dn.changes",
-    "ssl.allow.san.changes",
-    "ssl.cipher.suites",
-    "ssl.client.auth",
-    "ssl.enabled.protocols",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
-];
 
 const PEM: &str = "PEM";
 /// Maximum size of a store file.
@@ -114,6 +94,11 @@ pub(crate) fn listener_prefix(listener: &str) -> String {
     format!("listener.name.{}.", listener.to_lowercase())
 }
 
+/// The key that `listener.name.<name>.<key>` overrides, or `None` for any other key.
+pub(super) fn without_listener_prefix(key: &str) -> Option<&str> {
+    Some(key.strip_prefix("listener.name.")?.split_once('.')?.1)
+}
+
 fn read_one(reader: &mut Reader<'_>, listener: &str) -> TlsSettings {
     let client_auth = match reader.listener_text(listener, "ssl.client.auth").as_deref() {
         Some("required") => ClientAuth::Required,
@@ -139,10 +124,18 @@ fn read_one(reader: &mut Reader<'_>, listener: &str) -> TlsSettings {
         client_auth,
         protocols: names(reader.listener_text(listener, "ssl.enabled.protocols")),
         cipher_suites: names(reader.listener_text(listener, "ssl.cipher.suites")),
-        checks_host_names: reader
-            .listener_text(listener, "ssl.endpoint.identification.algorithm")
-            .is_some_and(|name| name.eq_ignore_ascii_case("https")),
+        checks_host_names: checks_host_names(reader, listener),
     }
+}
+
+/// Only an empty value disables the check, so that a typo cannot.
+fn checks_host_names(reader: &mut Reader<'_>, listener: &str) -> bool {
+    const KEY: &str = "ssl.endpoint.identification.algorithm";
+    let Some(name) = reader.listener_text(listener, KEY) else { return false };
+    if !name.eq_ignore_ascii_case("https") {
+        reader.reject(KEY, name, "it must be https, or empty to skip host name verification");
+    }
+    true
 }
 
 /// The store's file path or, for inline PEM, its configuration key.
@@ -216,7 +209,7 @@ fn check_store_type(
     }
     if is_given && password.is_some() {
         let reason = "a PEM store has no password; use ssl.key.password for an encrypted key";
-        reader.reject(password_key, "[hidden]", reason);
+        reader.reject(password_key, HIDDEN, reason);
     }
     true
 }
@@ -231,14 +224,17 @@ fn read_file(reader: &mut Reader<'_>, key: &'static str, path: &str) -> Option<S
         // If `metadata` failed, the read below reports the error.
         _ => {}
     }
-    match std::fs::read_to_string(path) {
-        Ok(text) => Some(text),
-        Err(error) if error.kind() == ErrorKind::InvalidData => {
-            reader.reject(
-                key,
-                path,
-                "the file is not PEM text; JKS and PKCS12 stores must be converted",
-            );
+    match std::fs::read(path).map(String::from_utf8) {
+        Ok(Ok(text)) => Some(text),
+        Ok(Err(error)) => {
+            // Tools write names outside the PEM blocks in the system's encoding.
+            let text = String::from_utf8_lossy(error.as_bytes());
+            if text.contains("-----BEGIN ") {
+                return Some(text.into_owned());
+            }
+            let reason = "the file is not PEM text in ASCII or UTF-8; JKS and PKCS12 stores must \
+                          be converted";
+            reader.reject(key, path, reason);
             None
         }
         Err(error) => {

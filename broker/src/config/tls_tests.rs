@@ -120,6 +120,10 @@ fn invalid_tls_settings_prevent_startup_and_name_the_remedy() {
             &[pem, key, chain, ("listener.name.out.ssl.client.auth", "maybe")],
             &["maybe", "requested"],
         ),
+        (
+            &[pem, key, chain, ("ssl.endpoint.identification.algorithm", "http")],
+            &["http for", "it must be https"],
+        ),
         (&[pem, key, chain, ("ssl.cipher.suites", "ROT13")], &["ROT13", "TLS_AES_256_GCM_SHA384"]),
         (
             &[pem, key, chain, ("inter.broker.listener.name", "OUT")],
@@ -132,5 +136,53 @@ fn invalid_tls_settings_prevent_startup_and_name_the_remedy() {
             assert!(text.contains(word), "{pairs:?}: {text}");
         }
         assert!(!text.contains("PRIVATE"), "the private key must not be printed: {text}");
+    }
+}
+
+/// Reads an inline key and certificate, and returns the errors if there are any.
+fn read_inline(key: &str, chain: &str) -> Result<(), String> {
+    let inline = [
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.key", key),
+        ("ssl.keystore.certificate.chain", chain),
+    ];
+    let read = super::BrokerConfig::from_settings(&super::tests::with(&[SSL, &inline].concat()));
+    read.map(drop).map_err(|errors| errors.to_string())
+}
+
+#[test]
+fn line_breaks_in_pem_are_insignificant() {
+    let (key, certificate) = key_and_certificate();
+    for line_break in [" ", "", "\r\n", "\n    ", "\\n", " \\\n"] {
+        let [key, chain] = [&key, &certificate].map(|pem| pem.replace('\n', line_break));
+        assert_eq!(read_inline(&format!("\u{feff}{key}"), &chain), Ok(()), "{line_break:?}");
+    }
+}
+
+#[test]
+fn text_around_the_blocks_of_a_file_may_have_any_encoding() {
+    let (key, certificate) = key_and_certificate();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let parts = [b"subject=Jos\xe9\n", key.as_bytes(), certificate.as_bytes()];
+    std::fs::write(&file, parts.concat()).expect("written");
+    let path = file.path().to_str().expect("text");
+    loaded(&[SSL, &[("ssl.keystore.type", "PEM"), ("ssl.keystore.location", path)]].concat());
+}
+
+#[test]
+fn errors_about_a_damaged_key_quote_none_of_it() {
+    let (key, certificate) = key_and_certificate();
+    let no_end = "PEM block 1 of the key store has no matching END line";
+    for (damaged, expected) in [
+        (key.replace('\n', " ")[..100].to_owned(), no_end),
+        (key.replacen("KEY-----", "KEY", 1).replace('\n', " "), no_end),
+        (key.replacen("\nM", "\n!", 1), "a PEM block of the key store is not valid base64"),
+        (key.replace("PRIVATE", "ENCRYPTED PRIVATE"), "ssl.key.password is not set"),
+    ] {
+        let error = read_inline(&damaged, &certificate).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
+        // A quotation would be base64 or a list of byte values.
+        let has_bytes = error.chars().filter(char::is_ascii_digit).count() > 3;
+        assert!(!has_bytes && !error.contains(&key[40..50]), "{error}");
     }
 }

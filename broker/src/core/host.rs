@@ -100,6 +100,10 @@ pub struct FollowedPartition {
 pub trait FetcherLink: Send + Sync {
     /// Stops fetching `stop`, then starts fetching `start`. Stopping must complete first (T10).
     fn change(&self, stop: Vec<TopicIdPartition>, start: Vec<FollowedPartition>);
+
+    /// Applies `num.replica.fetchers`, which may be unchanged. A host with a fixed number of
+    /// fetchers, such as the simulator, need not implement it.
+    fn resize(&self, _fetchers_per_leader: u32) {}
 }
 
 /// The keys and certificates of this broker's listeners.

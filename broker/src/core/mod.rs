@@ -18,12 +18,14 @@
 
 pub mod coordinators;
 pub mod counts;
+mod dynamic_config;
 pub mod host;
 pub mod internal_topics;
 pub mod lifecycle;
 pub mod log_manager;
 pub mod metadata_cache;
 pub mod partition;
+mod producer_expiry;
 pub mod producer_ids;
 pub mod quotas;
 pub mod replica_manager;
@@ -33,6 +35,7 @@ pub mod settings;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use controller::{ClusterImage, ImageDelta};
@@ -46,6 +49,7 @@ use coordinators::transactions::{Dependencies, TransactionCoordinator, Transacti
 use host::Host;
 use lifecycle::{BrokerLifecycle, LifecycleState};
 use metadata_cache::MetadataCache;
+use producer_expiry::ProducerExpiry;
 use producer_ids::ProducerIds;
 use quotas::{Meter, QuotaManager};
 use replica_manager::{DelayedRequest, ReplicaManager};
@@ -169,6 +173,8 @@ pub struct Broker {
     pub(crate) scheduler: Scheduler,
     /// Topics with an auto-creation request in flight.
     pub(crate) creating_topics: Arc<Mutex<BTreeSet<String>>>,
+    producer_expiry: ProducerExpiry,
+    verifies_transactions: AtomicBool,
     strays_removed: Mutex<bool>,
     /// Whether the metadata has reached this incarnation's registration.
     joined: Mutex<bool>,
@@ -202,6 +208,8 @@ impl Broker {
             cluster_id,
             quotas: QuotaManager::new(config.quota_window),
             scheduler: Scheduler::new(host.clone()),
+            producer_expiry: ProducerExpiry::new(&replicas, host.clock.now().monotonic),
+            verifies_transactions: AtomicBool::new(config.transactions.verifies),
             config,
             producer_ids,
             host,
@@ -226,6 +234,7 @@ impl Broker {
     pub fn on_metadata(&self, image: ClusterImage, delta: &ImageDelta, caught_up: bool) {
         let offset: Offset = image.offset();
         self.quotas.on_metadata(image.quotas(), delta);
+        self.apply_dynamic_configs(&image, delta);
         if *self.joined.lock() {
             self.replicas.apply_metadata(image, delta);
             self.groups.on_metadata(delta);
@@ -253,6 +262,7 @@ impl Broker {
     /// Runs all due work. Returns the deadline for the next call.
     pub fn on_tick(&self) -> Instant {
         let next = self.replicas.on_tick();
+        let next = next.min(self.producer_expiry.on_tick(&self.replicas, self.host.clock.now()));
         self.lifecycle.on_dirs_offline(self.replicas.logs().offline_dirs());
         let lifecycle = self.lifecycle.on_tick(self.host.clock.now());
         let wanted =

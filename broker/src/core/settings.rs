@@ -90,7 +90,11 @@ impl<'a> SettingsReader<'a> {
             file_delete_delay: milliseconds(number("file.delete.delay.ms", 60_000)),
             flush_messages: number("flush.messages", i64::MAX),
             flush_ms: number("flush.ms", i64::MAX),
-            producer_id_expiration: defaults.producer_id_expiration,
+            producer_id_expiration: self
+                .layers
+                .broker_value("producer.id.expiration.ms")
+                .and_then(|value| value.as_i64())
+                .map_or(defaults.producer_id_expiration, milliseconds),
         };
         let min_insync_replicas =
             usize::try_from(number("min.insync.replicas", 1)).unwrap_or(1).max(1);
@@ -106,9 +110,12 @@ impl<'a> SettingsReader<'a> {
             timestamp_after_max_ms: number("message.timestamp.after.max.ms", 3_600_000),
             compacted: has_policy("compact"),
             max_message_bytes,
-            limits: ReadLimits::default(),
-            compression: value("compression.type")
-                .and_then(|value| value.as_str().and_then(|name| codec(name, &number))),
+            limits: ReadLimits {
+                record_bytes: usize::try_from(number("max.decompressed.message.bytes", i64::MAX))
+                    .unwrap_or(usize::MAX),
+                ..ReadLimits::default()
+            },
+            compression: value("compression.type").and_then(|value| value.as_str().and_then(codec)),
             ..ProduceRules::default()
         };
         let throttled = |key: &str| {
@@ -142,18 +149,26 @@ pub fn broker_layers<'a>(
     }
 }
 
+/// The dynamic value of a broker key on `node`: its own, or else the cluster-wide default.
+pub(crate) fn dynamic_value<'a>(
+    image: &'a ClusterImage,
+    node: NodeId,
+    key: &str,
+) -> Option<&'a str> {
+    let resources = [ConfigResource::broker(node), ConfigResource::default_broker()];
+    resources.iter().find_map(|resource| image.configs(resource)?.get(key)).map(|text| text.trim())
+}
+
 /// The codec selected by `compression.type`; `None` for `producer`.
-fn codec(name: &str, number: &dyn Fn(&str, i64) -> i64) -> Option<Codec> {
-    let (compression, level_key) = match name {
-        "uncompressed" => (Compression::None, None),
-        "gzip" => (Compression::Gzip, Some("compression.gzip.level")),
-        "snappy" => (Compression::Snappy, None),
-        "lz4" => (Compression::Lz4, Some("compression.lz4.level")),
-        "zstd" => (Compression::Zstd, Some("compression.zstd.level")),
+fn codec(name: &str) -> Option<Codec> {
+    Some(Codec::from(match name {
+        "uncompressed" => Compression::None,
+        "gzip" => Compression::Gzip,
+        "snappy" => Compression::Snappy,
+        "lz4" => Compression::Lz4,
+        "zstd" => Compression::Zstd,
         _ => return None,
-    };
-    let _level = level_key.map(|key| number(key, -1));
-    Some(Codec::from(compression))
+    }))
 }
 
 fn milliseconds(value: i64) -> Duration {

@@ -53,7 +53,7 @@ pub(super) fn handle(
     let listener = context.listener.clone();
     // From v12, the leader's verification request also adds the partition to the transaction.
     let raises_epoch = version >= verification::FIRST_ADDING_VERSION;
-    let must_be_verified = raises_epoch || core.transactions.settings().verifies;
+    let must_be_verified = raises_epoch || core.verifies_transactions();
     for entry in &mut entries {
         entry.must_be_verified = must_be_verified;
     }

@@ -69,6 +69,8 @@ pub(super) struct RunningBroker {
     /// Tasks that are aborted at shutdown.
     tasks: Vec<JoinHandle<Option<()>>>,
     group: TaskGroup,
+    /// `controlled.shutdown.enable`.
+    controlled_shutdown: bool,
 }
 
 impl RunningBroker {
@@ -165,6 +167,7 @@ impl RunningBroker {
             ticks,
             tasks,
             group,
+            controlled_shutdown: config.liveness.controlled_shutdown,
         })
     }
 
@@ -172,11 +175,11 @@ impl RunningBroker {
     /// in a crash, and its logs are recovered at the next start.
     pub(super) async fn stop(self) {
         let has_failed = || self.group.failure().is_some();
-        if !has_failed() {
+        if self.controlled_shutdown && !has_failed() {
             self.core.begin_stop();
         }
         let deadline = tokio::time::Instant::now() + CONTROLLED_SHUTDOWN_TIMEOUT;
-        while !has_failed() && !self.core.may_stop() {
+        while self.controlled_shutdown && !has_failed() && !self.core.may_stop() {
             if tokio::time::Instant::now() > deadline {
                 tracing::warn!("controlled shutdown timed out; shutting down anyway");
                 break;

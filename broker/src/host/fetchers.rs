@@ -22,10 +22,12 @@ use crate::core::host::{FetcherLink, FollowedPartition};
 use crate::core::replica_manager::ReplicaManager;
 use crate::metrics::FetcherReport;
 
-/// Partitions to stop and start fetching.
-pub(super) struct Change {
-    stop: Vec<TopicIdPartition>,
-    start: Vec<FollowedPartition>,
+/// A change to the fetchers' assignments.
+pub(super) enum Change {
+    /// Partitions to stop and start fetching.
+    Partitions { stop: Vec<TopicIdPartition>, start: Vec<FollowedPartition> },
+    /// The value of `num.replica.fetchers`.
+    Resize(u32),
 }
 
 /// Queues the core's assignment changes for [`run`].
@@ -34,7 +36,11 @@ pub(super) struct RealFetcherLink(pub(super) mpsc::UnboundedSender<Change>);
 impl FetcherLink for RealFetcherLink {
     fn change(&self, stop: Vec<TopicIdPartition>, start: Vec<FollowedPartition>) {
         // Fails only during shutdown, when nothing is fetched anyway.
-        let _ = self.0.send(Change { stop, start });
+        let _ = self.0.send(Change::Partitions { stop, start });
+    }
+
+    fn resize(&self, fetchers_per_leader: u32) {
+        let _ = self.0.send(Change::Resize(fetchers_per_leader));
     }
 }
 
@@ -121,15 +127,18 @@ pub(super) async fn run(
     });
     let mut manager = FetcherManager::new(settings.fetchers_per_leader);
     while let Some(change) = changes.recv().await {
-        let plan = manager.unfollow(&change.stop);
-        apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan);
-        let follows = change.start.into_iter().map(|followed| Follow {
-            partition: followed.partition,
-            leader: followed.leader,
-            leader_epoch: followed.leader_epoch,
-        });
-        let plan = manager.follow(follows);
-        apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan);
+        let apply = |plan| apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan);
+        match change {
+            Change::Partitions { stop, start } => {
+                apply(manager.unfollow(&stop));
+                apply(manager.follow(start.into_iter().map(|followed| Follow {
+                    partition: followed.partition,
+                    leader: followed.leader,
+                    leader_epoch: followed.leader_epoch,
+                })));
+            }
+            Change::Resize(fetchers_per_leader) => apply(manager.resize(fetchers_per_leader)),
+        }
     }
     for (_, ended) in std::mem::take(&mut *registry.0.lock()) {
         let _ = ended.stop.send(true);

@@ -32,7 +32,6 @@ use crate::tls::{
 };
 
 /// The TLS state of a node. Empty if all listeners are plaintext.
-#[derive(Debug)]
 pub(super) struct NodeSecurity {
     node: NodeId,
     /// The static configuration.
@@ -47,6 +46,12 @@ pub(super) struct NodeSecurity {
     to_brokers: Option<Connector>,
     /// TLS for the controller listener and for connections to controllers.
     pub(super) control: ControlSecurity,
+}
+
+impl std::fmt::Debug for NodeSecurity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeSecurity").field("listeners", &self.listeners).finish_non_exhaustive()
+    }
 }
 
 /// A listener's active settings, and the channels that publish reloaded configurations.
@@ -144,13 +149,27 @@ impl NodeSecurity {
         }
     }
 
+    /// The store keys in `configs` whose prefix matches no TLS listener.
+    fn unused_store_keys<'a>(&self, configs: &'a ConfigMap) -> Vec<&'a str> {
+        let prefixes: Vec<String> =
+            self.listeners.keys().map(|name| listener_prefix(name)).collect();
+        let is_unused = |key: &&str| {
+            STORE_KEYS.iter().any(|store| key.ends_with(store))
+                && !prefixes.iter().any(|prefix| key.starts_with(prefix))
+        };
+        configs.keys().map(String::as_str).filter(is_unused).collect()
+    }
+
     /// Reloads the stores if this broker's dynamic configuration was altered.
     pub(super) fn on_metadata(&self, image: &ClusterImage, delta: &ImageDelta) {
         let own = ConfigResource::broker(self.node);
-        if self.listeners.is_empty() || !delta.changed_configs.contains(&own) {
+        if !delta.changed_configs.contains(&own) {
             return;
         }
         let configs = image.configs(&own).cloned().unwrap_or_default();
+        for key in self.unused_store_keys(&configs) {
+            tracing::warn!(key, "dynamic configuration has no effect: it names no TLS listener");
+        }
         for (listener, tls) in &self.listeners {
             match tls.prepare(&self.properties, &configs, listener) {
                 Ok(None) => {}

@@ -32,7 +32,7 @@ impl fmt::Debug for KeyStore {
 }
 
 /// The TLS settings of one listener.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct TlsSettings {
     /// This node's identity. Required to accept connections.
     pub key_store: Option<KeyStore>,
@@ -54,4 +54,22 @@ pub struct TlsSettings {
     pub key_source: String,
     /// The file or configuration key that supplied the trust store, for messages.
     pub trust_source: String,
+}
+
+impl fmt::Debug for TlsSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsSettings")
+            .field("key_store", &self.key_store)
+            // One file may serve as both stores, so this can contain the private key too.
+            .field("trusted", &self.trusted.as_ref().map(|_| controller::config::HIDDEN))
+            .field("client_auth", &self.client_auth)
+            .field("protocols", &self.protocols)
+            .field("cipher_suites", &self.cipher_suites)
+            .field("checks_host_names", &self.checks_host_names)
+            .field("may_change_dn", &self.may_change_dn)
+            .field("may_change_san", &self.may_change_san)
+            .field("key_source", &self.key_source)
+            .field("trust_source", &self.trust_source)
+            .finish()
+    }
 }

@@ -6,6 +6,7 @@ mod amplification;
 mod check;
 mod clients;
 mod command_line;
+mod configuration;
 mod connections;
 mod control_api;
 mod eligible_leaders;

@@ -1,10 +1,15 @@
 //! Validates dynamic broker config changes (KIP-226): scope, values and thread pool resize limits.
 //!
-//! Unknown keys are accepted, as in Kafka, where they may belong to a plugin.
+//! Unknown keys are accepted, as in Kafka, where they may belong to a plugin. A change that would
+//! restrict access in Kafka but not here is rejected.
 
 use std::collections::BTreeMap;
 
-use super::{ConfigCatalogue, ConfigDef, ConfigError, ConfigScope, ConfigType, split_list};
+use super::secrets::{printable, reject_misplaced};
+use super::{
+    ConfigCatalogue, ConfigDef, ConfigError, ConfigScope, ConfigType, Support, check_enforceable,
+    split_list,
+};
 
 /// Prefix of per-listener keys: `listener.name.<listener>.<key>`.
 const LISTENER_PREFIX: &str = "listener.name.";
@@ -30,17 +35,8 @@ pub const QUOTAS: [&str; 3] = [
     "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
-/// Class-valued keys and the only class each accepts, which denotes the built-in behaviour.
-const CLASSES: [(&str, &str); 3] = [
-    ("metric.reporters", "org.apache.kafka.common.metrics.JmxReporter"),
-    (
-        "principal.builder.class",
-        "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
-    ),
-    ("ssl.engine.factory.class", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"),
-];
-/// Valid security protocols.
-const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SASL_PLAINTEXT", "SASL_SSL", "SSL"];
+/// The only value of `metric.reporters`, which denotes the built-in behaviour.
+const DEFAULT_REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
 /// Minimum size of the log cleaner's deduplication buffer.
 const MIN_DEDUPE_BUFFER_BYTES: i64 = 1 << 20;
 
@@ -77,12 +73,21 @@ pub fn validate_broker_changes(
         |key| STORE_KEYS.contains(&key),
     )?;
     for (key, value) in &set {
+        check_enforceable(key, value)?;
         if let Some(def) = catalogue.get(base_key(key)) {
             validate_value(def, value)?;
-        } else if QUOTAS.contains(key) && ConfigType::Long.parse(key, value)?.as_i64() < Some(0) {
-            return Err(invalid(key, value, "it must be at least 0"));
+        } else if QUOTAS.contains(key) {
+            reject_misplaced(key, value)?;
+            if ConfigType::Long.parse(key, value)?.as_i64() < Some(0) {
+                return Err(invalid(key, value, "it must be at least 0"));
+            }
         }
     }
+    reject_keys(
+        &set,
+        "Listeners cannot be reconfigured dynamically; set these in the properties file and restart",
+        |key| Support::of_broker_key(key) == Some(Support::Fixed),
+    )?;
     if !is_default {
         return Ok(());
     }
@@ -126,31 +131,16 @@ fn validate_value(def: &ConfigDef, text: &str) -> Result<(), ConfigError> {
         "max.connections.per.ip.overrides" if !each(text, is_override) => {
             "it must be a list of host:number"
         }
-        "listener.security.protocol.map" if !each(text, is_protocol_of) => {
-            "it must be a list of listener:protocol"
+        "metric.reporters" if !each(text, |class| class == DEFAULT_REPORTER) => {
+            "reporter classes cannot be loaded; set highwater.metrics.listener instead"
         }
-        "listeners" if !each(text, is_endpoint) => "it must be a list of listener://host:port",
-        key => return validate_classes(key, text),
+        _ => return Ok(()),
     };
     Err(invalid(def.name, text, wrong))
 }
 
-fn validate_classes(key: &str, text: &str) -> Result<(), ConfigError> {
-    let Some((_, known)) = CLASSES.iter().find(|(of, _)| *of == key) else {
-        return Ok(());
-    };
-    match split_list(text).iter().find(|class| class != known) {
-        Some(class) => Err(invalid(
-            key,
-            text,
-            &format!("class {class} is not available; only {known} is supported"),
-        )),
-        None => Ok(()),
-    }
-}
-
 fn invalid(key: &str, value: &str, reason: &str) -> ConfigError {
-    ConfigError::Invalid { key: key.into(), value: value.into(), reason: reason.into() }
+    ConfigError::Invalid { key: key.into(), value: printable(value).into(), reason: reason.into() }
 }
 
 fn each(list: &str, is_valid: fn(&str) -> bool) -> bool {
@@ -160,21 +150,6 @@ fn each(list: &str, is_valid: fn(&str) -> bool) -> bool {
 fn is_override(element: &str) -> bool {
     let parts = element.rsplit_once(':');
     parts.is_some_and(|(host, number)| !host.is_empty() && number.trim().parse::<u32>().is_ok())
-}
-
-fn is_protocol_of(element: &str) -> bool {
-    let parts = element.split_once(':');
-    parts.is_some_and(|(listener, protocol)| {
-        !listener.is_empty() && PROTOCOLS.contains(&protocol.trim().to_ascii_uppercase().as_str())
-    })
-}
-
-fn is_endpoint(element: &str) -> bool {
-    let Some((listener, address)) = element.split_once("://") else {
-        return false;
-    };
-    let port = address.rsplit_once(':').map(|(_, port)| port.trim().parse::<u16>());
-    !listener.is_empty() && matches!(port, Some(Ok(_)))
 }
 
 fn reject_keys(
@@ -190,7 +165,7 @@ fn reject_keys(
 }
 
 /// Strips `listener.name.<listener>.`, or returns `None` if the key has no such prefix.
-fn listener_key(key: &str) -> Option<&str> {
+pub(super) fn listener_key(key: &str) -> Option<&str> {
     let (_listener, base) = key.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
     Some(base)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{ConfigError, ConfigType, ConfigValue, ValidValues};
+use super::{ConfigError, ConfigType, ConfigValue, Support, ValidValues, secrets};
 use crate::collections::insert_all;
 
 /// The value of an unset key.
@@ -75,16 +75,22 @@ pub struct ConfigDef {
     pub scope: ConfigScope,
     /// Broker keys that a topic or group key falls back to, in order.
     pub fallbacks: Vec<Fallback>,
-    /// Whether Highwater implements it. Other keys are validated and described but have no effect.
+    /// Whether Highwater implements it. [`ConfigCatalogue::support`] has the details.
     pub honoured: bool,
 }
 
 impl ConfigDef {
-    /// Parses and validates a value.
+    /// Parses and validates a value. A secret given to a key that is not sensitive is rejected
+    /// without being quoted, because the values of such keys are logged and described.
     pub fn validate(&self, text: &str) -> Result<ConfigValue, ConfigError> {
-        let value = self.kind.parse(self.name, text)?;
-        self.valid.check(self.name, text, &value)?;
-        Ok(value)
+        let checked = self.kind.parse(self.name, text).and_then(|value| {
+            self.valid.check(self.name, text, &value)?;
+            Ok(value)
+        });
+        if !self.sensitive && (self.honoured || checked.is_err()) {
+            secrets::reject_misplaced(self.name, text)?;
+        }
+        checked
     }
 
     /// The default as a value; `None` for keys that have none.
@@ -113,7 +119,7 @@ impl ConfigDef {
 /// The keys of one kind of resource.
 #[derive(Debug)]
 pub struct ConfigCatalogue {
-    defs: BTreeMap<&'static str, ConfigDef>,
+    defs: BTreeMap<&'static str, (ConfigDef, Support)>,
 }
 
 impl ConfigCatalogue {
@@ -143,28 +149,33 @@ impl ConfigCatalogue {
 
     /// The definition of one key.
     pub fn get(&self, name: &str) -> Option<&ConfigDef> {
-        self.defs.get(name)
+        self.defs.get(name).map(|(def, _)| def)
+    }
+
+    /// What setting one key does.
+    pub fn support(&self, name: &str) -> Option<Support> {
+        self.defs.get(name).map(|(_, support)| *support)
     }
 
     /// Every key, by name.
     pub fn iter(&self) -> impl Iterator<Item = &ConfigDef> {
-        self.defs.values()
+        self.defs.values().map(|(def, _)| def)
     }
 
     /// Panics on a malformed line. The tables are compiled in and covered by a test.
     fn read(table: &'static str) -> ConfigCatalogue {
         let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let defs = lines.map(|line| {
-            let def = read_line(line).unwrap_or_else(|| panic!("malformed config line: {line}"));
-            (def.name, def)
+            let row = read_line(line).unwrap_or_else(|| panic!("malformed config line: {line}"));
+            (row.0.name, row)
         });
         ConfigCatalogue { defs: insert_all(defs) }
     }
 }
 
-fn read_line(line: &'static str) -> Option<ConfigDef> {
+pub(super) fn read_line(line: &'static str) -> Option<(ConfigDef, Support)> {
     let columns: Vec<&'static str> = line.split('\t').collect();
-    let &[name, kind, default, valid, importance, flags, scope, fallbacks, honoured] =
+    let &[name, kind, default, valid, importance, flags, scope, fallbacks, support] =
         columns.as_slice()
     else {
         return None;
@@ -190,7 +201,8 @@ fn read_line(line: &'static str) -> Option<ConfigDef> {
         _ => return None,
     };
     let has_flag = |flag: &str| flags.split(',').any(|given| given == flag);
-    Some(ConfigDef {
+    let support = Support::from_name(support)?;
+    let def = ConfigDef {
         name,
         kind: ConfigType::from_name(kind)?,
         default,
@@ -200,8 +212,9 @@ fn read_line(line: &'static str) -> Option<ConfigDef> {
         sensitive: has_flag("sensitive"),
         scope,
         fallbacks: read_fallbacks(fallbacks)?,
-        honoured: honoured == "yes",
-    })
+        honoured: support.is_implemented(),
+    };
+    Some((def, support))
 }
 
 fn read_fallbacks(text: &'static str) -> Option<Vec<Fallback>> {

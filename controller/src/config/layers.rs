@@ -3,13 +3,14 @@
 //! An unset topic or group key falls back to its broker keys in each lower layer.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use super::{ConfigCatalogue, ConfigDef, ConfigSource, ConfigValue, Fallback};
+use super::{ConfigCatalogue, ConfigDef, ConfigSource, ConfigValue, Fallback, Redacted, redact};
 use crate::collections::insert_all;
 use crate::image::ConfigMap;
 
 /// A value from one config layer, as reported by DescribeConfigs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
     /// The topic or broker key that provides the value.
     pub name: &'static str,
@@ -20,7 +21,7 @@ pub struct ConfigSynonym {
 }
 
 /// A key's effective value and its synonyms.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct EffectiveConfig {
     /// The config key.
     pub name: &'static str,
@@ -33,7 +34,7 @@ pub struct EffectiveConfig {
 }
 
 /// One broker's config layers.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct ConfigLayers<'a> {
     /// The broker's own dynamic configs.
     pub dynamic_broker: Option<&'a ConfigMap>,
@@ -41,6 +42,37 @@ pub struct ConfigLayers<'a> {
     pub dynamic_default: Option<&'a ConfigMap>,
     /// The broker's properties.
     pub static_broker: Option<&'a BTreeMap<String, String>>,
+}
+
+impl fmt::Debug for ConfigSynonym {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigSynonym")
+            .field("name", &self.name)
+            .field("value", &self.value.as_deref().map(|value| redact(self.name, value)))
+            .field("source", &self.source)
+            .finish()
+    }
+}
+
+impl fmt::Debug for EffectiveConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EffectiveConfig")
+            .field("name", &self.name)
+            .field("value", &self.value.as_deref().map(|value| redact(self.name, value)))
+            .field("source", &self.source)
+            .field("synonyms", &self.synonyms)
+            .finish()
+    }
+}
+
+impl fmt::Debug for ConfigLayers<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigLayers")
+            .field("dynamic_broker", &self.dynamic_broker.map(Redacted))
+            .field("dynamic_default", &self.dynamic_default.map(Redacted))
+            .field("static_broker", &self.static_broker.map(Redacted))
+            .finish()
+    }
 }
 
 impl<'a> ConfigLayers<'a> {

@@ -2,7 +2,8 @@
 //! 4.4 and are listed in `configs/*.tsv`.
 //!
 //! [`ConfigCatalogue`] defines the keys, [`ConfigDef::validate`] checks a value, and
-//! [`ConfigLayers`] resolves the effective value and its source.
+//! [`ConfigLayers`] resolves the effective value and its source. [`Support`] classifies what
+//! setting a key does.
 
 mod broker_rules;
 mod catalogue;
@@ -10,10 +11,14 @@ mod error;
 mod group_rules;
 mod layers;
 mod resource;
+mod secrets;
+mod support;
 mod topic_rules;
 mod valid;
 mod value;
 
+#[cfg(test)]
+mod support_tests;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +30,9 @@ pub use error::ConfigError;
 pub use group_rules::{validate_client_metrics_configs, validate_group_configs};
 pub use layers::{ConfigLayers, ConfigSynonym, EffectiveConfig};
 pub use resource::{ConfigResource, ConfigResourceType, ConfigSource};
+pub(crate) use secrets::redact;
+pub use secrets::{HIDDEN, Redacted, is_printable_key, is_sensitive};
+pub use support::{Support, check_enforceable};
 pub use topic_rules::validate_topic_configs;
 pub use valid::ValidValues;
 pub use value::{ConfigType, ConfigValue, split_list};

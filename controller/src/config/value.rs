@@ -1,6 +1,8 @@
 //! Config value types and parsing.
 
-use super::ConfigError;
+use std::fmt;
+
+use super::{ConfigError, HIDDEN};
 
 /// Kafka's types of config values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +113,7 @@ pub fn split_list(text: &str) -> Vec<String> {
 }
 
 /// A parsed config value.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub enum ConfigValue {
     /// A value of type [`ConfigType::Boolean`].
     Boolean(bool),
@@ -131,6 +133,23 @@ pub enum ConfigValue {
     Class(String),
     /// A value of type [`ConfigType::Password`].
     Password(String),
+}
+
+impl fmt::Debug for ConfigValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, value): (&str, &dyn fmt::Debug) = match self {
+            ConfigValue::Boolean(value) => ("Boolean", value),
+            ConfigValue::Int(value) => ("Int", value),
+            ConfigValue::Long(value) => ("Long", value),
+            ConfigValue::Short(value) => ("Short", value),
+            ConfigValue::Double(value) => ("Double", value),
+            ConfigValue::String(value) => ("String", value),
+            ConfigValue::List(value) => ("List", value),
+            ConfigValue::Class(value) => ("Class", value),
+            ConfigValue::Password(_) => ("Password", &HIDDEN),
+        };
+        f.debug_tuple(name).field(value).finish()
+    }
 }
 
 impl ConfigValue {

@@ -34,7 +34,7 @@ pub use topic::{LeaderRecoveryState, PartitionImage, TopicImage};
 pub type ConfigMap = BTreeMap<String, String>;
 
 /// The state of the cluster at one metadata log offset.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct ClusterImage {
     pub(crate) cluster_id: Arc<str>,
     pub(crate) offset: Offset,
@@ -49,6 +49,25 @@ pub struct ClusterImage {
     pub(crate) voters: Arc<VoterSet>,
     /// Controllers that have left the quorum and have not been unregistered.
     pub(crate) former_voters: Arc<BTreeSet<NodeId>>,
+}
+
+impl std::fmt::Debug for ClusterImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let configs =
+            self.configs.iter().map(|(of, configs)| (of, crate::config::Redacted(configs)));
+        f.debug_struct("ClusterImage")
+            .field("cluster_id", &self.cluster_id)
+            .field("offset", &self.offset)
+            .field("epoch", &self.epoch)
+            .field("brokers", &self.brokers)
+            .field("topics", &self.topics)
+            .field("configs", &configs.collect::<Vec<_>>())
+            .field("features", &self.features)
+            .field("quotas", &self.quotas)
+            .field("next_producer_id", &self.next_producer_id)
+            .field("voters", &self.voters)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for ClusterImage {

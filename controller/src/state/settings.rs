@@ -1,13 +1,14 @@
 //! Controller configuration, supported features and the request context.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use protocol::types::NodeId;
 use replication::quota::QuotaWindow;
 
 use super::eligible::ELR_FEATURE;
-use crate::config::{ConfigCatalogue, ConfigError, ConfigValue};
+use crate::config::{ConfigCatalogue, ConfigError, ConfigValue, Redacted};
 
 /// A supported feature and its initial level.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub struct FeatureSupport {
 }
 
 /// Static configuration of the active controller.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ControllerConfig {
     /// The cluster id, written in the bootstrap records.
     pub cluster_id: String,
@@ -51,6 +52,17 @@ pub struct ControllerConfig {
     pub properties: BTreeMap<String, String>,
     /// Supported features.
     pub features: Vec<FeatureSupport>,
+}
+
+impl fmt::Debug for ControllerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ControllerConfig")
+            .field("cluster_id", &self.cluster_id)
+            .field("node_id", &self.node_id)
+            .field("seed", &self.seed)
+            .field("properties", &Redacted(&self.properties))
+            .finish_non_exhaustive()
+    }
 }
 
 impl ControllerConfig {

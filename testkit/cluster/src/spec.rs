@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use broker::config::Redacted;
 
 use crate::plan::Plan;
 use crate::{Cluster, Encryption, NodeId};
@@ -28,7 +29,7 @@ pub(crate) type Settings = BTreeMap<String, String>;
 /// assert_eq!(cluster.nodes(), [1, 3000]);
 /// # anyhow::Ok(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct ClusterSpec {
     /// Number of brokers. Their ids start at 1.
@@ -102,6 +103,21 @@ pub enum RunMode {
     RuntimePerNode,
     /// In this process, on one runtime that uses every core. Nodes cannot be killed or frozen.
     SharedRuntime,
+}
+
+impl std::fmt::Debug for ClusterSpec {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let node_settings = self.node_settings.iter().map(|(id, own)| (id, Redacted(own)));
+        f.debug_struct("ClusterSpec")
+            .field("brokers", &self.brokers)
+            .field("quorum", &self.quorum)
+            .field("mode", &self.mode)
+            .field("first_port", &self.first_port)
+            .field("data_dir", &self.data_dir)
+            .field("settings", &Redacted(&self.settings))
+            .field("node_settings", &node_settings.collect::<Vec<_>>())
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for ClusterSpec {

@@ -30,7 +30,7 @@ pub enum Hosting {
 }
 
 /// Everything needed to start one node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct NodeSpec {
     /// The node's complete configuration.
     pub settings: BTreeMap<String, String>,
@@ -38,6 +38,16 @@ pub struct NodeSpec {
     pub folder: PathBuf,
     /// A wrapper command for a child process, such as `ip netns exec NAME`. Usually empty.
     pub command: Vec<String>,
+}
+
+impl std::fmt::Debug for NodeSpec {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeSpec")
+            .field("settings", &broker::config::Redacted(&self.settings))
+            .field("folder", &self.folder)
+            .field("command", &self.command)
+            .finish()
+    }
 }
 
 /// The lifecycle state of a node.
@@ -431,7 +441,8 @@ fn write_properties(spec: &NodeSpec) -> Result<PathBuf> {
         .with_context(|| format!("cannot create {}", spec.folder.display()))?;
     let mut text = String::new();
     for (key, value) in &spec.settings {
-        writeln!(text, "{key}={}", value.replace('\\', "\\\\"))?;
+        let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
+        writeln!(text, "{key}={value}")?;
     }
     let properties = spec.folder.join("server.properties");
     std::fs::write(&properties, text)?;

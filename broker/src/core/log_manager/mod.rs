@@ -40,7 +40,6 @@ pub use recovery::{OpenReplicas, StartupError};
 pub use workers::DiskWorkers;
 
 /// The broker settings that the log manager uses.
-#[derive(Debug)]
 pub(crate) struct LogManagerConfig {
     pub(crate) node: NodeId,
     pub(crate) high_watermark_checkpoint_interval: Duration,
@@ -50,6 +49,15 @@ pub(crate) struct LogManagerConfig {
     pub(crate) static_configs: Arc<StaticConfigs>,
     /// Seeds the hash of the cleaner's offset map.
     pub(crate) seed: u64,
+}
+
+impl std::fmt::Debug for LogManagerConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LogManagerConfig")
+            .field("node", &self.node)
+            .field("static_configs", &controller::config::Redacted(&self.static_configs))
+            .finish_non_exhaustive()
+    }
 }
 
 /// A change to the logs that the layer above must react to.

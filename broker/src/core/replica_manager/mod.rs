@@ -65,7 +65,7 @@ use throttle::Throttles;
 use delayed::{DelayedDeleteRecords, DelayedFetch, DelayedProduce};
 
 /// Broker settings for the replica manager and its log manager.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ReplicaManagerConfig {
     /// This broker's id.
     pub node: NodeId,
@@ -91,6 +91,15 @@ pub struct ReplicaManagerConfig {
     pub replication_quota_window: QuotaWindow,
     /// Seeds fetch session ids, group member ids and the cleaner's hash.
     pub seed: u64,
+}
+
+impl std::fmt::Debug for ReplicaManagerConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReplicaManagerConfig")
+            .field("node", &self.node)
+            .field("static_configs", &controller::config::Redacted(&self.static_configs))
+            .finish_non_exhaustive()
+    }
 }
 
 /// See [`ProgressWatcher`].

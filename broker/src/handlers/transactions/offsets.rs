@@ -74,7 +74,7 @@ pub(in crate::handlers) fn commit(
     };
     let add = version >= FIRST_ADDING_VERSION;
     // The verification request adds the partition, so it cannot be skipped from v5.
-    let must_be_verified = add || core.transactions.settings().verifies;
+    let must_be_verified = add || core.verifies_transactions();
     // Offset commits have no sequence numbers.
     let verification =
         VerificationRequest { producer: id_and_epoch, sequence: 0, raises_epoch: add };

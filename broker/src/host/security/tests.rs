@@ -139,3 +139,10 @@ fn subject_may_change_if_configured() {
     assert!(listener.prepare(&properties, &configs, "SSL").is_ok_and(|found| found.is_some()));
     assert!(listener.prepare(&fixture.security.properties, &configs, "SSL").is_err());
 }
+
+#[test]
+fn stores_for_a_listener_without_tls_are_reported() {
+    let unused = "listener.name.plain.ssl.keystore.location";
+    let configs = [STORE, unused, "log.retention.ms"].map(|key| (key.to_owned(), "9".to_owned()));
+    assert_eq!(Fixture::new().security.unused_store_keys(&configs.into()), [unused]);
+}

@@ -149,7 +149,6 @@ fn node_with(configs: &[(&str, &str)]) -> (Cluster, Client, PathBuf) {
         .brokers(1)
         .set("log.retention.check.interval.ms", 200)
         .set("log.cleaner.backoff.ms", 100)
-        .set("log.initial.task.delay.ms", 100)
         .start()
         .expect("a node");
     let segment = SEGMENT_BYTES.to_string();

@@ -145,8 +145,6 @@ fn store_configs_are_per_listener_and_most_listener_configs_per_broker() {
     assert_eq!(set("1", "log.retention.ms", "0").0, 42);
     for (key, right, wrong) in [
         ("max.connections.per.ip.overrides", "a:1,10.0.0.1:2", "x"),
-        ("listener.security.protocol.map", "A:PLAINTEXT,B:ssl", "A"),
-        ("listeners", "PLAINTEXT://:9092", "x"),
         ("log.cleaner.dedupe.buffer.size", "1048576", "1"),
         ("follower.replication.throttled.rate", "0", "-1"),
         ("leader.replication.throttled.rate", "1000", "x"),

@@ -237,7 +237,11 @@ impl GroupCoordinator {
     }
 
     fn topics(&self) -> TopicsView {
-        TopicsView { metadata: self.replicas.metadata(), version: self.seen.lock().version }
+        TopicsView {
+            node: self.replicas.node(),
+            metadata: self.replicas.metadata(),
+            version: self.seen.lock().version,
+        }
     }
 
     /// An independent seed for each partition and epoch, so that new member ids cannot collide with

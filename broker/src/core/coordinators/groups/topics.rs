@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use controller::{ConfigResource, ConfigResourceType};
+use controller::{ConfigCatalogue, ConfigResource, ConfigResourceType};
 use coordinator::Topics;
-use protocol::Uuid;
+use protocol::{NodeId, Uuid};
 
 use crate::core::metadata_cache::MetadataCache;
+use crate::core::settings::dynamic_value;
 
 /// A snapshot of topic metadata.
 pub(super) struct TopicsView {
+    pub(super) node: NodeId,
     pub(super) metadata: Arc<MetadataCache>,
     /// Incremented when topics or partitions are created or deleted.
     pub(super) version: u64,
@@ -33,7 +35,7 @@ impl Topics for TopicsView {
         let image = &self.metadata.image;
         let found = image.topic_by_name(name).and_then(|topic| topic.partitions.get(&partition));
         let replicas = found.map(|partition| partition.replicas.as_slice()).unwrap_or_default();
-        let rack_of = |id: &protocol::NodeId| image.broker(*id)?.rack.as_deref().map(str::to_owned);
+        let rack_of = |id: &NodeId| image.broker(*id)?.rack.as_deref().map(str::to_owned);
         replicas.iter().filter_map(rack_of).collect()
     }
 
@@ -47,7 +49,11 @@ impl Topics for TopicsView {
 
     fn group_config(&self, group: &str, key: &str) -> Option<String> {
         let resource = ConfigResource { kind: ConfigResourceType::Group, name: group.into() };
-        let configs = self.metadata.image.configs(&resource)?;
-        configs.get(key).map(|value| value.to_string())
+        let image = &self.metadata.image;
+        image.configs(&resource).and_then(|configs| configs.get(key)).cloned().or_else(|| {
+            // The coordinator knows only the static default.
+            let fallback = ConfigCatalogue::group().get(key)?.fallbacks.first()?;
+            dynamic_value(image, self.node, fallback.key).map(str::to_owned)
+        })
     }
 }

@@ -246,6 +246,24 @@ fn log_cleaner_enable_turns_it_off() {
 }
 
 #[test]
+fn cleaner_settings_change_at_run_time() {
+    let fixture = fixture(1, &[("log.cleaner.threads", "0")], |_| {});
+    let records =
+        [("log.cleaner.threads", "1"), ("log.cleaner.backoff.ms", "7")].map(|(key, value)| {
+            let (key, value) = (key.to_owned(), Some(value.to_owned()));
+            controller::records::Config { resource_type: 4, key, value, ..Default::default() }
+                .into()
+        });
+    let (mut image, mut delta) = (controller::ClusterImage::default(), Default::default());
+    image.apply_batch(Offset::ZERO, LeaderEpoch(1), &records, &mut delta).expect("applied");
+    fixture.replicas.apply_metadata(image, &delta);
+    fixture.tick_until_idle();
+    assert_eq!(fixture.offsets(0), cleaned());
+    let now = fixture.clock.now().monotonic;
+    assert_eq!(fixture.replicas.on_cleaner_tick(), now + Duration::from_millis(7));
+}
+
+#[test]
 fn the_throttle_spreads_the_work_over_time() {
     let fixture = fixture(1, &[("log.cleaner.io.max.bytes.per.second", "1000")], |_| {});
     let mut ticks = 0;

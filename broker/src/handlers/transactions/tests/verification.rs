@@ -103,6 +103,19 @@ fn partitions_are_added_with_verification_disabled() {
     assert_eq!(open_transactions(&broker, 1), 0);
 }
 
+#[test]
+fn verification_can_be_switched_at_run_time() {
+    const KEY: &str = "transaction.partition.verification.enable";
+    let broker = broker(1);
+    start(&broker);
+    // The partition is not part of the transaction.
+    assert_eq!(written(&broker, 11, 0, batch(0, 0)), ErrorCode::TransactionAbortable);
+    broker.set_config(4, "", KEY, "false");
+    assert_eq!(written(&broker, 11, 0, batch(0, 0)), ErrorCode::None);
+    broker.set_config(4, "1", KEY, "true");
+    assert_eq!(written(&broker, 11, 1, batch(0, 0)), ErrorCode::TransactionAbortable);
+}
+
 /// In transaction version 2, a marker carries the next transaction's epoch.
 #[test]
 fn late_tv2_marker_keeps_next_transactions_verification() {

@@ -1,0 +1,91 @@
+//! Tests that no access restriction is ignored and that no message contains a secret.
+
+use controller::config::ConfigCatalogue;
+
+use super::tests::{combined, loaded, refused, with};
+use super::*;
+
+#[test]
+fn restrictions_that_are_not_enforced_prevent_startup() {
+    for (key, value) in [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("alter.config.policy.class.name", "com.example.Policy"),
+        ("client.quota.callback.class", "com.example.Quotas"),
+        ("create.topic.policy.class.name", "com.example.Policy"),
+        ("listener.name.plaintext.principal.builder.class", "com.example.Builder"),
+        ("principal.builder.class", "com.example.Builder"),
+        ("ssl.engine.factory.class", "com.example.Factory"),
+        ("ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=ops$/$1/"),
+        ("ssl.trustmanager.algorithm", "SPIFFE"),
+    ] {
+        let error = refused(&[(key, value)]);
+        assert!(
+            [key, value, "remove the setting"].iter().all(|part| error.contains(part)),
+            "{error}"
+        );
+    }
+    assert_eq!(loaded(&[("authorizer.class.name", "")]).1.len(), 1, "empty means no authorizer");
+}
+
+#[test]
+fn a_broker_does_not_fall_back_to_plaintext_towards_its_controllers() {
+    for (map, reason) in [
+        ("PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL", "its protocol is SASL_SSL"),
+        ("PLAINTEXT:PLAINTEXT", "no protocol for CONTROLLER"),
+    ] {
+        let error = refused(&[
+            ("process.roles", "broker"),
+            ("node.id", "11"),
+            ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+            ("listener.security.protocol.map", map),
+        ]);
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+/// Everything that reading `settings` could print.
+fn printed(settings: &BTreeMap<String, String>) -> String {
+    match BrokerConfig::from_settings(settings) {
+        Ok((config, warnings)) => format!("{config:?} {warnings:?}"),
+        Err(errors) => format!("{errors} {errors:?}"),
+    }
+}
+
+#[test]
+fn no_key_reveals_a_secret_that_is_assigned_to_it() {
+    let others = ["plugin.token", "listener.name.plaintext.ssl.keystore.location"];
+    for key in ConfigCatalogue::broker().iter().map(|def| def.name).chain(others) {
+        let own = is_sensitive(key).then_some("hush");
+        let strayed = ["1ssl.key.password=hush", "-----BEGIN PRIVATE KEY----- hush"];
+        for secret in strayed.into_iter().chain(own) {
+            let text = printed(&with(&[(key, secret)]));
+            assert!(!text.to_lowercase().contains("hush"), "{key}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_lines_of_a_secret_without_backslashes_are_not_reported_as_keys() {
+    let file = properties::parse(
+        "ssl.keystore.key=-----BEGIN PRIVATE KEY-----
+         MIGHAgEAMBMhushGByqGSM49
+         AgEG+hush/CCqGSM49
+         hush1w==
+         -----END PRIVATE KEY-----
+         sasl.jaas.config=Module required
+         \"hush\";
+         ssl.key.password=
+         hush",
+    );
+    let settings = merge([&combined(), &file.expect("well-formed")]);
+    let text = printed(&settings);
+    assert!(!text.contains("hush") && text.contains("ignored 5 line(s)"), "{text}");
+}
+
+#[test]
+fn syntax_errors_and_the_environment_reveal_no_secret() {
+    let error = properties::parse(r"ssl.key.password=a\uhush").expect_err("a malformed escape");
+    let variables = [("KAFKA_SSL_KEY_PASSWORD".to_owned(), "hush".to_owned())];
+    let text = format!("{error} {error:?} {:?}", environment::from_variables(variables));
+    assert!(text.contains("line 1") && !text.contains("hush"), "{text}");
+}

@@ -1,0 +1,154 @@
+//! Warnings about settings that are accepted but do not do what they appear to do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use controller::config::{ConfigCatalogue, ConfigError, Support, is_printable_key, is_sensitive};
+
+use super::broker_config::BrokerConfig;
+use super::report::ConfigWarning;
+use super::tls::{listener_prefix, without_listener_prefix};
+
+/// Prefixes of plug-in keys, which have no catalogue entries.
+const PLUGIN_PREFIXES: [&str; 3] = ["rlmm.config.", "rsm.config.", "config.providers."];
+
+/// The warnings for a valid configuration: at most one for each key.
+pub(super) fn collect(config: &BrokerConfig) -> Vec<ConfigWarning> {
+    let (mut warnings, mut unprintable) = (Vec::new(), 0);
+    for (key, value) in &config.properties {
+        if ConfigCatalogue::broker().get(key).is_some() || is_printable_key(key, value) {
+            warnings.extend(about_key(config, key, value));
+        } else if let Some(meant) = intended_key(key) {
+            warnings.push(ConfigWarning::Advice(misspelling(meant)));
+        } else {
+            unprintable += 1;
+        }
+    }
+    if unprintable > 0 {
+        warnings.push(ConfigWarning::Advice(format!(
+            "ignored {unprintable} line(s) that are not key=value and may be part of a secret; \
+             to continue a value on the next line, end the line with a backslash"
+        )));
+    }
+    warnings.extend(about_heartbeat(config));
+    warnings.extend(about_controller_listeners(config));
+    warnings
+}
+
+/// Adds likely causes to `errors`, since warnings are not returned with them.
+pub(super) fn explain(settings: &BTreeMap<String, String>, errors: &mut Vec<ConfigError>) {
+    for error in errors.iter_mut() {
+        if let ConfigError::Invalid { key, reason, .. } = error
+            && let Some(what) = settings.get(key.as_str()).and_then(|text| stray_syntax(key, text))
+        {
+            reason.push_str(&format!(". The value is read literally, including {what}"));
+        }
+    }
+    let meant: BTreeSet<&str> = settings.keys().filter_map(|key| intended_key(key)).collect();
+    let unset = meant.into_iter().filter(|meant| !settings.contains_key(*meant));
+    errors.extend(unset.map(|meant| ConfigError::Conflict(misspelling(meant))));
+}
+
+fn misspelling(meant: &str) -> String {
+    format!(
+        "a misspelling of {meant} is ignored; check its case, punctuation and invisible characters"
+    )
+}
+
+/// The known key that differs from `key` only in case, punctuation or a `KAFKA_` prefix.
+fn intended_key(key: &str) -> Option<&'static str> {
+    let letters = |text: &str| -> String {
+        text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+    };
+    let catalogue = ConfigCatalogue::broker();
+    if catalogue.get(key).is_some() {
+        return None;
+    }
+    let given = letters(key.strip_prefix("KAFKA_").unwrap_or(key));
+    catalogue.iter().map(|def| def.name).find(|name| letters(name) == given)
+}
+
+fn about_key(config: &BrokerConfig, key: &str, value: &str) -> Option<ConfigWarning> {
+    let advice = |text: String| ConfigWarning::Advice(format!("configuration {key} {text}"));
+    if let Some(reason) = why_inapplicable(config, key, value) {
+        return Some(advice(format!("has no effect: {reason}")));
+    }
+    match Support::of_broker_key(key) {
+        Some(support) if support.is_implemented() => stray_syntax(key, value)
+            .map(|what| advice(format!("is read literally, including {what}"))),
+        None if !PLUGIN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) => {
+            Some(match intended_key(key) {
+                Some(meant) => {
+                    advice(format!("is not known and is ignored; did you mean {meant}?"))
+                }
+                None => ConfigWarning::Unknown { key: key.to_owned() },
+            })
+        }
+        _ => Some(ConfigWarning::NoEffect { key: key.to_owned() }),
+    }
+}
+
+/// Why a key does nothing on this node, whether or not it is implemented.
+fn why_inapplicable(config: &BrokerConfig, key: &str, value: &str) -> Option<String> {
+    let listeners = &config.listeners;
+    if key.starts_with("listener.name.") {
+        // Kafka ignores these silently, so a typo leaves the intended listener unconfigured.
+        let bound = listeners.broker.iter().chain(&listeners.controller);
+        let names = bound.map(|endpoint| &endpoint.listener).chain(&listeners.controller_names);
+        let prefixes: BTreeSet<String> =
+            names.chain([&listeners.inter_broker_name]).map(|name| listener_prefix(name)).collect();
+        if !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            let known = Vec::from_iter(prefixes).join(" or ");
+            return Some(format!("no such listener; use the prefix {known}"));
+        }
+    }
+    let base = without_listener_prefix(key);
+    if base.unwrap_or(key).starts_with("ssl.") {
+        let applies_to = |name: &String| base.is_none() || key.starts_with(&listener_prefix(name));
+        let is_implemented = Support::of_broker_key(key).is_some_and(Support::is_implemented);
+        let is_unused = is_implemented && !listeners.tls.keys().any(applies_to);
+        return is_unused.then(|| "it applies to no listener with the protocol SSL".to_owned());
+    }
+    let is_unknown_selector = key == "replica.selector.class"
+        && !value.is_empty()
+        && !value.ends_with("RackAwareReplicaSelector");
+    is_unknown_selector.then(|| {
+        "only org.apache.kafka.common.replica.RackAwareReplicaSelector is available".to_owned()
+    })
+}
+
+/// Shell or YAML syntax that a properties file, like Kafka, takes as part of the value.
+fn stray_syntax(key: &str, value: &str) -> Option<&'static str> {
+    let is_quoted = |quote: char| value.starts_with(quote) && value.ends_with(quote);
+    if is_sensitive(key) {
+        None
+    } else if is_quoted('"') || is_quoted('\'') {
+        Some("its quotes")
+    } else if value.contains(" #") || value.contains("\t#") {
+        Some("the text after #; put a comment on its own line")
+    } else if value.contains("${") {
+        Some("${...}; variables are not expanded")
+    } else if value.ends_with(';') {
+        Some("the final semicolon")
+    } else {
+        None
+    }
+}
+
+fn about_heartbeat(config: &BrokerConfig) -> Option<ConfigWarning> {
+    let liveness = &config.liveness;
+    let (interval, timeout) =
+        (liveness.heartbeat_interval.as_millis(), liveness.session_timeout.as_millis());
+    (interval * 2 > timeout).then(|| {
+        ConfigWarning::Advice(format!(
+            "broker.heartbeat.interval.ms ({interval}) should be at most half of broker.session.timeout.ms ({timeout}), or one missed heartbeat fences the broker"
+        ))
+    })
+}
+
+fn about_controller_listeners(config: &BrokerConfig) -> Option<ConfigWarning> {
+    let [first, second, ..] = config.listeners.controller.as_slice() else { return None };
+    Some(ConfigWarning::Advice(format!(
+        "listener {} has no effect: a controller listens only on its first listener, {}",
+        second.listener, first.listener
+    )))
+}
