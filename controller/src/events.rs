@@ -159,12 +159,23 @@ impl Change<'_> {
             return Why::NoLeaderAvailable;
         }
         if now.leader_recovery_state == LeaderRecoveryState::Recovering {
-            let was_last = earlier.last_known_elr == [now.leader];
+            let listed = &earlier.last_known_elr;
+            let was_last = *listed == [now.leader];
+            // Only a comparison of logs passes over a last known leader that could lead.
+            let is_passed_over = !was_last && listed.iter().any(|id| self.after.is_active(*id));
+            let is_compared = listed.len() > 1 || is_passed_over;
             // The last eligible replica may have re-registered after a crash in this same batch.
-            let is_back = |id: &NodeId| self.removal_reason(*id, now) == Some(Why::Registration);
+            let is_back = |id: &NodeId| {
+                self.after.may_lead(*id, now)
+                    || self.removal_reason(*id, now) == Some(Why::Registration)
+            };
             let is_all =
                 earlier.isr.is_empty() && earlier.eligible_leader_replicas.iter().all(is_back);
-            return if was_last && is_all { Why::LastKnownLeader } else { Why::UncleanElection };
+            return match is_all {
+                true if was_last => Why::LastKnownLeader,
+                true if is_compared => Why::MostCompleteLog,
+                _ => Why::UncleanElection,
+            };
         }
         if !earlier.isr.contains(&now.leader)
             && (earlier.isr.is_empty() || earlier.eligible_leader_replicas.contains(&now.leader))

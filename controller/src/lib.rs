@@ -6,6 +6,7 @@
 //! | [`records`] | the metadata records |
 //! | [`image`] | cluster state built from the records, on brokers and controllers |
 //! | [`state`] | the active controller: requests and time in, records and responses out |
+//! | [`log_reports`] | what brokers report about the logs of leaderless partitions |
 //! | [`config`], [`placement`] | config definitions and validation; replica placement |
 //! | [`quorum`], [`voters`] | Raft, its storage and its membership |
 //! | [`node`] | one controller: the quorum member plus the active state |
@@ -29,6 +30,7 @@ pub mod events;
 #[cfg(feature = "host")]
 pub mod handshake;
 pub mod image;
+pub mod log_reports;
 pub mod node;
 pub mod placement;
 pub mod quorum;

@@ -9,9 +9,11 @@
 //! | stopping | the controller approves the shutdown, or is unreachable |
 //! | stopped | never |
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::default_features;
 use parking_lot::Mutex;
 use protocol::messages::broker_registration_request::{Feature, Listener};
@@ -19,7 +21,7 @@ use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse,
 };
-use protocol::{BrokerEpoch, ErrorCode, NodeId, Offset, RequestBody, ResponseBody, Uuid};
+use protocol::{BrokerEpoch, ErrorCode, NodeId, Offset, RequestBody, ResponseBody, TopicId, Uuid};
 use replication::time::{Instant, Now};
 
 use crate::core::host::{CallError, Host};
@@ -36,6 +38,9 @@ const STOPPING_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const SHUTDOWN_SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Backoff after a failed request.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Bounds the size of a heartbeat. Further reports follow in the next ones.
+const MAX_REPORTS_PER_HEARTBEAT: usize = 5000;
 
 /// The broker's lifecycle state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,6 +113,14 @@ struct Inner {
     unreported_since: Option<Instant>,
     /// The last registration error, kept so that retries do not log it again.
     last_rejection: Option<ErrorCode>,
+    /// Logs that were missing at startup. Reported until the broker is unfenced (C09).
+    missing_logs: Vec<PartitionKey>,
+    /// The logs of leaderless partitions, repeated in heartbeats (C09).
+    log_reports: BTreeMap<(TopicId, i32), LogReport>,
+    /// The position in `log_reports` at which the next heartbeat starts.
+    next_report: usize,
+    /// Whether an election is waiting for a report that has not been sent yet.
+    has_urgent_report: bool,
 }
 
 /// The lifecycle of one broker.
@@ -132,6 +145,10 @@ impl BrokerLifecycle {
             in_flight_dirs: Vec::new(),
             unreported_since: None,
             last_rejection: None,
+            missing_logs: Vec::new(),
+            log_reports: BTreeMap::new(),
+            next_report: 0,
+            has_urgent_report: false,
         };
         Arc::new(Self { config, host, inner: Mutex::new(inner) })
     }
@@ -197,6 +214,32 @@ impl BrokerLifecycle {
         }
     }
 
+    /// Sets the logs that were missing at startup. Call this before [`Self::on_metadata`] lets the
+    /// broker request unfencing.
+    pub(crate) fn set_missing_logs(&self, missing: Vec<PartitionKey>) {
+        self.inner.lock().missing_logs = missing;
+    }
+
+    /// Adds or, for `None`, withdraws log reports. `is_urgent` triggers an immediate heartbeat.
+    pub(crate) fn update_log_reports(
+        &self,
+        updates: Vec<((TopicId, i32), Option<LogReport>)>,
+        is_urgent: bool,
+    ) {
+        let mut inner = self.inner.lock();
+        for (key, report) in updates {
+            match report {
+                Some(report) => inner.log_reports.insert(key, report),
+                None => inner.log_reports.remove(&key),
+            };
+        }
+        inner.has_urgent_report |= is_urgent;
+        drop(inner);
+        if is_urgent {
+            (self.host.wake_by)(self.host.clock.now().monotonic);
+        }
+    }
+
     /// Whether a log directory failure (C08) has gone unreported for `log.dir.failure.timeout.ms`.
     pub fn is_dir_failure_unreported(&self, now: Instant) -> bool {
         let since = self.inner.lock().unreported_since;
@@ -227,16 +270,17 @@ impl BrokerLifecycle {
             if inner.state == LifecycleState::Stopped || inner.in_flight {
                 return None;
             }
-            if now.monotonic < inner.next_call {
+            if now.monotonic < inner.next_call && !inner.has_urgent_report {
                 return Some(inner.next_call);
             }
             inner.in_flight = true;
+            inner.has_urgent_report = false;
             inner.in_flight_dirs = inner.offline_dirs.clone();
             let timeout = match inner.state {
                 LifecycleState::Stopping => STOPPING_CALL_TIMEOUT,
                 _ => self.config.session_timeout / 2,
             };
-            (self.request(&inner), timeout)
+            (self.request(&mut inner), timeout)
         };
         let version = match &request {
             RequestBody::BrokerRegistration(_) => REGISTRATION_VERSION,
@@ -250,11 +294,11 @@ impl BrokerLifecycle {
         None
     }
 
-    fn request(&self, inner: &Inner) -> RequestBody {
+    fn request(&self, inner: &mut Inner) -> RequestBody {
         if inner.state == LifecycleState::Registering {
             return RequestBody::BrokerRegistration(self.registration(inner));
         }
-        RequestBody::BrokerHeartbeat(BrokerHeartbeatRequest {
+        let mut heartbeat = BrokerHeartbeatRequest {
             broker_id: self.config.node.get(),
             broker_epoch: inner.epoch.get(),
             current_metadata_offset: inner.metadata_offset.get(),
@@ -262,7 +306,9 @@ impl BrokerLifecycle {
             want_shut_down: inner.state == LifecycleState::Stopping,
             offline_log_dirs: inner.offline_dirs.clone(),
             ..BrokerHeartbeatRequest::default()
-        })
+        };
+        inner.next_reports().attach_to(&mut heartbeat);
+        RequestBody::BrokerHeartbeat(heartbeat)
     }
 
     fn registration(&self, inner: &Inner) -> BrokerRegistrationRequest {
@@ -313,7 +359,7 @@ impl BrokerLifecycle {
                     now + RETRY_BACKOFF
                 }
             };
-            inner.next_call
+            if inner.has_urgent_report { now } else { inner.next_call }
         };
         (self.host.wake_by)(next);
     }
@@ -372,6 +418,7 @@ impl BrokerLifecycle {
                 inner.state = if response.is_fenced {
                     LifecycleState::Fenced
                 } else {
+                    inner.missing_logs = Vec::new();
                     LifecycleState::Running
                 };
             }
@@ -400,6 +447,17 @@ fn log_rejection(error: ErrorCode) {
 }
 
 impl Inner {
+    /// The reports for the next heartbeat. If they do not all fit, they take turns.
+    fn next_reports(&mut self) -> LogReports {
+        let mut reports = LogReports::default();
+        reports.missing.clone_from(&self.missing_logs);
+        let count = self.log_reports.len().min(MAX_REPORTS_PER_HEARTBEAT);
+        let logs = self.log_reports.values().cycle().skip(self.next_report);
+        reports.logs = logs.take(count).cloned().collect();
+        self.next_report = (self.next_report + count) % self.log_reports.len().max(1);
+        reports
+    }
+
     /// Records that the controller acknowledged the offline directories in the last heartbeat.
     fn mark_dirs_reported(&mut self) {
         if self.in_flight_dirs == self.offline_dirs {

@@ -23,6 +23,7 @@ pub mod host;
 pub mod internal_topics;
 pub mod lifecycle;
 pub mod log_manager;
+mod log_reporter;
 pub mod metadata_cache;
 pub mod partition;
 mod producer_expiry;
@@ -48,6 +49,7 @@ use coordinators::groups::{GroupConfig, GroupCoordinator};
 use coordinators::transactions::{Dependencies, TransactionCoordinator, TransactionSettings};
 use host::Host;
 use lifecycle::{BrokerLifecycle, LifecycleState};
+use log_reporter::LogReporter;
 use metadata_cache::MetadataCache;
 use producer_expiry::ProducerExpiry;
 use producer_ids::ProducerIds;
@@ -175,6 +177,7 @@ pub struct Broker {
     pub(crate) creating_topics: Arc<Mutex<BTreeSet<String>>>,
     producer_expiry: ProducerExpiry,
     verifies_transactions: AtomicBool,
+    log_reporter: LogReporter,
     strays_removed: Mutex<bool>,
     /// Whether the metadata has reached this incarnation's registration.
     joined: Mutex<bool>,
@@ -202,6 +205,7 @@ impl Broker {
         let transactions =
             TransactionCoordinator::new(dependencies, host.clone(), config.transactions.clone());
         Arc::new(Self {
+            log_reporter: LogReporter::new(replicas.clone(), lifecycle.clone()),
             groups,
             transactions,
             node: replicas.node(),
@@ -237,12 +241,15 @@ impl Broker {
         self.apply_dynamic_configs(&image, delta);
         if *self.joined.lock() {
             self.replicas.apply_metadata(image, delta);
+            self.log_reporter.on_metadata(delta);
             self.groups.on_metadata(delta);
             self.transactions.on_metadata();
         } else if self.lifecycle.is_registered_in(&image) {
             *self.joined.lock() = true;
             let everything = ImageDelta::between(&ClusterImage::default(), &image);
+            self.log_reporter.find_missing_logs(&image);
             self.replicas.apply_metadata(image, &everything);
+            self.log_reporter.on_metadata(&everything);
             self.groups.on_metadata(&everything);
             self.transactions.on_metadata();
         } else {
@@ -263,6 +270,7 @@ impl Broker {
     pub fn on_tick(&self) -> Instant {
         let next = self.replicas.on_tick();
         let next = next.min(self.producer_expiry.on_tick(&self.replicas, self.host.clock.now()));
+        self.log_reporter.on_tick();
         self.lifecycle.on_dirs_offline(self.replicas.logs().offline_dirs());
         let lifecycle = self.lifecycle.on_tick(self.host.clock.now());
         let wanted =

@@ -22,7 +22,7 @@ pub struct PlanArguments {
     #[arg(long, alias = "patience", value_name = "SECONDS", default_value_t = 40, value_parser = clap::value_parser!(u64).range(..=DAY_SECONDS))]
     timeout: u64,
     /// Fault types to inject (default: all).
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name_parser(Faults::ALL.names()))]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name_parser(fault_names()))]
     faults: Vec<String>,
     /// Multi-step fault patterns to inject (default: all).
     #[arg(long, alias = "themes", value_name = "NAMES", value_delimiter = ',', value_parser = name_parser(FaultPattern::ALL.map(FaultPattern::name)))]
@@ -70,6 +70,10 @@ fn preferred_name(name: &str) -> &str {
     NAME_ALIASES.iter().find(|(_, alias)| *alias == name).map_or(name, |(preferred, _)| preferred)
 }
 
+fn fault_names() -> impl Iterator<Item = &'static str> {
+    Faults::ALL.names().into_iter().chain(FaultPattern::DISK_LOSSES.map(FaultPattern::name))
+}
+
 /// Accepts `none` and either spelling of each name. Help shows only the preferred one.
 fn name_parser(names: impl IntoIterator<Item = &'static str>) -> PossibleValuesParser {
     let names = names.into_iter().chain(["none"]);
@@ -84,6 +88,7 @@ impl PlanArguments {
         let has = |names: &[String], name: &str| {
             names.is_empty() || names.iter().any(|it| preferred_name(it) == preferred_name(name))
         };
+        let losses = FaultPattern::DISK_LOSSES.into_iter();
         Ok(RunPlan {
             duration: Duration::from_secs(self.duration),
             patience: Duration::from_secs(self.timeout),
@@ -91,6 +96,7 @@ impl PlanArguments {
             themes: FaultPattern::ALL
                 .into_iter()
                 .filter(|pattern| has(&self.patterns, pattern.name()))
+                .chain(losses.filter(|loss| has(&self.faults, loss.name())))
                 .collect(),
             pause: Duration::from_millis(self.pause_ms.into()),
             interval: Duration::from_millis(self.interval_ms.into()),
@@ -124,6 +130,14 @@ mod tests {
     fn defaults_match_the_simulator() {
         assert_eq!(plan_of(""), RunPlan::default());
         assert_eq!(plan_of("").command(7, &[]), "highwater sim --seed 7");
+    }
+
+    #[test]
+    fn disk_losses_are_selected_as_faults() {
+        let options = "--faults crashes,restored-disks --patterns none";
+        assert_eq!(plan_of(options).themes, [FaultPattern::RestoredDisk]);
+        assert_eq!(plan_of(options).command(7, &[]), format!("highwater sim --seed 7 {options}"));
+        assert_eq!(plan_of("--faults crashes").themes, FaultPattern::ALL);
     }
 
     #[test]

@@ -30,4 +30,5 @@ pub mod simulator;
 mod tls;
 mod transactions;
 mod voters;
+mod wiped_node;
 mod zero_copy;

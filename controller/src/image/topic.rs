@@ -46,12 +46,13 @@ pub struct PartitionImage {
     /// Each replica's log directory or a reserved [`directory_id`], in the order of `replicas`.
     pub directories: Vec<Uuid>,
     /// In-sync replicas, which hold all committed records. Can be empty only with eligible leader
-    /// replicas enabled, and the partition then has no leader.
+    /// replicas enabled or after the last member lost its log. The partition then has no leader.
     pub isr: Vec<NodeId>,
     /// Replicas that left the ISR as it fell below `min.insync.replicas` and so still hold all
     /// committed records (C06). Sorted by id.
     pub eligible_leader_replicas: Vec<NodeId>,
-    /// The last leader of a partition whose ISR is empty; empty otherwise (C06).
+    /// The last leader of a partition whose ISR is empty; empty otherwise (C06). If that replica
+    /// lost its log, the other replicas instead (C09).
     pub last_known_elr: Vec<NodeId>,
     /// Replicas being added by a reassignment (C07).
     pub adding_replicas: Vec<NodeId>,
@@ -81,6 +82,13 @@ impl PartitionImage {
     /// Whether the first replica leads.
     pub fn has_preferred_leader(&self) -> bool {
         self.leader == self.preferred_leader()
+    }
+
+    /// Whether an election would rely on `node`'s log: it is in the ISR or the ELR, or is the last
+    /// known leader.
+    pub fn relies_on(&self, node: NodeId) -> bool {
+        let sets = [&self.isr, &self.eligible_leader_replicas, &self.last_known_elr];
+        sets.iter().any(|set| set.contains(&node))
     }
 
     /// Whether a reassignment is in progress.

@@ -13,6 +13,7 @@ use protocol::types::{BrokerEpoch, NodeId, Offset, Uuid};
 use replication::time::{Instant, Now};
 
 use super::ControllerState;
+use crate::log_reports::LogReports;
 use crate::records::{BrokerChange, Endpoint, FeatureRange, Id, RegisterBroker, UnregisterBroker};
 
 /// A broker's lifecycle state.
@@ -87,6 +88,9 @@ impl ControllerState {
             let previous = BrokerEpoch(request.previous_broker_epoch);
             match &existing {
                 Some(former) if former.epoch == previous => self.remove_from_isrs(id),
+                Some(former) if previous != BrokerEpoch::NONE && previous < former.epoch => {
+                    self.handle_restored_broker(id);
+                }
                 _ => self.handle_unclean_shutdown(id),
             }
         }
@@ -117,7 +121,12 @@ impl ControllerState {
                 return BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() };
             }
         };
+        let Ok(reports) = LogReports::of(request).transpose() else {
+            let error_code = ErrorCode::InvalidRequest.code();
+            return BrokerHeartbeatResponse { error_code, ..Default::default() };
+        };
         self.sessions.touch(id, request.broker_epoch.into(), now.monotonic);
+        self.on_log_reports(id, request, reports, now.monotonic);
         let mut request = request.clone();
         request.want_fence |= self.has_no_dir_left(id, &request.offline_log_dirs);
         let current = self.broker_state(id);
@@ -130,6 +139,7 @@ impl ControllerState {
             }
         }
         self.take_dirs_offline(id, &request.offline_log_dirs);
+        self.recover_partitions(now.monotonic);
         self.sessions.set_metadata_offset(id, Offset(request.current_metadata_offset));
         if next == BrokerControlState::ShutdownNow {
             // End the session, so that the next incarnation can register immediately.

@@ -144,9 +144,9 @@ impl ControllerState {
         if !has_online(dir) {
             self.leave_isr(topic_id, index, broker);
         } else if !directory_id::is_reserved(recorded) && !has_online(recorded) {
-            // The previous directory was removed from the broker's configuration, so this replica
-            // is empty unless an operator moved its files.
-            self.exclude_unclean_replica(topic_id, index, broker);
+            // The previous directory was wiped or removed from the broker's configuration, so this
+            // replica is empty unless an operator moved its files (C09).
+            self.exclude_lost_replica(topic_id, index, broker);
         }
         // A directory assignment implies nothing about log contents, so never elect uncleanly for
         // it.

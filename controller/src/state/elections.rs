@@ -40,17 +40,12 @@ impl ControllerState {
             partition.isr.contains(&id) || partition.eligible_leader_replicas.contains(&id)
         };
         for (topic, index) in self.partitions_where(is_affected) {
-            self.exclude_unclean_replica(topic, index, id);
+            self.elect(topic, index, None, |builder| {
+                builder.excluded = Some(id);
+                builder.unclean_shutdown = Some(id);
+                builder.target_isr.retain(|member| *member != id);
+            });
         }
-    }
-
-    /// Removes one replica that may have lost records from the ISR and ELR.
-    pub(super) fn exclude_unclean_replica(&mut self, topic: TopicId, index: i32, id: NodeId) {
-        self.elect(topic, index, None, |builder| {
-            builder.excluded = Some(id);
-            builder.unclean_shutdown = Some(id);
-            builder.target_isr.retain(|member| *member != id);
-        });
     }
 
     /// Retries elections for leaderless partitions, for example after a broker is unfenced.
@@ -72,7 +67,7 @@ impl ControllerState {
         }
     }
 
-    fn partitions_where(
+    pub(super) fn partitions_where(
         &self,
         is_affected: impl Fn(&PartitionImage) -> bool,
     ) -> Vec<(TopicId, i32)> {
@@ -97,9 +92,20 @@ impl ControllerState {
         let mut builder = PartitionChangeBuilder::new(&partition, topic, index);
         builder.election = election.unwrap_or_else(|| self.election_of(topic));
         builder.min_isr = self.is_elr_enabled().then(|| self.min_isr(topic));
+        builder.trusts_last_known_leader = self.must_trust_last_known_leader(&partition);
+        if builder.election == Election::Unclean {
+            builder.unclean_leader = self.unclean_leader(topic, index);
+        }
         set_targets(&mut builder);
         match builder.build(&self.image) {
             Some(change) => {
+                if let Some(leader) = change.leader.map(NodeId)
+                    && leader != NodeId::NONE
+                    && !partition.isr.contains(&leader)
+                    && !partition.eligible_leader_replicas.contains(&leader)
+                {
+                    self.on_unsafe_election((topic, index), leader);
+                }
                 self.emit(change);
                 true
             }

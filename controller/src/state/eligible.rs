@@ -45,13 +45,20 @@ impl ControllerState {
     }
 
     /// Clears all ELRs. An empty ISR is reset to the last leader, as it would be without the
-    /// feature (C03). Kafka leaves both unchanged until the partition next changes.
+    /// feature (C03). Kafka leaves both unchanged until the partition next changes. A recovery
+    /// that is comparing logs continues (C09).
     pub(super) fn disable_elr(&mut self) {
         let affected = self.image.partitions().filter(|(_, _, partition)| has_elr_state(partition));
         let changes: Vec<PartitionChange> = affected
             .map(|(topic, index, partition)| {
                 let mut last = partition.last_known_elr.clone();
                 last.retain(|node| partition.replicas.contains(node));
+                if last.len() > 1 || last.iter().any(|id| self.image.may_lead(*id, partition)) {
+                    return PartitionChange {
+                        last_known_elr: None,
+                        ..clear_elr_record(topic.id, index)
+                    };
+                }
                 let is_without = !partition.has_leader() && partition.isr.is_empty();
                 let isr = is_without.then(|| NodeList::of(&last));
                 PartitionChange { isr, ..clear_elr_record(topic.id, index) }

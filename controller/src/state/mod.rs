@@ -6,7 +6,8 @@
 //! discarded and the next leader rebuilds it from the committed image (Q07). It reads no clock and
 //! all randomness is seeded.
 //!
-//! Broker sessions (`heartbeat`) are not replicated and restart with each leader.
+//! Broker sessions (`heartbeat`) and log reports (`recovery`) are not replicated and restart with
+//! each leader.
 
 mod alter_partition;
 mod brokers;
@@ -24,6 +25,7 @@ mod mutation_quota;
 mod partition_change;
 mod producer_ids;
 mod reassignment;
+mod recovery;
 mod settings;
 mod topics;
 
@@ -44,6 +46,7 @@ use crate::voters::VoterSet;
 use eligible::ELR_FEATURE;
 use heartbeat::BrokerSessions;
 use mutation_quota::MutationQuotas;
+use recovery::Recoveries;
 
 pub use settings::{
     ControllerConfig, FeatureSupport, METADATA_VERSION, METADATA_VERSION_MIN, RequestContext,
@@ -96,6 +99,7 @@ pub struct ControllerState {
     /// The batch being built. Its records are already applied to `image`.
     batch: Vec<MetadataRecord>,
     sessions: BrokerSessions,
+    recoveries: Recoveries,
     rng: StdRng,
     next_rebalance: Instant,
     next_unclean_check: Instant,
@@ -145,6 +149,7 @@ impl ControllerState {
             epoch,
             batch: Vec::new(),
             sessions,
+            recoveries: Recoveries::default(),
             rng,
             mutations: MutationQuotas::default(),
         };
@@ -199,10 +204,11 @@ impl ControllerState {
         Decision { records: self.take_batch(), response }
     }
 
-    /// Runs periodic work: fences at most one expired broker (C01), rebalances to preferred leaders
-    /// and runs unclean elections where enabled (C05).
+    /// Runs periodic work: fences at most one expired broker (C01), completes recoveries (C09),
+    /// rebalances to preferred leaders and runs unclean elections where enabled (C05).
     pub fn on_tick(&mut self, now: Now) -> Vec<MetadataRecord> {
         self.fence_one_stale_broker(now.monotonic);
+        self.recover_partitions(now.monotonic);
         if self.config.auto_leader_rebalance && now.monotonic >= self.next_rebalance {
             self.next_rebalance = now.monotonic + self.config.leader_imbalance_check_interval;
             self.elect_preferred_leaders();
@@ -267,6 +273,7 @@ impl ControllerState {
 
     /// Completes and returns the current batch.
     fn take_batch(&mut self) -> Vec<MetadataRecord> {
+        self.log_emptied_partitions();
         let records = std::mem::take(&mut self.batch);
         if !records.is_empty() {
             self.image.offset = self.next_offset;

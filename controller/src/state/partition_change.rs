@@ -5,16 +5,16 @@
 //!    (ELR; C06, KIP-966).
 //! 3. The leader stays if it can. Otherwise the first active replica in the ISR leads (C04), or in
 //!    the ELR if the ISR is empty. Its log directory must be online (C08).
-//! 4. If both sets are empty, the last known leader is elected. Failing that, an unclean election
-//!    picks any replica, where enabled (C05). Either may lose records, so the leader becomes the
-//!    only ISR member and is marked as recovering.
+//! 4. If both sets are empty, the replica that [`super::recovery`] chose is elected (C09). Failing
+//!    that, an unclean election picks any replica, where enabled (C05). Either may lose records, so
+//!    the leader becomes the only ISR member and is marked as recovering.
 //! 5. Otherwise the partition has no leader.
 //!
 //! The leader epoch increases when the leader changes or replicas are removed, but not for a plain
 //! ISR change or added replicas (C07, INV-I10).
 //!
-//! With ELR disabled the ISR never becomes empty: its last member stays, even if fenced, and can
-//! lead again without loss (C03). With ELR enabled that member moves to the ELR.
+//! With ELR disabled the last ISR member stays, even if fenced, and can lead again (C03) unless it
+//! lost its log. With ELR enabled that member moves to the ELR.
 //!
 //! Unlike Kafka, a replica removed by reassignment also leaves the ELR, and `min.insync.replicas`
 //! is capped by this partition's replica count instead of that of the topic's first partition.
@@ -54,6 +54,14 @@ pub(super) struct PartitionChangeBuilder<'a> {
     pub min_isr: Option<usize>,
     /// A broker that shut down uncleanly and may have lost records (C06).
     pub unclean_shutdown: Option<NodeId>,
+    /// A replica whose log was lost or replaced. It cannot be the last known leader (C09).
+    pub lost_log: Option<NodeId>,
+    /// The replica with the most complete log, to be elected if the ISR and ELR are empty (C09).
+    pub recovery_leader: Option<NodeId>,
+    /// The replica that an unclean election prefers.
+    pub unclean_leader: Option<NodeId>,
+    /// Whether the last known leader may be elected without comparing logs.
+    pub trusts_last_known_leader: bool,
     /// A departing broker that must not lead, although the image still shows it as active.
     pub excluded: Option<NodeId>,
     /// A new directory assignment for one replica (KIP-858).
@@ -81,6 +89,10 @@ impl<'a> PartitionChangeBuilder<'a> {
             target_elr: partition.eligible_leader_replicas.clone(),
             min_isr: None,
             unclean_shutdown: None,
+            lost_log: None,
+            recovery_leader: None,
+            unclean_leader: None,
+            trusts_last_known_leader: false,
             excluded: None,
             target_directory: None,
         }
@@ -103,7 +115,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             change.leader = Some(self.partition.leader.get());
         }
         if change.isr.is_none()
-            && (!self.target_isr.is_empty() || self.min_isr.is_some())
+            && (!self.target_isr.is_empty() || self.allows_empty_isr())
             && !same_nodes(&self.target_isr, &self.partition.isr)
         {
             change.isr = Some(NodeList::of(&self.target_isr));
@@ -158,12 +170,16 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.target_elr = candidates.into_iter().filter(is_eligible).collect();
     }
 
+    fn allows_empty_isr(&self) -> bool {
+        self.min_isr.is_some() || self.lost_log.is_some() || self.partition.isr.is_empty()
+    }
+
     /// Records the last leader when the ISR becomes empty, and clears it on the next election.
     fn set_last_known_leader(&self, change: &mut PartitionChange) {
         let known = &self.partition.last_known_elr;
         let leader = change.leader.map_or(self.partition.leader, NodeId);
         let becomes_empty = change.isr.as_ref().is_some_and(|isr| isr.nodes.is_empty());
-        let mut now = if self.min_isr.is_none() || leader != NodeId::NONE {
+        let mut now = if !self.allows_empty_isr() || leader != NodeId::NONE {
             Vec::new()
         } else if becomes_empty {
             // If the partition was leaderless before ELR was enabled, its last leader is still in
@@ -174,6 +190,15 @@ impl<'a> PartitionChangeBuilder<'a> {
             known.clone()
         };
         now.retain(|node| self.target_replicas.contains(node));
+        if let Some(lost) = self.lost_log.filter(|lost| now.contains(lost))
+            && self.target_replicas.len() > 1
+        {
+            // Any other replica may now have the most complete log.
+            if now.len() == 1 {
+                now.clone_from(&self.target_replicas);
+            }
+            now.retain(|node| *node != lost);
+        }
         if now != *known {
             change.last_known_elr = Some(NodeList::of(&now));
         }
@@ -209,14 +234,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             .chain([self.partition.leader])
             .chain(self.target_replicas.iter().copied())
             .find(|node| is_valid(*node));
-        let unclean = || {
-            let mut replicas = self.target_replicas.iter().copied();
-            replicas.find(|node| self.may_lead(image, *node))
-        };
-        let is_unclean_allowed = self.election == Election::Unclean;
-        let elected = clean
-            .or_else(|| self.last_known_leader(image))
-            .or_else(|| is_unclean_allowed.then(unclean).flatten());
+        let elected = clean.or_else(|| self.fallback_leader(image));
         let leader = elected.unwrap_or(NodeId::NONE);
         if leader == self.partition.leader {
             return;
@@ -235,15 +253,18 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// The last known leader, if it can lead and both the ISR and ELR are empty (C06).
-    fn last_known_leader(&self, image: &ClusterImage) -> Option<NodeId> {
-        let known = match self.partition.last_known_elr.as_slice() {
-            [known] if self.min_isr.is_some() => *known,
-            _ => return None,
+    /// A leader from outside the ISR and ELR, if one is permitted (C05, C09).
+    fn fallback_leader(&self, image: &ClusterImage) -> Option<NodeId> {
+        let is_unclean = self.election == Election::Unclean;
+        let has_no_safe_replica = self.target_isr.is_empty() && self.target_elr.is_empty();
+        let last_known = match self.partition.last_known_elr[..] {
+            [known] if is_unclean || self.trusts_last_known_leader => Some(known),
+            _ => None,
         };
-        let is_last = self.target_isr.is_empty() && self.target_elr.is_empty();
-        let is_replica = self.target_replicas.contains(&known);
-        (is_last && is_replica && self.may_lead(image, known)).then_some(known)
+        let recovered = self.recovery_leader.or(last_known).filter(|_| has_no_safe_replica);
+        let any = self.target_replicas.iter().copied().filter(|_| is_unclean);
+        let mut candidates = self.unclean_leader.into_iter().chain(recovered).chain(any);
+        candidates.find(|node| self.target_replicas.contains(node) && self.may_lead(image, *node))
     }
 
     fn set_assignment(&self, image: &ClusterImage, change: &mut PartitionChange) {

@@ -83,6 +83,7 @@ whys! {
     ControlledShutdown = "C03", Some(631), "leadership moves before a broker shuts down";
     Reassignment = "C07", Some(455), "partition reassignment";
     LogDirectoryFailed = "C08", Some(112), "the log directory failed";
+    MostCompleteLog = "C09", Some(966), "the ISR and ELR are empty and this replica has the highest epoch and log end offset";
     TopicLifecycle = "I01", Some(516), "topics are identified by topic id";
     RecordsDeleted = "I02", Some(107), "records were deleted, and followers adopt the leader's log start offset";
     Retention = "I02", None, "retention deletes the oldest segments";

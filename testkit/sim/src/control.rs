@@ -160,7 +160,8 @@ impl Simulation {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        node.busy_until = node.busy_until.max(now + node.disk.take_spent());
+        let latency = node.take_disk_latency();
+        node.busy_until = node.busy_until.max(now + latency);
         let has_failed = node
             .running()
             .is_some_and(|process| process.broker.replicas.logs().have_all_dirs_failed());

@@ -25,6 +25,7 @@
 //! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
 //! | `node`, `links` | one node, and the host traits its broker uses |
 //! | `control`, `query` | actions on a cluster; queries and waits |
+//! | `volumes` | wiped, restored and stalled disks |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
 //! | `observe` | feeds node state to the invariant checker |
@@ -50,6 +51,7 @@ mod sending;
 mod settle;
 mod timer;
 mod trace_lines;
+mod volumes;
 mod world;
 
 pub use clients::{
@@ -71,4 +73,5 @@ pub use run::{
     Shrunk, play, play_and_record, shrink,
 };
 pub use trace_lines::write_trace_lines;
+pub use volumes::Backup;
 pub use world::{SimConfig, Simulation};

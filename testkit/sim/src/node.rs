@@ -203,6 +203,11 @@ pub struct SimNode {
     pub(super) frozen: bool,
     /// The node is blocked on disk I/O until this time.
     pub(super) busy_until: Instant,
+    /// The time that each sync takes, and the number of syncs already accounted for.
+    pub(super) sync_latency: Duration,
+    pub(super) syncs_seen: u64,
+    /// Syncs are slow, or the node is still blocked on one that was.
+    pub(super) is_stalled: bool,
     /// A scheduled crash, and the number of log cleaner mutations left before it.
     pub(super) cleaner_crash: Option<(CrashKind, u64)>,
     /// Events received while frozen.
@@ -245,6 +250,9 @@ impl SimNode {
             running: None,
             frozen: false,
             busy_until: Instant::ZERO,
+            sync_latency: Duration::ZERO,
+            syncs_seen: 0,
+            is_stalled: false,
             cleaner_crash: None,
             backlog: Vec::new(),
         }
@@ -255,7 +263,7 @@ impl SimNode {
         self.running.as_ref()
     }
 
-    /// The id of the first log directory, which is also the voter's directory id.
+    /// The voter's directory id, which is also the original id of the first log directory.
     pub fn directory_id(&self) -> Uuid {
         uuid_of(self.id, 0, 0xd1)
     }
@@ -347,7 +355,8 @@ impl SimNode {
         let mut at = 0;
         let dirs = open_dirs(&disk, &dirs, &identity, || {
             at += 1;
-            uuid_of(self.id, 0, 0xd0 + at)
+            // A directory that is formatted again gets a new id.
+            uuid_of(self.id, self.incarnation - 1, 0xd0 + at)
         })?;
         let previous_broker_epoch = previous_broker_epoch(&dirs);
         let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };

@@ -6,6 +6,7 @@
 
 mod churn;
 mod disk_faults;
+mod disk_loss;
 mod event;
 mod generate;
 mod io_faults;
@@ -29,6 +30,7 @@ use testkit_checker::invariants::FaultModel;
 
 use super::clients::TransactionalProducerSettings;
 use super::links::SimTrace;
+use super::volumes::Backup;
 use super::world::{SimConfig, Simulation};
 
 pub use event::Event;
@@ -88,6 +90,12 @@ struct Run<'a> {
     is_crash_free: bool,
     /// The node whose disk has a flipped bit.
     corrupted: Option<NodeId>,
+    /// The latest copy of each disk.
+    backups: BTreeMap<NodeId, Backup>,
+    /// A disk was wiped since the cluster was last fully replicated.
+    has_wiped: bool,
+    /// The `recovering` node was restored from a backup, so no other fault is injected.
+    is_restored: bool,
 }
 
 const TOPIC: &str = "t";
@@ -153,6 +161,9 @@ impl Simulation {
             min_isr: script.min_isr,
             is_crash_free: true,
             corrupted: None,
+            backups: BTreeMap::new(),
+            has_wiped: false,
+            is_restored: false,
         };
         if let Some(recording) = recording {
             run.simulation.record_history(recording.history.clone());
@@ -200,6 +211,7 @@ impl Run<'_> {
         for node in &nodes {
             self.simulation.node(*node).clock.drift(0);
             self.simulation.node(*node).disk.set_slow(Duration::ZERO);
+            self.simulation.stall_syncs(*node, Duration::ZERO);
             if self.simulation.node(*node).disk.is_broken() {
                 self.undo_disk_or_clock_fault(perform::Undo::RepairDisk(*node))?;
             }
@@ -313,10 +325,11 @@ impl Run<'_> {
 
 impl Simulation {
     /// Whether every node is responsive and unfenced, and every ISR is full. A disk fault that the
-    /// broker has not hit yet is a pending crash, so it also makes this false.
+    /// broker has not hit yet is a pending crash, so it also makes this false. A node with stalled
+    /// syncs counts as unresponsive.
     pub fn is_replicated_everywhere(&self) -> bool {
         let mut nodes = self.node_ids().iter().map(|id| self.node(*id));
-        nodes.all(|node| node.is_responsive() && !node.disk.is_broken())
+        nodes.all(|node| node.is_responsive() && !node.disk.is_broken() && !node.is_stalled)
             && self.all_live()
             && self
                 .cluster()

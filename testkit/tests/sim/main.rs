@@ -11,6 +11,7 @@ mod histories;
 mod io_faults;
 mod kip848_groups;
 mod log_dirs;
+mod lost_logs;
 mod racks;
 mod random_runs;
 mod rule_coverage;

@@ -3,7 +3,7 @@
 //! Every plan has a short default sweep and an ignored `long_sweep`. `HIGHWATER_SEEDS=from..to`
 //! overrides the seeds of both.
 
-use testkit::sim::{Faults, RunPlan, Simulation};
+use testkit::sim::{FaultPattern, Faults, RunPlan, Simulation};
 
 use crate::support::seeds_from_env;
 
@@ -45,6 +45,7 @@ sweeps! {
     default_plan(100, 1000) {}
     unclean_elections(15, 100) { unclean: true }
     three_partitions(8, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
+    disk_losses(15, 300) { faults: Faults::NONE, themes: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
     classic_group(10, 100) { partitions: 3, members: 3 }
     mixed_protocol_group(5, 25) { partitions: 3, members: 1, subscribers: 2 }
     kip848_group_with_compaction(3, 15) { subscribers: 3, cleaning: true }
@@ -82,6 +83,10 @@ fn every_kind_of_fault_is_injected() {
         "arm silent corruption",
         "bit flip",
         "is replaced",
+        "is wiped",
+        "is deleted",
+        "is restored",
+        "per sync",
         "reassign",
         "elect",
     ];

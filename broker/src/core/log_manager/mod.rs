@@ -137,6 +137,15 @@ impl LogManager {
         online
     }
 
+    /// Whether there is a log with this name and topic id, possibly among the duplicates.
+    pub(crate) fn has_log(&self, name: &TopicPartition, topic_id: TopicId) -> bool {
+        let is_it = |log: &Arc<Partition>| {
+            log.id().topic_id == topic_id && log.id().topic_partition == *name
+        };
+        matches!(self.get(name), Some(Slot::Online(log)) if is_it(&log))
+            || self.duplicates.lock().iter().any(is_it)
+    }
+
     /// Takes the logs that recovery left out of the table because their name was taken.
     pub(crate) fn take_duplicates(&self) -> Vec<Arc<Partition>> {
         std::mem::take(&mut *self.duplicates.lock())

@@ -13,6 +13,7 @@ mod events;
 mod mutation_quota;
 mod random;
 mod reassignment;
+mod recovery;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -354,7 +355,7 @@ fn check_eligible(
     at: &str,
 ) {
     let eligible = &p.eligible_leader_replicas;
-    assert!(is_on || eligible.is_empty() && p.last_known_elr.is_empty(), "{at}");
+    assert!(is_on || eligible.is_empty(), "{at}");
     assert!(eligible.is_sorted(), "{at}");
     assert!(eligible.iter().all(|node| p.replicas.contains(node) && !p.isr.contains(node)), "{at}");
     let own = image.configs(&ConfigResource::topic(&*topic.name));
@@ -364,12 +365,9 @@ fn check_eligible(
     assert!(eligible.is_empty() || (p.isr.len() as i64) < min_isr, "{at}, {min_isr}");
     let is_without_isr = !p.has_leader() && p.isr.is_empty();
     assert!(is_without_isr || p.last_known_elr.is_empty(), "{at}");
-    assert!(p.last_known_elr.len() <= 1, "{at}");
+    assert!(p.last_known_elr.iter().all(|node| p.replicas.contains(node)), "{at}");
     if is_without_isr {
         assert!(!eligible.iter().any(|node| image.may_lead(*node, p)), "{at}");
-        let is_last = eligible.is_empty();
-        let may_last_lead = p.last_known_elr.iter().any(|node| image.may_lead(*node, p));
-        assert!(!is_last || !may_last_lead, "{at}");
     }
 }
 

@@ -37,6 +37,11 @@ impl Run<'_> {
                 self.log(format!("disk of node {node} takes {each:?} per write"));
                 self.schedule_undo(*lasts, Undo::EndSlowDisk(node));
             }
+            Action::StallSyncs { each, lasts, .. } => {
+                self.simulation.stall_syncs(node, *each);
+                self.log(format!("disk of node {node} takes {each:?} per sync"));
+                self.schedule_undo(*lasts, Undo::EndStall(node));
+            }
             Action::BreakDisk { full, lasts, .. } if at.running().is_some() => {
                 if *full {
                     at.disk.set_full(true);
@@ -94,6 +99,7 @@ impl Run<'_> {
         match undo {
             Undo::EndDrift(node) => self.simulation.node(node).clock.drift(0),
             Undo::EndSlowDisk(node) => self.simulation.node(node).disk.set_slow(Duration::ZERO),
+            Undo::EndStall(node) => self.simulation.stall_syncs(node, Duration::ZERO),
             Undo::RepairDisk(node) => {
                 self.simulation.node(node).disk.heal();
                 self.log(format!("disk of node {node} is repaired"));
@@ -115,7 +121,7 @@ impl Run<'_> {
         if self.simulation.node(node).running().is_some() {
             self.simulation.crash(node, CrashKind::KeepPageCache)?;
         }
-        self.simulation.node(node).disk.replace();
+        self.simulation.wipe_disk(node)?;
         self.corrupted = None;
         self.simulation.start(node)
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 
+use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
 use crate::clients::{ConsumerSettings, ProducerSettings, TransactionalProducerSettings};
 use crate::disk::{IoFault, IoFaultKind, IoOperation};
@@ -130,6 +131,13 @@ pub(crate) enum Action {
     DriftClock { target: Target, millionths: i64, lasts: Duration },
     /// Add latency to every disk mutation.
     SlowDisk { target: Target, each: Duration, lasts: Duration },
+    /// Add a long latency to every sync.
+    StallSyncs { target: Target, each: Duration, lasts: Duration },
+    /// Copy every node's disk.
+    BackUp,
+    /// Wipe a disk, delete a log or restore the last copy. Skipped unless another replica has every
+    /// committed record.
+    LoseDisk(DiskLoss),
     /// Fill the disk or fail the log directory. The node restarts after the repair.
     BreakDisk { target: Target, full: bool, lasts: Duration },
     /// Inject a one-shot I/O fault, and restart the node if it exits as a result.
@@ -180,6 +188,7 @@ impl Action {
                 | Action::CrashInCleaning { .. }
                 | Action::BreakDisk { .. }
                 | Action::FlipBit { .. }
+                | Action::LoseDisk(_)
         )
     }
 
@@ -198,6 +207,7 @@ impl Action {
                 | Action::JumpClock { .. }
                 | Action::DriftClock { .. }
                 | Action::When { .. }
+                | Action::BackUp
         )
     }
 }
@@ -245,6 +255,11 @@ impl fmt::Display for Action {
             Action::SlowDisk { target, each, lasts } => {
                 write!(f, "the disk of {target} takes {each:?} per write for {lasts:?}")
             }
+            Action::StallSyncs { target, each, lasts } => {
+                write!(f, "the disk of {target} takes {each:?} per sync for {lasts:?}")
+            }
+            Action::BackUp => f.write_str("back up the disks"),
+            Action::LoseDisk(loss) => write!(f, "{loss}"),
             Action::BreakDisk { target, full, lasts } => {
                 let what = if *full { "is full" } else { "fails" };
                 write!(f, "the disk of {target} {what} for {lasts:?}")

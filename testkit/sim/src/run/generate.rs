@@ -50,7 +50,7 @@ impl RunPlan {
             plan: self,
             interval: interval.unwrap_or(Duration::from_millis(drawn)),
             kinds: FaultKind::of(self.faults, self.cleaning),
-            patterns: self.themes.clone(),
+            patterns: self.patterns().collect(),
             random,
             events: Vec::new(),
         };
@@ -64,7 +64,13 @@ impl RunPlan {
         let mut events: Vec<Event> = events.collect();
         self.add_io_faults(seed, &mut events);
         self.add_transactions(seed, &mut events);
+        self.add_disk_losses(seed, &mut events);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
+    }
+
+    /// The enabled patterns, without the disk losses.
+    pub(super) fn patterns(&self) -> impl Iterator<Item = FaultPattern> {
+        self.themes.iter().copied().filter(|pattern| !FaultPattern::DISK_LOSSES.contains(pattern))
     }
 }
 

@@ -71,6 +71,8 @@ impl FaultPattern {
             FaultPattern::Moves => "moves",
             FaultPattern::BehindInMetadata => "behind-in-metadata",
             FaultPattern::Dominoes => "dominoes",
+            FaultPattern::WipedDisk => "wiped-disks",
+            FaultPattern::RestoredDisk => "restored-disks",
         }
     }
 }
@@ -94,14 +96,14 @@ impl RunPlan {
             let names: Vec<&str> = names.into_iter().map(preferred_name).collect();
             if names.is_empty() { "none".into() } else { names.join(",") }
         };
+        let losses = FaultPattern::DISK_LOSSES.into_iter().filter(|it| self.themes.contains(it));
+        let mut faults = self.faults.names();
+        faults.extend(losses.map(FaultPattern::name));
         let mut options = vec![
             format!("--duration {}", self.duration.as_secs()),
             format!("--timeout {}", self.patience.as_secs()),
-            format!("--faults {}", list(self.faults.names())),
-            format!(
-                "--patterns {}",
-                list(self.themes.iter().map(|pattern| pattern.name()).collect())
-            ),
+            format!("--faults {}", list(faults)),
+            format!("--patterns {}", list(self.patterns().map(FaultPattern::name).collect())),
             format!("--pause-ms {}", self.pause.as_millis()),
             format!("--interval-ms {}", self.interval.as_millis()),
             format!("--partitions {}", self.partitions),

@@ -11,6 +11,7 @@ use protocol::{BrokerEpoch, NodeId, TopicPartition};
 use replication::time::Instant;
 use testkit_client::{elect_leaders_request, reassignment_request};
 
+use super::disk_loss::DiskLoss;
 use super::event::{Action, MessageFilter, Target};
 use super::{Run, TOPIC};
 use crate::disk::CrashKind;
@@ -27,6 +28,7 @@ pub(super) enum Undo {
     SpeedUp(HoldId),
     EndDrift(NodeId),
     EndSlowDisk(NodeId),
+    EndStall(NodeId),
     RepairDisk(NodeId),
     ReplaceDisk(NodeId),
     EndCallFault(NodeId),
@@ -107,6 +109,7 @@ impl Run<'_> {
             Undo::EndCallFault(node) => self.end_call_fault(node)?,
             Undo::EndDrift(_)
             | Undo::EndSlowDisk(_)
+            | Undo::EndStall(_)
             | Undo::RepairDisk(_)
             | Undo::ReplaceDisk(_) => {
                 self.undo_disk_or_clock_fault(undo)?;
@@ -151,10 +154,12 @@ impl Run<'_> {
     /// Performs an action, or skips it if it is impossible or outside the fault model at this
     /// point.
     pub(super) fn perform(&mut self, action: &Action) -> Result<()> {
-        self.is_crash_free |= self.simulation.is_replicated_everywhere();
+        let is_replicated = self.simulation.is_replicated_everywhere();
+        self.is_crash_free |= is_replicated;
+        self.has_wiped &= !is_replicated;
         let ends_uncleanly = self.ends_uncleanly(action);
         if action.breaks() && self.is_recovering() {
-            let may_go_on = self.min_isr > 1 && self.corrupted.is_none();
+            let may_go_on = self.min_isr > 1 && self.corrupted.is_none() && !self.is_restored;
             if !may_go_on || ends_uncleanly {
                 return Ok(());
             }
@@ -172,6 +177,8 @@ impl Run<'_> {
             | Action::JumpClock { target, .. }
             | Action::DriftClock { target, .. }
             | Action::SlowDisk { target, .. }
+            | Action::StallSyncs { target, .. }
+            | Action::LoseDisk(DiskLoss { target, .. })
             | Action::BreakDisk { target, .. }
             | Action::FailIo { target, .. }
             | Action::FlipBit { target, .. } => match self.node(*target) {
@@ -190,6 +197,10 @@ impl Run<'_> {
                     let watch = self.simulation.network.watch(pattern);
                     self.armed.push(Armed { watch, then: (**then).clone() });
                 }
+                Ok(())
+            }
+            Action::BackUp => {
+                self.back_up();
                 Ok(())
             }
             Action::Reassign { partition, replicas } => {
@@ -284,8 +295,10 @@ impl Run<'_> {
                 self.log(format!("clock of {node} jumps by {by_ms} ms"));
                 self.simulation.jump_clock(node, *by_ms);
             }
+            Action::LoseDisk(fault) => self.lose_disk(node, fault)?,
             Action::DriftClock { .. }
             | Action::SlowDisk { .. }
+            | Action::StallSyncs { .. }
             | Action::BreakDisk { .. }
             | Action::FailIo { .. }
             | Action::FlipBit { .. } => self.inject_disk_or_clock_fault(node, action)?,
@@ -359,6 +372,7 @@ impl Run<'_> {
             && self.simulation.is_replicated_everywhere()
         {
             self.recovering = None;
+            self.is_restored = false;
         }
         self.recovering.is_some()
     }

@@ -27,7 +27,7 @@ pub struct Faults {
     pub clock_jumps: bool,
     /// Wall-clock drift.
     pub clock_drifts: bool,
-    /// Added disk latency.
+    /// Added disk latency, and syncs that stall for up to 1.5 s.
     pub slow_disks: bool,
     /// Full or failed disks, followed by a repair and restart.
     pub broken_disks: bool,
@@ -97,7 +97,7 @@ pub struct RunPlan {
     pub pause: Duration,
     /// The enabled individual faults.
     pub faults: Faults,
-    /// The enabled fault patterns.
+    /// The enabled fault patterns, including wiped and restored disks.
     pub themes: Vec<FaultPattern>,
     /// Delay between a producer's batches; zero picks one at random.
     pub interval: Duration,
@@ -134,7 +134,7 @@ impl Default for RunPlan {
             duration: Duration::from_secs(6),
             pause: Duration::from_millis(400),
             faults: Faults::ALL,
-            themes: FaultPattern::ALL.to_vec(),
+            themes: [&FaultPattern::ALL[..], &FaultPattern::DISK_LOSSES].concat(),
             interval: Duration::ZERO,
             partitions: 1,
             patience: Duration::from_secs(40),

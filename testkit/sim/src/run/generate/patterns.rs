@@ -29,10 +29,18 @@ pub enum FaultPattern {
     BehindInMetadata,
     /// Successive leaders crash.
     Dominoes,
+    /// A node loses its disk or one log, alone or during an outage of the whole cluster (C09).
+    WipedDisk,
+    /// Like [`FaultPattern::WipedDisk`], but the disk is replaced by an older copy.
+    RestoredDisk,
 }
 
 impl FaultPattern {
-    /// Every kind.
+    /// The patterns that destroy a node's data. `highwater sim` selects them with `--faults`.
+    pub const DISK_LOSSES: [FaultPattern; 2] =
+        [FaultPattern::WipedDisk, FaultPattern::RestoredDisk];
+
+    /// Every kind except [`FaultPattern::DISK_LOSSES`].
     pub const ALL: [FaultPattern; 8] = [
         FaultPattern::LateFetch,
         FaultPattern::DeafLeader,
@@ -117,6 +125,8 @@ impl Generator<'_> {
                 }
                 when - at
             }
+            // These have their own generator.
+            FaultPattern::WipedDisk | FaultPattern::RestoredDisk => Duration::ZERO,
         }
     }
 

@@ -1,0 +1,114 @@
+//! Collects the log reports that heartbeats carry to the controller (C09): logs that were missing
+//! at startup, and the epoch and end offset of every leaderless partition's log.
+//!
+//! Reports are taken when metadata changes, so sending a heartbeat never needs a partition lock.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use controller::log_reports::{LogReport, PartitionKey};
+use controller::{ClusterImage, ImageDelta};
+use parking_lot::Mutex;
+use protocol::{TopicId, TopicPartition};
+
+use super::lifecycle::BrokerLifecycle;
+use super::log_manager::Slot;
+use super::replica_manager::ReplicaManager;
+
+/// Keeps the lifecycle's log reports up to date.
+#[derive(Debug)]
+pub(super) struct LogReporter {
+    replicas: Arc<ReplicaManager>,
+    lifecycle: Arc<BrokerLifecycle>,
+    /// Partitions whose reports are out of date. One stays here while its log is being created.
+    outdated: Mutex<BTreeSet<(TopicId, i32)>>,
+}
+
+impl LogReporter {
+    pub(super) fn new(replicas: Arc<ReplicaManager>, lifecycle: Arc<BrokerLifecycle>) -> Self {
+        LogReporter { replicas, lifecycle, outdated: Mutex::default() }
+    }
+
+    /// Finds the replicas that could be elected but have no log. Call this before the
+    /// first image is applied, which creates empty logs for them.
+    pub(super) fn find_missing_logs(&self, image: &ClusterImage) {
+        let (node, logs) = (self.replicas.node(), self.replicas.logs());
+        let mut missing = Vec::new();
+        for (topic, index, partition) in image.partitions() {
+            let is_candidate = !partition.has_leader() && partition.replicas.contains(&node);
+            let matters = is_candidate || partition.relies_on(node);
+            if !matters || logs.may_be_offline(partition.directory_of(node)) {
+                continue;
+            }
+            if !logs.has_log(&TopicPartition::new(topic.name.clone(), index), topic.id) {
+                missing.push(PartitionKey::new(topic.id, index));
+            }
+        }
+        if !missing.is_empty() {
+            tracing::warn!(
+                partitions = missing.len(),
+                "logs assigned to this broker are missing; reporting them so that intact replicas are elected"
+            );
+        }
+        self.lifecycle.set_missing_logs(missing);
+    }
+
+    /// Updates the reports after `delta` has been applied to the replicas.
+    pub(super) fn on_metadata(&self, delta: &ImageDelta) {
+        let deleted = delta
+            .deleted_topics
+            .iter()
+            .flat_map(|(id, topic)| topic.partitions.keys().map(|index| (*id, *index)));
+        let mut outdated = self.outdated.lock();
+        outdated.extend(delta.changed_partitions.iter().copied().chain(deleted));
+        self.refresh(&mut outdated);
+    }
+
+    /// Retries the partitions whose logs were not ready.
+    pub(super) fn on_tick(&self) {
+        if let Some(mut outdated) = self.outdated.try_lock() {
+            self.refresh(&mut outdated);
+        }
+    }
+
+    fn refresh(&self, outdated: &mut BTreeSet<(TopicId, i32)>) {
+        if outdated.is_empty() {
+            return;
+        }
+        let metadata = self.replicas.metadata();
+        let node = self.replicas.node();
+        let (mut updates, mut is_urgent) = (Vec::new(), false);
+        outdated.retain(|&(topic_id, index)| {
+            updates.push(((topic_id, index), None));
+            let image = metadata.image.partition(topic_id, index);
+            let image = image.filter(|image| !image.has_leader() && image.replicas.contains(&node));
+            let Some((image, topic)) = image.zip(metadata.image.topic_name(topic_id)) else {
+                return false;
+            };
+            let partition =
+                match self.replicas.logs().get(&TopicPartition::new(topic.clone(), index)) {
+                    Some(Slot::Online(partition)) if partition.id().topic_id == topic_id => {
+                        partition
+                    }
+                    Some(Slot::Offline(id)) if id == topic_id => return false,
+                    _ => return true,
+                };
+            let replica = partition.lock();
+            // Until the replica has adopted the leaderless epoch, its log can still change.
+            if replica.state.leader_epoch() != image.leader_epoch {
+                return true;
+            }
+            let report = LogReport::new(
+                PartitionKey::new(topic_id, index),
+                image.leader_epoch,
+                replica.log.epochs().entries(),
+                replica.state.high_watermark().offset,
+                replica.log.log_end_offset(),
+            );
+            updates.push(((topic_id, index), Some(report)));
+            is_urgent |= image.isr.is_empty() && image.eligible_leader_replicas.is_empty();
+            false
+        });
+        self.lifecycle.update_log_reports(updates, is_urgent);
+    }
+}

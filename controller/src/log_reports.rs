@@ -1,0 +1,158 @@
+//! What a broker reports about its logs, so that the controller can choose a leader when no replica
+//! is known to have every committed record (C09).
+//!
+//! The reports travel as Protocol Buffers in a tagged field of BrokerHeartbeat. Every heartbeat
+//! repeats them, so a new active controller needs no stored state. Changes must be additive.
+
+use std::cmp::Ordering;
+
+use prost::Message;
+use protocol::UnknownTaggedField;
+use protocol::messages::BrokerHeartbeatRequest;
+use protocol::types::{LeaderEpoch, Offset, TopicId};
+use replication::epoch_cache::{EpochEntry, LeaderEpochCache};
+
+use crate::records::{Id, uuid_of};
+
+/// Far above the tags that Kafka assigns, which count up from 0.
+const TAG: u32 = 10_000;
+/// The number of most recent epochs in a report.
+const MAX_EPOCHS: usize = 8;
+
+/// The log reports in one heartbeat.
+#[derive(Clone, PartialEq, Message)]
+#[non_exhaustive]
+pub struct LogReports {
+    /// Replicas that could be elected, but whose logs were not found at startup.
+    #[prost(message, repeated, tag = "1")]
+    pub missing: Vec<PartitionKey>,
+    /// The logs of leaderless partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub logs: Vec<LogReport>,
+}
+
+impl LogReports {
+    /// Adds the reports to a heartbeat.
+    pub fn attach_to(&self, heartbeat: &mut BrokerHeartbeatRequest) {
+        let data = self.encode_to_vec().into();
+        heartbeat.unknown_tagged_fields.push(UnknownTaggedField { tag: TAG, data });
+    }
+
+    /// The reports in a heartbeat. `None` if the broker's version predates them.
+    pub fn of(heartbeat: &BrokerHeartbeatRequest) -> Option<Result<Self, prost::DecodeError>> {
+        let field = heartbeat.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?;
+        Some(Self::decode(&field.data[..]))
+    }
+}
+
+/// Identifies a partition.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct PartitionKey {
+    #[prost(message, optional, tag = "1")]
+    topic_id: Option<Id>,
+    #[prost(int32, tag = "2")]
+    index: i32,
+}
+
+impl PartitionKey {
+    /// The key of a topic's partition.
+    pub fn new(topic_id: TopicId, index: i32) -> Self {
+        PartitionKey { topic_id: Some(topic_id.into()), index }
+    }
+
+    pub(crate) fn get(&self) -> (TopicId, i32) {
+        (uuid_of(&self.topic_id), self.index)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct EpochStart {
+    #[prost(int32, tag = "1")]
+    epoch: i32,
+    #[prost(int64, tag = "2")]
+    start_offset: i64,
+}
+
+/// The end of one replica's log. It cannot change until the partition has a new leader epoch.
+#[derive(Clone, PartialEq, Message)]
+pub struct LogReport {
+    #[prost(message, required, tag = "1")]
+    partition: PartitionKey,
+    /// The leaderless epoch in which the report was taken.
+    #[prost(int32, tag = "2")]
+    leader_epoch: i32,
+    #[prost(int64, tag = "3")]
+    log_end: i64,
+    #[prost(int64, tag = "4")]
+    high_watermark: i64,
+    /// The latest epochs that contain records, oldest first.
+    #[prost(message, repeated, tag = "5")]
+    epochs: Vec<EpochStart>,
+}
+
+impl LogReport {
+    /// Describes a log with this epoch cache, while its partition is leaderless in `leader_epoch`.
+    pub fn new(
+        partition: PartitionKey,
+        leader_epoch: LeaderEpoch,
+        epochs: &[EpochEntry],
+        high_watermark: Offset,
+        log_end: Offset,
+    ) -> Self {
+        let written = &epochs[..epochs.partition_point(|entry| entry.start_offset < log_end)];
+        let latest = written[written.len().saturating_sub(MAX_EPOCHS)..].iter().map(|entry| {
+            EpochStart { epoch: entry.epoch.get(), start_offset: entry.start_offset.get() }
+        });
+        LogReport {
+            partition,
+            leader_epoch: leader_epoch.get(),
+            log_end: log_end.get(),
+            high_watermark: high_watermark.get(),
+            epochs: latest.collect(),
+        }
+    }
+
+    pub(crate) fn partition(&self) -> (TopicId, i32) {
+        self.partition.get()
+    }
+
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.leader_epoch)
+    }
+
+    /// Whether the log has never held a record.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.log_end <= 0
+    }
+
+    fn last_epoch(&self) -> Option<i32> {
+        self.epochs.last().map(|entry| entry.epoch)
+    }
+
+    /// Compares by last epoch, then by log end offset. A log whose records have all been deleted
+    /// has no epoch, so only its end counts.
+    pub(crate) fn compare(&self, other: &LogReport) -> Ordering {
+        let epochs = self.last_epoch().zip(other.last_epoch());
+        let by_epoch = epochs.map_or(Ordering::Equal, |(ours, theirs)| ours.cmp(&theirs));
+        by_epoch.then(self.log_end.cmp(&other.log_end))
+    }
+
+    /// Whether this log has a higher epoch than `leader`'s only because of records that are not
+    /// known to be committed and that conflict with `leader`'s.
+    ///
+    /// A leader commits records of earlier epochs without writing one of its own, so a deposed
+    /// leader's abandoned records can have a higher epoch than the committed ones.
+    pub(crate) fn is_abandoned_branch_of(&self, leader: &LogReport) -> bool {
+        let Some(epoch) = leader.last_epoch().filter(|epoch| Some(*epoch) < self.last_epoch())
+        else {
+            return false;
+        };
+        let cache = LeaderEpochCache::from_entries(self.epochs.iter().map(|entry| EpochEntry {
+            epoch: LeaderEpoch(entry.epoch),
+            start_offset: Offset(entry.start_offset),
+        }));
+        let shared = cache.end_offset_for(LeaderEpoch(epoch), Offset(self.log_end));
+        let extends = shared.epoch.get() == epoch && shared.end_offset.get() >= leader.log_end;
+        !extends && self.high_watermark <= shared.end_offset.get()
+    }
+}

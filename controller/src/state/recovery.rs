@@ -1,0 +1,338 @@
+//! Unclean recovery (C09): elects a leader by comparing logs when the ISR and ELR are both empty.
+//!
+//! A partition's `last_known_elr` lists the replicas that must report before an election. It starts
+//! as the last known leader. If that replica loses its log, all the others take its place.
+//!
+//! | reports received | election |
+//! |---|---|
+//! | from every replica | at once |
+//! | from every listed replica, and the other brokers are down | after `broker.session.timeout.ms` |
+//! | from a listed replica that has records | after [`RECOVERY_TIMEOUT`] |
+//! | otherwise | only an unclean election |
+//!
+//! Reports are not replicated. Brokers repeat them, and the timeouts restart on failover.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::messages::BrokerHeartbeatRequest;
+use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicId};
+use replication::time::Instant;
+
+use super::ControllerState;
+use super::partition_change::Election;
+use crate::image::PartitionImage;
+use crate::log_reports::{LogReport, LogReports};
+
+/// How long an election waits for a replica that may have the most complete log. This is the
+/// default that KIP-966 gives `unclean.recovery.timeout.ms`.
+pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The interval between warnings about partitions that wait for a replica.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of partitions that one log message names.
+const MAX_NAMED: usize = 10;
+
+type Key = (TopicId, i32);
+
+#[derive(Debug)]
+struct Received {
+    log: LogReport,
+    broker_epoch: BrokerEpoch,
+    /// When this broker incarnation first sent the report.
+    at: Instant,
+}
+
+/// What is known about one partition's logs during one leaderless epoch.
+#[derive(Debug, Default)]
+struct Recovery {
+    leader_epoch: LeaderEpoch,
+    reports: BTreeMap<NodeId, Received>,
+    /// Replicas whose logs were lost or replaced.
+    lost: BTreeSet<NodeId>,
+}
+
+/// The state of all recoveries.
+#[derive(Debug, Default)]
+pub(super) struct Recoveries {
+    partitions: BTreeMap<Key, Recovery>,
+    /// Brokers of an older version, which send no reports.
+    non_reporting: BTreeSet<NodeId>,
+    /// Partitions that the current batch restarts from an empty log.
+    emptied: Vec<Key>,
+    next_warning: Option<Instant>,
+}
+
+/// Whether no replica is known to have every committed record, but some may.
+fn needs_recovery(partition: &PartitionImage) -> bool {
+    partition.isr.is_empty()
+        && partition.eligible_leader_replicas.is_empty()
+        && !partition.last_known_elr.is_empty()
+}
+
+impl ControllerState {
+    /// Records a heartbeat's reports. This must precede unfencing, which could elect a replica
+    /// whose log is missing.
+    pub(super) fn on_log_reports(
+        &mut self,
+        id: NodeId,
+        heartbeat: &BrokerHeartbeatRequest,
+        reports: Option<LogReports>,
+        now: Instant,
+    ) {
+        let Some(reports) = reports else {
+            if self.recoveries.non_reporting.insert(id) && self.image.is_active(id) {
+                self.elect_for_leaderless_partitions();
+            }
+            return;
+        };
+        self.recoveries.non_reporting.remove(&id);
+        // Once the broker is unfenced, such a list can only be a delayed duplicate.
+        if self.image.broker(id).is_some_and(|broker| broker.fenced) {
+            for (topic, index) in reports.missing.iter().map(|key| key.get()) {
+                self.exclude_lost_replica(topic, index, id);
+            }
+        }
+        let broker_epoch = BrokerEpoch(heartbeat.broker_epoch);
+        for log in reports.logs {
+            let recovery = self.recovery_mut(log.partition(), id);
+            let Some(recovery) = recovery.filter(|it| it.leader_epoch == log.leader_epoch()) else {
+                continue;
+            };
+            if recovery.reports.get(&id).is_none_or(|known| known.broker_epoch != broker_epoch) {
+                recovery.reports.insert(id, Received { log, broker_epoch, at: now });
+            }
+        }
+    }
+
+    /// Revokes every claim to leadership of a broker whose directories are older copies.
+    pub(super) fn handle_restored_broker(&mut self, id: NodeId) {
+        tracing::warn!(
+            broker = %id,
+            "the broker's clean shutdown marker predates its last registration; \
+             treating its logs as an older copy"
+        );
+        for (topic, index) in self.partitions_where(|partition| partition.relies_on(id)) {
+            self.exclude_lost_replica(topic, index, id);
+        }
+    }
+
+    /// Removes a replica whose log was lost or replaced from the ISR, the ELR and the last known
+    /// leader.
+    pub(super) fn exclude_lost_replica(&mut self, topic: TopicId, index: i32, id: NodeId) {
+        self.elect(topic, index, None, |builder| {
+            builder.excluded = Some(id);
+            builder.unclean_shutdown = Some(id);
+            builder.lost_log = Some(id);
+            builder.target_isr.retain(|member| *member != id);
+        });
+        if let Some(recovery) = self.recovery_mut((topic, index), id) {
+            recovery.lost.insert(id);
+        }
+    }
+
+    /// The recovery of a leaderless partition that has a replica on `id`.
+    fn recovery_mut(&mut self, key: Key, id: NodeId) -> Option<&mut Recovery> {
+        let partition = self.image.partition(key.0, key.1)?;
+        if partition.has_leader() || !partition.replicas.contains(&id) {
+            return None;
+        }
+        let recovery = self.recoveries.partitions.entry(key).or_default();
+        if recovery.leader_epoch != partition.leader_epoch {
+            *recovery = Recovery { leader_epoch: partition.leader_epoch, ..Recovery::default() };
+        }
+        Some(recovery)
+    }
+
+    /// Elects leaders for the partitions whose recovery can complete.
+    pub(super) fn recover_partitions(&mut self, now: Instant) {
+        let image = &self.image;
+        self.recoveries.partitions.retain(|(topic, index), recovery| {
+            image
+                .partition(*topic, *index)
+                .is_some_and(|it| it.leader_epoch == recovery.leader_epoch)
+        });
+        let (mut elected, mut waiting) = (Vec::new(), Vec::new());
+        let mut awaited = BTreeSet::new();
+        for key in self.recoveries.partitions.keys() {
+            let Some(logs) = self.logs_of(*key).filter(|logs| needs_recovery(logs.partition))
+            else {
+                continue;
+            };
+            match logs.choose(now) {
+                Some(leader) => elected.push((*key, leader, logs.absent().next().is_some())),
+                None => {
+                    waiting.push(*key);
+                    awaited.extend(logs.absent().map(NodeId::get));
+                }
+            }
+        }
+        let partial: Vec<Key> =
+            elected.iter().filter(|(.., is_partial)| *is_partial).map(|(key, ..)| *key).collect();
+        if !partial.is_empty() {
+            tracing::warn!(
+                partitions = %self.names(&partial),
+                "electing the most complete available log without hearing from every replica; \
+                 records that only an absent replica has will be lost"
+            );
+        }
+        for ((topic, index), leader, _) in elected {
+            self.elect(topic, index, Some(Election::Online), |builder| {
+                builder.recovery_leader = Some(leader);
+            });
+        }
+        self.warn_about_waiting(&waiting, &awaited, now);
+    }
+
+    fn warn_about_waiting(&mut self, waiting: &[Key], awaited: &BTreeSet<i32>, now: Instant) {
+        if waiting.is_empty() {
+            self.recoveries.next_warning = None;
+        } else if now >= *self.recoveries.next_warning.get_or_insert(now + WARNING_INTERVAL / 10) {
+            self.recoveries.next_warning = Some(now + WARNING_INTERVAL);
+            tracing::warn!(
+                partitions = %self.names(waiting), brokers = ?awaited,
+                "leaderless partitions are waiting for brokers that may have more complete logs; \
+                 start them, or accept data loss with an unclean leader election"
+            );
+        }
+    }
+
+    /// Whether the last known leader cannot report its log, and so is elected without comparison.
+    pub(super) fn must_trust_last_known_leader(&self, partition: &PartitionImage) -> bool {
+        matches!(partition.last_known_elr[..], [id] if self.recoveries.non_reporting.contains(&id))
+    }
+
+    /// The replica that an unclean election should pick instead of the first live one: the most
+    /// complete log, if the usual choice is empty or the last known leader lost its log.
+    pub(super) fn unclean_leader(&self, topic: TopicId, index: i32) -> Option<NodeId> {
+        let logs = self.logs_of((topic, index))?;
+        let partition = logs.partition;
+        let listed = partition.last_known_elr.iter().filter(|_| needs_recovery(partition));
+        let mut order = listed.chain(&partition.replicas);
+        let usual = *order.find(|id| self.image.may_lead(**id, partition))?;
+        if partition.last_known_elr.len() <= 1 && !logs.is_empty(usual) {
+            return None;
+        }
+        logs.best(|id| logs.is_electable(id)).filter(|best| !logs.is_empty(*best))
+    }
+
+    /// Notes an election from outside the ISR and ELR. Call this before applying it.
+    pub(super) fn on_unsafe_election(&mut self, key: Key, leader: NodeId) {
+        let Some(logs) = self.logs_of(key) else { return };
+        // An intact log that is empty loses nothing, unless it displaces a replica that is absent.
+        let displaces = logs.absent().any(|id| id != leader && logs.partition.relies_on(id));
+        if logs.is_empty(leader) && (displaces || logs.recovery.lost.contains(&leader)) {
+            self.recoveries.emptied.push(key);
+        }
+    }
+
+    /// Logs the partitions that the current batch restarts from an empty log.
+    pub(super) fn log_emptied_partitions(&mut self) {
+        let emptied = std::mem::take(&mut self.recoveries.emptied);
+        if !emptied.is_empty() {
+            tracing::error!(
+                partitions = %self.names(&emptied),
+                "electing a leader with an empty log, because no intact replica exists or an \
+                 unclean election is allowed; any records that these partitions held are lost"
+            );
+        }
+    }
+
+    fn names(&self, keys: &[Key]) -> String {
+        let named = keys.iter().take(MAX_NAMED).filter_map(|(topic, index)| {
+            self.image.topic_name(*topic).map(|name| format!("{name}-{index}"))
+        });
+        let named = named.collect::<Vec<_>>().join(", ");
+        match keys.len().saturating_sub(MAX_NAMED) {
+            0 => named,
+            more => format!("{named} and {more} more"),
+        }
+    }
+
+    fn logs_of(&self, key: Key) -> Option<Logs<'_>> {
+        let recovery = self.recoveries.partitions.get(&key)?;
+        let partition = self.image.partition(key.0, key.1)?;
+        let is_current = recovery.leader_epoch == partition.leader_epoch;
+        is_current.then_some(Logs { state: self, partition, recovery })
+    }
+}
+
+/// A leaderless partition together with its replicas' reports.
+struct Logs<'a> {
+    state: &'a ControllerState,
+    partition: &'a PartitionImage,
+    recovery: &'a Recovery,
+}
+
+impl Logs<'_> {
+    /// The report of the broker's current incarnation, if the replica is online.
+    fn current(&self, id: NodeId) -> Option<&Received> {
+        let image = &self.state.image;
+        self.recovery.reports.get(&id).filter(|report| {
+            image.broker(id).is_some_and(|broker| broker.epoch == report.broker_epoch)
+                && image.has_online_replica(id, self.partition)
+        })
+    }
+
+    fn absent(&self) -> impl Iterator<Item = NodeId> {
+        self.partition.replicas.iter().copied().filter(|id| self.current(*id).is_none())
+    }
+
+    fn is_electable(&self, id: NodeId) -> bool {
+        self.current(id).is_some() && self.state.image.is_active(id)
+    }
+
+    /// Whether the replica is known to have no records.
+    fn is_empty(&self, id: NodeId) -> bool {
+        let report = self.recovery.reports.get(&id);
+        report.map_or(self.recovery.lost.contains(&id), |report| report.log.is_empty())
+    }
+
+    /// Whether the broker is running and can be expected to report soon.
+    fn is_about_to_report(&self, id: NodeId, now: Instant) -> bool {
+        let ControllerState { image, sessions, recoveries, .. } = self.state;
+        image.broker(id).is_some_and(|broker| sessions.has_valid_session(id, broker.epoch, now))
+            && image.has_online_replica(id, self.partition)
+            && !recoveries.non_reporting.contains(&id)
+    }
+
+    /// The candidate with the most complete log. Among equals, prefers one that can lead now, then
+    /// an intact one, then a listed one, then the first in replica order.
+    fn best(&self, is_candidate: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let listed = &self.partition.last_known_elr;
+        let log_of = |id: NodeId| self.recovery.reports.get(&id).map(|report| &report.log);
+        let last_leader = listed.first().filter(|_| listed.len() == 1).and_then(|id| log_of(*id));
+        let is_intact = |id: NodeId| !self.recovery.lost.contains(&id);
+        let rank = |id: NodeId| (self.is_electable(id), is_intact(id), listed.contains(&id));
+        // `max_by` returns the last of equal elements.
+        let candidates = self.partition.replicas.iter().rev().filter(|id| is_candidate(**id));
+        candidates
+            .filter_map(|id| Some((*id, log_of(*id)?)))
+            .filter(|(_, log)| !last_leader.is_some_and(|last| log.is_abandoned_branch_of(last)))
+            .max_by(|a, b| a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0))))
+            .map(|(id, _)| id)
+    }
+
+    /// The replica to elect now, or `None` to keep waiting.
+    fn choose(&self, now: Instant) -> Option<NodeId> {
+        let listed = &self.partition.last_known_elr;
+        let reported = || listed.iter().filter_map(|id| self.current(*id));
+        let waited = now.since(reported().map(|report| report.at).min()?);
+        let have_listed_reported = reported().count() == listed.len();
+        if waited >= RECOVERY_TIMEOUT {
+            let has_records = reported().any(|report| !report.log.is_empty());
+            let best = self.best(|id| self.is_electable(id))?;
+            if has_records && !self.is_empty(best) {
+                return Some(best);
+            }
+        }
+        let is_given_up = |id: NodeId| {
+            waited >= self.state.config.session_timeout
+                && (waited >= RECOVERY_TIMEOUT || !self.is_about_to_report(id, now))
+        };
+        if !have_listed_reported || !self.absent().all(is_given_up) {
+            return None;
+        }
+        // A broker that reported a better log and then went down is worth waiting for.
+        self.best(|_| true).filter(|best| self.is_electable(*best))
+    }
+}

@@ -1,0 +1,253 @@
+//! Elections that compare logs after the ISR and ELR have become empty (C09).
+
+use protocol::UnknownTaggedField;
+use replication::epoch_cache::EpochEntry;
+
+use super::directories::dir;
+use super::elections::{UNCLEAN, error_of};
+use super::*;
+use crate::log_reports::{LogReport, LogReports, PartitionKey};
+use crate::state::recovery::RECOVERY_TIMEOUT;
+
+/// A log: its epochs with their start offsets, its high watermark and its end.
+#[derive(Clone, Copy)]
+struct Log(&'static [(i32, i64)], i64, i64);
+
+const EMPTY: Log = Log(&[], 0, 0);
+const SHORT: Log = Log(&[(0, 0)], 0, 5);
+const LONG: Log = Log(&[(0, 0)], 0, 9);
+const SESSION_MS: u64 = 9000;
+
+/// A partition on `replicas` whose brokers were all killed. Broker 3 was its last leader.
+fn after_outage(replicas: &[i32], elr_level: i16) -> Cluster {
+    let mut cluster = Cluster::empty();
+    assert_eq!(cluster.set_elr(elr_level), 0);
+    for id in 1..=3 {
+        cluster.join_with_dirs(id, &[dir(id, 1)]);
+    }
+    cluster.create(&[replicas], &[]);
+    for id in 1..=3 {
+        cluster.fence(id);
+    }
+    cluster.advance_ms(SESSION_MS);
+    cluster
+}
+
+impl Cluster {
+    fn leader(&self) -> i32 {
+        self.partition(0).leader.get()
+    }
+
+    fn report(&mut self, id: i32, log: Log, is_missing: bool) {
+        let key = PartitionKey::new(self.topic_id(), 0);
+        let epochs = log.0.iter().map(|(epoch, start)| EpochEntry {
+            epoch: LeaderEpoch(*epoch),
+            start_offset: Offset(*start),
+        });
+        let epochs: Vec<EpochEntry> = epochs.collect();
+        let epoch = self.partition(0).leader_epoch;
+        let reports = LogReports {
+            missing: is_missing.then_some(key).into_iter().collect(),
+            logs: vec![LogReport::new(key, epoch, &epochs, Offset(log.1), Offset(log.2))],
+        };
+        let mut request = self.caught_up_heartbeat(id);
+        reports.attach_to(&mut request);
+        assert_eq!(self.send(1, request).error_code, 0);
+    }
+
+    fn caught_up_heartbeat(&self, id: i32) -> BrokerHeartbeatRequest {
+        BrokerHeartbeatRequest {
+            broker_id: id,
+            broker_epoch: self.broker_epoch(id),
+            current_metadata_offset: self.follower.offset().get(),
+            ..Default::default()
+        }
+    }
+
+    fn register_in(&mut self, id: i32, dir: Uuid, is_clean: bool) {
+        let incarnation = 1 + self.follower.offset().get() as u8;
+        assert_eq!(self.register_with_dirs(id, incarnation, &[dir], is_clean), 0);
+    }
+
+    fn start_with(&mut self, id: i32, log: Log) {
+        self.register_in(id, dir(id, 1), false);
+        self.report(id, log, false);
+    }
+
+    fn start_wiped(&mut self, id: i32) {
+        self.register_in(id, dir(id, 2), false);
+        self.report(id, EMPTY, true);
+        assert_eq!(self.assign(id, dir(id, 2), &[0]), (0, vec![0]));
+        self.tick();
+    }
+
+    /// Lets time pass while these brokers keep sending their reports.
+    fn wait(&mut self, millis: u64, running: &[(i32, Log)]) {
+        self.advance_ms(millis);
+        for (id, log) in running {
+            self.report(*id, *log, false);
+        }
+        self.tick();
+    }
+}
+
+#[test]
+fn wiped_last_leader_yields_to_the_longest_log_in_any_order_c09() {
+    for elr_level in [0, 1] {
+        for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+            let mut cluster = after_outage(&[3, 1, 2], elr_level);
+            for id in order {
+                assert_eq!(cluster.leader(), -1, "{order:?}");
+                match id {
+                    1 => cluster.start_with(1, SHORT),
+                    2 => cluster.start_with(2, LONG),
+                    _ => cluster.start_wiped(3),
+                }
+            }
+            assert_eq!(cluster.elr_state(), (2, vec![2], vec![], vec![]), "{order:?}");
+        }
+    }
+}
+
+#[test]
+fn higher_epoch_beats_longer_log_c09() {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    cluster.start_wiped(3);
+    cluster.start_with(1, LONG);
+    cluster.start_with(2, Log(&[(0, 0), (1, 4)], 0, 5));
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
+fn empty_replicas_wait_indefinitely_and_across_failover_c09() {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    cluster.start_wiped(3);
+    assert_eq!(cluster.elr_state(), (-1, vec![], vec![], vec![1, 2]));
+    cluster.start_wiped(1);
+    for _ in 0..3 {
+        cluster.wait(3_600_000, &[(1, EMPTY), (3, EMPTY)]);
+        cluster.wait(3_600_000, &[(1, EMPTY), (3, EMPTY)]);
+        assert_eq!(cluster.leader(), -1);
+        cluster.fail_over();
+    }
+    cluster.start_with(2, SHORT);
+    cluster.wait(0, &[(1, EMPTY), (3, EMPTY)]);
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
+fn intact_replica_is_elected_without_an_absent_one_after_the_timeout_c09() {
+    let mut cluster = after_outage(&[3, 1, 2], 1);
+    cluster.start_wiped(3);
+    cluster.start_with(1, SHORT);
+    cluster.wait(RECOVERY_TIMEOUT.as_millis() as u64 - 1, &[(1, SHORT), (3, EMPTY)]);
+    assert_eq!(cluster.leader(), -1);
+    cluster.wait(1, &[(1, SHORT), (3, EMPTY)]);
+    assert_eq!(cluster.leader(), 1);
+}
+
+#[test]
+fn partition_starts_empty_once_every_replica_is_known_to_be_wiped_c09() {
+    for (replicas, elr_level) in [(&[3][..], 0), (&[3], 1), (&[2, 3], 1), (&[1, 2, 3], 0)] {
+        let mut cluster = after_outage(replicas, elr_level);
+        for id in replicas.iter().rev() {
+            assert_eq!(cluster.leader(), -1);
+            cluster.start_wiped(*id);
+        }
+        assert!(replicas.contains(&cluster.leader()), "{replicas:?}");
+    }
+}
+
+#[test]
+fn intact_last_leader_waits_one_session_for_brokers_that_are_down_c09() {
+    for log in [SHORT, EMPTY] {
+        let mut cluster = after_outage(&[1, 2, 3], 1);
+        cluster.start_with(3, log);
+        cluster.wait(SESSION_MS - 1, &[(3, log)]);
+        assert_eq!(cluster.leader(), -1);
+        cluster.wait(1, &[(3, log)]);
+        assert_eq!(cluster.leader(), 3);
+    }
+}
+
+#[test]
+fn last_leader_that_lost_its_tail_waits_for_a_starting_broker_and_yields_c09() {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    cluster.start_with(3, SHORT);
+    cluster.wait(SESSION_MS - 1, &[(3, SHORT)]);
+    cluster.register_in(1, dir(1, 1), false);
+    cluster.wait(1000, &[(3, SHORT)]);
+    assert_eq!(cluster.leader(), -1);
+    cluster.report(1, LONG, false);
+    assert_eq!(cluster.leader(), 1);
+}
+
+/// Broker 1 wrote offset 4 in epoch 1. Broker 3 then led again and may have committed its own.
+#[test]
+fn last_leader_yields_to_a_diverging_log_only_if_that_is_committed_c09() {
+    for (high_watermark, leader) in [(4, 3), (5, 1)] {
+        let mut cluster = after_outage(&[1, 3], 1);
+        cluster.start_with(1, Log(&[(0, 0), (1, 4)], high_watermark, 6));
+        cluster.start_with(3, SHORT);
+        assert_eq!(cluster.leader(), leader);
+    }
+}
+
+#[test]
+fn missing_log_forfeits_eligibility_despite_a_clean_shutdown_c09() {
+    for elr_level in [0, 1] {
+        let mut cluster = after_outage(&[1, 3], elr_level);
+        cluster.register_in(3, dir(3, 1), true);
+        cluster.report(3, EMPTY, true);
+        cluster.wait(3_600_000, &[(3, EMPTY)]);
+        assert_eq!(cluster.elr_state(), (-1, vec![], vec![], vec![1]));
+        cluster.start_with(1, SHORT);
+        assert_eq!(cluster.leader(), 1);
+    }
+}
+
+#[test]
+fn outdated_shutdown_marker_forfeits_the_claim_c09() {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    let mut request = Cluster::registration(3, 200);
+    request.log_dirs = vec![dir(3, 1)];
+    request.previous_broker_epoch = cluster.broker_epoch(3) - 1;
+    assert_eq!(cluster.send(4, request).error_code, 0);
+    cluster.report(3, SHORT, false);
+    cluster.wait(3_600_000, &[(3, SHORT)]);
+    assert_eq!(cluster.elr_state(), (-1, vec![], vec![], vec![1, 2]));
+}
+
+#[test]
+fn unclean_election_ends_the_wait_and_avoids_an_empty_log_c09() {
+    let mut cluster = after_outage(&[3, 1, 2], 1);
+    cluster.start_wiped(3);
+    cluster.start_with(1, SHORT);
+    assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
+    assert_eq!(cluster.leader(), 1);
+
+    let mut cluster = after_outage(&[3, 1, 2], 1);
+    cluster.start_wiped(3);
+    assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
+    assert_eq!(cluster.leader(), 3);
+}
+
+#[test]
+fn disabling_elr_does_not_put_unverified_replicas_in_the_isr_c09() {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    cluster.start_wiped(3);
+    assert_eq!(cluster.set_elr(0), 0);
+    cluster.start_with(1, SHORT);
+    cluster.start_with(2, LONG);
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
+fn malformed_reports_are_rejected_without_unfencing_c09() {
+    let mut cluster = after_outage(&[3], 1);
+    let mut request = cluster.caught_up_heartbeat(3);
+    request.unknown_tagged_fields =
+        vec![UnknownTaggedField { tag: 10_000, data: vec![0xff].into() }];
+    assert_eq!(cluster.send(1, request).error_code, ErrorCode::InvalidRequest.code());
+    assert!(!cluster.follower.is_active(NodeId(3)));
+}

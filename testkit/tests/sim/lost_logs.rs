@@ -1,0 +1,152 @@
+//! A node that lost its logs must not erase intact replicas (C09). The checker also fails these
+//! tests if a leader lacks a committed record (INV-I2).
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use protocol::NodeId;
+use replication::trace::{Event, Why};
+use storage::Disk;
+use testkit::sim::disk::CrashKind;
+use testkit::sim::{SimConfig, Simulation, log_dir};
+
+use crate::support::{TOPIC, cluster, cluster_of, healthy, offsets, until, write};
+
+const RECORDS: usize = 4;
+/// The replica that is the last leader and then loses its data.
+const VICTIM: NodeId = NodeId(5);
+const INTACT: NodeId = NodeId(4);
+
+fn end(simulation: &mut Simulation, node: NodeId, is_clean: bool) -> Result<()> {
+    if is_clean {
+        simulation.stop_and_wait(node)
+    } else {
+        simulation.crash(node, CrashKind::KeepPageCache)
+    }
+}
+
+/// Five nodes, so that the quorum outlives the two replicas.
+fn two_replicas(log_dirs: usize) -> Result<Simulation> {
+    let mut config = SimConfig::new(11);
+    config.nodes = 5;
+    config.settings.log_dirs = log_dirs;
+    let mut simulation = cluster_of(config, &[5, 4], &[])?;
+    write(&mut simulation, 5, -1, RECORDS)?;
+    Ok(simulation)
+}
+
+/// Takes both replicas down, so that only the victim is eligible.
+fn end_both(simulation: &mut Simulation, is_clean: bool) -> Result<()> {
+    end(simulation, INTACT, is_clean)?;
+    simulation.wait_for_isr(TOPIC, 0, &[5])?;
+    end(simulation, VICTIM, is_clean)?;
+    simulation.wait_for_isr(TOPIC, 0, &[])
+}
+
+/// Starts the victim and, after `delay` and a controller failover, the intact replica.
+fn assert_intact_replica_leads(
+    simulation: &mut Simulation,
+    delay: Duration,
+    records: usize,
+) -> Result<()> {
+    simulation.start(VICTIM)?;
+    simulation.run_for(delay)?;
+    let (controller, _) = simulation.active_controller().context("no controller")?;
+    simulation.stop_and_wait(controller)?;
+    simulation.start(controller)?;
+    simulation.run_for(delay)?;
+    assert_eq!(simulation.leads(TOPIC, 0), None);
+    simulation.start(INTACT)?;
+    assert_eq!(simulation.wait_for_leader(TOPIC, 0, None)?, INTACT);
+    healthy(simulation)?;
+    assert_eq!(offsets(simulation, 5), (records as i64, records as i64));
+    Ok(())
+}
+
+#[test]
+fn c09_any_one_node_can_be_wiped_while_the_cluster_is_down() -> Result<()> {
+    for (wiped, is_clean) in (1..=3).flat_map(|node| [(node, false), (node, true)]) {
+        let mut simulation = cluster(3, &[1, 2, 3], &[("min.insync.replicas", "2")], &[])?;
+        write(&mut simulation, 1, -1, RECORDS)?;
+        for node in 1..=3 {
+            end(&mut simulation, NodeId(node), is_clean)?;
+        }
+        simulation.wipe_disk(NodeId(wiped))?;
+        for node in 1..=3 {
+            simulation.start(NodeId(node))?;
+        }
+        healthy(&mut simulation)?;
+        assert_eq!(simulation.values(NodeId(wiped), TOPIC, 0).len(), RECORDS);
+    }
+    Ok(())
+}
+
+#[test]
+fn c09_a_lost_disk_log_directory_or_log_waits_for_the_intact_replica() -> Result<()> {
+    let name = format!("{TOPIC}-0");
+    for (lost, is_clean) in
+        ["disk", "log directory", "log"].into_iter().flat_map(|lost| [(lost, false), (lost, true)])
+    {
+        let mut simulation = two_replicas(2)?;
+        end_both(&mut simulation, is_clean)?;
+        let disk = simulation.node(VICTIM).disk.clone();
+        let dir = (0..2).map(log_dir).find(|dir| disk.exists(&dir.join(&name)).unwrap_or(false));
+        let dir = dir.context("no log")?;
+        match lost {
+            "disk" => simulation.wipe_disk(VICTIM)?,
+            "log directory" => simulation.delete_dir(VICTIM, &dir)?,
+            _ => simulation.delete_dir(VICTIM, &dir.join(&name))?,
+        }
+        assert_intact_replica_leads(&mut simulation, Duration::from_secs(6), RECORDS)
+            .with_context(|| format!("lost {lost}, clean shutdown: {is_clean}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn c09_an_offline_copy_waits_for_the_intact_replica() -> Result<()> {
+    let mut simulation = two_replicas(1)?;
+    simulation.stop_and_wait(VICTIM)?;
+    let backup = simulation.back_up(VICTIM);
+    simulation.start(VICTIM)?;
+    healthy(&mut simulation)?;
+    write(&mut simulation, 4, -1, RECORDS)?;
+    end_both(&mut simulation, true)?;
+    simulation.restore(VICTIM, &backup)?;
+    assert_intact_replica_leads(&mut simulation, Duration::from_secs(6), 2 * RECORDS)
+}
+
+#[test]
+fn c09_a_volume_snapshot_yields_to_a_longer_log() -> Result<()> {
+    let mut simulation = two_replicas(1)?;
+    let backup = simulation.back_up(VICTIM);
+    write(&mut simulation, 5, -1, RECORDS)?;
+    end_both(&mut simulation, false)?;
+    simulation.restore(VICTIM, &backup)?;
+    let from = simulation.event_count();
+    simulation.start(VICTIM)?;
+    simulation.run_for(Duration::from_secs(1))?;
+    simulation.start(INTACT)?;
+    healthy(&mut simulation)?;
+    let elected = simulation.events_since(from).into_iter().find_map(|entry| match entry.event {
+        Event::LeaderElected { to, why, .. } => Some((to, why)),
+        _ => None,
+    });
+    assert_eq!(elected, Some((INTACT, Why::MostCompleteLog)));
+    assert_eq!(simulation.values(VICTIM, TOPIC, 0).len(), 2 * RECORDS);
+    Ok(())
+}
+
+#[test]
+fn c09_a_wiped_sole_replica_starts_empty() -> Result<()> {
+    let mut config = SimConfig::new(11);
+    config.model.unclean_elections = true;
+    let mut simulation = cluster_of(config, &[3], &[])?;
+    write(&mut simulation, 3, -1, RECORDS)?;
+    simulation.stop_and_wait(NodeId(3))?;
+    simulation.wipe_disk(NodeId(3))?;
+    simulation.start(NodeId(3))?;
+    until(&mut simulation, "a leader", |simulation| simulation.leads(TOPIC, 0).is_some())?;
+    assert_eq!(offsets(&simulation, 3), (0, 0));
+    Ok(())
+}
