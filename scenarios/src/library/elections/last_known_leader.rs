@@ -1,7 +1,7 @@
 //! C06 (KIP-966): both brokers crash. An unclean shutdown may lose data, so b5 is removed from the
 //! eligible leader replicas when it restarts, and the partition stays offline. When b4, the last
-//! known leader, also returns from an unclean shutdown, no better candidate remains: it is elected
-//! and marked as recovering.
+//! known leader, also returns from an unclean shutdown, no replica has a longer log (C09): it is
+//! elected and marked as recovering.
 
 use std::time::Duration;
 
