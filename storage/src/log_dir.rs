@@ -253,6 +253,15 @@ impl<D: Disk> LogDir<D> {
         dirs.iter().any(|dir| self.disk.exists(dir).unwrap_or(false))
     }
 
+    /// The partitions in the high watermark checkpoint. After a clean shutdown, these are the logs
+    /// that the directory held.
+    ///
+    /// # Errors
+    /// The checkpoint cannot be read.
+    pub fn checkpointed_partitions(&self) -> Result<Vec<TopicPartition>, LogError> {
+        Ok(self.checkpoints.read(checkpoint::HIGH_WATERMARKS)?.into_keys().collect())
+    }
+
     /// The path to which [`Log::rename_to_stray`] moves a partition.
     fn stray_path(&self, partition: &TopicPartition, topic_id: TopicId) -> PathBuf {
         self.path.join(retired_dir_name(partition, &topic_id_hex(topic_id), STRAY_SUFFIX))

@@ -33,16 +33,15 @@ fn c09_wiping_one_of_three_killed_nodes_loses_no_replicated_record() -> Result<(
         cluster.start(node)?;
     }
     cluster.wait_until_all_live()?;
-    cluster.wait_for("the data loss to be logged as an error", |cluster| {
-        let output: String = (1..=3).map(|node| cluster.output(node)).collect();
-        let is_it = |line: &str| line.contains("ERROR") && line.contains("unreplicated-0");
-        Ok(if output.lines().any(is_it) { Ok(()) } else { Err("not logged".to_owned()) })
-    })?;
     for index in 0..3 {
         cluster.wait_for_isr(TOPIC, index, &[1, 2, 3])?;
         for node in 1..=3 {
             cluster.wait_for_log_end(node, TOPIC, index, RECORDS as i64)?;
         }
     }
-    Ok(())
+    cluster.wait_for("the data loss to be logged as an error", |cluster| {
+        let output: String = (1..=3).map(|node| cluster.output(node)).collect();
+        let is_it = |line: &str| line.contains("ERROR") && line.contains("unreplicated-0");
+        Ok(if output.lines().any(is_it) { Ok(()) } else { Err("not logged".to_owned()) })
+    })
 }

@@ -85,6 +85,7 @@ impl ControllerState {
             // The previous incarnation's in-memory state is gone (H11). It may also have lost
             // writes, unless it shut down cleanly in the epoch registered here (C06).
             self.sessions.remove(id);
+            self.recoveries.on_registration(id);
             let previous = BrokerEpoch(request.previous_broker_epoch);
             match &existing {
                 Some(former) if former.epoch == previous => self.remove_from_isrs(id),

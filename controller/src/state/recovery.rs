@@ -62,6 +62,13 @@ pub(super) struct Recoveries {
     next_warning: Option<Instant>,
 }
 
+impl Recoveries {
+    /// A new incarnation may run a newer version.
+    pub(super) fn on_registration(&mut self, id: NodeId) {
+        self.non_reporting.remove(&id);
+    }
+}
+
 /// Whether no replica is known to have every committed record, but some may.
 fn needs_recovery(partition: &PartitionImage) -> bool {
     partition.isr.is_empty()

@@ -1,7 +1,7 @@
 //! Client histories of random runs pass the history checker, and recording does not affect a run.
 
 use testkit::history::{Action, Phase, Recorder, Report, Rule, check, read_history, write_history};
-use testkit::sim::{Recording, RunPlan, Simulation, play_and_record};
+use testkit::sim::{FaultPattern, Faults, Recording, RunPlan, Simulation, play_and_record};
 
 fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
     let recording = Recording::default();
@@ -13,7 +13,9 @@ fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
 #[test]
 fn random_runs_produce_valid_histories() {
     for seed in 0..4 {
-        let plan = RunPlan { partitions: 2, transactions: 2, ..RunPlan::default() };
+        // An outage can last for a whole run, and then no transaction commits.
+        let themes = FaultPattern::ALL.to_vec();
+        let plan = RunPlan { partitions: 2, transactions: 2, themes, ..RunPlan::default() };
         let (recorder, report) = recorded(seed, &plan);
         assert_eq!(report.broken, [], "seed {seed}");
         assert!(report.acknowledged > 5 && report.polls > 10, "seed {seed}: {report:?}");
@@ -22,6 +24,17 @@ fn random_runs_produce_valid_histories() {
         let mut text = Vec::new();
         write_history(&recorder.operations(), &mut text).expect("write to memory");
         assert_eq!(read_history(&text[..]).expect("a history"), recorder.operations());
+    }
+}
+
+#[test]
+fn histories_are_valid_across_disk_losses() {
+    let themes = FaultPattern::DISK_LOSSES.to_vec();
+    let plan = RunPlan { faults: Faults::NONE, themes, ..RunPlan::default() };
+    for seed in 0..3 {
+        let (_, report) = recorded(seed, &plan);
+        assert_eq!(report.broken, [], "seed {seed}");
+        assert!(report.acknowledged > 0 && report.unseen == 0, "seed {seed}: {report:?}");
     }
 }
 

@@ -55,13 +55,22 @@ pub fn open_dirs<D: Disk>(
 }
 
 /// The broker epoch in the clean shutdown markers of all usable directories, or -1 if one is
-/// missing or they differ. It proves to the controller that no data was lost (C06).
+/// missing, they differ or a log was deleted since. It proves to the controller that no data was
+/// lost (C06).
 pub fn previous_broker_epoch<D: Disk>(dirs: &[DirToLoad<D>]) -> BrokerEpoch {
     let working = dirs.iter().filter_map(|dir| dir.opened.as_ref().ok());
-    let mut epochs =
-        working.map(|dir| dir.clean_shutdown().map_or(BrokerEpoch::NONE, |left| left.broker_epoch));
+    let is_complete = || {
+        // A directory whose checkpoint is unreadable goes offline when it is loaded.
+        let mut logs =
+            working.clone().flat_map(|dir| dir.checkpointed_partitions().unwrap_or_default());
+        logs.all(|log| working.clone().any(|dir| dir.holds(&log, Uuid::ZERO)))
+    };
+    let mut epochs = working
+        .clone()
+        .map(|dir| dir.clean_shutdown().map_or(BrokerEpoch::NONE, |left| left.broker_epoch));
     let first = epochs.next().unwrap_or(BrokerEpoch::NONE);
-    if epochs.all(|epoch| epoch == first) { first } else { BrokerEpoch::NONE }
+    let is_clean = first != BrokerEpoch::NONE && epochs.all(|epoch| epoch == first);
+    if is_clean && is_complete() { first } else { BrokerEpoch::NONE }
 }
 
 /// A log directory and whether it is offline.
