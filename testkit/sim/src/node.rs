@@ -34,6 +34,7 @@ use testkit_client::rack_of;
 
 use super::clock::SimClock;
 use super::disk::{CrashKind, SimDisk};
+use super::disk_jobs::DiskJobs;
 use super::links::{Connections, Outbox, SimFetchers, SimTrace};
 use super::network::{Address, Envelope, Kind};
 use super::quorum_storage::SimQuorumStorage;
@@ -184,6 +185,8 @@ pub struct RunningNode {
     pub(super) parked_reads: Vec<ParkedRead>,
     /// Kafka requests received before the broker caught up: sender, RPC id, version and body.
     pub(super) unserved: Vec<(Address, u64, i16, RequestBody)>,
+    /// Set once a stalled disk has moved flushes and maintenance out of the tick.
+    pub(super) disk_jobs: Option<DiskJobs>,
     pub(super) stopping: bool,
     /// Set once the broker has closed: the deadline for the process to exit.
     pub(super) closed_by: Option<Instant>,
@@ -199,6 +202,8 @@ pub struct SimNode {
     pub clock: SimClock,
     pub(super) quorum_storage: SimQuorumStorage,
     pub(super) incarnation: u32,
+    /// The last incarnation before the metadata directory was formatted.
+    pub(super) formatted_after: u32,
     pub(super) running: Option<RunningNode>,
     pub(super) frozen: bool,
     /// The node is blocked on disk I/O until this time.
@@ -247,6 +252,7 @@ impl SimNode {
             clock,
             quorum_storage: SimQuorumStorage::new(),
             incarnation: 0,
+            formatted_after: 0,
             running: None,
             frozen: false,
             busy_until: Instant::ZERO,
@@ -265,7 +271,7 @@ impl SimNode {
 
     /// The voter's directory id, which is also the original id of the first log directory.
     pub fn directory_id(&self) -> Uuid {
-        uuid_of(self.id, 0, 0xd1)
+        uuid_of(self.id, self.formatted_after, 0xd1)
     }
 
     /// Whether the node is running and not frozen.
@@ -326,6 +332,7 @@ impl SimNode {
             serving: BTreeMap::new(),
             parked_reads: Vec::new(),
             unserved: Vec::new(),
+            disk_jobs: None,
             stopping: false,
             closed_by: None,
         });

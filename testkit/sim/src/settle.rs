@@ -163,7 +163,7 @@ impl Simulation {
         }
         process.core_wake = NEVER;
         let core = process.broker.clone();
-        let next = core.on_tick();
+        let next = self.run_disk_jobs(id).min(core.on_tick());
         // The compaction invariants need the log's state from just before the cleaner runs.
         self.observe(id)?;
         let next = next.min(self.clean(id, &core)?);

@@ -11,6 +11,7 @@ use storage::memory::Crash;
 
 use super::disk::SimDisk;
 use super::node::SimNode;
+use super::quorum_storage::SimQuorumStorage;
 use super::world::Simulation;
 
 /// A copy of a node's log directories, made by [`Simulation::back_up`].
@@ -25,6 +26,18 @@ impl Simulation {
     /// If the node is running.
     pub fn wipe_disk(&mut self, id: NodeId) -> Result<()> {
         self.stopped(id)?.disk.replace();
+        Ok(())
+    }
+
+    /// Like [`Simulation::wipe_disk`], but also deletes the node's metadata log and votes.
+    ///
+    /// # Errors
+    /// If the node is running.
+    pub fn wipe_node(&mut self, id: NodeId) -> Result<()> {
+        let node = self.stopped(id)?;
+        node.disk.replace();
+        node.quorum_storage = SimQuorumStorage::new();
+        node.formatted_after = node.incarnation;
         Ok(())
     }
 

@@ -40,3 +40,25 @@ fn torn_write_stops_the_broker_and_restart_recovers_earlier_records_c08() {
     simulation.start(NodeId(2)).expect("started");
     healthy(&mut simulation).expect("nothing is lost");
 }
+
+/// With `flush.messages=1` an acknowledgement waits for the slow sync, but other requests do not.
+#[test]
+fn a_stalled_sync_delays_only_the_acknowledgement() -> anyhow::Result<()> {
+    use std::time::Duration;
+
+    use crate::support::{cluster, list_offset, produced, send, write};
+
+    let stall = Duration::from_secs(1);
+    let mut simulation = cluster(3, &[1], &[("flush.messages", "1")], &[])?;
+    write(&mut simulation, 1, -1, 1)?;
+    simulation.stall_syncs(protocol::NodeId(1), stall);
+    simulation.run_for(stall * 3)?;
+    let start = simulation.now();
+    let sent = send(&mut simulation, 1, -1, &["slow"])?;
+    simulation.run_for(stall / 10)?;
+    assert_eq!(list_offset(&mut simulation, 1, 7, -1, -1)?, (0, 1));
+    assert!(simulation.now().since(start) < stall / 4);
+    assert_eq!(produced(&mut simulation, sent)?, (0, 1));
+    assert!(simulation.now().since(start) >= stall);
+    Ok(())
+}

@@ -71,7 +71,7 @@ fn c09_any_one_node_can_be_wiped_while_the_cluster_is_down() -> Result<()> {
         for node in 1..=3 {
             end(&mut simulation, NodeId(node), is_clean)?;
         }
-        simulation.wipe_disk(NodeId(wiped))?;
+        simulation.wipe_node(NodeId(wiped))?;
         for node in 1..=3 {
             simulation.start(NodeId(node))?;
         }

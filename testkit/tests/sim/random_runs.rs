@@ -84,6 +84,7 @@ fn every_kind_of_fault_is_injected() {
         "bit flip",
         "is replaced",
         "is wiped",
+        "with its metadata log",
         "is deleted",
         "is restored",
         "per sync",

@@ -29,6 +29,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) enum Loss {
     /// Its log directories.
     Wipe,
+    /// Its log directories and its metadata log (Q08).
+    WipeNode,
     /// The directory of this partition. The directory id and the clean shutdown marker remain.
     DeleteLog(i32),
     /// Everything written since the last backup.
@@ -57,6 +59,7 @@ impl std::fmt::Display for DiskLoss {
         }
         match self.loss {
             Loss::Wipe => f.write_str(", and wipe its disk"),
+            Loss::WipeNode => f.write_str(", and wipe its disk and metadata log"),
             Loss::DeleteLog(index) => write!(f, ", and delete its log of partition {index}"),
             Loss::Restore => f.write_str(", and restore its disk from the last backup"),
         }
@@ -70,7 +73,12 @@ fn millis(random: &mut SimRandom, from: u64, to: u64) -> Duration {
 impl RunPlan {
     /// Adds wiped, restored and stalled disks to a run's events. Each occurs in one run out of four,
     /// or in every run if no other fault is enabled.
-    pub(super) fn add_disk_losses(&self, seed: u64, events: &mut Vec<Event>) {
+    pub(super) fn add_disk_losses(
+        &self,
+        seed: u64,
+        events: &mut Vec<Event>,
+        properties: &mut Vec<(String, String)>,
+    ) {
         let rarity = if self.faults.names().is_empty() { 1 } else { 4 };
         let mut actions = Vec::new();
         for (pattern, salt) in [(FaultPattern::WipedDisk, 1), (FaultPattern::RestoredDisk, 2)] {
@@ -84,6 +92,11 @@ impl RunPlan {
             let at = millis(random, 0, self.duration.as_millis() as u64 + 1);
             let (each, lasts) = (millis(random, 200, 1500), millis(random, 500, 6000));
             actions.push((at, Action::StallSyncs { target: self.victim(random), each, lasts }));
+            if random.one_in(2) {
+                // Acknowledgements then wait for the slow syncs.
+                let messages = random.between(1, 5).to_string();
+                properties.push(("log.flush.interval.messages".into(), messages));
+            }
         }
         for (at, action) in actions.into_iter().filter(|(at, _)| *at < self.duration) {
             events.push(Event { number: events.len() as u32 + 1, at, action });
@@ -118,6 +131,8 @@ impl RunPlan {
                 Loss::Restore
             } else if random.one_in(4) {
                 Loss::DeleteLog(random.below(self.partitions.clamp(1, 3) as u64) as i32)
+            } else if random.one_in(2) {
+                Loss::WipeNode
             } else {
                 Loss::Wipe
             };
@@ -192,6 +207,16 @@ impl Run<'_> {
             }) && (fault.outage.is_some() || !fault.is_clean || self.may_lose(node))
     }
 
+    /// Whether every voter is running and has a metadata log that it can vouch for (Q08).
+    pub(super) fn are_voters_intact(&self) -> bool {
+        self.simulation.node_ids().iter().all(|id| {
+            self.simulation.node(*id).running().is_some_and(|process| {
+                let controller = &process.controller;
+                controller.image().offset() > Offset::ZERO && !controller.quorum().is_recovering()
+            })
+        })
+    }
+
     fn committed_offsets(&self) -> Vec<Offset> {
         let simulation = &self.simulation;
         let partitions = simulation.cluster().partitions();
@@ -224,6 +249,11 @@ impl Run<'_> {
                 self.log(format!("disk of node {node} is wiped"));
                 self.has_wiped = true;
                 self.simulation.wipe_disk(node)
+            }
+            Loss::WipeNode => {
+                self.log(format!("disk of node {node} is wiped, with its metadata log"));
+                self.has_wiped = true;
+                self.simulation.wipe_node(node)
             }
             Loss::DeleteLog(index) => {
                 let dir = log_dir(0).join(format!("{TOPIC}-{index}"));

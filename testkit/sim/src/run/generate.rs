@@ -43,7 +43,7 @@ impl RunPlan {
         let latency_max = *random.choose(&[1000, 1000, 4000, 15_000]).unwrap_or(&1000);
         let snapshots = self.faults.snapshots && random.one_in(3);
         let snapshots = snapshots.then(|| (random.between(2, 25), random.below(5)));
-        let properties = if self.cleaning { eager_cleaner(&mut random) } else { Vec::new() };
+        let mut properties = if self.cleaning { eager_cleaner(&mut random) } else { Vec::new() };
         let drawn = *random.choose(&[40, 40, 150, 700, 1500, 3000]).unwrap_or(&40);
         let interval = Some(self.interval).filter(|interval| !interval.is_zero());
         let mut generator = Generator {
@@ -64,7 +64,7 @@ impl RunPlan {
         let mut events: Vec<Event> = events.collect();
         self.add_io_faults(seed, &mut events);
         self.add_transactions(seed, &mut events);
-        self.add_disk_losses(seed, &mut events);
+        self.add_disk_losses(seed, &mut events, &mut properties);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 

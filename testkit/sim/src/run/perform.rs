@@ -156,7 +156,7 @@ impl Run<'_> {
     pub(super) fn perform(&mut self, action: &Action) -> Result<()> {
         let is_replicated = self.simulation.is_replicated_everywhere();
         self.is_crash_free |= is_replicated;
-        self.has_wiped &= !is_replicated;
+        self.has_wiped &= !(is_replicated && self.are_voters_intact());
         let ends_uncleanly = self.ends_uncleanly(action);
         if action.breaks() && self.is_recovering() {
             let may_go_on = self.min_isr > 1 && self.corrupted.is_none() && !self.is_restored;
