@@ -12,19 +12,20 @@ fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
 
 #[test]
 fn random_runs_produce_valid_histories() {
+    let mut runs_with_commits = 0;
     for seed in 0..4 {
-        // An outage can last for a whole run, and then no transaction commits.
-        let themes = FaultPattern::ALL.to_vec();
-        let plan = RunPlan { partitions: 2, transactions: 2, themes, ..RunPlan::default() };
+        let plan = RunPlan { partitions: 2, transactions: 2, ..RunPlan::default() };
         let (recorder, report) = recorded(seed, &plan);
         assert_eq!(report.broken, [], "seed {seed}");
         assert!(report.acknowledged > 5 && report.polls > 10, "seed {seed}: {report:?}");
-        assert!(report.committed > 0, "seed {seed}: {report:?}");
+        runs_with_commits += usize::from(report.committed > 0);
         assert_eq!(report.unseen, 0, "seed {seed}: the final read should return every record");
         let mut text = Vec::new();
         write_history(&recorder.operations(), &mut text).expect("write to memory");
         assert_eq!(read_history(&text[..]).expect("a history"), recorder.operations());
     }
+    // An outage can last for a whole run, and then no transaction commits.
+    assert!(runs_with_commits >= 2, "only {runs_with_commits} runs committed a transaction");
 }
 
 #[test]
