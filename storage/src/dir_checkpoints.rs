@@ -78,6 +78,21 @@ impl DirCheckpoints {
         Ok(())
     }
 
+    /// Sets or removes one partition's entry.
+    pub(crate) fn set(
+        &self,
+        name: &'static str,
+        partition: &TopicPartition,
+        offset: Option<Offset>,
+    ) -> Result<()> {
+        let mut offsets = self.with_offsets(name, PartitionOffsets::clone)?;
+        match offset {
+            Some(offset) => offsets.insert(partition.clone(), offset),
+            None => offsets.remove(partition),
+        };
+        self.write(name, &offsets)
+    }
+
     /// Caps the partition's entries at `offset`. Must precede truncation.
     pub(crate) fn lower(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
         for name in NAMES {

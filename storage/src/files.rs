@@ -22,11 +22,12 @@ pub(crate) const CLEANED: &str = "cleaned";
 pub(crate) const SWAP: &str = "swap";
 /// Suffix of a partition directory awaiting removal.
 pub(crate) const DELETE_SUFFIX: &str = "-delete";
-const FUTURE_SUFFIX: &str = "-future";
+/// Suffix of a copy that is moving in from another log directory.
+pub(crate) const FUTURE_SUFFIX: &str = "-future";
 /// Suffix of a partition directory that was not assigned to this broker at startup.
 pub(crate) const STRAY_SUFFIX: &str = "-stray";
 /// The file system limit on name length, in bytes.
-const MAX_NAME_BYTES: usize = 255;
+pub(crate) const MAX_NAME_BYTES: usize = 255;
 
 /// `<20 digits>.<extension>`.
 pub(crate) fn file_name(base_offset: Offset, extension: &str) -> String {

@@ -2,6 +2,7 @@
 //!
 //! - [`Log`] is one partition: segments, indexes, leader epochs and producer state.
 //! - [`LogDir`] is one entry of `log.dirs`. It loads logs and maintains their [`checkpoint`] files.
+//! - [`LogMove`] and [`moves`] move a log between log directories.
 //! - [`cleaner`] implements log compaction.
 //! - [`Disk`] abstracts the file system. `RealDisk` (feature `host`) uses the operating system, and
 //!   [`memory::SimDisk`] simulates crashes and I/O faults.
@@ -20,6 +21,7 @@ mod index_file;
 mod log;
 pub mod log_dir;
 pub mod memory;
+pub mod moves;
 mod offset_index;
 mod parallel;
 mod patch;
@@ -41,7 +43,8 @@ pub use error::{LogError, Result, is_out_of_descriptors};
 pub use files::METADATA_DIR;
 pub use log::{
     AppendInfo, BatchTimestamp, Cleanable, FetchDataInfo, FlushScope, FlushTicket, LeaderAppend,
-    LeaderAppendOptions, Log, OpenLog, Repair, Swap, TimestampAndOffset, remove_partition_dir,
+    LeaderAppendOptions, Log, LogMove, MoveProgress, OpenLog, Repair, Swap, TimestampAndOffset,
+    remove_partition_dir,
 };
 pub use log_dir::{Identity, LoadOptions, LoadedLogs, LogDir, LogDirError, choose_dir};
 pub use parallel::map_in_parallel;

@@ -17,7 +17,7 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
-use crate::log::{Log, OpenLog, remove_partition_dir};
+use crate::log::{Log, LogMove, OpenLog, remove_partition_dir};
 use crate::parallel::map_in_parallel;
 
 const LOCK: &str = ".lock";
@@ -374,6 +374,15 @@ impl<D: Disk> LogDir<D> {
     /// Returns an error on storage failure.
     pub fn write_cleaner_offsets(&self, offsets: &PartitionOffsets) -> Result<(), LogError> {
         self.checkpoints.write(checkpoint::CLEANER_OFFSETS, offsets)
+    }
+
+    /// Checkpoints the offsets of a log that is moving here. Call this between [`LogMove::sync`] and
+    /// [`Log::switch_to`].
+    ///
+    /// # Errors
+    /// After a storage failure, the log must not switch.
+    pub fn adopt_checkpoints(&self, copy: &LogMove) -> Result<(), LogError> {
+        copy.checkpoints().try_for_each(|(name, of, offset)| self.checkpoints.set(name, of, offset))
     }
 
     /// Caps the partition's checkpointed offsets at `offset`. Call this before truncating to

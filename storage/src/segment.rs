@@ -474,7 +474,7 @@ impl Segment {
     }
 
     /// The extensions of the segment's existing files.
-    fn extensions(&self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn extensions(&self) -> impl Iterator<Item = &'static str> {
         let txn = (!self.txn_index.is_absent()).then_some(files::TXN_INDEX);
         [files::LOG, files::INDEX, files::TIME_INDEX].into_iter().chain(txn)
     }

@@ -14,6 +14,7 @@
 //! | `producers.rs` | producer state snapshots and rebuilding (X02) |
 //! | `clean.rs` | the cleanable range and the segment swap |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
+//! | `relocate.rs` | moving to another log directory |
 //! | `repair.rs` | file descriptor exhaustion |
 
 mod append;
@@ -24,6 +25,7 @@ mod open;
 mod producers;
 mod read;
 mod recover_dir;
+mod relocate;
 mod repair;
 mod retention;
 mod timestamps;
@@ -51,6 +53,8 @@ pub use clean::{Cleanable, Swap};
 pub use flush::{FlushScope, FlushTicket};
 pub use open::OpenLog;
 pub use read::FetchDataInfo;
+pub(crate) use relocate::sync_parent;
+pub use relocate::{LogMove, MoveProgress};
 pub use repair::Repair;
 pub use retention::remove_partition_dir;
 pub use timestamps::TimestampAndOffset;

@@ -179,6 +179,12 @@ impl<D: Disk> Log<D> {
         self.epoch_checkpoint.cancel_writes();
         self.truncations += 1;
         self.disk.rename(&self.dir, &target).at("rename", &self.dir)?;
+        self.continue_in(&target);
+        Ok(target)
+    }
+
+    /// Updates every path after the partition directory has become `target`.
+    pub(super) fn continue_in(&mut self, target: &Path) {
         for waiting in &mut self.deleted {
             for path in &mut waiting.paths {
                 if let Some(name) = path.file_name() {
@@ -186,12 +192,11 @@ impl<D: Disk> Log<D> {
                 }
             }
         }
-        let dir: Arc<Path> = target.as_path().into();
+        let dir: Arc<Path> = target.into();
         for segment in &mut self.segments {
             segment.set_dir(&dir);
         }
-        self.dir.clone_from(&target);
-        Ok(target)
+        self.dir = target.to_path_buf();
     }
 
     /// Finishes deleting the log by removing its directory.

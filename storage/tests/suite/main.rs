@@ -13,6 +13,7 @@ mod golden;
 mod live_kafka;
 mod log_dir;
 mod model;
+mod moves;
 mod recovery;
 mod retention;
 mod truncation;
