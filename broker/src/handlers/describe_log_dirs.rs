@@ -1,8 +1,8 @@
 //! DescribeLogDirs (KIP-113): lists this broker's log directories and their partitions.
 //!
 //! An offline directory reports only `KAFKA_STORAGE_ERROR`. A null topic list selects all
-//! partitions; partitions without a local replica are omitted. Replicas never move between
-//! directories, so there are no future replicas.
+//! partitions; partitions without a local replica are omitted. A replica that is moving is also
+//! listed in its destination, as a future replica.
 //!
 //! - v3 adds a top-level error, used only for authorization failures.
 //! - v4 adds the volume's total and usable bytes, or -1 if unknown.
@@ -15,12 +15,14 @@ use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use storage::MoveProgress;
 
 use crate::core::Broker;
 use crate::core::partition::Partition;
 
 pub(super) fn handle(core: &Broker, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let partitions = core.replicas.online_partitions();
+    let futures = core.replicas.logs().future_replicas();
     let dirs = core.replicas.logs().describe_dirs();
     let filter = requested_partitions(request);
     let results = dirs.into_iter().enumerate().map(|(at, dir)| {
@@ -32,7 +34,11 @@ pub(super) fn handle(core: &Broker, request: &DescribeLogDirsRequest) -> Describ
             };
         }
         let local = partitions.iter().filter(|partition| partition.dir() == at);
-        let requested = local.filter(|partition| {
+        let incoming = futures.iter().filter(|future| future.dir == at);
+        let logs = local
+            .map(|partition| (&**partition, None))
+            .chain(incoming.map(|future| (&*future.partition, Some(future.progress))));
+        let requested = logs.filter(|(partition, _)| {
             let name = &partition.id().topic_partition;
             let key = (name.topic.as_ref(), name.partition);
             filter.as_ref().is_none_or(|filter| filter.contains(&key))
@@ -40,7 +46,7 @@ pub(super) fn handle(core: &Broker, request: &DescribeLogDirsRequest) -> Describ
         let space = dir.space.unwrap_or(storage::DiskSpace { total_bytes: -1, usable_bytes: -1 });
         DescribeLogDirsResult {
             log_dir: dir.path,
-            topics: by_topic(requested.map(|partition| &**partition)),
+            topics: by_topic(requested),
             total_bytes: space.total_bytes,
             usable_bytes: space.usable_bytes,
             ..DescribeLogDirsResult::default()
@@ -59,20 +65,32 @@ fn requested_partitions(request: &DescribeLogDirsRequest) -> Option<BTreeSet<(&s
     Some(partitions.collect())
 }
 
-fn by_topic<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Vec<DescribeLogDirsTopic> {
+/// Describes a partition's log, or its copy if `future` is the progress of a move.
+fn describe(partition: &Partition, future: Option<MoveProgress>) -> DescribeLogDirsPartition {
+    let replica = partition.lock();
+    let end = replica.log.log_end_offset();
+    let (size_bytes, lag) = match future {
+        Some(copy) => (copy.copied_bytes, end.distance_from(copy.copied_offset)),
+        None => {
+            (replica.log.size_bytes(), replica.state.high_watermark().offset.distance_from(end))
+        }
+    };
+    DescribeLogDirsPartition {
+        partition_index: partition.id().topic_partition.partition,
+        partition_size: i64::try_from(size_bytes).unwrap_or(i64::MAX),
+        offset_lag: lag.max(0),
+        is_future_key: future.is_some(),
+        ..DescribeLogDirsPartition::default()
+    }
+}
+
+fn by_topic<'a>(
+    logs: impl Iterator<Item = (&'a Partition, Option<MoveProgress>)>,
+) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for partition in partitions {
-        let name = &partition.id().topic_partition;
-        let replica = partition.lock();
-        let high_watermark = replica.state.high_watermark().offset.get();
-        let lag = high_watermark - replica.log.log_end_offset().get();
-        topics.entry(name.topic.to_string()).or_default().push(DescribeLogDirsPartition {
-            partition_index: name.partition,
-            partition_size: i64::try_from(replica.log.size_bytes()).unwrap_or(i64::MAX),
-            offset_lag: lag.max(0),
-            is_future_key: false,
-            ..DescribeLogDirsPartition::default()
-        });
+    for (partition, future) in logs {
+        let topic = partition.id().topic_partition.topic.to_string();
+        topics.entry(topic).or_default().push(describe(partition, future));
     }
     let topics = topics.into_iter().map(|(name, partitions)| DescribeLogDirsTopic {
         name,

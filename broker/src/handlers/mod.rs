@@ -2,6 +2,7 @@
 //! and the differences between versions.
 
 mod alter_configs;
+mod alter_replica_log_dirs;
 mod api_versions;
 mod create_topics;
 mod delete_records;
@@ -59,6 +60,7 @@ pub const SERVED: &[ApiKey] = &[
     ApiKey::TxnOffsetCommit,
     ApiKey::DescribeConfigs,
     ApiKey::AlterConfigs,
+    ApiKey::AlterReplicaLogDirs,
     ApiKey::DescribeLogDirs,
     ApiKey::CreatePartitions,
     ApiKey::ElectLeaders,
@@ -141,6 +143,9 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         }
         RequestBody::DescribeConfigs(request) => {
             respond(reply, describe_configs::handle(core, &context, &request));
+        }
+        RequestBody::AlterReplicaLogDirs(request) => {
+            respond(reply, alter_replica_log_dirs::handle(core, &request));
         }
         RequestBody::DescribeLogDirs(request) => {
             respond(reply, describe_log_dirs::handle(core, &request));

@@ -204,17 +204,26 @@ pub(crate) struct TestBroker {
 impl TestBroker {
     /// Broker 1 of three, with these static configs.
     pub(crate) fn with_configs(static_configs: &[(&str, &str)]) -> TestBroker {
-        TestBroker::with_settings(static_configs, handler_config())
+        TestBroker::with_settings(static_configs, handler_config(), &[])
+    }
+
+    /// Broker 1 of three, with these log directories. Their ids are 16 bytes of 9, 10 and so on.
+    pub(crate) fn with_log_dirs(log_dirs: &[PathBuf]) -> TestBroker {
+        TestBroker::with_settings(&[], handler_config(), log_dirs)
     }
 
     /// Broker 1 of three, with transaction partition verification disabled.
     pub(crate) fn unverified() -> TestBroker {
         let mut config = handler_config();
         config.transactions.verifies = false;
-        TestBroker::with_settings(&[], config)
+        TestBroker::with_settings(&[], config, &[])
     }
 
-    fn with_settings(static_configs: &[(&str, &str)], config: HandlerConfig) -> TestBroker {
+    fn with_settings(
+        static_configs: &[(&str, &str)],
+        config: HandlerConfig,
+        log_dirs: &[PathBuf],
+    ) -> TestBroker {
         let dir = tempfile::tempdir().unwrap();
         let controller = Arc::new(FakeController::default());
         let peers = Arc::new(FakePeers::default());
@@ -232,7 +241,9 @@ impl TestBroker {
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
             .collect();
-        let replicas = open_replicas(dir.path().to_path_buf(), static_configs, host.clone());
+        let own = [dir.path().to_path_buf()];
+        let log_dirs = if log_dirs.is_empty() { &own } else { log_dirs };
+        let replicas = open_replicas(log_dirs, static_configs, host.clone());
         let lifecycle = BrokerLifecycle::new(lifecycle_config(), host.clone());
         let core = Broker::new("test-cluster".into(), config, host, replicas, lifecycle);
         let broker = TestBroker { core, controller, peers, image: Mutex::default(), clock, dir };
@@ -431,7 +442,11 @@ fn register(id: i32, rack: Option<&str>, fenced: bool) -> MetadataRecord {
     .into()
 }
 
-fn open_replicas(dir: PathBuf, static_configs: StaticConfigs, host: Host) -> Arc<ReplicaManager> {
+fn open_replicas(
+    paths: &[PathBuf],
+    static_configs: StaticConfigs,
+    host: Host,
+) -> Arc<ReplicaManager> {
     let hour = Duration::from_secs(3600);
     let config = ReplicaManagerConfig {
         replication_quota_window: Default::default(),
@@ -449,7 +464,8 @@ fn open_replicas(dir: PathBuf, static_configs: StaticConfigs, host: Host) -> Arc
     };
     let identity = Identity { cluster_id: "test-cluster".into(), node_id: NodeId(1) };
     let disk = DynDisk::new(RealDisk);
-    let dirs = open_dirs(&disk, &[dir], &identity, || Uuid([9; 16])).unwrap();
+    let mut ids = (9..).map(|byte| Uuid([byte; 16]));
+    let dirs = open_dirs(&disk, paths, &identity, || ids.next().unwrap()).unwrap();
     let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };
     ReplicaManager::open(open, config, host).unwrap()
 }

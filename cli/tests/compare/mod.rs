@@ -17,6 +17,7 @@ mod recording;
 mod report;
 mod runner;
 mod suite;
+mod three_brokers;
 mod versions;
 
 use anyhow::{Result, ensure};

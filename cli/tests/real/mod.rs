@@ -22,6 +22,7 @@ mod log_dirs;
 #[cfg(target_os = "linux")]
 mod memory;
 mod metrics;
+mod moves;
 mod node_failures;
 mod open_files;
 mod quorum_identity;

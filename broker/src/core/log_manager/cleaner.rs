@@ -223,7 +223,8 @@ impl LogManager {
         let (mut dirtiest, mut most_overdue_ms) = (0.0_f64, 0);
         for partition in self.online_partitions() {
             let id = partition.id();
-            let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id);
+            let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id)
+                || self.is_moving(&partition);
             let settings = partition.settings();
             if busy || !settings.log.compact || self.uncleanable.lock().contains(id) {
                 continue;
@@ -266,7 +267,10 @@ impl LogManager {
     ) -> Outcome {
         let partition = &job.partition;
         let files = partition.lock_files();
-        if !self.is_online(partition) || !partition.settings().log.compact {
+        if !self.is_online(partition)
+            || !partition.settings().log.compact
+            || self.is_moving(partition)
+        {
             return Outcome::Finished;
         }
         let done = match job.cleaning.step(&mut job.map, settings.step_bytes) {

@@ -4,7 +4,7 @@
 //! and compaction. It never calls the replica manager. Anything that affects replication or delayed
 //! requests is appended to a list of `LogEvent`s, which the caller handles with no lock held.
 //!
-//! Lock order: cleaner, a partition's files, checkpoints, directories, then a partition or the
+//! Lock order: cleaner or mover, a partition's files, checkpoints, directories, then a partition or the
 //! partition table. Only the first three are held across a sync, and requests and timers never take
 //! them (`workers.rs`).
 
@@ -14,6 +14,7 @@ mod descriptors;
 mod dirs;
 mod flusher;
 mod maintenance;
+mod moves;
 mod placement;
 mod recovery;
 mod workers;
@@ -69,6 +70,8 @@ pub(crate) enum LogEvent {
     Repaired(Arc<Partition>, DeferredEffects),
     /// A requested flush of this partition's log has completed.
     Flushed(Arc<Partition>),
+    /// This replica has moved, and the metadata does not have its directory id yet.
+    Moved(TopicIdPartition, protocol::Uuid),
 }
 
 /// An entry in the partition table.
@@ -98,6 +101,7 @@ pub struct LogManager {
     /// Corrupt logs, which the cleaner skips.
     uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
     flush_queue: Mutex<flusher::FlushQueue>,
+    moves: moves::Moves,
     workers: OnceLock<Box<dyn DiskWorkers>>,
     counts: Arc<ReplicaCounts>,
 }

@@ -23,7 +23,8 @@ pub(crate) enum CreateError {
 
 impl LogManager {
     /// Creates a log and adds its partition to the table. It goes to the directory that already
-    /// holds it, else to the `assigned` one, else to the one with the fewest partitions.
+    /// holds it, else to a requested or the `assigned` one, else to the one with the fewest
+    /// partitions.
     pub(crate) fn create_replica(
         &self,
         settings: Arc<TopicSettings>,
@@ -32,6 +33,7 @@ impl LogManager {
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Result<Arc<Partition>, CreateError> {
+        let assigned = self.take_preferred_dir(&id.topic_partition).unwrap_or(assigned);
         let (dir, log) = match self.create_log(id, assigned, &settings, now) {
             Ok(Some(created)) => created,
             Ok(None) => {

@@ -62,7 +62,7 @@ impl LogManager {
     /// Loads the directories, recovering logs after an unclean shutdown (T12). A directory with an
     /// I/O error or corrupt file starts offline (C08).
     pub(crate) fn open(
-        open: OpenReplicas<'_>,
+        mut open: OpenReplicas<'_>,
         config: LogManagerConfig,
         reader: &SettingsReader<'_>,
         host: Host,
@@ -82,9 +82,11 @@ impl LogManager {
             cleaner: Mutex::default(),
             uncleanable: Mutex::default(),
             flush_queue: Mutex::default(),
+            moves: Default::default(),
             workers: OnceLock::new(),
             counts,
         };
+        let moves = manager.recover_moves(&mut open.dirs)?;
         let mut failures = Vec::new();
         for (at, DirToLoad { path, opened }) in open.dirs.into_iter().enumerate() {
             let id = opened.as_ref().map_or(Uuid::ZERO, LogDir::directory_id);
@@ -112,6 +114,7 @@ impl LogManager {
         if manager.have_all_dirs_failed() || manager.dirs.lock().is_empty() {
             return Err(StartupError::NoDir { failures });
         }
+        manager.resume_moves(moves);
         Ok(manager)
     }
 

@@ -11,7 +11,7 @@ mod verification;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use protocol::{LeaderEpoch, TopicIdPartition};
@@ -42,7 +42,7 @@ pub struct Replica<D: Disk = DynDisk> {
 #[derive(Debug)]
 pub struct Partition {
     id: TopicIdPartition,
-    dir: usize,
+    dir: AtomicUsize,
     /// Always `Some` while unlocked; see [`ReplicaGuard::slot`].
     replica: Mutex<Option<Replica>>,
     /// See [`FilesGuard`].
@@ -176,7 +176,7 @@ impl Partition {
     ) -> Self {
         Self {
             id,
-            dir,
+            dir: AtomicUsize::new(dir),
             replica: Mutex::new(Some(replica)),
             files: Mutex::new(()),
             settings: RwLock::new(settings),
@@ -195,7 +195,12 @@ impl Partition {
 
     /// Index of its log directory.
     pub fn dir(&self) -> usize {
-        self.dir
+        self.dir.load(Ordering::SeqCst)
+    }
+
+    /// Records that the log has moved. The caller holds both of the partition's locks.
+    pub(crate) fn set_dir(&self, dir: usize) {
+        self.dir.store(dir, Ordering::SeqCst);
     }
 
     /// The topic's counters.

@@ -2,8 +2,8 @@
 //! replicas a directory failure affects (C08).
 //!
 //! The controller infers this for a broker with one directory. Other brokers report where a replica
-//! was created, or found after a restart. A replica in an offline directory is reported as lost.
-//! One request is in flight at a time, and unconfirmed assignments are retried after a backoff.
+//! was created, moved or found after a restart. A replica in an offline directory is reported as
+//! lost. One request is in flight at a time, and unconfirmed assignments are retried after a backoff.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl ReplicaManager {
         }
     }
 
-    fn assign(&self, id: TopicIdPartition, dir: Uuid) {
+    pub(super) fn assign(&self, id: TopicIdPartition, dir: Uuid) {
         self.assignments.lock().put(id, dir);
         (self.host.wake_by)(self.now().monotonic);
     }

@@ -103,7 +103,11 @@ impl ReplicaManager {
     pub fn on_maintenance_tick(&self) -> Instant {
         let now = self.now();
         self.with_logs(|logs, events| logs.on_tick(now, events));
-        self.retry_creations(now).into_iter().fold(self.logs.next_deadline(), Instant::min)
+        let moves = self.with_logs(|logs, events| logs.on_move_tick(&self.metadata(), events));
+        self.retry_creations(now)
+            .into_iter()
+            .chain(moves)
+            .fold(self.logs.next_deadline(), Instant::min)
     }
 
     /// Drops all delayed requests without responding or touching the disk.
@@ -120,6 +124,7 @@ impl ReplicaManager {
     /// newer: metadata can arrive before the registration response.
     pub fn shut_down(&self, registered: BrokerEpoch) {
         self.logs.stop_cleaner();
+        self.logs.stop_moves();
         for produce in self.produces.drain() {
             self.complete_produce(produce);
         }

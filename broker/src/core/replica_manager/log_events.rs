@@ -49,6 +49,7 @@ impl ReplicaManager {
         for event in events {
             match event {
                 LogEvent::DirFailed(partitions) => self.on_dir_failed(partitions),
+                LogEvent::Moved(id, dir) => self.assign(id, dir),
                 LogEvent::Flushed(partition) => self.on_flushed(&partition),
                 LogEvent::Repaired(partition, deferred) => {
                     self.apply_deferred(&partition, deferred)
