@@ -1,6 +1,7 @@
 //! The benchmark program. `docs/performance.md` has its commands and current results.
 
 mod cluster;
+mod disk;
 #[cfg(target_os = "linux")]
 mod fetch;
 mod load;
@@ -18,6 +19,8 @@ use clap::Parser;
 enum Command {
     /// Startup, idle cost, produce, fetch, groups and failover on three nodes
     Cluster(cluster::Options),
+    /// Delays of unrelated requests during slow syncs and mass log creation
+    Disk(disk::Options),
     /// The fetch path of one node, compared with a bare sendfile loop
     #[cfg(target_os = "linux")]
     Fetch(fetch::Options),
@@ -37,6 +40,7 @@ fn main() -> Result<()> {
         Command::Cluster(options) => cluster::run(&options)?,
         #[cfg(target_os = "linux")]
         Command::Fetch(options) => fetch::run(&options)?,
+        Command::Disk(options) => disk::run(&options)?,
         Command::Partitions(options) => partitions::run(&options)?,
         Command::Purgatory => purgatory::run(),
         #[cfg(target_os = "linux")]
