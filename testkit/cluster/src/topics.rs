@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use protocol::ErrorCode;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::messages::{CreateTopicsRequest, MetadataResponse};
+use protocol::records::BatchViews;
 use testkit_client::{ReadRecord, fetch_request};
 
 use crate::view::{self, ClusterView, EARLIEST, EpochStart, ReplicaView};
@@ -88,18 +89,18 @@ impl Cluster {
         read_log_files(&Supervisor::files_of(dir).join(format!("{topic}-{partition}")))
     }
 
-    /// Reads a replica's `leader-epoch-checkpoint`, oldest epoch first. Empty if it was never
-    /// written.
+    /// Reads a replica's leader epochs from its files, oldest first: those in
+    /// `leader-epoch-checkpoint`, then newer ones from the batches, since that file can lag.
     ///
     /// # Errors
     /// The node has no such replica.
     pub fn epochs(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<EpochStart>> {
         let dirs = self.supervisor.log_dirs(node)?;
         let dir = &dirs[self.log_dir_of(node, topic, partition)?];
-        let file =
-            Supervisor::files_of(dir).join(format!("{topic}-{partition}")).join(EPOCH_CHECKPOINT);
+        let dir = Supervisor::files_of(dir).join(format!("{topic}-{partition}"));
+        let file = dir.join(EPOCH_CHECKPOINT);
         let text = match fs::read_to_string(&file) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             text => text.with_context(|| format!("cannot read {}", file.display()))?,
         };
         // A version and a count come first.
@@ -110,7 +111,16 @@ impl Cluster {
         };
         let entries =
             lines.map(|line| entry(line).with_context(|| format!("invalid epoch entry {line:?}")));
-        entries.collect()
+        let mut epochs: Vec<EpochStart> = entries.collect::<Result<_>>()?;
+        for segment in segment_files(&dir)? {
+            for batch in BatchViews::new(&fs::read(segment)?).map_while(Result::ok) {
+                let epoch = batch.partition_leader_epoch().get();
+                if epochs.last().is_none_or(|last| last.epoch < epoch) {
+                    epochs.push(EpochStart { epoch, start: batch.base_offset().get() });
+                }
+            }
+        }
+        Ok(epochs)
     }
 
     /// The high watermark that a broker returns for a fetch at `offset`.
@@ -145,16 +155,21 @@ impl Cluster {
     }
 }
 
-/// Reads all segments in a partition directory, in offset order.
-pub(super) fn read_log_files(directory: &Path) -> Result<Vec<ReadRecord>> {
+/// The log files in a partition directory, in offset order.
+fn segment_files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut segments: Vec<PathBuf> = fs::read_dir(directory)
         .with_context(|| format!("cannot list {}", directory.display()))?
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
         .collect();
     segments.sort();
+    Ok(segments)
+}
+
+/// Reads all segments in a partition directory, in offset order.
+pub(super) fn read_log_files(directory: &Path) -> Result<Vec<ReadRecord>> {
     let mut records = Vec::new();
-    for segment in segments {
+    for segment in segment_files(directory)? {
         let bytes = fs::read(&segment)?;
         testkit_client::read_batches(bytes.into(), 0, &mut records)
             .with_context(|| format!("in {}", segment.display()))?;
