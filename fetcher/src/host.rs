@@ -22,8 +22,8 @@ use tokio::sync::{Notify, watch};
 
 /// The largest record payload that is appended on the async task.
 const MAX_INLINE_APPEND_BYTES: usize = 1024 * 1024;
-/// The most partitions that are appended to on the async task.
-const MAX_INLINE_PARTITIONS: usize = 256;
+/// The most logs that one request or response may access on an async worker.
+pub const MAX_INLINE_PARTITIONS: usize = 256;
 
 /// The broker services that the fetch loop depends on.
 pub trait FetcherEnvironment: Send + Sync {

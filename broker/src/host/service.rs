@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fetcher::host::{MAX_INLINE_PARTITIONS, run_blocking};
 use protocol::{ApiKey, FileRegion, RequestBody};
 use storage::RealDisk;
 
@@ -21,6 +22,22 @@ struct ConnectionGone(Cancellation);
 impl ClientGone for ConnectionGone {
     fn on_gone(&self, callback: Box<dyn FnOnce() + Send>) {
         self.0.on_cancel(callback);
+    }
+}
+
+/// The number of logs that a request names. Each costs system calls, however small the request is.
+fn partitions_accessed(body: &RequestBody) -> usize {
+    match body {
+        RequestBody::Produce(request) => {
+            request.topic_data.iter().map(|topic| topic.partition_data.len()).sum()
+        }
+        RequestBody::Fetch(request) => {
+            request.topics.iter().map(|topic| topic.partitions.len()).sum()
+        }
+        RequestBody::ListOffsets(request) => {
+            request.topics.iter().map(|topic| topic.partitions.len()).sum()
+        }
+        _ => 0,
     }
 }
 
@@ -54,7 +71,11 @@ impl RequestService for CoreService {
             }
             drop(handle);
         });
-        handlers::handle(self.0.broker(), context, body, responder);
+        if partitions_accessed(&body) > MAX_INLINE_PARTITIONS {
+            run_blocking(|| handlers::handle(self.0.broker(), context, body, responder));
+        } else {
+            handlers::handle(self.0.broker(), context, body, responder);
+        }
     }
 
     fn hold_connection(&self, address: IpAddr) -> Duration {
