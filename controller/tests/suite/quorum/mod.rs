@@ -7,3 +7,4 @@ mod network;
 mod randomized;
 mod recovery;
 mod scenarios;
+mod slow_disk;
