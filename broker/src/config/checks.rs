@@ -96,6 +96,11 @@ fn check_log(config: &BrokerConfig, reader: &mut Reader<'_>) {
 fn check_sockets(config: &BrokerConfig, reader: &mut Reader<'_>) {
     // Validates the limits that the listeners read from the properties once they are running.
     super::connections::read(reader, &config.properties);
+    for key in config.properties.keys() {
+        if let Err(reason) = super::reject_controller_limit(&config.properties, key) {
+            reader.conflict(reason);
+        }
+    }
     let limits = &config.network.limits;
     if limits.per_ip == 0 && limits.per_ip_overrides.is_empty() {
         reader.reject(

@@ -73,11 +73,33 @@ pub(super) fn read(
             _ => continue,
         };
         match value.trim().parse() {
-            Ok(limit) => drop(limits.insert(listener.to_ascii_lowercase(), limit)),
+            Ok(limit) => drop(limits.insert(listener.to_owned(), limit)),
             Err(_) => reader.reject(key, value, "it must be a whole number of at least 0"),
         }
     }
     quotas
+}
+
+/// The listener that `key` limits, if it is a per-listener connection limit.
+pub(crate) fn limited_listener(key: &str) -> Option<&str> {
+    let (listener, base) = split_listener_key(key)?;
+    [MAX_CONNECTIONS, CREATION_RATE].contains(&base).then_some(listener)
+}
+
+/// Rejects a connection limit for a controller listener, which would not enforce it.
+pub(crate) fn reject_controller_limit(
+    properties: &BTreeMap<String, String>,
+    key: &str,
+) -> Result<(), String> {
+    let names = properties.get("controller.listener.names").map_or("", String::as_str);
+    let is_controller =
+        |listener: &str| names.split(',').any(|name| name.trim().to_lowercase() == listener);
+    match limited_listener(key).is_some_and(is_controller) {
+        true => Err(format!(
+            "{key} cannot be enforced: controller listeners have no connection limits; remove the setting"
+        )),
+        false => Ok(()),
+    }
 }
 
 fn split_listener_key(key: &str) -> Option<(&str, &str)> {

@@ -43,6 +43,7 @@ pub use broker_config::{
 };
 #[cfg(feature = "host")]
 pub(crate) use connections::{ConnectionConfigs, ConnectionQuotas};
+pub(crate) use connections::{limited_listener, reject_controller_limit};
 pub use controller::config::{Redacted, Support, is_sensitive};
 pub use endpoint::{Endpoint, HostAndPort, SecurityProtocol, Voter};
 pub use listeners::ListenersConfig;

@@ -28,6 +28,19 @@ fn restrictions_that_are_not_enforced_prevent_startup() {
 }
 
 #[test]
+fn connection_limits_are_not_silently_ignored_by_controllers() {
+    let key = "listener.name.controller.max.connections";
+    assert!(refused(&[(key, "5")]).starts_with(&format!("{key} cannot be enforced")));
+    assert_eq!(loaded(&[("listener.name.plaintext.max.connections", "5")]).1, []);
+    let (_, warnings) = loaded(&[
+        ("process.roles", "controller"),
+        ("listeners", "CONTROLLER://127.0.0.1:9093"),
+        ("max.connections.per.ip", "5"),
+    ]);
+    assert!(matches!(&warnings[..], [one] if one.to_string().contains("no connection limits")));
+}
+
+#[test]
 fn a_broker_does_not_fall_back_to_plaintext_towards_its_controllers() {
     for (map, reason) in [
         ("PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL", "its protocol is SASL_SSL"),

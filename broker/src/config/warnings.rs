@@ -108,6 +108,9 @@ fn why_inapplicable(config: &BrokerConfig, key: &str, value: &str) -> Option<Str
         let is_unused = is_implemented && !listeners.tls.keys().any(applies_to);
         return is_unused.then(|| "it applies to no listener with the protocol SSL".to_owned());
     }
+    if !config.roles.broker && key.starts_with("max.connection") {
+        return Some("controller listeners have no connection limits".to_owned());
+    }
     let is_unknown_selector = key == "replica.selector.class"
         && !value.is_empty()
         && !value.ends_with("RackAwareReplicaSelector");

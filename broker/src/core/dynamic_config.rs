@@ -9,7 +9,8 @@ use controller::{ClusterImage, ConfigResource, ConfigResourceType, ImageDelta};
 use protocol::NodeId;
 
 use super::Broker;
-use super::settings::{broker_layers, dynamic_value};
+use super::settings::{StaticConfigs, broker_layers, dynamic_value};
+use crate::config::limited_listener;
 
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,8 @@ impl Broker {
         if delta.changed_configs.is_empty() {
             return;
         }
-        for warning in warnings(self.node, &self.metadata().image, image, delta) {
+        let statics = self.replicas.static_configs();
+        for warning in warnings(self.node, statics, &self.metadata().image, image, delta) {
             tracing::warn!(broker = %self.node, "{warning}");
         }
         if !delta.changed_configs.iter().any(|of| of.kind == ConfigResourceType::Broker) {
@@ -34,7 +36,7 @@ impl Broker {
         let verifies = dynamic_value(image, self.node, "transaction.partition.verification.enable")
             .map_or(self.config.transactions.verifies, |text| text.eq_ignore_ascii_case("true"));
         self.verifies_transactions.store(verifies, Ordering::Relaxed);
-        let layers = broker_layers(image, self.node, self.replicas.static_configs());
+        let layers = broker_layers(image, self.node, statics);
         let fetchers = layers.broker_value("num.replica.fetchers").and_then(|value| value.as_i64());
         if let Some(fetchers) = fetchers.and_then(|count| u32::try_from(count).ok()) {
             self.host.fetchers.resize(fetchers);
@@ -45,6 +47,7 @@ impl Broker {
 /// One warning for each key without effect that `delta` sets, however many resources have it.
 fn warnings(
     node: NodeId,
+    statics: &StaticConfigs,
     before: &ClusterImage,
     after: &ClusterImage,
     delta: &ImageDelta,
@@ -59,17 +62,10 @@ fn warnings(
             continue;
         }
         for (key, value) in after.configs(resource).into_iter().flatten() {
-            let problem = match Support::of_dynamic_key(resource.kind, key) {
-                Some(Support::Effective) => continue,
-                _ if before.configs(resource).and_then(|old| old.get(key)) == Some(value) => {
-                    continue;
-                }
-                Some(support) if support.is_implemented() => {
-                    "has no effect; set it in the properties file and restart"
-                }
-                Some(_) => "is accepted but has no effect yet",
-                None => "is not known and is ignored",
-            };
+            if before.configs(resource).and_then(|old| old.get(key)) == Some(value) {
+                continue;
+            }
+            let Some(problem) = problem(resource, key, statics) else { continue };
             let key = if is_printable_key(key, value) { key.as_str() } else { HIDDEN };
             found.entry((key, problem)).or_default().push(resource);
         }
@@ -87,4 +83,28 @@ fn warnings(
         }
     };
     found.into_iter().map(describe).collect()
+}
+
+/// Why a dynamic config does not take effect, as the end of a sentence.
+fn problem(resource: &ConfigResource, key: &str, statics: &StaticConfigs) -> Option<&'static str> {
+    let is_per_broker = resource.kind == ConfigResourceType::Broker && !resource.name.is_empty();
+    let is_absent = |listener: &str| {
+        let listeners = statics.get("listeners").map_or("PLAINTEXT://", String::as_str);
+        let prefix = format!("{listener}://");
+        !listeners.split(',').any(|own| own.trim().to_lowercase().starts_with(&prefix))
+    };
+    Some(match Support::of_dynamic_key(resource.kind, key) {
+        _ if limited_listener(key).is_some_and(is_absent) => {
+            "has no effect: this broker has no listener with that lowercase name"
+        }
+        _ if is_per_broker && key == "unclean.leader.election.enable" => {
+            "applies only while that node is the active controller; set it for all brokers"
+        }
+        Some(Support::Effective) => return None,
+        Some(support) if support.is_implemented() => {
+            "has no effect; set it in the properties file and restart"
+        }
+        Some(_) => "is accepted but has no effect yet",
+        None => "is not known and is ignored",
+    })
 }

@@ -219,6 +219,7 @@ fn validate_broker(core: &Broker, resource: &ResourceChange<'_>) -> Result<(), S
         }
         if let (SET, Some(value)) = (op.operation, op.value) {
             validate_thread_count(core, op.key, value)?;
+            crate::config::reject_controller_limit(core.replicas.static_configs(), op.key)?;
         }
     }
     match resource.name.is_empty() {
@@ -385,6 +386,15 @@ mod tests {
             AlterConfigsRequest { resources: vec![resource], ..AlterConfigsRequest::default() };
         let _inbox = broker.send(2, request);
         assert_eq!(broker.calls().len(), 1, "the request replaces the unusable keystore");
+    }
+
+    #[test]
+    fn rejects_a_connection_limit_for_the_controller_listener() {
+        let broker = TestBroker::with_configs(&[("controller.listener.names", "CONTROLLER")]);
+        let key = "listener.name.controller.max.connections";
+        assert!(rejection(&broker, "", key, SET, "5").is_some_and(|error| error.contains(key)));
+        assert_eq!(rejection(&broker, "", key, DELETE, ""), None);
+        assert_eq!(rejection(&broker, "", "listener.name.out.max.connections", SET, "5"), None);
     }
 
     #[test]

@@ -109,7 +109,7 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
         let records: Vec<MetadataRecord> = configs.iter().map(record).collect();
         let (before, mut delta) = (image.clone(), ImageDelta::default());
         image.apply_batch(before.offset().next(), LeaderEpoch(1), &records, &mut delta).unwrap();
-        warnings(NodeId(1), &before, &image, &delta)
+        warnings(NodeId(1), &StaticConfigs::new(), &before, &image, &delta)
     };
     let warned = commit(&[
         (BROKER, "", "num.io.threads"),
@@ -133,4 +133,12 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
     ];
     assert_eq!(warned, expected.map(|text| format!("dynamic configuration {text}")));
     assert_eq!(commit(&[(TOPIC, "a", "segment.ms")]), Vec::<String>::new());
+    for (broker, key, count) in [
+        ("", "listener.name.plaintext.max.connections", 0),
+        ("", "listener.name.typo.max.connections", 1),
+        ("", "unclean.leader.election.enable", 0),
+        ("1", "unclean.leader.election.enable", 1),
+    ] {
+        assert_eq!(commit(&[(BROKER, broker, key)]).len(), count, "{key} of {broker:?}");
+    }
 }
