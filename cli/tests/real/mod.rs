@@ -28,6 +28,7 @@ mod open_files;
 mod quorum_identity;
 mod scenarios;
 pub mod simulator;
+mod slow_disk;
 mod tls;
 mod transactions;
 mod voters;
