@@ -37,6 +37,7 @@ use super::stream::Stream;
 use super::streaming::{Streak, Streams};
 use super::timing::RequestTimer;
 use super::writer::{SendError, Sent};
+use crate::platform;
 
 /// Maximum unread bytes to discard before closing. Closing with unread bytes sends a TCP reset,
 /// which can overtake the responses that must precede the close (P02).
@@ -386,17 +387,12 @@ impl Connection {
         mut call: Call,
         outcome: Option<Outcome>,
     ) -> Result<(), CloseReason> {
-        let expensive = self.expensive.take();
+        let mut permit = self.expensive.take();
+        let is_expensive = permit.is_some();
         let outcome = match outcome {
-            Some(Outcome::Response(body)) if expensive.is_some() => {
-                return self.respond_expensive(call, body, expensive).await;
-            }
-            Some(outcome) => {
-                drop(expensive);
-                outcome
-            }
+            Some(outcome) => outcome,
             None => {
-                drop(expensive);
+                drop(permit.take());
                 self.streak.end();
                 let (outcome, completed_at) = self.wait_for_outcome().await?;
                 call.timer.times.remote = call.timer.end_phase_at(completed_at);
@@ -404,6 +400,13 @@ impl Connection {
                 outcome
             }
         };
+        let outcome = match outcome {
+            Outcome::Response(body) if is_expensive => {
+                return self.respond_expensive(call, body, permit).await;
+            }
+            outcome => outcome,
+        };
+        drop(permit);
         let (response, muted_until) = match &outcome {
             Outcome::Response(body) => (Some(body), None),
             Outcome::Throttled(throttled) => (throttled.0.as_ref(), Some(throttled.1)),
@@ -446,7 +449,9 @@ impl Connection {
             let parts = call.pending.encode(&body);
             let size_bytes = parts.as_ref().map_or(0, |parts| parts_len(parts));
             self.report(call, Some(&body), size_bytes as u64);
-            drop((body, permit));
+            drop(body);
+            platform::current().release_free_memory();
+            drop(permit);
             parts
         })?;
         let mut sent = Sent::default();

@@ -1,4 +1,4 @@
-//! The Linux implementation: `sendfile`, `MSG_MORE`, kernel TLS and `/proc`.
+//! The Linux implementation: `sendfile`, `MSG_MORE`, kernel TLS, `/proc` and `malloc_trim`.
 
 use std::fs::{self, File};
 use std::io;
@@ -54,6 +54,15 @@ impl Platform for Linux {
 
     fn descriptor_directory(&self) -> &'static str {
         "/proc/self/fd"
+    }
+
+    /// glibc keeps freed memory in per-thread arenas, so successive bursts on different threads
+    /// would add up.
+    #[cfg(target_env = "gnu")]
+    #[allow(unsafe_code)]
+    fn release_free_memory(&self) {
+        // SAFETY: `malloc_trim` is thread-safe, takes no pointer and has no preconditions.
+        unsafe { libc::malloc_trim(0) };
     }
 
     fn process_stats(&self) -> Option<ProcessStats> {

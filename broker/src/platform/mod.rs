@@ -52,6 +52,9 @@ pub(crate) trait Platform: Sync {
 
     /// Resource usage of this process, if available.
     fn process_stats(&self) -> Option<ProcessStats>;
+
+    /// Returns the allocator's free memory to the OS. This can take milliseconds.
+    fn release_free_memory(&self) {}
 }
 
 /// Resource usage of a process.

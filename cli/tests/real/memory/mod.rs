@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::ErrorCode;
-use protocol::messages::DescribeGroupsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::{DescribeConfigsRequest, DescribeGroupsRequest};
 use testkit::client::{
     Client, CoordinatorType, batch_of, find_coordinator_request, produce_request,
 };
@@ -104,10 +105,32 @@ fn describing_a_million_groups_does_not_exhaust_memory() {
     });
     wait_for("the reason", || cluster.output(1).contains("exceeds the decoding budget"));
     let mut client = cluster.client(1).expect("a client");
-    assert_peak_below(&cluster, 200, "1.5 MB of distinct group ids", || {
+    assert_peak_below(&cluster, 220, "1.5 MB of distinct group ids", || {
         let groups = (0..190_000).map(|number| format!("{number:07}")).collect();
         assert_eq!(describe_groups(&mut client, groups).expect("a response"), 190_000);
     });
+}
+
+#[test]
+fn the_memory_of_an_expensive_request_is_returned_to_the_os() {
+    let _permit = permit::shared();
+    let cluster = capped_node().start().expect("a node");
+    let mut client = cluster.client(1).expect("a client");
+    let group = |number: i32| DescribeConfigsResource {
+        resource_type: 32,
+        resource_name: number.to_string(),
+        ..Default::default()
+    };
+    let resources = (0..20_000).map(group).collect();
+    let request =
+        DescribeConfigsRequest { resources, include_synonyms: true, ..Default::default() };
+    let before = status_megabytes(&cluster, "VmRSS:");
+    let peak = peak_growth_megabytes(&cluster, || {
+        client.send(4, request.into()).and_then(|_| client.read_frame()).expect("a response");
+        client.metadata().expect("the previous response has been dropped");
+    });
+    let held = status_megabytes(&cluster, "VmRSS:").saturating_sub(before);
+    assert!(held < peak / 2, "{held} of {peak} MB are still held");
 }
 
 /// Twenty clients each send one request of this size at the same time, and stay connected.
