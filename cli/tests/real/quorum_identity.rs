@@ -256,7 +256,7 @@ fn up_keeps_the_voters_of_released_data_with_a_missing_node() {
     let (_cluster, address) = up(dir.path(), &[]);
     assert_has_topic(&address, "orders");
     let voters = dir.path().join("node3/data/__cluster_metadata-0/voters");
-    assert_eq!(retry("node 3 to vote", || Ok(fs::read_to_string(&voters)?)), "1,2,3\n");
+    wait_for("node 3 to vote", || fs::read_to_string(&voters).is_ok_and(|ids| ids == "1,2,3\n"));
 }
 
 #[test]

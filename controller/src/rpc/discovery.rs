@@ -136,10 +136,14 @@ async fn ask(address: &str, tls: Option<&Connector>) -> Result<String, String> {
     }
 }
 
-/// A controller of the first release rejects the request, but names its cluster in doing so.
+/// An older controller rejects the request, but names its cluster in one of two wordings.
 fn id_in_rejection(message: &str) -> Option<String> {
-    let rest = message.strip_prefix("INCONSISTENT_CLUSTER_ID: this is cluster ")?;
-    Some(rest.rsplit_once(", not")?.0.to_owned())
+    let text = message.strip_prefix("INCONSISTENT_CLUSTER_ID: ")?;
+    let id = match text.strip_prefix("this is cluster ") {
+        Some(rest) => rest.rsplit_once(", not")?.0,
+        None => text.split_once("this cluster's id ")?.1,
+    };
+    Some(id.to_owned())
 }
 
 fn root_cause(mut error: &(dyn std::error::Error + 'static)) -> String {
@@ -157,6 +161,8 @@ mod tests {
     fn id_is_read_from_the_rejection_of_a_released_controller() {
         let message = "INCONSISTENT_CLUSTER_ID: this is cluster jAJBXY5Awe63HdLMD0QInA, not ";
         assert_eq!(id_in_rejection(message).as_deref(), Some("jAJBXY5Awe63HdLMD0QInA"));
+        let message = "INCONSISTENT_CLUSTER_ID: cluster id  does not match this cluster's id a";
+        assert_eq!(id_in_rejection(message).as_deref(), Some("a"));
         assert_eq!(id_in_rejection("the controller stopped"), None);
     }
 

@@ -37,6 +37,9 @@ const MAX_ADDRESSES: usize = 8;
 const FRAMES_IN_FLIGHT: usize = 8;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// The backoff does not grow for this long after startup, because a new cluster forms only once its
+/// last voter has been reached.
+const STARTUP: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// HTTP/2 keep-alive interval and timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -195,7 +198,7 @@ struct Peer {
 
 impl Peer {
     async fn run(mut self) {
-        let mut backoff = INITIAL_BACKOFF;
+        let (mut backoff, started) = (INITIAL_BACKOFF, std::time::Instant::now());
         while let Some(first) = self.messages.recv().await {
             let address = self.addresses.lock().current();
             match connect(&address, self.tls.as_ref()).await {
@@ -216,7 +219,9 @@ impl Peer {
                 Err(error) => {
                     tracing::debug!(peer = %self.id, %address, %error, "peer unreachable");
                     self.addresses.lock().try_next();
-                    backoff = (backoff * 2).min(MAX_BACKOFF);
+                    if started.elapsed() > STARTUP {
+                        backoff = (backoff * 2).min(MAX_BACKOFF);
+                    }
                 }
             }
             // Report once per attempt, without blocking on the controller thread.

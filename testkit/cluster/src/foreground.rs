@@ -172,7 +172,7 @@ fn wait_until_ready(
             if is_report_due() {
                 let log = cluster.pid(node).map(|_| cluster.plan.node_dir(node).join(OUTPUT_FILE));
                 let log = log.map_or(String::new(), |log| format!("; see {}", log.display()));
-                observer.waiting(&format!("waiting for node {node} at {address}: {error:#}{log}"));
+                observer.waiting(&format!("waiting for node {node} at {address}: {error}{log}"));
             }
             if should_stop(stop, PROBE_INTERVAL) {
                 return Ok(false);

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use protocol::types::NodeId;
 
-use super::{corrupt, io_error, replace_file};
+use super::retry::retry_on_fd_exhaustion;
+use super::{corrupt, io_error};
 use crate::quorum::QuorumError;
 
 const FILE: &str = "voters";
@@ -24,6 +25,9 @@ pub fn stored_voters(dir: &Path) -> Result<Option<Vec<NodeId>>, QuorumError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         text => text.map_err(io_error(&path))?,
     };
+    if text.is_empty() {
+        return Ok(None);
+    }
     let ids: Result<_, _> = text.trim().split(',').map(|id| id.parse().map(NodeId)).collect();
     ids.map(Some).map_err(|_| corrupt(&path, "expected node ids separated by commas".to_owned()))
 }
@@ -43,9 +47,11 @@ pub(crate) fn check_voters(dir: &Path, configured: &[NodeId]) -> Result<bool, Qu
     }
 }
 
-/// Durably records the configured voters.
+/// Records the configured voters. The file is not synced, which would delay the first election: if a
+/// power loss leaves it missing or empty, it is written again.
 pub(crate) fn record_voters(dir: &Path, configured: &[NodeId]) -> Result<(), QuorumError> {
-    replace_file(dir, &dir.join(FILE), format!("{}\n", list_voters(configured)).as_bytes())
+    let (path, text) = (dir.join(FILE), format!("{}\n", list_voters(configured)));
+    retry_on_fd_exhaustion(|| std::fs::write(&path, &text)).map_err(io_error(&path))
 }
 
 /// The remedy for an edited voter list.
@@ -70,6 +76,8 @@ mod tests {
             check_voters(dir.path(), &ids.iter().copied().map(NodeId).collect::<Vec<_>>())
         };
         assert!(!check(&[1]).unwrap(), "nothing is recorded yet");
+        std::fs::write(dir.path().join(FILE), "").unwrap();
+        assert!(!check(&[1]).unwrap(), "a power loss left the file empty");
         record_voters(dir.path(), &[1, 2, 3].map(NodeId)).unwrap();
         assert!(check(&[1, 2, 3]).unwrap());
         for changed in [&[][..], &[1], &[1, 2, 4], &[1, 2, 3, 4]] {
