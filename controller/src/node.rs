@@ -419,7 +419,10 @@ impl<S: QuorumStorage> ControllerNode<S> {
     /// whether it did. After a failed proposal, this waits for the earlier ones to commit.
     fn maybe_activate(&mut self, now: Now) -> bool {
         let status = self.quorum.status();
+        // Activation proposes records. During a leadership transfer that would fail, and the caller
+        // would retry forever.
         let is_ready = status.is_settled_leader
+            && self.quorum.can_propose()
             && status.committed == status.last
             && self.committed.offset() == Offset(status.committed as i64);
         if self.active.is_some() || !is_ready {
