@@ -2,8 +2,8 @@
 //! before the local replica accepts writes.
 //!
 //! The metadata cache is updated before replicas take their roles, and a new replica must first
-//! create its log. A response waits briefly for that. If the disk is slower, it reports the
-//! partition as having no leader.
+//! create its log. A response waits for that. If the disk is too slow, it reports the partition as
+//! having no leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,13 @@ use protocol::{ErrorCode, LeaderEpoch, NodeId, ResponseBody, TopicId, TopicParti
 use crate::core::replica_manager::LookupError;
 use crate::core::{Broker, Responder};
 
-/// The first wait, which doubles up to `LAST_BACKOFF`. The waits add up to 127 ms.
+/// The wait for a request that names its topics. It allows for log creation on a slow disk.
+const NAMED_TOPICS_WAIT: Duration = Duration::from_secs(4);
+/// The wait for a request for all topics, whose client may have no interest in the new ones.
+const ALL_TOPICS_WAIT: Duration = Duration::from_millis(120);
+/// The interval between checks starts at the first value and doubles up to the second.
 const FIRST_BACKOFF: Duration = Duration::from_millis(1);
-const LAST_BACKOFF: Duration = Duration::from_millis(64);
+const MAX_BACKOFF: Duration = Duration::from_millis(16);
 
 /// One partition's leader in a response.
 pub(super) struct Leadership<'a> {
@@ -71,22 +75,31 @@ impl NamesLeaders for DescribeTopicPartitionsResponse {
 }
 
 /// Sends `response` once this broker leads every partition for which it is named.
-pub(super) fn respond(core: &Arc<Broker>, response: impl NamesLeaders, reply: Responder) {
-    respond_or_wait(core, response, reply, FIRST_BACKOFF);
+pub(super) fn respond(
+    core: &Arc<Broker>,
+    response: impl NamesLeaders,
+    is_for_all_topics: bool,
+    reply: Responder,
+) {
+    let wait = if is_for_all_topics { ALL_TOPICS_WAIT } else { NAMED_TOPICS_WAIT };
+    respond_or_wait(core, response, reply, (FIRST_BACKOFF, wait));
 }
 
 fn respond_or_wait(
     core: &Arc<Broker>,
     mut response: impl NamesLeaders,
     reply: Responder,
-    backoff: Duration,
+    (backoff, wait): (Duration, Duration),
 ) {
     let mut must_wait = false;
     response.for_each_leader(|named| {
         if must_wait || !is_premature(core, &named) {
             return;
         }
-        must_wait = backoff <= LAST_BACKOFF;
+        // Waiting cannot help once newer metadata has moved or deleted the partition.
+        let metadata = core.metadata();
+        let current = metadata.image.partition(named.topic_id, named.partition);
+        must_wait = !wait.is_zero() && current.is_some_and(|image| image.leader == core.node);
         if !must_wait {
             *named.leader = NodeId::NONE.get();
             if let Some(error_code) = named.error_code {
@@ -97,8 +110,11 @@ fn respond_or_wait(
     if !must_wait {
         return super::respond(reply, response);
     }
-    let broker = core.clone();
-    core.scheduler.after(backoff, move || respond_or_wait(&broker, response, reply, backoff * 2));
+    let (broker, since) = (core.clone(), core.host.clock.now().monotonic);
+    core.scheduler.after(backoff.min(wait), move || {
+        let left = wait.saturating_sub(broker.host.clock.now().monotonic.since(since));
+        respond_or_wait(&broker, response, reply, (MAX_BACKOFF.min(backoff * 2), left));
+    });
 }
 
 /// Whether this broker is named although its replica has not become leader.
@@ -118,6 +134,7 @@ fn is_premature(core: &Broker, named: &Leadership<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use protocol::Uuid;
+    use protocol::messages::metadata_request::MetadataRequestTopic;
     use protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest, ProduceRequest};
     use protocol::records::ProducerStamp;
 
@@ -179,5 +196,20 @@ mod tests {
             leaders(&inboxes)
         });
         assert_eq!(named, [(-1, ErrorCode::LeaderNotAvailable.code()), (-1, 0)]);
+    }
+
+    #[test]
+    fn request_that_names_the_topic_waits_longer() {
+        let broker = TestBroker::new();
+        during_election(&broker, || {
+            let topic = MetadataRequestTopic { name: Some("t".into()), ..Default::default() };
+            let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
+            let inbox = broker.send(12, request);
+            for (millis, is_waiting) in [(3900, true), (100, false)] {
+                broker.clock.advance(millis);
+                broker.core.scheduler.on_tick();
+                assert_eq!(inbox.is_empty(), is_waiting);
+            }
+        });
     }
 }

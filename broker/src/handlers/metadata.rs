@@ -97,7 +97,7 @@ pub(super) fn handle(
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
-    super::local_leaders::respond(core, response, reply);
+    super::local_leaders::respond(core, response, all, reply);
 }
 
 /// Adapts a partition to versions before v6.

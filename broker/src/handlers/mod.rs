@@ -164,7 +164,7 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         }
         RequestBody::DescribeTopicPartitions(request) => {
             let response = describe_topic_partitions::handle(core, &context, &request);
-            local_leaders::respond(core, response, reply);
+            local_leaders::respond(core, response, request.topics.is_empty(), reply);
         }
         RequestBody::AlterConfigs(request) => {
             alter_configs::handle(core, &context, request, reply);

@@ -115,7 +115,7 @@ fn named_leader_accepts_writes(cluster: &mut dyn RealCluster) -> Result<()> {
             ensure!(Instant::now() < deadline, "{topic} has no leader");
         }
         let written = error(produce_partition(client.call(9, request)?)?.error_code);
-        // Kafka also updates its metadata cache first, and a loaded machine exposes that.
+        // Kafka updates its metadata cache first and does not wait, so it can lose this race.
         let is_excused = cluster.ours().is_none() && written == ErrorCode::NotLeaderOrFollower;
         ensure!(written == ErrorCode::None || is_excused, "{written:?} in round {round}");
         admin.read_frame()?;

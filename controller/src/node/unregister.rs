@@ -25,7 +25,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             records = state.decide(FormerVoter { node_id: id.get(), registered: false });
             self.observers.remove(&id);
             (ErrorCode::None, None)
-        } else if self.quorum.is_voter(id) || is_learner {
+        } else if (id.get() >= 0 && self.quorum.is_voter(id)) || is_learner {
             (ErrorCode::None, None)
         } else {
             let message = format!("controller {id} is not registered");

@@ -446,7 +446,9 @@ fn removed_controller_stays_registered_until_it_is_unregistered() {
     };
     let other = active.get() % 3 + 1;
     assert_eq!(unregister(&mut all, active.get()), ErrorCode::InvalidRequest);
-    assert_eq!(unregister(&mut all, 9), ErrorCode::ControllerIdNotRegistered);
+    for unknown in [9, -1, -2] {
+        assert_eq!(unregister(&mut all, unknown), ErrorCode::ControllerIdNotRegistered);
+    }
     assert_eq!(unregister(&mut all, other), ErrorCode::None);
     let token = all.send(active, 0, remove(CLUSTER, other, other as u8));
     all.response(token);
