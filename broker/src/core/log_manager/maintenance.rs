@@ -260,7 +260,6 @@ impl LogManager {
             }
             let replica = locked.untracked();
             let high_watermark = replica.state.high_watermark().offset;
-            replica.log.remove_expired_producers(now);
             let before = replica.log.log_start_offset();
             let deleted = replica.log.delete_old_segments(high_watermark, now);
             let start = replica.log.log_start_offset();
