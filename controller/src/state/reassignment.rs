@@ -21,6 +21,7 @@ use protocol::messages::{
 use protocol::types::{NodeId, TopicId};
 
 use super::partition_change::Election;
+use super::topics::MAX_NAME_LENGTH;
 use super::{ApiError, ControllerState, code_and_message};
 use crate::image::{PartitionImage, TopicImage};
 use crate::records::raw_nodes;
@@ -67,10 +68,9 @@ impl ControllerState {
     ) -> Result<(), ApiError> {
         let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let index = requested.partition_index;
-        let topic = self
-            .image
-            .topic_id(name)
-            .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
+        let topic = self.image.topic_id(name).ok_or_else(|| {
+            unknown(format!("Unable to find a topic named {name:.MAX_NAME_LENGTH$}."))
+        })?;
         let partition = self
             .image
             .partition(topic, index)

@@ -3,8 +3,6 @@
 //!
 //! `HIGHWATER_ELEMENTS=N` sets the array length, to measure requests near the decoding budget.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
 use broker::handlers::SERVED;
 use protocol::{ApiKey, RequestBody, Uuid};
@@ -32,6 +30,14 @@ fn cases(api_key: ApiKey, topic_id: Uuid) -> Vec<(i16, Value)> {
         Some((version.parse().expect(line), serde_json::from_str(fields).expect(line)))
     });
     cases.collect()
+}
+
+/// A fixed allowance, and the kilobyte per element that the decoding budget assumes.
+fn allowed_megabytes(api_key: ApiKey, elements: usize) -> u64 {
+    // These return dozens of configs per element, and have their own limits on the total.
+    let has_configs = matches!(api_key, ApiKey::CreateTopics | ApiKey::DescribeConfigs);
+    let kilobytes_each = if has_configs { 20 } else { 1 };
+    (ALLOWED_MEGABYTES + elements * kilobytes_each / 1000) as u64
 }
 
 fn call(client: &mut Client, api_key: ApiKey, version: i16, fields: &Value) -> Result<Value> {
@@ -190,12 +196,10 @@ fn every_served_api_has_a_case_that_fills_its_arrays() {
 fn no_api_amplifies_a_request() {
     let _permit = permit::shared();
     let elements = env_var("HIGHWATER_ELEMENTS").map_or(ELEMENTS, |n| n.parse().expect("a number"));
-    // Beyond the fixed allowance, the decoding budget assumes a kilobyte per element.
-    let allowed = (ALLOWED_MEGABYTES + elements / 1000) as u64;
     let cluster = node_with_large_objects();
     let mut client = cluster.client(1).expect("a client");
     let topic_id = client.topic_id("t").expect("an id");
-    let mut peaks = BTreeMap::new();
+    let mut failures = Vec::new();
     for &api_key in SERVED {
         for (version, fields) in cases(api_key, topic_id) {
             for array in pointers(&fields, Value::is_array) {
@@ -212,17 +216,15 @@ fn no_api_amplifies_a_request() {
                             client = cluster.client(1).expect(&name);
                         }
                     });
-                    let peak = peaks.entry(name).or_default();
-                    *peak = growth.max(*peak);
+                    let allowed = allowed_megabytes(api_key, elements);
+                    if growth > allowed {
+                        failures.push(format!("{name}: {growth} MB, over {allowed}"));
+                    }
                 }
             }
         }
     }
-    let mut largest = Vec::from_iter(peaks.iter().map(|(name, growth)| (*growth, name)));
-    largest.sort_by(|one, other| other.cmp(one));
-    println!("{} shapes; the largest in MB: {:?}", largest.len(), &largest[..10]);
-    largest.retain(|(growth, _)| *growth > allowed);
-    assert!(largest.is_empty(), "over {allowed} MB: {largest:?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[test]

@@ -28,7 +28,8 @@ fn capped_node() -> ClusterBuilder {
 fn status_megabytes(cluster: &Cluster, field: &str) -> u64 {
     let path = format!("/proc/{}/status", cluster.pid(1).expect("a process"));
     let status = std::fs::read_to_string(path).expect("its status");
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("a live process");
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
+    let line = line.unwrap_or_else(|| panic!("the node died: {}", cluster.output(1)));
     line.trim_end_matches("kB").trim().parse::<u64>().expect("a number") * 1024 / 1_000_000
 }
 
