@@ -119,6 +119,10 @@ impl<D: Disk> Log<D> {
             FlushScope::All => (end > self.recovery_point || !self.is_flush_ready(), usize::MAX),
         };
         if !has_work && self.pending_sync.is_none() {
+            if scope == FlushScope::All {
+                // A repair sets this without leaving anything to flush. It must not stay overdue.
+                self.unflushed_since = None;
+            }
             return Ok(None);
         }
         let mut ticket = FlushTicket {

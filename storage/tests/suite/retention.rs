@@ -109,3 +109,13 @@ fn truncation_invalidates_flush_in_progress() {
     log.complete_flush(&ticket);
     assert_eq!(log.recovery_point(), Offset(0));
 }
+
+#[test]
+fn flush_ms_is_not_overdue_forever_after_a_repair() {
+    let (_root, _dir, mut log) = temporary(LogConfig { flush_ms: 500, ..small() });
+    append_records(&mut log, 2, 1, 1);
+    log.flush().expect("flushed");
+    log.repair(now(1_000)).expect("repaired");
+    assert!(log.maybe_flush(now(2_000)).expect("due"));
+    assert_eq!(log.next_flush(), None);
+}
