@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use controller::tasks::TaskGroup;
-use fetcher::host::{ConnectionConfig, Fetcher, FetcherEnvironment};
+use fetcher::host::{ConnectionConfig, Fetcher, FetcherEnvironment, run_blocking};
 use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow};
 use parking_lot::Mutex;
 use protocol::{BrokerEpoch, NodeId, TopicIdPartition};
@@ -127,7 +127,12 @@ pub(super) async fn run(
     });
     let mut manager = FetcherManager::new(settings.fetchers_per_leader);
     while let Some(change) = changes.recv().await {
-        let apply = |plan| apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan);
+        // A plan waits for any truncation in progress, and may name thousands of partitions.
+        let apply = |plan| {
+            run_blocking(|| {
+                apply_plan(&core, &environment, &settings, &mut registry.0.lock(), plan)
+            })
+        };
         match change {
             Change::Partitions { stop, start } => {
                 apply(manager.unfollow(&stop));
