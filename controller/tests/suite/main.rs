@@ -1,5 +1,6 @@
 //! Integration tests for the Raft quorum, its file storage, the controller node, gRPC and TLS.
 
+mod activation;
 mod control_plane;
 mod controller_node;
 mod handshakes;
