@@ -13,7 +13,7 @@ use controller::tasks::TaskGroup;
 use parking_lot::Mutex;
 use protocol::{ErrorCode, LeaderEpoch, NodeId};
 use replication::time::Now;
-use replication::trace::{Event, TraceSink, Why};
+use replication::trace::{Event, Nodes, TraceSink, Why};
 use tracing::Level;
 
 use super::TraceRole;
@@ -104,15 +104,11 @@ impl TraceSink for LoggedTrace {
 
 /// Describes a broker's event without the offsets and epochs that differ between partitions.
 /// Returns `None` if it is not logged. The controller logs the outcome of ISR proposals, but only
-/// the leader knows their reason. The roles of a new partition are covered by the topic's creation.
+/// the leader knows their reason. The first leader of a partition is covered by the topic's creation.
 fn broker_change(event: &Event) -> Option<String> {
     Some(match event {
         Event::BecameLeader { leader_epoch: LeaderEpoch(1..), .. } => "now the leader".to_owned(),
-        Event::BecameFollower { leader: NodeId::NONE, .. } => "now without a leader".to_owned(),
-        Event::BecameFollower { leader, leader_epoch: LeaderEpoch(1..), .. } => {
-            format!("now following {leader}")
-        }
-        Event::IsrProposed { from, to, .. } => format!("ISR proposed {from} -> {to}"),
+        Event::IsrProposed { from, to, .. } => format!("proposed: {}", isr_change(from, to)),
         Event::IsrRejected { proposed, error_code, .. } => {
             format!("ISR proposal {proposed} failed with {}", ErrorCode::from_code(*error_code))
         }
@@ -130,7 +126,7 @@ fn controller_change(event: &Event) -> Option<String> {
             return None;
         }
         Event::LeaderElected { from, to, .. } => format!("leader {from} -> {to}"),
-        Event::IsrChanged { from, to, .. } => format!("ISR {from} -> {to}"),
+        Event::IsrChanged { from, to, .. } => isr_change(from, to),
         Event::ReplicasChanged { .. } => "replicas changed".to_owned(),
         Event::TopicCreated { .. } => "created".to_owned(),
         Event::TopicDeleted { .. } => "deleted".to_owned(),
@@ -144,6 +140,21 @@ fn controller_change(event: &Event) -> Option<String> {
         | Event::DirectoryLost { .. } => event.to_string(),
         _ => return None,
     })
+}
+
+/// Names only the members that differ, since the others vary with each partition's replicas.
+fn isr_change(from: &Nodes, to: &Nodes) -> String {
+    let only_in = |one: &Nodes, other: &Nodes| -> Nodes {
+        let mut ids: Vec<NodeId> =
+            one.0.iter().copied().filter(|id| !other.0.contains(id)).collect();
+        ids.sort_unstable();
+        Nodes(ids)
+    };
+    match (only_in(from, to), only_in(to, from)) {
+        (removed, added) if added.0.is_empty() => format!("ISR shrinks by {removed}"),
+        (removed, added) if removed.0.is_empty() => format!("ISR expands by {added}"),
+        (removed, added) => format!("ISR replaces {removed} with {added}"),
+    }
 }
 
 fn may_lose_data(event: &Event) -> bool {
@@ -215,7 +226,6 @@ impl fmt::Display for Group {
 #[cfg(test)]
 mod tests {
     use protocol::{Offset, PartitionEpoch, TopicPartition};
-    use replication::trace::Nodes;
 
     use super::*;
 
@@ -253,6 +263,18 @@ mod tests {
                 (false, other_leader.to_string())
             ]
         );
+    }
+
+    #[test]
+    fn isr_changes_are_grouped_by_the_members_that_differ() {
+        let change = |from: &[i32], to: &[i32]| {
+            let [from, to] = [from, to].map(|ids| Nodes(ids.iter().copied().map(NodeId).collect()));
+            isr_change(&from, &to)
+        };
+        assert_eq!(change(&[3, 1, 2], &[3, 1]), "ISR shrinks by [2]");
+        assert_eq!(change(&[2, 4], &[4]), "ISR shrinks by [2]");
+        assert_eq!(change(&[1], &[3, 1, 2]), "ISR expands by [2,3]");
+        assert_eq!(change(&[1, 2], &[1, 3]), "ISR replaces [2] with [3]");
     }
 
     #[test]
