@@ -42,9 +42,12 @@ fn produce(client: &mut Client, partition: i32, acks: i16) -> Result<(i16, Durat
     Ok((response.error_code, Duration::ZERO))
 }
 
-/// One thread per probe and node. Each returns its worst delay and number of errors.
+/// Returns its probe's worst delay and number of errors.
+type ProbeThread = JoinHandle<Result<(Duration, u64)>>;
+
+/// One thread per probe and node.
 pub(super) struct Probes {
-    threads: Vec<Vec<JoinHandle<Result<(Duration, u64)>>>>,
+    threads: Vec<Vec<ProbeThread>>,
     is_stopped: Arc<AtomicBool>,
     controller_epoch: i32,
 }

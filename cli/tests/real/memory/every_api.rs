@@ -185,7 +185,8 @@ fn every_served_api_has_a_case_that_fills_its_arrays() {
         let cases = cases(api_key, Uuid::ZERO);
         assert!(!cases.is_empty(), "add {api_key} to cases.txt");
         for (version, fields) in cases {
-            let request = RequestBody::from_json(api_key, &fields, version).expect(api_key.name());
+            let request = RequestBody::from_json(api_key, &fields, version)
+                .unwrap_or_else(|error| panic!("{}: {error}", api_key.name()));
             let is_empty = |value: &Value| value.as_array().is_some_and(Vec::is_empty);
             assert_eq!(pointers(&request.to_json(version), is_empty), [""; 0], "{api_key}");
         }
@@ -240,7 +241,8 @@ fn requests_for_tens_of_thousands_of_partitions_are_served() {
     ] {
         let (version, fields) = &cases(api_key, Uuid::ZERO)[0];
         let request = grow(fields, array, 20_000, &(true, None));
-        let response = call(&mut client, api_key, *version, &request).expect(api_key.name());
+        let response = call(&mut client, api_key, *version, &request)
+            .unwrap_or_else(|error| panic!("{}: {error}", api_key.name()));
         let results = response.pointer(results).and_then(Value::as_array);
         assert_eq!(results.map(Vec::len), Some(20_000), "{api_key}");
     }
