@@ -49,9 +49,12 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let waited = at.since(*formation.majority_since.get_or_insert(at));
         let mut absent = self.members.peers();
         absent.retain(|peer| !formation.grants.contains_key(peer));
-        if absent.is_empty() {
+        let is_overdue = waited >= self.config.formation_grace();
+        // The lowest voter leads first, whichever order the nodes started in.
+        let is_lowest = formation.grants.keys().all(|peer| *peer > self.raw.raft.id);
+        if absent.is_empty() && (is_lowest || is_overdue) {
             self.log_id = 0;
-        } else if waited >= self.config.formation_grace() {
+        } else if is_overdue {
             let (node, absent) = (self.config.node_id, node_ids(absent));
             tracing::warn!(%node, "forming a new cluster without voters {absent:?}, which do not respond");
             self.log_id = (self.config.draw_id(now) >> 32) as u32 % MAX_LOG_ID + 1;

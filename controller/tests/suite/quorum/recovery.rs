@@ -52,6 +52,19 @@ fn assert_all_have_latest(network: &mut Quorum) {
 }
 
 #[test]
+fn lowest_voter_leads_a_new_cluster_whichever_starts_last() {
+    for (seed, last) in (0..12).zip([ONE, TWO, THREE].into_iter().cycle()) {
+        let mut network = Quorum::new(3, seed);
+        for id in [ONE, TWO, THREE].into_iter().filter(|id| *id != last) {
+            network.start(id, CrashStorage::default());
+        }
+        network.run(Duration::from_millis(400 + 7 * seed));
+        network.start(last, CrashStorage::default());
+        assert_eq!(converge(&mut network), ONE, "seed {seed}");
+    }
+}
+
+#[test]
 fn empty_voter_does_not_elect_a_stale_leader() {
     for seed in 0..10 {
         let (mut network, mut down) = stopped_in_turn(seed);
