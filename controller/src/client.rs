@@ -27,6 +27,9 @@ use routing::{Router, Target};
 
 pub use stream::{MetadataStream, MetadataUpdate};
 
+/// An attempt gets one more `attempt_timeout` for each this many bytes of its request.
+const BYTES_PER_ATTEMPT_TIMEOUT: usize = 8 * 1024;
+
 /// Configuration of a [`ControllerClient`].
 #[derive(Clone, Debug)]
 pub struct ControllerClientConfig {
@@ -37,7 +40,7 @@ pub struct ControllerClientConfig {
     /// Controller ids and `host:port` gRPC addresses. Use distinct negative ids where the real ones
     /// are unknown (`controller.quorum.bootstrap.servers`).
     pub controllers: Vec<(NodeId, String)>,
-    /// Timeout of one attempt, after which another controller is tried.
+    /// Timeout of one attempt, after which another controller is tried. Large requests get longer.
     pub attempt_timeout: Duration,
     /// Initial retry backoff. Doubles up to `longest_backoff`.
     pub backoff: Duration,
@@ -218,9 +221,13 @@ impl ControllerClient {
     ) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + timeout;
         let mut backoff = self.shared.config.backoff;
+        // Retrying a large request that is still being handled would repeat the work, and report
+        // the topics that it created as already existing.
+        let scale = u32::try_from(1 + request.body.len() / BYTES_PER_ATTEMPT_TIMEOUT);
+        let longest = self.shared.config.attempt_timeout.saturating_mul(scale.unwrap_or(u32::MAX));
         loop {
             let remaining = deadline.saturating_duration_since(Instant::now());
-            let attempt = remaining.min(self.shared.config.attempt_timeout);
+            let attempt = remaining.min(longest);
             let target = self.shared.router.lock().target();
             let mut timed = tonic::Request::new(request.clone());
             timed.set_timeout(attempt);

@@ -514,6 +514,8 @@ impl Thread {
                 }
                 self.effects.peers.end_backoff(id);
             }
+            // The caller has given up, and its retry may already be queued behind this.
+            Input::Call { reply, .. } if reply.is_closed() => {}
             Input::Call { context, api_version, body, reply } => {
                 self.next_token += 1;
                 self.effects.waiting.insert(self.next_token, reply);
