@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// The environment variable that sets tokio's worker count.
 const WORKER_THREADS: &str = "TOKIO_WORKER_THREADS";
@@ -128,10 +128,14 @@ impl NodeProcess {
         }
     }
 
-    /// Sends SIGSTOP. Sockets stay open but nothing responds.
+    /// Sends SIGSTOP and waits for it to take effect. Sockets stay open but nothing responds.
     pub fn freeze(&mut self) -> Result<()> {
         self.frozen = Some(ThawGuard::of(self.id()));
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        // The signal is asynchronous: on a busy machine, threads keep running for a while.
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        rustix::io::retry_on_intr(|| waitid(WaitId::Pid(Pid::from_child(&self.child)), options))?;
+        Ok(())
     }
 
     /// Resumes the process with SIGCONT.
