@@ -3,17 +3,19 @@
 
 use std::sync::mpsc;
 use std::thread::ScopedJoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Threads are doubled whenever no item finishes for this long. On a fast disk the work is mostly
+/// Threads are doubled whenever no item finishes for this long.
+const STALL: Duration = Duration::from_millis(25);
+/// An added thread exits after an item that took less than this. On a fast disk the work is mostly
 /// CPU time, and dozens of runnable threads would delay the ones that serve requests.
-const STALL: Duration = Duration::from_millis(5);
+const SLOW_ITEM: Duration = Duration::from_millis(200);
 const INITIAL_THREADS: usize = 2;
 
-/// Applies `work` to every item on up to `threads` threads, including the caller's, and returns the
-/// results in order. With one thread, or without the `host` feature, the items run in order on the
+/// Applies `work` to every item on up to `threads` threads, and returns the results in order.
+/// With one thread, or without the `host` feature, the items run in order on the
 /// caller's thread, which keeps simulations deterministic.
 ///
 /// ```
@@ -41,29 +43,38 @@ pub fn map_in_parallel<T: Send, R: Send>(
 /// Calls `step` until it returns false, which it does after `items` calls.
 fn run_on_threads(threads: usize, items: usize, step: &(dyn Fn() -> bool + Sync)) {
     let (finished, progress) = mpsc::channel();
-    let drain = || {
+    let drain = |is_added: bool| {
+        let mut started = Instant::now();
         while step() {
             let _ = finished.send(());
+            if is_added && started.elapsed() < SLOW_ITEM {
+                break;
+            }
+            started = Instant::now();
         }
     };
     std::thread::scope(|scope| {
-        let spawn =
-            |_| std::thread::Builder::new().name("disk-io".into()).spawn_scoped(scope, drain);
-        let mut running: Vec<ScopedJoinHandle<'_, ()>> = Vec::new();
-        let (mut wanted, mut left) = (INITIAL_THREADS, items);
+        let spawn = |is_added: bool| {
+            let builder = std::thread::Builder::new().name("disk-io".into());
+            builder.spawn_scoped(scope, move || drain(is_added)).ok()
+        };
+        let mut running: Vec<ScopedJoinHandle<'_, ()>> =
+            (0..INITIAL_THREADS).map_while(|_| spawn(false)).collect();
+        let mut left = items;
         while left > 0 {
-            running
-                .extend((running.len()..wanted.min(threads - 1)).map(spawn).map_while(Result::ok));
-            if running.len() < wanted {
-                // The limit is reached, or the system has no more threads.
+            if progress.recv_timeout(STALL).is_ok() {
+                left -= 1;
+                continue;
+            }
+            let busy = running.iter().filter(|thread| !thread.is_finished()).count();
+            if busy == 0 {
+                // They panicked, or the system has no threads to spare.
                 break;
             }
-            match progress.recv_timeout(STALL) {
-                Ok(()) => left -= 1,
-                Err(_) => wanted *= 2,
-            }
+            let added = busy.min(threads.min(left).saturating_sub(busy));
+            running.extend((0..added).map_while(|_| spawn(true)));
         }
-        drain();
+        drain(false);
         for thread in running {
             if let Err(panic) = thread.join() {
                 std::panic::resume_unwind(panic);
@@ -74,6 +85,7 @@ fn run_on_threads(threads: usize, items: usize, step: &(dyn Fn() -> bool + Sync)
 
 #[cfg(all(test, feature = "host"))]
 mod tests {
+    use std::collections::HashSet;
     use std::sync::Barrier;
 
     use super::*;
@@ -86,5 +98,19 @@ mod tests {
             item * 2
         });
         assert_eq!(doubled, (0..40).step_by(2).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn added_threads_exit_once_the_work_is_fast_again() {
+        let barrier = Barrier::new(8);
+        let threads = map_in_parallel((0..1000).collect(), 8, |item: i32| {
+            if item < 8 {
+                barrier.wait();
+            }
+            std::thread::sleep(Duration::from_micros(200));
+            std::thread::current().id()
+        });
+        let late: HashSet<_> = threads[900..].iter().collect();
+        assert!(late.len() < 8, "every thread was kept");
     }
 }
