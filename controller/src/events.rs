@@ -5,10 +5,27 @@ use protocol::types::{NodeId, TopicPartition};
 use replication::trace::{Event, Nodes, Why};
 
 use crate::image::{ClusterImage, ImageDelta, LeaderRecoveryState, PartitionImage};
+use crate::records::{Kind, MetadataRecord};
 
 /// The events that lead from `before` to `after`.
 pub fn between(before: &ClusterImage, after: &ClusterImage, delta: &ImageDelta) -> Vec<Event> {
-    let change = Change { before, after };
+    of_batch(before, after, delta, &[])
+}
+
+/// Like [`between`] for one batch. Its records show a shutdown that began and ended within it.
+pub(crate) fn of_batch(
+    before: &ClusterImage,
+    after: &ClusterImage,
+    delta: &ImageDelta,
+    records: &[MetadataRecord],
+) -> Vec<Event> {
+    let shut_down = records.iter().filter_map(|record| match &record.kind {
+        Some(Kind::BrokerChange(change)) if change.in_controlled_shutdown == Some(true) => {
+            Some(NodeId(change.broker_id))
+        }
+        _ => None,
+    });
+    let change = Change { before, after, shut_down: shut_down.collect() };
     let mut events = Vec::new();
     for id in &delta.created_topics {
         if let Some(topic) = after.topic(*id) {
@@ -78,6 +95,8 @@ fn first_leader(partition: TopicPartition, now: &PartitionImage) -> Event {
 struct Change<'a> {
     before: &'a ClusterImage,
     after: &'a ClusterImage,
+    /// Brokers that began a controlled shutdown in this batch.
+    shut_down: Vec<NodeId>,
 }
 
 impl Change<'_> {
@@ -98,7 +117,7 @@ impl Change<'_> {
             events.push(Event::DirectoryLost { broker: id, broker_epoch, directories, why });
         }
         if !earlier.fenced && now.fenced {
-            let why = match earlier.in_controlled_shutdown {
+            let why = match earlier.in_controlled_shutdown || self.shut_down.contains(&id) {
                 true => Why::ControlledShutdown,
                 false => Why::HeartbeatTimeout,
             };
@@ -202,7 +221,7 @@ impl Change<'_> {
         if earlier.epoch != now.epoch {
             return Some(Why::Registration);
         }
-        if now.in_controlled_shutdown {
+        if now.in_controlled_shutdown || self.shut_down.contains(&id) {
             return Some(Why::ControlledShutdown);
         }
         if now.fenced {

@@ -347,7 +347,11 @@ impl<S: QuorumStorage> ControllerNode<S> {
         sink.committed(at, epoch, &records);
         if let Some(before) = before {
             let leads = self.quorum.status().role == QuorumRole::Leader;
-            sink.events(Some(at), leads, events::between(&before, &self.committed, &delta));
+            sink.events(
+                Some(at),
+                leads,
+                events::of_batch(&before, &self.committed, &delta, &records),
+            );
         }
         if self.pending.front().is_some_and(|pending| pending.index <= offset) {
             // Another leader's entry at this offset means that our proposal was lost.

@@ -1,5 +1,7 @@
 //! What the nodes log during a failover.
 
+use anyhow::Context;
+
 use crate::support::{Presets, cluster, permit, retry};
 
 #[test]
@@ -27,4 +29,19 @@ fn a_failover_of_many_partitions_is_logged_in_a_few_lines_with_reasons() {
     cluster.start(1).expect("node 1 restarts");
     expect_line(&cluster, "the follower reached the high watermark");
     assert!(!cluster.output(1).contains("leader 1 -> 2"), "replayed metadata is not news");
+}
+
+#[test]
+fn stopping_a_broker_that_leads_nothing_is_not_logged_as_a_timeout() {
+    let _permit = permit::shared();
+    let mut cluster = cluster().start().expect("a cluster");
+    cluster.create_topic("orders", &[&[1, 2, 3]], &[]).expect("a topic");
+    cluster.stop(3).expect("node 3 stops");
+    for change in ["broker 3 fenced", "orders-0: ISR [1,2,3] -> [1,2]"] {
+        let line = retry(change, || {
+            let output = [1, 2, 3].map(|node| cluster.output(node)).concat();
+            output.lines().find(|line| line.contains(change)).map(str::to_owned).context(output)
+        });
+        assert!(line.contains("(C03"), "{line}");
+    }
 }

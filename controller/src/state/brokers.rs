@@ -136,6 +136,9 @@ impl ControllerState {
             match next {
                 BrokerControlState::Unfenced => self.unfence(id),
                 BrokerControlState::ControlledShutdown => self.begin_controlled_shutdown(id),
+                BrokerControlState::ShutdownNow if current == BrokerControlState::Unfenced => {
+                    self.shut_down_at_once(id);
+                }
                 BrokerControlState::Fenced | BrokerControlState::ShutdownNow => self.fence(id),
             }
         }
@@ -210,6 +213,14 @@ impl ControllerState {
         }
         self.remove_from_isrs(id);
         self.emit(BrokerChange { fenced: Some(true), ..self.broker_change(id) });
+    }
+
+    /// Fences a broker that has no leadership to move. The records show why, but leave it an
+    /// ordinary fenced broker, which can be assigned new replicas as in Kafka.
+    fn shut_down_at_once(&mut self, id: NodeId) {
+        self.emit(BrokerChange { in_controlled_shutdown: Some(true), ..self.broker_change(id) });
+        self.fence(id);
+        self.emit(BrokerChange { in_controlled_shutdown: Some(false), ..self.broker_change(id) });
     }
 
     fn unfence(&mut self, id: NodeId) {
