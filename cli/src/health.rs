@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use broker::host::HEALTH_TAG;
 use clap::Args;
 use protocol::UnknownTaggedField;
@@ -40,7 +40,8 @@ pub fn run(arguments: &HealthArguments) -> Result<()> {
         arguments.bootstrap
     );
     let tls = arguments.tls.read()?;
-    let mut client = Client::connect_over(&arguments.bootstrap, TIMEOUT, tls.as_ref())?;
+    let mut client = Client::connect_over(&arguments.bootstrap, TIMEOUT, tls.as_ref())
+        .with_context(|| not_serving(&arguments.bootstrap))?;
     check_quorum(&mut client, &arguments.bootstrap)?;
     let live = client.metadata()?.brokers.len();
     let (address, requested) = (&arguments.bootstrap, arguments.brokers);
@@ -60,7 +61,8 @@ fn check_quorum(client: &mut Client, address: &str) -> Result<()> {
         let field = UnknownTaggedField { tag: HEALTH_TAG, data: Default::default() };
         let request =
             DescribeClusterRequest { unknown_tagged_fields: vec![field], ..Default::default() };
-        let fields = client.call(0, request)?.unknown_tagged_fields;
+        let fields =
+            client.call(0, request).with_context(|| not_serving(address))?.unknown_tagged_fields;
         let wait = fields.iter().find(|field| field.tag == HEALTH_TAG && !field.data.is_empty());
         let Some(wait) = wait else { return Ok(()) };
         ensure!(
@@ -70,6 +72,12 @@ fn check_quorum(client: &mut Client, address: &str) -> Result<()> {
         );
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+fn not_serving(address: &str) -> String {
+    format!(
+        "{address} is not serving (timeout {TIMEOUT:?}; a starting node logs what it is waiting for)"
+    )
 }
 
 fn live_brokers(count: usize) -> String {

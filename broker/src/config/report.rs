@@ -59,7 +59,7 @@ impl fmt::Display for ConfigWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ConfigWarning::NoEffect { key } => {
-                write!(f, "configuration {key} is accepted but has no effect yet")
+                write!(f, "configuration {key} is accepted but has no effect")
             }
             ConfigWarning::Unknown { key } => {
                 write!(f, "configuration {key} is not known and is ignored")

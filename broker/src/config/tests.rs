@@ -400,16 +400,16 @@ fn unknown_keys_and_keys_without_effect_are_one_warning_each() {
         texts,
         [
             "configuration Broker.Rack is not known and is ignored; did you mean broker.rack?",
-            "configuration background.threads is accepted but has no effect yet",
+            "configuration background.threads is accepted but has no effect",
             "configuration broker.rack is read literally, including the text after #; put a \
              comment on its own line",
-            "configuration listener.name.plaintext.ssl.provider is accepted but has no effect yet",
+            "configuration listener.name.plaintext.ssl.provider is accepted but has no effect",
             "configuration nonsense.key is not known and is ignored",
             "configuration replica.selector.class has no effect: only \
              org.apache.kafka.common.replica.RackAwareReplicaSelector is available",
             "configuration ssl.client.auth has no effect: it applies to no listener with the \
              protocol SSL",
-            "configuration ssl.provider is accepted but has no effect yet",
+            "configuration ssl.provider is accepted but has no effect",
         ]
     );
 }

@@ -104,7 +104,7 @@ fn problem(resource: &ConfigResource, key: &str, statics: &StaticConfigs) -> Opt
         Some(support) if support.is_implemented() => {
             "has no effect; set it in the properties file and restart"
         }
-        Some(_) => "is accepted but has no effect yet",
+        Some(_) => "is accepted but has no effect",
         None => "is not known and is ignored",
     })
 }

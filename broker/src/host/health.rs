@@ -8,7 +8,7 @@ use controller::client::ControllerClient;
 use controller::quorum::QuorumWait;
 use controller::rpc::{ControllerHandle, WaitLog};
 use protocol::messages::DescribeClusterResponse;
-use protocol::{RequestBody, ResponseBody, UnknownTaggedField};
+use protocol::{ErrorCode, RequestBody, ResponseBody, UnknownTaggedField};
 
 use crate::core::Broker;
 use crate::core::lifecycle::LifecycleState;
@@ -67,8 +67,7 @@ impl Health {
         let wait = match lifecycle.state() {
             LifecycleState::Registering => {
                 let rejection = lifecycle.last_rejection();
-                let rejection =
-                    rejection.map(|code| format!("rejected with {}", code.kafka_name()));
+                let rejection = rejection.map(describe_rejection);
                 because("to register with the controller", call_error.or(rejection))
             }
             LifecycleState::Stopping | LifecycleState::Stopped => {
@@ -86,4 +85,15 @@ impl Health {
         };
         Some(wait)
     }
+}
+
+fn describe_rejection(code: ErrorCode) -> String {
+    let hint = match code {
+        ErrorCode::DuplicateBrokerRegistration => {
+            "; after a crash this lasts until the previous session expires, otherwise another \
+             broker has this node.id"
+        }
+        _ => "",
+    };
+    format!("rejected with {}{hint}", code.kafka_name())
 }

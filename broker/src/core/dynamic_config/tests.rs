@@ -124,12 +124,12 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
         (TOPIC, "b", "local.retention.ms"),
     ]);
     let expected = [
-        r#"local.retention.ms of topic "a" and 1 more is accepted but has no effect yet"#,
+        r#"local.retention.ms of topic "a" and 1 more is accepted but has no effect"#,
         r#"no.such.key of broker "1" is not known and is ignored"#,
-        "num.io.threads of all brokers is accepted but has no effect yet",
+        "num.io.threads of all brokers is accepted but has no effect",
         "num.recovery.threads.per.data.dir of broker \"1\" has no effect; set it in the properties \
          file and restart",
-        r#"share.session.timeout.ms of group "g\n" is accepted but has no effect yet"#,
+        r#"share.session.timeout.ms of group "g\n" is accepted but has no effect"#,
     ];
     assert_eq!(warned, expected.map(|text| format!("dynamic configuration {text}")));
     assert_eq!(commit(&[(TOPIC, "a", "segment.ms")]), Vec::<String>::new());
