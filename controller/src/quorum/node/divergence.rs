@@ -4,7 +4,7 @@
 //! only copy of those entries, so the member stops and leaves the choice to the operator.
 //!
 //! Within one log, an offset and an epoch identify an entry. Two logs that were started
-//! independently reuse both, and are told apart by their log id (see `formation.rs`).
+//! independently reuse both, and are distinguished by their log id (see `formation.rs`).
 
 use raft::eraftpb::{Message, MessageType};
 
