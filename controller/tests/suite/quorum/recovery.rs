@@ -58,7 +58,8 @@ fn lowest_voter_leads_a_new_cluster_whichever_starts_last() {
         for id in [ONE, TWO, THREE].into_iter().filter(|id| *id != last) {
             network.start(id, CrashStorage::default());
         }
-        network.run(Duration::from_millis(400 + 7 * seed));
+        // Every voter is campaigning by then, and the grace period has not passed.
+        network.run(Duration::from_millis(100 + 7 * seed));
         network.start(last, CrashStorage::default());
         assert_eq!(converge(&mut network), ONE, "seed {seed}");
     }
