@@ -25,11 +25,12 @@
 //!
 //! # Layout
 //!
-//! This crate is a facade over four others. Depend on it instead of on them.
+//! This crate is a facade over five others. Depend on it instead of on them.
 //!
 //! | modules | purpose | crate |
 //! |---|---|---|
 //! | [`real`], [`metrics`] | Clusters with real sockets and files | `testkit-cluster` |
+//! | [`model`] | Actions and snapshots | `testkit-model` |
 //! | [`sim`] | The deterministic simulator | `testkit-sim` |
 //! | [`client`], [`group`], [`producer`] | Low-level Kafka clients | `testkit-client` |
 //! | [`invariants`], [`history`], [`online`], [`trace`] | Checkers and traces | `testkit-checker` |
@@ -53,5 +54,7 @@ pub use testkit_checker::{history, invariants, online, trace};
 pub use testkit_client::{self as client, group, producer};
 #[doc(inline)]
 pub use testkit_cluster::{self as real, metrics};
+#[doc(inline)]
+pub use testkit_model as model;
 #[doc(inline)]
 pub use testkit_sim as sim;

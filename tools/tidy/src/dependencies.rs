@@ -11,7 +11,7 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["storage", "controller", "fetcher", "coordinator"],
     &["broker"],
     &["testkit/client"],
-    &["testkit/checker"],
+    &["testkit/checker", "testkit/model"],
     &["testkit/sim", "testkit/cluster"],
     &["testkit"],
     &["scenarios"],

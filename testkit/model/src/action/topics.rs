@@ -1,0 +1,179 @@
+//! The arguments of actions on topics and partitions.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::target::{NumberOrText, number_or_text_schema};
+use crate::{NodeId, Target};
+
+/// A record or configuration value. A number or boolean is read as its text.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct Text(pub String);
+
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        use serde_json::Value;
+        match Value::deserialize(deserializer)? {
+            Value::String(text) => Ok(Self(text)),
+            scalar @ (Value::Number(_) | Value::Bool(_)) => Ok(Self(scalar.to_string())),
+            _ => Err(serde::de::Error::custom("expected a string, number or boolean")),
+        }
+    }
+}
+
+impl utoipa::PartialSchema for Text {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+        use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
+        let types = SchemaType::from_iter([Type::String, Type::Number, Type::Boolean]);
+        ObjectBuilder::new().schema_type(types).into()
+    }
+}
+
+impl ToSchema for Text {}
+
+/// The producer's `acks` setting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub enum Acks {
+    /// No response.
+    #[serde(rename = "0")]
+    None,
+    /// The leader responds after its own append.
+    #[serde(rename = "1")]
+    Leader,
+    /// The leader responds once the ISR has the records.
+    #[default]
+    #[serde(rename = "all")]
+    All,
+}
+
+impl FromStr for Acks {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "0" => Ok(Self::None),
+            "1" => Ok(Self::Leader),
+            "all" | "-1" => Ok(Self::All),
+            _ => Err(format!("invalid acks {text:?}; expected 0, 1 or all")),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Acks {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(NumberOrText::new("0, 1 or all"))
+    }
+}
+
+impl utoipa::PartialSchema for Acks {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+        number_or_text_schema("^(0|1|-1|all)$", "0, 1 or all")
+    }
+}
+
+impl ToSchema for Acks {}
+
+/// Creates a topic.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct CreateTopic {
+    /// Topic name.
+    pub topic: String,
+    /// The replicas of each partition, preferred leader first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<Vec<Vec<NodeId>>>,
+    /// Number of partitions, if `replicas` is omitted. The default is 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<i32>,
+    /// Replicas per partition, if `replicas` is omitted. The default is up to 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication_factor: Option<i16>,
+    /// Topic configuration.
+    #[serde(default)]
+    pub config: BTreeMap<String, Text>,
+}
+
+/// Changes a topic's configuration.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SetConfig {
+    /// Topic name.
+    pub topic: String,
+    /// Topic configuration.
+    pub config: BTreeMap<String, Text>,
+}
+
+/// Produces one batch.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Produce {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// One value per record.
+    pub values: Vec<Text>,
+    /// The default is `all`.
+    #[serde(default)]
+    pub acks: Acks,
+    /// The broker to send to. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+    /// The Kafka error that is expected instead of an acknowledgement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The request's timeout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+}
+
+/// Reads one replica's log.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ReadReplica {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The replica's broker. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+}
+
+/// Moves a partition's leadership.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct MoveLeader {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The new leader. The default is the next in-sync replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<NodeId>,
+}
+
+/// Makes a partition lose its last records.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LoseRecords {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// Number of records to lose.
+    pub count: u64,
+}

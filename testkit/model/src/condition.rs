@@ -1,0 +1,136 @@
+//! Conditions on a cluster's state, for waits and expectations.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::action::Text;
+use crate::target::{NumberOrText, number_or_text_schema};
+use crate::{NodeId, Target};
+
+/// The node that is expected to hold a role.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Who {
+    /// No node.
+    None,
+    /// Any node.
+    Any,
+    /// The node with this id.
+    #[serde(untagged)]
+    Node(NodeId),
+}
+
+impl FromStr for Who {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "none" | "-1" => Ok(Self::None),
+            "any" => Ok(Self::Any),
+            _ => text
+                .parse()
+                .map(Self::Node)
+                .map_err(|_| format!("invalid node {text:?}; expected a node id, any or none")),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Who {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(NumberOrText::new("a node id, any or none"))
+    }
+}
+
+impl utoipa::PartialSchema for Who {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+        number_or_text_schema("^([0-9]+|any|none)$", "a node id, any or none")
+    }
+}
+
+impl ToSchema for Who {}
+
+/// The role that a replica believes it has.
+#[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Role {
+    /// It serves producers.
+    Leader,
+    /// It fetches from a leader, or waits for one.
+    Follower,
+    /// Its log directory has failed.
+    Offline,
+}
+
+/// A condition on the cluster. Every field that is set must hold.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Condition {
+    /// The topic that the partition fields refer to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The replica that `role`, the offsets and `values` refer to. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+    /// The leader according to the controller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<Who>,
+    /// The partition has a leader other than this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_leader: Option<NodeId>,
+    /// The leader epoch: the controller's, or that of `node` if it is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<i32>,
+    /// The ISR according to the controller, in any order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isr: Option<Vec<NodeId>>,
+    /// The eligible leader replicas, in any order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub elr: Option<Vec<NodeId>>,
+    /// The replica's own role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// The replica's log start offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_start: Option<i64>,
+    /// The replica's log end offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_end: Option<i64>,
+    /// The replica's high watermark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub high_watermark: Option<i64>,
+    /// The replica's last stable offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_stable_offset: Option<i64>,
+    /// The whole log of `node`, or else the values that a consumer can read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<Vec<Text>>,
+    /// The acknowledged values of `produce` actions that the leader no longer has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost: Option<Vec<Text>>,
+    /// The values that the leader has more often than they were produced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicated: Option<Vec<Text>>,
+    /// The active controller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub controller: Option<Who>,
+    /// The unfenced brokers, in any order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live: Option<Vec<NodeId>>,
+    /// The name or id of the fault that `hits` refers to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+    /// Number of messages that the fault has affected. A wait accepts more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hits: Option<u64>,
+    /// The longest time to wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+}

@@ -1,0 +1,26 @@
+//! One model for what can be done to a cluster, and one for its state.
+//!
+//! An [`Action`] is a fault, a client operation or a wait. The Rust API, the HTTP API, the command
+//! line and scenario files all use this type. A [`Snapshot`] holds what each node believes, next to
+//! what the controller has decided.
+
+pub mod action;
+mod client_fault;
+mod condition;
+mod outcome;
+mod preset;
+pub mod snapshot;
+mod suggest;
+mod target;
+
+pub use action::Action;
+pub use client_fault::{ClientFault, ClientFaultAction, When};
+pub use condition::{Condition, Role, Who};
+pub use outcome::{Outcome, Record};
+pub use preset::Preset;
+pub use snapshot::Snapshot;
+pub use suggest::did_you_mean;
+pub use target::Target;
+
+/// A node id. Brokers start at 1, and dedicated controllers at 3000.
+pub type NodeId = i32;

@@ -1,0 +1,43 @@
+//! The result of an action.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::NodeId;
+
+/// A record in a replica's log.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Record {
+    /// Its offset.
+    pub offset: i64,
+    /// The epoch of the leader that appended it.
+    pub leader_epoch: i32,
+    /// Its key, decoded as UTF-8.
+    pub key: Option<String>,
+    /// Its value, decoded as UTF-8.
+    pub value: Option<String>,
+}
+
+/// The result of an action that succeeded. Fields that do not apply are omitted.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// One line that describes what happened.
+    pub summary: String,
+    /// The node that the action applied to, or the new leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
+    /// The ids of the faults that were injected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fault_ids: Vec<u64>,
+    /// The offset of the first record that was produced or lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<i64>,
+    /// The expected Kafka error that the broker returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The records that were read or lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<Vec<Record>>,
+}

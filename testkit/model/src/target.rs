@@ -1,0 +1,152 @@
+//! The node that an action applies to, named by id or by role.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::de::{self, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use utoipa::openapi::schema::{ObjectBuilder, OneOfBuilder, Type};
+use utoipa::openapi::{RefOr, Schema};
+
+use crate::NodeId;
+
+const FORMS: &str = "a node id, controller, leader:TOPIC[:PARTITION] or coordinator:GROUP";
+
+/// A node, named by id or by the role it has when the action runs.
+///
+/// ```
+/// use testkit_model::Target;
+///
+/// assert_eq!("2".parse(), Ok(Target::Node(2)));
+/// assert_eq!("leader:orders".parse(), Ok(Target::leader("orders", 0)));
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Target {
+    /// The node with this id.
+    Node(NodeId),
+    /// The active controller, written `controller`.
+    Controller,
+    /// A partition's leader, written `leader:TOPIC` for partition 0, or `leader:TOPIC:PARTITION`.
+    Leader {
+        /// Topic name.
+        topic: String,
+        /// Partition index.
+        partition: i32,
+    },
+    /// A group's coordinator, written `coordinator:GROUP`.
+    Coordinator(String),
+}
+
+impl Target {
+    /// The leader of a partition.
+    pub fn leader(topic: impl Into<String>, partition: i32) -> Self {
+        Self::Leader { topic: topic.into(), partition }
+    }
+}
+
+impl From<NodeId> for Target {
+    fn from(node: NodeId) -> Self {
+        Self::Node(node)
+    }
+}
+
+impl FromStr for Target {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let target = match text.split_once(':') {
+            None if text == "controller" => Some(Self::Controller),
+            None => text.parse().ok().map(Self::Node),
+            Some((_, "")) => None,
+            Some(("coordinator", group)) => Some(Self::Coordinator(group.to_owned())),
+            Some(("leader", name)) => match name.split_once(':') {
+                None => Some(Self::leader(name, 0)),
+                Some((topic, index)) => index.parse().ok().map(|index| Self::leader(topic, index)),
+            },
+            Some(_) => None,
+        };
+        target.ok_or_else(|| format!("invalid node {text:?}; expected {FORMS}"))
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(node) => write!(f, "{node}"),
+            Self::Controller => f.write_str("controller"),
+            Self::Leader { topic, partition: 0 } => write!(f, "leader:{topic}"),
+            Self::Leader { topic, partition } => write!(f, "leader:{topic}:{partition}"),
+            Self::Coordinator(group) => write!(f, "coordinator:{group}"),
+        }
+    }
+}
+
+impl Serialize for Target {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Node(node) => serializer.serialize_i32(*node),
+            role => serializer.collect_str(role),
+        }
+    }
+}
+
+/// Reads a type that has a [`FromStr`] from either a string or an integer.
+pub(crate) struct NumberOrText<T> {
+    expected: &'static str,
+    parsed: std::marker::PhantomData<T>,
+}
+
+impl<T> NumberOrText<T> {
+    pub(crate) fn new(expected: &'static str) -> Self {
+        Self { expected, parsed: std::marker::PhantomData }
+    }
+}
+
+impl<T: FromStr<Err = String>> Visitor<'_> for NumberOrText<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.expected)
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<T, E> {
+        self.visit_str(&number.to_string())
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<T, E> {
+        self.visit_str(&number.to_string())
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
+        text.parse().map_err(E::custom)
+    }
+}
+
+/// The schema of an integer, or of a string that matches `pattern`.
+pub(crate) fn number_or_text_schema(pattern: &str, description: &str) -> RefOr<Schema> {
+    OneOfBuilder::new()
+        .item(ObjectBuilder::new().schema_type(Type::Integer))
+        .item(ObjectBuilder::new().schema_type(Type::String).pattern(Some(pattern)))
+        .description(Some(description))
+        .into()
+}
+
+impl<'de> Deserialize<'de> for Target {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(NumberOrText::new(FORMS))
+    }
+}
+
+impl utoipa::PartialSchema for Target {
+    fn schema() -> RefOr<Schema> {
+        number_or_text_schema("^([0-9]+|controller|leader:.+|coordinator:.+)$", FORMS)
+    }
+}
+
+impl utoipa::ToSchema for Target {
+    fn name() -> Cow<'static, str> {
+        "Target".into()
+    }
+}
