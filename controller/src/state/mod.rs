@@ -99,6 +99,7 @@ pub struct ControllerState {
     /// The batch being built. Its records are already applied to `image`.
     batch: Vec<MetadataRecord>,
     sessions: BrokerSessions,
+    compensates_for_stalls: bool,
     recoveries: Recoveries,
     rng: StdRng,
     next_rebalance: Instant,
@@ -144,6 +145,7 @@ impl ControllerState {
             next_offset: committed.offset().next(),
             next_rebalance: now.monotonic + config.leader_imbalance_check_interval,
             next_unclean_check: now.monotonic + config.unclean_election_interval,
+            compensates_for_stalls: config.compensates_for_stalls(),
             image: committed,
             config,
             epoch,
@@ -207,6 +209,9 @@ impl ControllerState {
     /// Runs periodic work: fences at most one expired broker (C01), completes recoveries (C09),
     /// rebalances to preferred leaders and runs unclean elections where enabled (C05).
     pub fn on_tick(&mut self, now: Now) -> Vec<MetadataRecord> {
+        if self.compensates_for_stalls {
+            self.sessions.compensate_for_stall(now.monotonic);
+        }
         self.fence_one_stale_broker(now.monotonic);
         self.recover_partitions(now.monotonic);
         if self.config.auto_leader_rebalance && now.monotonic >= self.next_rebalance {
