@@ -45,7 +45,7 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     let while_stdin = arguments.while_stdin;
     let result = runtime.block_on(async move {
         let mut shutdown = pin!(signals::shutdown()?);
-        let mut end_of_stdin = pin!(end_of_stdin(while_stdin));
+        let mut end_of_stdin = pin!(signals::end_of_stdin(while_stdin));
         let cluster_id = match from_environment.cluster_id {
             Some(id) => id,
             None => tokio::select! {
@@ -73,18 +73,4 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     // A failed node must exit even if a thread is stuck on a disk or a socket.
     runtime.shutdown_background();
     result
-}
-
-/// Resolves when standard input closes, if enabled. The read cannot be cancelled, so it gets a
-/// detached thread.
-async fn end_of_stdin(enabled: bool) {
-    if !enabled {
-        return std::future::pending().await;
-    }
-    let (sender, ended) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || {
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        let _ = sender.send(());
-    });
-    let _ = ended.await;
 }

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use controller::rpc::WaitLog;
-use testkit::real::control::DEFAULT_ADDRESS;
+use serde_json::{Map, Value, json};
+use testkit::model::Preset;
+use testkit::real::control::{ControlToken, DEFAULT_ADDRESS};
 use testkit::real::foreground::{self, Observer, Ready};
 use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
 
@@ -25,13 +27,18 @@ pub struct UpArguments {
     /// Number of brokers.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=100))]
     brokers: i32,
-    /// Number of dedicated controllers; with 0, the first five brokers are also controllers.
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..=9))]
-    controllers: i32,
-    /// Port of the first broker; each node uses two consecutive ports.
-    #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Number of dedicated controllers; with 0, the first five brokers are also controllers
+    /// (default: 0, or 1 with --preset fast)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=9))]
+    controllers: Option<i32>,
+    /// `fast`: short timeouts and a dedicated controller, for failure tests; --set overrides it.
+    #[arg(long, value_name = "NAME")]
+    preset: Option<Preset>,
+    /// Port of the first broker; each node uses two consecutive ports. 0 picks free ports.
+    #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// Metrics port of the first node, one port per node; 0 disables metrics (default: --port + 312)
+    /// Metrics port of the first node, one port per node; 0 disables metrics (default: --port + 312,
+    /// or free ports with --port 0)
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
     /// Keep data in this directory across restarts (default: a temporary directory)
@@ -50,25 +57,35 @@ pub struct UpArguments {
     #[arg(long)]
     check: bool,
     /// Enable the HTTP API for cluster inspection and fault injection, on 127.0.0.1:9080 unless an
-    /// address or a loopback port is given.
+    /// address or a loopback port is given. 0 picks a free port. To require a token, set
+    /// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = DEFAULT_ADDRESS)]
     control: Option<String>,
     /// Print only the `ready` line and, with --processes, the process ids.
     #[arg(long)]
     quiet: bool,
+    /// Print one line of JSON with the addresses when ready, and nothing else on standard output.
+    #[arg(long)]
+    json: bool,
+    /// Shut down when standard input closes, for example because the parent process died.
+    #[arg(long)]
+    while_stdin: bool,
 }
 
-/// Runs the cluster until SIGINT or SIGTERM.
+/// Runs the cluster until SIGINT, SIGTERM or, if requested, the end of standard input.
 pub fn run(arguments: &UpArguments) -> Result<()> {
     logging::start(&format!("error,{}=warn,broker::core::dynamic_config=warn", WaitLog::TARGET));
     let spec = arguments.spec()?;
-    let stop = signals::shutdown_channel()?;
-    foreground::run(&spec, arguments.control.as_deref(), &stop, &mut Console(arguments))
+    let stop = signals::shutdown_channel(arguments.while_stdin)?;
+    let mut console = Console { arguments, pids: Map::new() };
+    foreground::run(&spec, arguments.control.as_deref(), &stop, &mut console)
 }
 
 impl UpArguments {
     fn spec(&self) -> Result<ClusterSpec> {
-        let nodes = u16::try_from(self.brokers + self.controllers)?;
+        let controllers = self.controllers.or(self.preset.map(Preset::dedicated_controllers));
+        let controllers = controllers.unwrap_or(0);
+        let nodes = u16::try_from(self.brokers + controllers)?;
         ensure!(
             self.port.checked_add(2 * nodes).is_some(),
             "--port {}: the cluster needs {} ports, and there are none above 65535",
@@ -84,20 +101,28 @@ impl UpArguments {
         if !spec.settings.contains_key("highwater.metrics.listener") && self.metrics_port != Some(0)
         {
             spec.metrics = true;
-            spec.first_metrics_port = Some(self.first_metrics_port(nodes)?);
+            if self.port != 0 || self.metrics_port.is_some() {
+                spec.first_metrics_port = Some(self.first_metrics_port(nodes)?);
+            }
+        }
+        if let Some(preset) = self.preset {
+            spec.apply_preset(preset);
         }
         spec.brokers = self.brokers;
-        spec.quorum = match self.controllers {
+        spec.quorum = match controllers {
             0 => Quorum::Combined { max_controllers: 5 },
             controllers => Quorum::Dedicated { controllers },
         };
         spec.fault_proxy = self.control.is_some();
+        if self.control.is_some() {
+            spec.control_token = ControlToken::from_env()?;
+        }
         spec.mode = match (self.processes, spec.fault_proxy) {
             (true, _) => RunMode::Processes(Some(std::env::current_exe()?)),
             (false, true) => RunMode::RuntimePerNode,
             (false, false) => RunMode::SharedRuntime,
         };
-        spec.first_port = Some(self.port);
+        spec.first_port = (self.port != 0).then_some(self.port);
         spec.data_dir = self.data.clone();
         spec.racks = self.racks.clone();
         spec.replication_factor = Some(self.brokers.min(3));
@@ -111,7 +136,7 @@ impl UpArguments {
         )?;
         let last_node_port = self.port + 2 * nodes - 1;
         ensure!(
-            first > last_node_port || first + nodes <= self.port,
+            self.port == 0 || first > last_node_port || first + nodes <= self.port,
             "--metrics-port {first}: the metrics ports (one per node) overlap the nodes' ports {} \
              to {last_node_port}",
             self.port
@@ -120,19 +145,27 @@ impl UpArguments {
     }
 }
 
-/// Prints progress. Scripts parse the `node` and `ready` lines, so their format is stable.
-struct Console<'a>(&'a UpArguments);
+/// Prints progress. Scripts parse the `node`, `ready` and JSON lines, so their format is stable.
+struct Console<'a> {
+    arguments: &'a UpArguments,
+    /// The process id of each node, for the JSON line.
+    pids: Map<String, Value>,
+}
 
 impl Observer for Console<'_> {
     fn warning(&mut self, warning: &str) {
-        eprintln!("highwater: {warning}");
+        report(warning);
     }
 
     fn waiting(&mut self, wait: &str) {
-        eprintln!("highwater: {wait}");
+        report(wait);
     }
 
     fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()> {
+        if self.arguments.json {
+            self.pids.insert(node.to_string(), pid.into());
+            return Ok(());
+        }
         let port = client_port.map_or("-".to_owned(), |port| port.to_string());
         print(&format!("node {node} pid {pid} port {port}\n"))
     }
@@ -140,11 +173,23 @@ impl Observer for Console<'_> {
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()> {
         let bootstrap = ready.brokers.join(",");
         let mut text = format!("ready bootstrap={bootstrap}\n");
-        if self.0.check {
-            crate::check::spawn_background(bootstrap);
+        if self.arguments.check {
+            crate::check::spawn_background(bootstrap.clone());
         }
-        if !self.0.quiet {
+        if !self.arguments.quiet {
             logging::show_events(true);
+        }
+        if self.arguments.json {
+            let line = json!({
+                "bootstrap": bootstrap,
+                "control": ready.control.map(|address| address.to_string()),
+                "metrics": ready.metrics_urls,
+                "data_dir": ready.data_dir.to_string_lossy(),
+                "pids": self.pids,
+            });
+            return print(&format!("{line}\n"));
+        }
+        if !self.arguments.quiet {
             let first = &ready.brokers[0];
             text += &format!("  produce: echo hello | kcat -b {first} -t greetings -P\n");
             text += &format!("  consume: kcat -b {first} -t greetings -C -o beginning -e\n");
@@ -167,10 +212,15 @@ impl Observer for Console<'_> {
 
     fn exited(&mut self, node: NodeId, error: Option<&str>) {
         match error {
-            Some(error) => eprintln!("highwater: node {node} failed and is stopped: {error}"),
-            None => eprintln!("highwater: node {node} exited"),
+            Some(error) => report(&format!("node {node} failed and is stopped: {error}")),
+            None => report(&format!("node {node} exited")),
         }
     }
+}
+
+/// Unlike `eprintln!`, this does not panic if the process that read standard error has died.
+fn report(message: &str) {
+    let _ = writeln!(std::io::stderr(), "highwater: {message}");
 }
 
 fn print(text: &str) -> Result<()> {

@@ -63,7 +63,8 @@ fn invalid_up_options_are_rejected_by_name() {
         (&["--set", "log.dirs=/tmp"], &["log.dirs", "generates this key for each node"]),
         (&["--metrics-port", "9092"], &["--metrics-port 9092", "9092 to 9097"]),
         (&["--racks", "a,,b"], &["--racks", "empty"]),
-        (&["--port", "0"], &["--port", "1..=65535"]),
+        (&["--port", "65536"], &["--port", "0..=65535"]),
+        (&["--preset", "quick"], &["\"quick\"", "the only preset is fast"]),
         (&["--port", "65533"], &["--port 65533", "6 ports", "above 65535"]),
     ];
     for (arguments, words) in cases {

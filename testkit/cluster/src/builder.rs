@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use testkit_model::Preset;
 
 use crate::{Cluster, ClusterSpec, Encryption, NodeId, Quorum, RunMode};
 
@@ -14,10 +15,27 @@ pub struct ClusterBuilder {
 }
 
 impl ClusterBuilder {
-    /// Sets the number of nodes, each both broker and controller. The default is 3.
+    /// Sets the number of brokers. The default is 3. Without a preset, each is also a controller.
     #[must_use]
     pub fn brokers(mut self, brokers: i32) -> Self {
         self.spec.brokers = brokers;
+        self
+    }
+
+    /// Applies a preset; see [`ClusterSpec::apply_preset`]. [`ClusterBuilder::set`] overrides its
+    /// configuration, in either order.
+    ///
+    /// ```
+    /// use testkit_cluster::Cluster;
+    /// use testkit_model::Preset;
+    ///
+    /// let cluster = Cluster::builder().preset(Preset::Fast).in_one_process().start()?;
+    /// assert_eq!(cluster.nodes(), [1, 2, 3, 3000]);
+    /// # anyhow::Ok(())
+    /// ```
+    #[must_use]
+    pub fn preset(mut self, preset: Preset) -> Self {
+        self.spec.apply_preset(preset);
         self
     }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use broker::config::Redacted;
+use testkit_model::Preset;
 
+use crate::control::ControlToken;
 use crate::plan::Plan;
 use crate::{Cluster, Encryption, NodeId};
 
@@ -70,6 +72,8 @@ pub struct ClusterSpec {
     pub wrapper: Vec<String>,
     /// Timeout for startup and for the cluster's `wait_for_*` methods.
     pub timeout: Duration,
+    /// The token that the [control API](crate::control) requires, if the API is served.
+    pub control_token: Option<ControlToken>,
 }
 
 /// Membership of the metadata quorum.
@@ -140,11 +144,34 @@ impl Default for ClusterSpec {
             encryption: None,
             wrapper: Vec::new(),
             timeout: Duration::from_secs(60),
+            control_token: None,
         }
     }
 }
 
 impl ClusterSpec {
+    /// Adds a preset's configuration to `settings`, keeping the keys that are already set, and
+    /// replaces a [`Quorum::Combined`] with the preset's dedicated controllers.
+    ///
+    /// ```
+    /// use testkit_cluster::{ClusterSpec, Quorum};
+    /// use testkit_model::Preset;
+    ///
+    /// let mut spec = ClusterSpec::default();
+    /// spec.settings.insert("broker.session.timeout.ms".into(), "2000".into());
+    /// spec.apply_preset(Preset::Fast);
+    /// assert_eq!(spec.settings["broker.session.timeout.ms"], "2000");
+    /// assert_eq!(spec.quorum, Quorum::Dedicated { controllers: 1 });
+    /// ```
+    pub fn apply_preset(&mut self, preset: Preset) {
+        for (key, value) in preset.settings() {
+            self.settings.entry((*key).to_owned()).or_insert_with(|| (*value).to_owned());
+        }
+        if matches!(self.quorum, Quorum::Combined { .. }) {
+            self.quorum = Quorum::Dedicated { controllers: preset.dedicated_controllers() };
+        }
+    }
+
     /// Starts the cluster and waits until every broker sees all brokers as live.
     ///
     /// # Errors

@@ -6,6 +6,8 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use ureq::http::{Method, Request, StatusCode};
 
+use super::{ControlToken, TokenError};
+
 /// Long enough for a controlled shutdown, which may take 30 seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
@@ -24,12 +26,21 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 pub struct ControlClient {
     address: String,
     agent: ureq::Agent,
+    token: Result<Option<ControlToken>, TokenError>,
 }
 
 impl ControlClient {
-    /// Creates a client for `HOST:PORT`, or for a bare port on loopback.
+    /// Creates a client for `HOST:PORT`, or for a bare port on loopback. It sends the token of
+    /// [`ControlToken::from_env`], if there is one.
     pub fn new(address: &str) -> Self {
-        Self { address: super::expand_address(address), agent: crate::http::agent(TIMEOUT) }
+        let (agent, token) = (crate::http::agent(TIMEOUT), ControlToken::from_env());
+        Self { address: super::expand_address(address), agent, token }
+    }
+
+    /// Sends this token instead of the one in the environment.
+    #[must_use]
+    pub fn with_token(self, token: ControlToken) -> Self {
+        Self { token: Ok(Some(token)), ..self }
     }
 
     /// Sends a GET request and returns the response body.
@@ -44,7 +55,11 @@ impl ControlClient {
 
     fn send(&self, method: Method, path: &str, body: &str) -> Result<Value> {
         let address = &self.address;
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(token) = self.token.clone()? {
+            request = request.header("authorization", token.authorization());
+        }
+        let request = request
             .method(method)
             .uri(format!("http://{address}{path}"))
             .header("content-type", "application/json")

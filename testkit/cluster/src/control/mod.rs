@@ -1,8 +1,8 @@
 //! The HTTP API for cluster inspection and fault injection (`highwater up --control`).
 //!
-//! The API is unauthenticated and can kill nodes, so it listens on loopback by default. To keep web
-//! pages from calling it, it rejects any request with an `Origin` header and any POST that is not
-//! `application/json`. `GET /openapi.json` describes the operations.
+//! The API can kill nodes, so it listens on loopback by default and can require a [`ControlToken`].
+//! To keep web pages from calling it, it rejects any request with an `Origin` header and any POST
+//! that is not `application/json`. `GET /openapi.json` describes the operations.
 
 mod client;
 mod error;
@@ -11,9 +11,11 @@ mod operations;
 mod requests;
 mod responses;
 mod server;
+mod token;
 
 pub use client::ControlClient;
 pub(crate) use server::{ControlServer, bind};
+pub use token::{ControlToken, TokenError};
 
 /// The default address of the control API.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9080";

@@ -7,7 +7,8 @@ use super::operations::{self, ApiDoc};
 
 const DESCRIPTION: &str = "Inspect a cluster started with `highwater up --control` and inject \
     faults. Errors are JSON objects with an `error` message. Any request can fail with 400 \
-    (malformed, or unknown fields), 403 (it has an Origin header), 405 (wrong method), 408 (body \
+    (malformed, or unknown fields), 401 (missing or wrong token), \
+    403 (it has an Origin header), 405 (wrong method), 408 (body \
     not received within 5 seconds), 413 (body over 16 KiB) or 415 (a POST without Content-Type: \
     application/json).";
 
@@ -23,6 +24,14 @@ pub(super) fn document() -> serde_json::Result<Value> {
     document["info"]["title"] = "Highwater control API".into();
     document["info"]["version"] = "1".into();
     document["info"]["description"] = DESCRIPTION.into();
+    document["components"]["securitySchemes"]["token"] = json!({
+        "type": "http",
+        "scheme": "bearer",
+        "description": "Required if the cluster was started with HIGHWATER_CONTROL_TOKEN or \
+            HIGHWATER_CONTROL_TOKEN_FILE.",
+    });
+    // The empty alternative makes the token optional.
+    document["security"] = json!([{}, { "token": [] }]);
     for (_, name, description) in ERRORS {
         document["components"]["responses"][name] = json!({
             "description": description,

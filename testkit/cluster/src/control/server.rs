@@ -1,4 +1,4 @@
-//! The control API's HTTP server: routing, resource limits and cross-site request protection.
+//! The control API's HTTP server: routing, resource limits, the token and cross-site protection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
-use axum::http::header::{ALLOW, CONTENT_TYPE, ORIGIN};
+use axum::extract::{Request, State};
+use axum::http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use bytes::Bytes;
@@ -20,7 +21,8 @@ use tokio::runtime::Runtime;
 use super::error::ApiError;
 use super::operations::{self, Api, ApiResult, Operation};
 use super::requests::{ApiRequest, fault_id, unknown_path};
-use super::{DEFAULT_ADDRESS, expand_address};
+use super::token::{FILE_VARIABLE, TOKEN_VARIABLE};
+use super::{ControlToken, DEFAULT_ADDRESS, expand_address};
 use crate::Cluster;
 use crate::thread::single_worker_runtime;
 
@@ -53,6 +55,10 @@ impl ControlServer {
     ) -> Result<Self> {
         let faults = cluster.lock().faults()?.clone();
         let router = router(&Arc::new(Api { cluster: cluster.clone(), faults }));
+        let router = match cluster.lock().plan.spec.control_token.clone() {
+            Some(token) => router.layer(from_fn_with_state(token, require_token)),
+            None => router,
+        };
         let runtime = single_worker_runtime("control-api")?;
         listener.set_nonblocking(true)?;
         let _context = runtime.enter();
@@ -81,6 +87,28 @@ fn router(api: &Arc<Api>) -> Router {
         router = router.route(path, route);
     }
     router
+}
+
+/// Runs before routing, so that no route can be added without it.
+async fn require_token(
+    State(token): State<ControlToken>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let problem = match request.headers().get(AUTHORIZATION) {
+        Some(header) if token.authorizes(header.as_bytes()) => None,
+        Some(_) => Some("the token is wrong"),
+        None => Some("this control API requires a token"),
+    };
+    let Some(problem) = problem else { return next.run(request).await };
+    // Closing a connection with unread data would reset it before the sender reads the response.
+    let _ = read_body(request.into_body()).await;
+    let message = format!(
+        "{problem}; send the cluster's token as `Authorization: Bearer TOKEN`, or set \
+         {TOKEN_VARIABLE} or {FILE_VARIABLE} for Highwater's own clients"
+    );
+    let error = ApiError::new(StatusCode::UNAUTHORIZED, message);
+    ([(WWW_AUTHENTICATE, "Bearer")], error).into_response()
 }
 
 /// Picks the operation for the request's method, among those of one path.
