@@ -6,7 +6,7 @@ use std::io::Write;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use replication::bugs::Bug;
-use scenarios::{Failure, Scenario, TRANSCRIPT_SEED, find, list, unsupported_on_real};
+use scenarios::{Failure, Scenario, TRANSCRIPT_SEED, find, listing, unsupported_on_real};
 use testkit::backend::{KafkaBackend, RealBackend, SimBackend};
 use testkit::history::Recorder;
 use testkit::real::Cluster;
@@ -50,7 +50,7 @@ pub struct RunArguments {
 pub fn run(command: &ScenarioCommand) -> Result<()> {
     let mut out = std::io::stdout();
     match command {
-        ScenarioCommand::List => write_list(&mut out),
+        ScenarioCommand::List => Ok(out.write_all(listing().as_bytes())?),
         ScenarioCommand::Run(arguments) => {
             let scenario = find(&arguments.name)?;
             let (files, bugs) = (&arguments.files, arguments.bug.bugs()?);
@@ -64,19 +64,6 @@ pub fn run(command: &ScenarioCommand) -> Result<()> {
             }
         }
     }
-}
-
-fn write_list(out: &mut dyn Write) -> Result<()> {
-    let rules = |scenario: &Scenario| scenario.rules.join(",");
-    let width = |of: &dyn Fn(&Scenario) -> usize| list().iter().map(of).max().unwrap_or(0);
-    let name_width = width(&|scenario| scenario.name.len());
-    let rules_width = width(&|scenario| rules(scenario).len());
-    for scenario in list() {
-        let (name, rules) = (scenario.name, rules(scenario));
-        let note = if unsupported_on_real(scenario).is_some() { " (simulator only)" } else { "" };
-        writeln!(out, "{name:<name_width$}  {rules:<rules_width$}  {}{note}", scenario.title)?;
-    }
-    Ok(())
 }
 
 fn run_real(scenario: &Scenario, files: &RunFiles, out: &mut dyn Write) -> Result<()> {

@@ -5,7 +5,8 @@
 //! and stops at the first failed assertion.
 //!
 //! ```
-//! let transcript = scenarios::run_simulated("T01", 1, &mut |line| println!("{line}"))?;
+//! let name = "truncation/kip-101-restart";
+//! let transcript = scenarios::run_simulated(name, 1, &mut |line| println!("{line}"))?;
 //! assert!(transcript.text.ends_with("result: PASSED\n"));
 //! # Ok::<(), anyhow::Error>(())
 //! ```
@@ -13,25 +14,26 @@
 //! The built-in scenarios are in `src/library/`, grouped by subject, and their expected transcripts
 //! are in `transcripts/`. See `docs/scenarios.md` for the transcript format.
 
+mod catalog;
 mod compat;
 mod library;
 mod runner;
 mod steps;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use testkit::backend::{
     Backend, Capability, ClusterRequirements, KafkaBackend, RealBackend, SimBackend,
 };
 
+pub use catalog::{find, list, listing, select};
 #[doc(hidden)]
 pub use compat::*;
-pub use library::list;
 pub use runner::{Failure, Runner, Transcript};
 
 /// A script and the cluster it runs on.
 #[derive(Clone, Copy)]
 pub struct Scenario {
-    /// Unique name, matched case-insensitively.
+    /// The short id, such as `T01`. See also [`Scenario::full_name`].
     pub name: &'static str,
     /// Ids of the rules it demonstrates (see `docs/replication-rules.md`).
     pub rules: &'static [&'static str],
@@ -78,18 +80,6 @@ const UNCLEAN_NODES: ClusterRequirements = ClusterRequirements {
 
 /// The seed of the transcripts in `transcripts/`.
 pub const TRANSCRIPT_SEED: u64 = 1;
-
-/// Finds a scenario by name, ignoring case.
-///
-/// # Errors
-/// Fails with the list of available names if there is no match.
-pub fn find(name: &str) -> Result<&'static Scenario> {
-    let found = list().iter().find(|scenario| scenario.name.eq_ignore_ascii_case(name));
-    found.with_context(|| {
-        let names: Vec<&str> = list().iter().map(|scenario| scenario.name).collect();
-        format!("unknown scenario {name}; available scenarios: {}", names.join(", "))
-    })
-}
 
 /// Scenarios that hold messages and also pass on a real cluster. The others that hold messages
 /// depend on trace events or on states that last for a single message.

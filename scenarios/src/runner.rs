@@ -7,14 +7,29 @@ use anyhow::{Result, bail};
 use testkit::backend::{Backend, BackendEvent, Capability, ErrorCode, Node, Process, ReplicaView};
 
 use crate::Scenario;
+use crate::catalog::full_name_of;
+use crate::steps::error_name;
 
 /// The topic that every scenario uses.
 pub const TOPIC: &str = "t";
 const WIDTH: usize = 30;
-const LEGEND: [&str; 2] = [
-    "legend: bN broker, eN leader epoch, HW high watermark, LEO log end offset, {..} ISR,",
-    "        [a,b) offset range, -- step, = replica states, ok: assertion",
+const LEGEND: [&str; 6] = [
+    "legend: -- step, now: awaited condition, ok: or FAILED: assertion, = replica states",
+    "        time in seconds, bN broker, eN leader epoch, {..} in-sync replicas (ISR)",
+    "        HW high watermark, LEO log end offset, ELR eligible leader replicas, -1 unknown",
+    "        [a,b) offsets from a up to but excluding b, a->b change from a to b, vN API version",
+    "        append: written as leader, replicate: written as follower, recover: loaded from disk",
+    "        fence: removed from the live brokers, unclean: leader from neither the ISR nor the ELR",
 ];
+
+/// What a transcript starts with.
+pub(crate) struct Heading<'h> {
+    pub(crate) name: &'h str,
+    pub(crate) title: &'h str,
+    pub(crate) rules: &'h [&'h str],
+    /// The brokers that get a column.
+    pub(crate) columns: &'h [Node],
+}
 
 /// The output of a scenario that passed.
 #[derive(Clone, Debug)]
@@ -50,9 +65,17 @@ pub struct Runner<'a> {
     /// Whether the script may use optional backend capabilities.
     uses_capabilities: bool,
     columns: Vec<Node>,
+    watched: Vec<Watched>,
     text: String,
     events: Vec<BackendEvent>,
-    last_states: String,
+}
+
+/// A partition whose replica states the transcript shows.
+struct Watched {
+    topic: String,
+    partition: i32,
+    /// The states that were printed last.
+    states: Vec<(Node, String)>,
 }
 
 impl fmt::Debug for Runner<'_> {
@@ -69,24 +92,39 @@ impl<'a> Runner<'a> {
         uses_capabilities: bool,
         listener: &'a mut dyn FnMut(&str),
     ) -> Result<Transcript> {
-        let mut columns = [scenario.replicas, scenario.also_shown].concat();
+        let Scenario { name, title, rules, replicas, .. } = *scenario;
+        let columns = [replicas, scenario.also_shown].concat();
+        let heading = Heading { name, title, rules, columns: &columns };
+        Self::run_with(&heading, backend, uses_capabilities, listener, &mut |runner| {
+            runner.watch(TOPIC, 0);
+            runner.backend.create_topic(TOPIC, replicas, scenario.configs)?;
+            runner.step(&format!("create a topic with replicas {replicas:?}"))?;
+            (scenario.script)(runner)
+        })
+    }
+
+    /// Runs `script` between the heading and the result line.
+    pub(crate) fn run_with(
+        heading: &Heading<'_>,
+        backend: &'a mut dyn Backend,
+        uses_capabilities: bool,
+        listener: &'a mut dyn FnMut(&str),
+        script: &mut dyn FnMut(&mut Runner<'_>) -> Result<()>,
+    ) -> Result<Transcript> {
+        let mut columns = heading.columns.to_vec();
         columns.sort_unstable();
+        columns.dedup();
         let mut runner = Runner {
             backend,
             listener,
             uses_capabilities,
             columns,
+            watched: Vec::new(),
             text: String::new(),
             events: Vec::new(),
-            last_states: String::new(),
         };
-        runner.line(&format!("{} ({}): {}", scenario.name, runner.backend.name(), scenario.title));
-        runner.line(&format!("rules: {}", scenario.rules.join(", ")));
-        for line in LEGEND {
-            runner.line(line);
-        }
-        runner.heading();
-        if let Err(error) = runner.run_script(scenario) {
+        runner.heading(heading);
+        if let Err(error) = script(&mut runner).and_then(|()| runner.final_check()) {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
             runner.line(&format!("result: FAILED: {error:#}"));
@@ -96,10 +134,7 @@ impl<'a> Runner<'a> {
         Ok(Transcript { text: runner.text, events: runner.events })
     }
 
-    fn run_script(&mut self, scenario: &Scenario) -> Result<()> {
-        self.backend.create_topic(TOPIC, scenario.replicas, scenario.configs)?;
-        self.step(&format!("create a topic with replicas {:?}", scenario.replicas))?;
-        (scenario.script)(self)?;
+    fn final_check(&mut self) -> Result<()> {
         self.backend.check()?;
         self.flush()
     }
@@ -121,7 +156,17 @@ impl<'a> Runner<'a> {
         self.line(&line);
     }
 
-    fn heading(&mut self) {
+    fn heading(&mut self, heading: &Heading<'_>) {
+        self.line(&format!("{} ({}): {}", heading.name, self.backend.name(), heading.title));
+        if let Some(name) = full_name_of(heading.name).filter(|name| *name != heading.name) {
+            self.line(&format!("name: {name}"));
+        }
+        if !heading.rules.is_empty() {
+            self.line(&format!("rules: {}", heading.rules.join(", ")));
+        }
+        for line in LEGEND {
+            self.line(line);
+        }
         let names: Vec<(Node, String)> =
             self.columns.iter().map(|node| (*node, format!("b{node}"))).collect();
         let cells: Vec<(Node, &str)> =
@@ -140,11 +185,32 @@ impl<'a> Runner<'a> {
             }
             self.events.push(event);
         }
-        let (mut states, mut responsive) = (Vec::new(), Vec::new());
+        let (mut responsive, mut has_changed) = (Vec::new(), false);
+        for at in 0..self.watched.len() {
+            let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);
+            let states = self.replica_states(&topic, &mut responsive);
+            if states != self.watched[at].states {
+                let is_alone = self.watched.len() == 1;
+                let label = if is_alone { String::new() } else { format!("{topic}-{partition}") };
+                let cells: Vec<(Node, &str)> =
+                    states.iter().map(|(node, state)| (*node, state.as_str())).collect();
+                self.row("=", &label, &cells);
+                self.watched[at].states = states;
+                has_changed = true;
+            }
+        }
+        responsive.sort_unstable();
+        responsive.dedup();
+        if has_changed { self.backend.check_snapshot(&responsive) } else { Ok(()) }
+    }
+
+    /// Describes the replica of each column, and adds the nodes that responded to `responsive`.
+    fn replica_states(&mut self, topic: &str, responsive: &mut Vec<Node>) -> Vec<(Node, String)> {
+        let mut states = Vec::new();
         for node in self.columns.clone() {
             let state = match self.backend.process(node) {
                 Process::Runs => {
-                    let view = self.backend.replica(node, TOPIC).inspect(|_| responsive.push(node));
+                    let view = self.backend.replica(node, topic).inspect(|_| responsive.push(node));
                     view.map_or("no replica".into(), |view| state_of(&view))
                 }
                 Process::IsFrozen => "frozen".into(),
@@ -152,15 +218,19 @@ impl<'a> Runner<'a> {
             };
             states.push((node, state));
         }
-        let cells: Vec<(Node, &str)> =
-            states.iter().map(|(node, state)| (*node, state.as_str())).collect();
-        let summary = format!("{cells:?}");
-        if summary != self.last_states {
-            self.last_states = summary;
-            self.row("=", "", &cells);
-            self.backend.check_snapshot(&responsive)?;
+        states
+    }
+
+    /// Adds a partition to the transcript's replica states.
+    pub(crate) fn watch(&mut self, topic: &str, partition: i32) {
+        if !self.watched.iter().any(|it| it.topic == topic && it.partition == partition) {
+            self.watched.push(Watched { topic: topic.to_owned(), partition, states: Vec::new() });
         }
-        Ok(())
+    }
+
+    /// Whether the run must take the same path as on Apache Kafka.
+    pub(crate) fn is_portable(&self) -> bool {
+        !self.uses_capabilities
     }
 
     /// Prints a step line, after the events caused by the previous step.
@@ -198,7 +268,11 @@ impl<'a> Runner<'a> {
 
     /// Asserts that a response carries the expected Kafka error.
     pub fn assert_error(&mut self, what: &str, code: i16, expected: ErrorCode) -> Result<()> {
-        self.assert_eq(what, &ErrorCode::from_code(code), &expected)
+        if code == expected.code() {
+            self.assert(what, true)
+        } else {
+            self.assert(&format!("{what}: got {}, expected {expected}", error_name(code)), false)
+        }
     }
 
     /// Prints the outcome of a step and passes its value through.
@@ -211,7 +285,7 @@ impl<'a> Runner<'a> {
     /// Returns whether the script may use a capability. Pipelining needs only a client, so portable
     /// runs allow it too.
     pub fn can(&self, capability: Capability) -> bool {
-        (self.uses_capabilities || capability == Capability::Connections)
+        (!self.is_portable() || capability == Capability::Connections)
             && self.backend.can(capability)
     }
 

@@ -1,12 +1,12 @@
 //! Runs every scenario in the simulator and compares it with its expected transcript.
 //!
 //! `HIGHWATER_UPDATE_TRANSCRIPTS=1` rewrites the transcripts. `HIGHWATER_SCENARIOS=T01,H05` selects
-//! scenarios.
+//! scenarios by id, name or subject.
 
 use std::fs;
 use std::path::Path;
 
-use scenarios::{Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated};
+use scenarios::{Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated, select};
 use testkit::backend::SimBackend;
 
 /// The scenarios named in `HIGHWATER_SCENARIOS`, or all of them. An unknown name fails the test.
@@ -15,7 +15,7 @@ fn selected() -> Vec<&'static Scenario> {
         return list().iter().collect();
     };
     let names = names.to_string_lossy();
-    names.split(',').map(|name| find(name).expect("invalid HIGHWATER_SCENARIOS")).collect()
+    names.split(',').flat_map(|name| select(name).expect("invalid HIGHWATER_SCENARIOS")).collect()
 }
 
 fn transcript(name: &str, seed: u64) -> Result<String, String> {
@@ -37,7 +37,7 @@ fn transcripts_match() {
                 continue;
             }
         };
-        let path = dir.join(format!("{}.txt", scenario.name));
+        let path = dir.join(format!("{}.txt", scenario.full_name()));
         if update {
             fs::write(&path, &text).expect("write the transcript");
         }
@@ -61,19 +61,19 @@ fn scenarios_pass_with_other_seeds() {
     assert!(failures.is_empty(), "{} runs failed:\n{}", failures.len(), failures.join("\n"));
 }
 
+/// The files in the subject directories of `dir`, as `subject/stem`.
+fn names_in(dir: &str) -> Vec<String> {
+    let entries = |dir: &Path| fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(dir);
+    let files = entries(&root).flat_map(|subject| entries(&subject).collect::<Vec<_>>());
+    let names = files.map(|file| file.strip_prefix(&root).unwrap().with_extension(""));
+    names.map(|name| name.display().to_string()).collect()
+}
+
 #[test]
-fn names_are_unique_and_no_transcript_is_orphaned() {
-    let mut names: Vec<String> =
-        list().iter().map(|scenario| scenario.name.to_lowercase()).collect();
-    names.sort();
-    let count = names.len();
-    names.dedup();
-    assert_eq!(names.len(), count, "duplicate scenario name");
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
-    for entry in fs::read_dir(dir).expect("list the transcripts") {
-        let path = entry.expect("read a directory entry").path();
-        let name = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
-        assert!(find(name).is_ok(), "transcript {name} has no scenario");
+fn no_transcript_is_orphaned() {
+    for name in names_in("transcripts") {
+        assert!(find(&name).is_ok(), "transcript {name} has no scenario");
     }
 }
 
@@ -99,11 +99,4 @@ fn failed_assertion_ends_the_transcript() {
         error.downcast_ref::<Failure>().expect("the error carries the transcript").text,
         printed
     );
-}
-
-#[test]
-fn unknown_name_lists_the_available_scenarios() {
-    let error = find("T99").expect_err("T99 does not exist").to_string();
-    assert!(error.contains("T99") && error.contains("T01, T02, T03"), "{error}");
-    assert_eq!(find("t01").expect("names are case-insensitive").name, "T01");
 }

@@ -5,7 +5,7 @@
 //! Replica states between steps depend on timing and are not compared. Neither side uses network
 //! faults, which the Kafka backend lacks. All scenarios share one five-node Kafka cluster, because
 //! its startup takes longer than most of them. `KAFKA_SCENARIOS=all` adds the slow ones, and
-//! `KAFKA_SCENARIOS=H01,T05` selects by name.
+//! `KAFKA_SCENARIOS=H01,T05` selects by id, name or subject.
 //!
 //! Five JVMs with short timeouts on few cores are not deterministic, so Kafka gets a second attempt
 //! before a difference counts. Highwater does not.
@@ -155,18 +155,23 @@ fn known_differences_refer_to_compared_scenarios() {
 #[test]
 fn a_mistyped_scenario_filter_fails() {
     assert_eq!(select(Some("H01,cut")).expect("known names"), ["H01", "cut"]);
+    assert_eq!(select(Some("brokers/zombie-leader,quorum")).expect("known names"), ["C01", "Q02"]);
     assert!(select(Some("H01,H99")).is_err());
 }
 
 fn select(filter: Option<&str>) -> Result<Vec<&str>> {
     let all = [DEFAULT, SLOW].concat();
-    let selected = match filter {
-        None => DEFAULT.to_vec(),
-        Some("all") => all.clone(),
-        Some(names) => names.split(',').collect(),
+    let names = match filter {
+        None => return Ok(DEFAULT.to_vec()),
+        Some("all") => return Ok(all),
+        Some(names) => names,
     };
-    for name in &selected {
-        ensure!(all.contains(name), "unknown scenario {name:?}; use `all` or some of {all:?}");
+    let mut selected = Vec::new();
+    for name in names.split(',') {
+        let mut ids: Vec<&str> = scenarios::select(name)?.iter().map(|found| found.name).collect();
+        ids.retain(|id| all.contains(id));
+        ensure!(!ids.is_empty(), "{name:?} is not compared; use `all` or some of {all:?}");
+        selected.extend(ids);
     }
     Ok(selected)
 }

@@ -1,12 +1,13 @@
 //! Runs every scenario that a real cluster supports, and validates its client history.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use scenarios::Scenario;
 use testkit::backend::RealBackend;
 use testkit::history::{Recorder, check};
 
 use crate::support::{cluster, permit};
 
-/// Defines one test per scenario. Its name is the scenario's in lower case, with `_` for `-`.
+/// Defines one test per scenario. See [`test_name`] for its name.
 macro_rules! scenario_tests {
     ($($name:ident)*) => {
         const TESTED: &[&str] = &[$(stringify!($name)),*];
@@ -20,9 +21,56 @@ macro_rules! scenario_tests {
 }
 
 scenario_tests! {
-    c01 c02_again c03 c03_alone c04 c05 c06 c06_standing c06_unclean c07 c08 cut e01 e02 e03 e04
-    f04 f07 h01 h02 h03 h04 h05 h06 h07 h09 h12 i01 i02 i02_failover k01 k02 p05 q02 q03 q04 s01
-    s04 t01 t02 t03 t04 t05 t08 t09 t10 t11 x01 x03 x05
+    truncation_kip_101_restart_t01
+    truncation_kip_101_unclean_election_t02
+    truncation_kip_279_unknown_epoch_t03
+    truncation_kip_279_several_epochs_t04
+    truncation_divergence_detection_t05
+    truncation_diverging_response_t08
+    truncation_epoch_mismatch_t09
+    truncation_stale_fetch_response_t10
+    truncation_behind_log_start_t11
+    high_watermark_propagation_h01
+    high_watermark_monotonic_offsets_h02
+    high_watermark_below_min_isr_h06
+    high_watermark_acks_all_errors_h07
+    high_watermark_stale_checkpoint_h12
+    isr_pending_expansion_h03
+    isr_shrink_completes_produce_h04
+    isr_join_at_epoch_start_h05
+    isr_idle_follower_h09
+    isr_network_partition_cut
+    leader_epochs_fencing_e01
+    leader_epochs_end_offsets_e02
+    leader_epochs_consumer_detects_truncation_e03
+    leader_epochs_leader_hints_e04
+    fetch_session_lifecycle_s01
+    fetch_session_errors_s04
+    fetch_early_completion_f04
+    fetch_list_offsets_f07
+    fetch_rack_aware_k01
+    fetch_lagging_follower_k02
+    fetch_pipelining_p05
+    brokers_zombie_leader_c01
+    brokers_fast_restart_c02_again
+    brokers_controlled_shutdown_c03
+    brokers_last_replica_shutdown_c03_alone
+    brokers_log_dir_failure_c08
+    elections_preferred_leader_c04
+    elections_unclean_disabled_c05
+    elections_eligible_leader_c06
+    elections_last_replica_standing_c06_standing
+    elections_last_known_leader_c06_unclean
+    topics_reassignment_c07
+    topics_recreation_i01
+    topics_delete_records_i02
+    topics_delete_records_failover_i02_failover
+    producers_sequence_validation_x01
+    producers_read_committed_x03
+    producers_follower_state_x05
+    quorum_leadership_transfer_q02
+    quorum_lost_majority_q03
+    quorum_pre_vote_q04
 }
 
 #[test]
@@ -30,14 +78,22 @@ fn every_supported_scenario_has_a_test() {
     let missing: Vec<String> = scenarios::list()
         .iter()
         .filter(|scenario| scenarios::unsupported_on_real(scenario).is_none())
-        .map(|scenario| scenario.name.to_lowercase().replace('-', "_"))
+        .map(test_name)
         .filter(|name| !TESTED.contains(&name.as_str()))
         .collect();
     assert!(missing.is_empty(), "add {missing:?} to `scenario_tests!`");
 }
 
-fn run(test_name: &str) -> Result<()> {
-    let scenario = scenarios::find(&test_name.replace('_', "-"))?;
+/// The scenario's name followed by its id, if it has one, so that a test filter can use either.
+fn test_name(scenario: &Scenario) -> String {
+    let mut parts = vec![scenario.full_name(), scenario.name];
+    parts.dedup();
+    parts.join("_").to_lowercase().replace(['-', '/'], "_")
+}
+
+fn run(name: &str) -> Result<()> {
+    let scenario = scenarios::list().iter().find(|scenario| test_name(scenario) == name);
+    let scenario = scenario.with_context(|| format!("no scenario matches the test {name}"))?;
     let _permit = permit::shared();
     let mut backend = RealBackend::start_with(scenario.needs, cluster())?;
     let history = Recorder::new();

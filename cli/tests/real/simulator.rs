@@ -10,11 +10,13 @@ fn scenario_list_prints_every_scenario_with_its_rules_and_title() {
     let output = highwater(&["scenario", "list"]);
     assert!(output.status.success());
     let listed = text(&output.stdout);
-    assert_eq!(listed.lines().count(), scenarios::list().len());
-    for (line, scenario) in listed.lines().zip(scenarios::list()) {
-        let mut arguments = line.split_whitespace();
-        assert_eq!(arguments.next(), Some(scenario.name));
-        assert_eq!(arguments.next(), Some(scenario.rules.join(",").as_str()));
+    let rows: Vec<&str> = listed.lines().collect();
+    assert_eq!(rows.len(), scenarios::list().len());
+    for (line, scenario) in rows.into_iter().zip(scenarios::list()) {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        assert_eq!(columns[0], scenario.name);
+        assert!(columns.contains(&scenario.full_name()), "{line}");
+        assert!(columns.contains(&scenario.rules.join(",").as_str()), "{line}");
         assert!(line.contains(scenario.title), "{line}");
     }
 }
@@ -26,7 +28,9 @@ fn scenario_run_prints_the_stored_transcript_and_writes_a_json_trace() {
     let output = highwater(&["scenario", "run", "t01", "--trace", trace.to_str().expect("a path")]);
     assert!(output.status.success(), "{}", text(&output.stderr));
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let stored = std::fs::read_to_string(format!("{root}/scenarios/transcripts/T01.txt"));
+    let stored = std::fs::read_to_string(format!(
+        "{root}/scenarios/transcripts/truncation/kip-101-restart.txt"
+    ));
     assert_eq!(text(&output.stdout), stored.expect("a transcript"));
     let lines = std::fs::read_to_string(&trace).expect("a trace");
     let events: Vec<Value> =
@@ -52,7 +56,10 @@ fn unknown_scenarios_and_unsupported_backends_are_rejected() {
     let output = highwater(&["scenario", "run", "T99"]);
     assert_eq!(output.status.code(), Some(1));
     let printed = text(&output.stderr);
-    assert!(printed.contains("unknown scenario T99; available scenarios: T01, T02"), "{printed}");
+    assert!(
+        printed.contains("unknown scenario \"T99\"") && printed.contains("scenario list"),
+        "{printed}"
+    );
     let output = highwater(&["scenario", "run", "Q07", "--real"]);
     assert_eq!(output.status.code(), Some(1));
     let printed = text(&output.stderr);

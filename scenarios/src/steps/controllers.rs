@@ -2,9 +2,8 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use testkit::backend::{Between, Hold, Node, PendingRequest, Process, Proposal, QuorumView, Uuid};
-use testkit::client::error_name;
 
-use super::success_or_error;
+use super::{error_name, success_or_error};
 use crate::runner::{Runner, TOPIC};
 
 /// Maximum number of elections forced to move the active controller.

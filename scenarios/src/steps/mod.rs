@@ -8,8 +8,13 @@ mod sessions;
 mod state;
 mod transactions;
 
-use testkit::backend::Node;
-use testkit::client::error_name;
+use testkit::backend::{ErrorCode, Node};
+
+/// Kafka's name for an error code. Only a code without a name is shown as a number.
+pub(crate) fn error_name(code: i16) -> String {
+    let error = ErrorCode::from_code(code);
+    if error.code() == code { error.to_string() } else { format!("code {code}") }
+}
 
 fn success_or_error(code: i16) -> String {
     if code == 0 { "success".into() } else { format!("error {}", error_name(code)) }

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use testkit::backend::{Node, PendingRequest, ProduceResult, Stamp, Written};
-use testkit::client::error_name;
 
-use super::{leader_hint, produce_outcome};
+use super::{error_name, leader_hint, produce_outcome};
 use crate::runner::{Runner, TOPIC};
 
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,9 +2,8 @@
 
 use anyhow::{Context, Result, bail};
 use testkit::backend::{CONSUMER, FetchParams, FetchResult, Node, Process, Uuid};
-use testkit::client::error_name;
 
-use super::{leader_hint, success_or_error};
+use super::{error_name, leader_hint, success_or_error};
 use crate::runner::{Runner, TOPIC};
 
 impl Runner<'_> {

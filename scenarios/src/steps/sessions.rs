@@ -7,8 +7,8 @@ use testkit::backend::{
     Capability, FetchParams, FetchResult, Node, PendingRequest, SessionFetchParams,
     SessionFetchResult,
 };
-use testkit::client::error_name;
 
+use super::error_name;
 use crate::runner::{Runner, TOPIC};
 
 /// Longer than any response timeout, so that a fetch that is not completed early fails the

@@ -1,0 +1,168 @@
+//! Looks up the built-in scenarios by name, id or subject.
+
+use std::sync::LazyLock;
+
+use anyhow::{Result, anyhow, bail};
+use testkit::model::did_you_mean;
+
+use crate::library::{ENTRIES, SUBJECTS};
+use crate::{Scenario, unsupported_on_real};
+
+/// A built-in scenario and its name.
+pub(crate) struct Entry {
+    /// The subject, a slash, and a name within the subject.
+    name: &'static str,
+    scenario: Scenario,
+}
+
+/// An entry for a scenario that is written in Rust.
+pub(crate) const fn script(name: &'static str, scenario: Scenario) -> Entry {
+    Entry { name, scenario }
+}
+
+impl Scenario {
+    /// The name of a built-in scenario, including its subject. For any other scenario, this is
+    /// [`Scenario::name`].
+    ///
+    /// ```
+    /// assert_eq!(scenarios::find("T01")?.full_name(), "truncation/kip-101-restart");
+    /// # Ok::<(), anyhow::Error>(())
+    /// ```
+    pub fn full_name(&self) -> &'static str {
+        full_name_of(self.name).unwrap_or(self.name)
+    }
+}
+
+pub(crate) fn full_name_of(id: &str) -> Option<&'static str> {
+    named().find(|(_, scenario)| scenario.name == id).map(|(name, _)| name)
+}
+
+/// Returns every built-in scenario, grouped by subject.
+pub fn list() -> &'static [Scenario] {
+    static SCENARIOS: LazyLock<Vec<Scenario>> =
+        LazyLock::new(|| ENTRIES.iter().map(|entry| entry.scenario).collect());
+    &SCENARIOS
+}
+
+fn named() -> impl Iterator<Item = (&'static str, &'static Scenario)> {
+    ENTRIES.iter().map(|entry| entry.name).zip(list())
+}
+
+fn split(name: &str) -> (&str, &str) {
+    name.split_once('/').unwrap_or(("", name))
+}
+
+/// Finds a built-in scenario by name (`truncation/kip-101-restart`) or id (`T01`), ignoring case.
+///
+/// # Errors
+/// Fails if there is no match, and suggests a similar name.
+pub fn find(name: &str) -> Result<&'static Scenario> {
+    let is_match = |candidate: &str| candidate.eq_ignore_ascii_case(name);
+    if let Some((_, found)) = named().find(|(full, it)| is_match(full) || is_match(it.name)) {
+        return Ok(found);
+    }
+    if let Some(first) = in_subject(name).first() {
+        bail!("{name:?} is a subject; name one of its scenarios, such as {}", first.full_name());
+    }
+    let hint = suggestion(name).map_or(String::new(), |it| format!(" did you mean {it}?"));
+    Err(anyhow!("unknown scenario {name:?};{hint} `highwater scenario list` prints all names"))
+}
+
+/// Returns all scenarios of a subject (`truncation`), or else the one that [`find`] returns.
+///
+/// ```
+/// assert!(scenarios::select("truncation")?.len() > 1);
+/// assert_eq!(scenarios::select("T01")?.len(), 1);
+/// # Ok::<(), anyhow::Error>(())
+/// ```
+///
+/// # Errors
+/// As [`find`].
+pub fn select(name: &str) -> Result<Vec<&'static Scenario>> {
+    let group = in_subject(name);
+    if group.is_empty() { Ok(vec![find(name)?]) } else { Ok(group) }
+}
+
+fn in_subject(subject: &str) -> Vec<&'static Scenario> {
+    let subject = subject.trim_end_matches('/');
+    let members = named().filter(|(name, _)| split(name).0.eq_ignore_ascii_case(subject));
+    members.map(|(_, scenario)| scenario).collect()
+}
+
+/// The subject is compared separately, because a long common prefix makes any two names similar.
+fn suggestion(name: &str) -> Option<&'static str> {
+    let (subject, rest) = split(name);
+    let subjects = SUBJECTS.iter().copied();
+    let within = ENTRIES.iter().map(|entry| split(entry.name).1);
+    let ids = list().iter().map(|scenario| scenario.name);
+    let similar = did_you_mean(rest, within.chain(ids).chain(subjects.clone()))
+        .or_else(|| did_you_mean(subject, subjects))?;
+    let entry = ENTRIES.iter().find(|entry| split(entry.name).1 == similar);
+    Some(entry.map_or(similar, |entry| entry.name))
+}
+
+/// Returns the text of `highwater scenario list`: one line per scenario, grouped by subject, with
+/// its id, name, rules and title.
+pub fn listing() -> String {
+    let columns = |it: &Scenario| [it.name.to_owned(), it.full_name().into(), it.rules.join(",")];
+    // A scenario without an id has its name in both columns, and must not widen the first.
+    let rows: Vec<[String; 3]> = list().iter().map(columns).collect();
+    let [ids, names, rules] = [0, 1, 2].map(|at| {
+        rows.iter().filter(|row| row[0] != row[1]).map(|row| row[at].len()).max().unwrap_or(0)
+    });
+    let mut text = String::new();
+    for ([id, name, cited], scenario) in rows.iter().zip(list()) {
+        let label = if id == name { name.clone() } else { format!("{id:<ids$}  {name}") };
+        let (width, title) = (ids + 2 + names, scenario.title);
+        let note = if unsupported_on_real(scenario).is_some() { " (simulator only)" } else { "" };
+        text.push_str(&format!("{label:<width$}  {cited:<rules$}  {title}{note}\n"));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_name_and_id_finds_its_own_scenario_in_any_case() {
+        for (name, scenario) in named() {
+            for key in [name, scenario.name, &name.to_uppercase(), &scenario.name.to_lowercase()] {
+                assert!(std::ptr::eq(find(key).unwrap(), scenario), "{key}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_list_is_grouped_by_subject() {
+        let mut subjects: Vec<&str> = ENTRIES.iter().map(|entry| split(entry.name).0).collect();
+        subjects.dedup();
+        assert_eq!(subjects, SUBJECTS);
+    }
+
+    #[test]
+    fn a_subject_selects_its_scenarios() {
+        let ids = |name| select(name).unwrap().iter().map(|it| it.name).collect::<Vec<_>>();
+        assert_eq!(ids("Producers/"), ["X01", "X02", "X03", "X05"]);
+        assert_eq!(ids("isr/network-partition"), ["cut"]);
+        assert!(find("quorum").unwrap_err().to_string().contains("is a subject"));
+        assert!(select("").is_err());
+    }
+
+    #[test]
+    fn unknown_names_get_a_suggestion() {
+        for (typed, expected) in [
+            ("truncation/kip-101-restrat", Some("truncation/kip-101-restart")),
+            ("zombie-leader", Some("brokers/zombie-leader")),
+            ("isr/zombie_leader", Some("brokers/zombie-leader")),
+            ("truncaton", Some("truncation")),
+            ("quorum/xyz", Some("quorum")),
+            ("C02again", Some("C02-again")),
+            ("xyz", None),
+        ] {
+            assert_eq!(suggestion(typed), expected, "{typed}");
+        }
+        let error = find("zombie").unwrap_err().to_string();
+        assert!(error.contains("did you mean brokers/zombie-leader?"), "{error}");
+    }
+}
