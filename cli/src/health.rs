@@ -41,6 +41,7 @@ pub fn run(arguments: &HealthArguments) -> Result<()> {
     );
     let tls = arguments.tls.read()?;
     let mut client = Client::connect_over(&arguments.bootstrap, TIMEOUT, tls.as_ref())
+        .map(Client::internal)
         .with_context(|| not_serving(&arguments.bootstrap))?;
     check_quorum(&mut client, &arguments.bootstrap)?;
     let live = client.metadata()?.brokers.len();

@@ -167,6 +167,27 @@ impl FetchSessionCache {
         }
     }
 
+    /// The partitions that `request` would read, without applying it to its session. `None` if the
+    /// request would get a session error.
+    pub fn peek(&self, request: &SessionRequest) -> Option<BTreeSet<super::PartitionKey>> {
+        let mut keys: BTreeSet<_> = request.partitions.iter().map(|(key, _)| key.clone()).collect();
+        if request.is_full() {
+            return Some(keys);
+        }
+        let shard = lock(self.shard_of(request.session_id)?);
+        let session = lock(&shard.sessions.get(&request.session_id.get())?.session);
+        if session.epoch != request.session_epoch
+            || session.uses_topic_ids != request.uses_topic_ids()
+        {
+            return None;
+        }
+        keys.extend(session.partitions.iter().map(|partition| partition.key.clone()));
+        for key in &request.forgotten {
+            keys.remove(key);
+        }
+        Some(keys)
+    }
+
     /// Creates a session, evicting another if necessary (S02). Returns id 0 if there is no room.
     pub(super) fn maybe_create_session(
         &self,

@@ -27,6 +27,7 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 pub struct Client {
     stream: Socket,
     correlation_id: i32,
+    client_id: String,
 }
 
 impl Client {
@@ -58,12 +59,25 @@ impl Client {
                 tls.connect(host, stream).with_context(|| format!("cannot connect to {address}"))?
             }
         };
-        Ok(Client { stream, correlation_id: 0 })
+        Ok(Client { stream, correlation_id: 0, client_id: crate::CLIENT_ID.to_owned() })
     }
 
     /// Wraps a connected plaintext socket, keeping its options.
     pub fn from_stream(stream: TcpStream) -> Client {
-        Client { stream: Socket::Plain(stream), correlation_id: 0 }
+        let client_id = crate::CLIENT_ID.to_owned();
+        Client { stream: Socket::Plain(stream), correlation_id: 0, client_id }
+    }
+
+    /// Sets the `client.id` of later requests. The default is [`crate::CLIENT_ID`].
+    #[must_use]
+    pub fn with_client_id(self, client_id: &str) -> Client {
+        Client { client_id: client_id.to_owned(), ..self }
+    }
+
+    /// Marks later requests as Highwater's own, which client faults never affect.
+    #[must_use]
+    pub fn internal(self) -> Client {
+        self.with_client_id(crate::INTERNAL_CLIENT_ID)
     }
 
     /// Sends a request with the given API version and waits for its response.
@@ -101,7 +115,7 @@ impl Client {
     pub fn send(&mut self, version: i16, request: RequestBody) -> Result<i32> {
         self.correlation_id += 1;
         let header =
-            request_header(request.api_key(), version, self.correlation_id, Some("testkit"));
+            request_header(request.api_key(), version, self.correlation_id, Some(&self.client_id));
         // Use one write: with TCP_NODELAY, each part would become its own packet.
         self.stream.write_all(&protocol::join_parts(encode_request(header, &request)?)?)?;
         self.stream.flush()?;

@@ -37,3 +37,8 @@ pub use requests::*;
 pub use responses::{error_name, fetch_partition, produce_partition};
 #[cfg(feature = "host")]
 pub use tls::ClientTls;
+
+/// The default `client.id` of the test client.
+pub const CLIENT_ID: &str = "testkit";
+/// The `client.id` of requests that inspect or administer a cluster. Client faults skip them.
+pub const INTERNAL_CLIENT_ID: &str = "highwater-internal";

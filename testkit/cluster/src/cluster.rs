@@ -306,6 +306,11 @@ impl Cluster {
         Client::connect(&self.address(node), self.plan.spec.timeout)
     }
 
+    /// Connects a client that client faults do not affect.
+    pub(crate) fn internal_client(&self, node: NodeId) -> Result<Client> {
+        self.client(node).map(Client::internal)
+    }
+
     /// The node's client address, as `host:port`.
     pub fn address(&self, node: NodeId) -> String {
         self.layout(node).client_address()
@@ -315,7 +320,7 @@ impl Cluster {
     pub fn metadata(&self) -> Result<MetadataResponse> {
         let mut last = None;
         for node in self.responsive_brokers().into_keys() {
-            match self.client(node).and_then(|mut client| client.metadata()) {
+            match self.internal_client(node).and_then(|mut client| client.metadata()) {
                 Ok(metadata) => return Ok(metadata),
                 Err(error) => last = Some(error),
             }

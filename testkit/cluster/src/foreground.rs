@@ -191,8 +191,9 @@ fn check_started(cluster: &mut Cluster) -> Result<()> {
 
 /// Checks that a broker sees `expected` live brokers, keeping the connection for the next attempt.
 fn probe(connection: &mut Option<Client>, address: &str, expected: usize) -> Result<()> {
-    let mut client =
-        connection.take().map_or_else(|| Client::connect(address, PROBE_TIMEOUT), Ok)?;
+    let mut client = connection
+        .take()
+        .map_or_else(|| Client::connect(address, PROBE_TIMEOUT).map(Client::internal), Ok)?;
     let live = client.metadata()?.brokers.len();
     *connection = Some(client);
     ensure!(live >= expected, "{live} of {expected} brokers are live");

@@ -30,7 +30,7 @@ impl Cluster {
         let request = create_topic_request(topic, partitions, configs);
         self.wait_for("the topic to be created", |cluster| {
             let node = *cluster.running_brokers().first().context("no broker is running")?;
-            let response = cluster.client(node)?.call(5, request.clone())?;
+            let response = cluster.internal_client(node)?.call(5, request.clone())?;
             let result = response.topics.first().context("CreateTopics response has no topic")?;
             match ErrorCode::from_code(result.error_code) {
                 // An earlier attempt may have succeeded although its response was lost.
@@ -42,7 +42,7 @@ impl Cluster {
         let wanted = partitions.len();
         self.wait_for("the topic to reach all brokers", |cluster| {
             for node in &nodes {
-                let mut client = cluster.client(*node)?;
+                let mut client = cluster.internal_client(*node)?;
                 let metadata = client.metadata()?;
                 let known = partitions_of(&metadata, topic);
                 if known.iter().filter(|partition| partition.leader_id >= 0).count() != wanted {
@@ -131,8 +131,11 @@ impl Cluster {
         partition: i32,
         offset: i64,
     ) -> Result<i64> {
-        let data =
-            self.client(node)?.fetch_with(12, fetch_request(topic, partition, offset), topic)?;
+        let data = self.internal_client(node)?.fetch_with(
+            12,
+            fetch_request(topic, partition, offset),
+            topic,
+        )?;
         let error = ErrorCode::from_code(data.error_code);
         ensure!(error == ErrorCode::None, "fetch from node {node} failed: {error:?}");
         Ok(data.high_watermark)

@@ -154,7 +154,7 @@ fn query_all<T: Send>(
 }
 
 fn fetch_metadata(address: &str, timeout: Duration) -> Result<(Client, MetadataResponse)> {
-    let mut client = Client::connect(address, timeout)?;
+    let mut client = Client::connect(address, timeout)?.internal();
     let metadata = client.metadata()?;
     Ok((client, metadata))
 }

@@ -61,7 +61,7 @@ impl Cluster {
         let nodes = self.running_brokers();
         self.wait_for("all brokers to be live on all nodes", move |cluster| {
             for node in &nodes {
-                let live = view::live_nodes(&cluster.client(*node)?.metadata()?);
+                let live = view::live_nodes(&cluster.internal_client(*node)?.metadata()?);
                 if live != nodes {
                     return Ok(Err(format!("node {node} sees {live:?}")));
                 }

@@ -141,7 +141,7 @@ impl Watcher {
         let first =
             connected.chain(&self.bootstrap).chain(self.addresses.values()).find_map(|address| {
                 let result = Client::connect_over(address, TIMEOUT, self.tls.as_ref());
-                let result = result.and_then(|mut client| client.metadata());
+                let result = result.and_then(|client| client.internal().metadata());
                 result.map_err(|error| last = Some(error)).ok()
             });
         let first = match (first, last) {
@@ -171,7 +171,7 @@ impl Watcher {
             Some(client) => client,
             None => {
                 let address = self.addresses.get(&broker).context("unknown broker address")?;
-                Client::connect_over(address, TIMEOUT, self.tls.as_ref())?
+                Client::connect_over(address, TIMEOUT, self.tls.as_ref())?.internal()
             }
         };
         let response = call(&mut client)?;
