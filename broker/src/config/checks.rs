@@ -9,6 +9,17 @@ pub(super) fn check(config: &BrokerConfig, reader: &mut Reader<'_>) {
     check_replication(config, reader);
     check_log(config, reader);
     check_sockets(config, reader);
+    check_agent(reader);
+}
+
+/// The agent link is not encrypted, so it must not leave the machine.
+fn check_agent(reader: &mut Reader<'_>) {
+    const KEY: &str = "highwater.agent.address";
+    if let Some(text) = reader.text(KEY)
+        && !text.parse::<std::net::SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+    {
+        reader.reject(KEY, text, "it must be a loopback address and port, such as 127.0.0.1:4000");
+    }
 }
 
 fn check_quorum(config: &BrokerConfig, reader: &mut Reader<'_>) {

@@ -35,6 +35,14 @@ pub(super) fn refused(pairs: &[(&str, &str)]) -> String {
     }
 }
 
+#[test]
+fn the_agent_link_is_loopback_only() {
+    loaded(&[("highwater.agent.address", "[::1]:4000")]);
+    for address in ["0.0.0.0:4000", "supervisor:4000", "127.0.0.1"] {
+        assert!(refused(&[("highwater.agent.address", address)]).contains("loopback"), "{address}");
+    }
+}
+
 /// Kafka 4.4.0 ignores these keys silently.
 #[test]
 fn keys_for_an_unknown_listener_warn_and_list_the_valid_prefixes() {

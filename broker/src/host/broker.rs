@@ -16,6 +16,7 @@ use storage::{DynDisk, RealDisk};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use super::agent::Agent;
 use super::connection_limits::ConnectionLimitUpdater;
 use super::errors::{DirsFailure, StartError};
 use super::fetchers::{self, FetcherRegistry, FetcherSettings, RealFetcherLink};
@@ -53,6 +54,8 @@ pub(super) struct NodeServices<'a> {
     pub(super) security: &'a Arc<NodeSecurity>,
     pub(super) observability: &'a Arc<Observability>,
     pub(super) controller: Option<&'a ControllerHost>,
+    #[allow(dead_code, reason = "client and disk faults use it")]
+    pub(super) agent: Option<&'a Agent>,
 }
 
 pub(super) struct RunningBroker {
@@ -81,7 +84,7 @@ impl RunningBroker {
         clock: MonotonicClock,
         dirs: Vec<DirToLoad>,
     ) -> Result<Self, StartError> {
-        let NodeServices { security, observability, controller } = services;
+        let NodeServices { security, observability, controller, .. } = services;
         let mut listeners =
             BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
         security.encrypt(&mut listeners);

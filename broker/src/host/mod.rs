@@ -14,7 +14,10 @@
 //! | `connection_limits.rs` | applies dynamic connection limits |
 //! | `security.rs` | TLS configuration and certificate reloading |
 //! | `observability.rs` | metrics, the request log and the trace file |
+//! | `agent/` | the link to the supervisor of a test cluster |
 
+#[doc(hidden)]
+pub mod agent;
 mod broker;
 mod cluster_id;
 mod connection_limits;

@@ -14,6 +14,7 @@ use protocol::Offset;
 use storage::{LogDir, RealDisk};
 use tokio::sync::watch;
 
+use super::agent::AgentTask;
 use super::broker::{NodeServices, RunningBroker};
 use super::errors::{FatalError, StartError};
 use super::log_dirs::{LockedDirs, lock_dirs};
@@ -35,6 +36,7 @@ pub struct Node {
     observability: Arc<Observability>,
     metrics: Option<Endpoint>,
     tasks: TaskGroup,
+    _agent: Option<AgentTask>,
     /// Held for their locks.
     _locked: Vec<LogDir>,
 }
@@ -113,6 +115,8 @@ impl Node {
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
             let security = Arc::new(NodeSecurity::of(&config)?);
             let listener = observability.bind(&config).await?;
+            let agent_task = AgentTask::connect(&config).await;
+            let agent = agent_task.as_ref().map(|task| task.agent().clone());
             let dirs = run_blocking(|| lock_dirs(&config, &options.cluster_id))?;
             let controller = if config.roles.controller {
                 let options = observability.with_trace_sinks(TraceRole::Controller, &options);
@@ -129,6 +133,7 @@ impl Node {
                     security: &security,
                     observability: &observability,
                     controller: controller.as_ref(),
+                    agent: agent.as_ref(),
                 };
                 Some(RunningBroker::start(&config, &options, services, clock, logs).await?)
             } else {
@@ -141,6 +146,7 @@ impl Node {
                 observability,
                 metrics,
                 tasks: TaskGroup::current(),
+                _agent: agent_task,
                 _locked: locked,
             })
         }))

@@ -11,6 +11,7 @@
 //!
 //! [`KafkaCluster`] runs Apache Kafka for comparison. Both clusters implement [`RealCluster`].
 
+mod agent;
 mod builder;
 mod cluster;
 mod compat;

@@ -254,7 +254,7 @@ impl Plan {
             command.extend_from_slice(&self.spec.wrapper);
             specs.insert(id, NodeSpec { settings, folder: self.node_dir(id), command });
         }
-        let supervisor = match &self.spec.mode {
+        let mut supervisor = match &self.spec.mode {
             RunMode::Processes(binary) => {
                 let binary = binary.clone().map_or_else(find_binary, Ok)?;
                 Supervisor::new(Hosting::Processes(binary), cluster_id, specs)
@@ -262,6 +262,9 @@ impl Plan {
             RunMode::RuntimePerNode => Supervisor::new(Hosting::OneProcess, cluster_id, specs),
             RunMode::SharedRuntime => Supervisor::on_shared_runtime(cluster_id, specs)?,
         };
+        if self.spec.fault_proxy {
+            supervisor.enable_agents()?;
+        }
         let mut cluster = Cluster { supervisor, mesh, plan: self };
         for node in cluster.nodes() {
             if cluster.mesh.is_some() {

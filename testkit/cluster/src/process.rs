@@ -71,6 +71,19 @@ impl NodeProcess {
         nodes: usize,
         cluster_id: Option<&str>,
     ) -> Result<NodeProcess> {
+        let variables = cluster_id.map(|id| (CLUSTER_ID.to_owned(), id.to_owned()));
+        NodeProcess::spawn(command, binary, properties, log, nodes, variables.as_slice())
+    }
+
+    /// Like [`NodeProcess::start_under`], with any environment variables.
+    pub(crate) fn spawn(
+        command: &[String],
+        binary: &Path,
+        properties: &Path,
+        log: &Path,
+        nodes: usize,
+        variables: &[(String, String)],
+    ) -> Result<NodeProcess> {
         let output = File::options()
             .create(true)
             .append(true)
@@ -83,7 +96,7 @@ impl NodeProcess {
         let child = Command::new(line.next().unwrap_or(binary.as_os_str()))
             .args(line)
             .env(WORKER_THREADS, threads)
-            .envs(cluster_id.map(|id| (CLUSTER_ID, id)))
+            .envs(variables.iter().cloned())
             .arg("serve")
             .arg(properties)
             .arg("--while-stdin")

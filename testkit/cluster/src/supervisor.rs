@@ -10,6 +10,9 @@ use broker::config::{BrokerConfig, merge};
 use broker::host::cluster_id_of;
 use tokio::runtime::Runtime;
 
+use crate::agent::{AgentServer, Agents};
+use crate::process::CLUSTER_ID;
+use crate::spec::Settings;
 use crate::task::{NodeTask, Phase};
 use crate::{NodeId, NodeProcess, NodeThread};
 
@@ -120,6 +123,7 @@ pub struct Supervisor {
     /// Failed nodes on the shared runtime that may still be closing their logs.
     draining: Vec<NodeTask>,
     shared_runtime: Option<Runtime>,
+    agent_server: Option<AgentServer>,
 }
 
 impl Supervisor {
@@ -132,8 +136,26 @@ impl Supervisor {
         cluster_id: Option<String>,
         specs: BTreeMap<NodeId, NodeSpec>,
     ) -> Self {
-        let (running, failed, draining) = Default::default();
-        Self { hosting, cluster_id, specs, running, failed, draining, shared_runtime: None }
+        let (running, failed, draining, shared_runtime, agent_server) = Default::default();
+        Self { hosting, cluster_id, specs, running, failed, draining, shared_runtime, agent_server }
+    }
+
+    /// Gives an agent link to every node that starts from now on.
+    pub(crate) fn enable_agents(&mut self) -> Result<()> {
+        self.agent_server = Some(AgentServer::start(&self.nodes())?);
+        Ok(())
+    }
+
+    /// The links to the nodes.
+    pub(crate) fn agents(&self) -> Result<&Agents> {
+        let agents = self.agent_server.as_ref().map(|server| &server.agents);
+        agents.context("this cluster was built without `with_faults(true)`")
+    }
+
+    fn note_frozen(&self, node: NodeId, is_frozen: bool) {
+        if let Ok(agents) = self.agents() {
+            agents.set_frozen(node, is_frozen);
+        }
     }
 
     pub(crate) fn on_shared_runtime(
@@ -219,17 +241,18 @@ impl Supervisor {
     pub fn start(&mut self, node: NodeId) -> Result<()> {
         let spec = self.spec(node)?;
         ensure!(!self.running.contains_key(&node), "node {node} is already running");
+        let link = self.agents().map(|agents| agents.admit(node)).unwrap_or_default();
         let running = match &self.hosting {
-            Hosting::Processes(binary) => Running::Process(NodeProcess::start_under(
+            Hosting::Processes(binary) => Running::Process(NodeProcess::spawn(
                 &spec.command,
                 binary,
                 &write_properties(spec)?,
                 &spec.folder.join(OUTPUT_FILE),
                 self.specs.len(),
-                self.cluster_id.as_deref(),
+                &environment(self.cluster_id.as_deref(), link),
             )?),
             Hosting::OneProcess => {
-                let (config, _) = BrokerConfig::from_settings(&merge([&spec.settings]))?;
+                let (config, _) = BrokerConfig::from_settings(&merge([&spec.settings, &link]))?;
                 let cluster_id =
                     self.cluster_id.clone().map_or_else(|| cluster_id_of(&config), Ok)?;
                 match &self.shared_runtime {
@@ -307,12 +330,14 @@ impl Supervisor {
     pub fn freeze(&mut self, node: NodeId) -> Result<()> {
         match self.find(node)? {
             running if running.is_frozen() => bail!("node {node} is already frozen"),
-            Running::Process(process) => process.freeze(),
-            Running::Thread(thread) => thread.freeze(),
+            Running::Process(process) => process.freeze()?,
+            Running::Thread(thread) => thread.freeze()?,
             Running::Task(_) => {
                 bail!("node {node} shares its runtime and cannot be frozen; use another RunMode")
             }
         }
+        self.note_frozen(node, true);
+        Ok(())
     }
 
     /// Resumes a frozen node.
@@ -325,6 +350,7 @@ impl Supervisor {
             Running::Thread(thread) if thread.is_frozen() => thread.thaw(),
             _ => bail!("node {node} is not frozen"),
         }
+        self.note_frozen(node, false);
         Ok(())
     }
 
@@ -369,6 +395,7 @@ impl Supervisor {
 
     fn take(&mut self, node: NodeId) -> Result<Running> {
         self.spec(node)?;
+        self.note_frozen(node, false);
         self.running.remove(&node).with_context(|| format!("node {node} is not running"))
     }
 
@@ -434,6 +461,13 @@ impl Supervisor {
 
 fn failed_path(dir: &Path) -> PathBuf {
     dir.with_extension(FAILED_DIR_EXTENSION)
+}
+
+/// A child's variables. The settings of its agent link go here to keep the token off the disk.
+fn environment(cluster_id: Option<&str>, link: Settings) -> Vec<(String, String)> {
+    let variable = |key: String| format!("KAFKA_{}", key.to_uppercase().replace('.', "_"));
+    let link = link.into_iter().map(|(key, value)| (variable(key), value));
+    link.chain(cluster_id.map(|id| (CLUSTER_ID.to_owned(), id.to_owned()))).collect()
 }
 
 fn write_properties(spec: &NodeSpec) -> Result<PathBuf> {

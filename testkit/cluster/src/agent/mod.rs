@@ -1,0 +1,266 @@
+//! The supervisor's end of the agent links; [`broker::host::agent`] is the nodes' end.
+//!
+//! Each start of a node gets a new random token, which both authenticates and identifies it.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+use broker::host::agent::link::{
+    Call, Connection, Handler, Link, LinkDriver, LinkError, Request, decode, encode,
+};
+use broker::host::agent::{ADDRESS_KEY, PUBLISH, State, TOKEN_KEY};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
+
+use crate::NodeId;
+use crate::spec::Settings;
+use crate::thread::single_worker_runtime;
+
+const MAX_TOKEN_BYTES: usize = 64;
+/// Time allowed for a new connection to send its token.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time allowed for a running node to apply published state.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a failed `accept`, which usually means file descriptor exhaustion.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+struct Peer {
+    /// The token of the node's latest start.
+    token: Option<String>,
+    link: Option<Link>,
+    is_frozen: bool,
+    /// Outlives the node's restarts.
+    state: State,
+}
+
+/// The links to a cluster's nodes. Cheap to clone. Its methods block, and work on any thread.
+#[derive(Clone)]
+pub(crate) struct Agents {
+    address: SocketAddr,
+    peers: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
+    handlers: Arc<Mutex<BTreeMap<&'static str, Handler<NodeId>>>>,
+}
+
+impl fmt::Debug for Agents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Agents").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+/// Accepts and drives the links until it is dropped.
+#[derive(Debug)]
+pub(crate) struct AgentServer {
+    pub(crate) agents: Agents,
+    runtime: Option<Runtime>,
+}
+
+impl AgentServer {
+    pub(crate) fn start(nodes: &[NodeId]) -> Result<AgentServer> {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .context("cannot listen for agent links on the loopback interface")?;
+        listener.set_nonblocking(true)?;
+        let peers = nodes.iter().map(|node| (*node, Peer::default())).collect();
+        let agents = Agents {
+            address: listener.local_addr()?,
+            peers: Arc::new(Mutex::new(peers)),
+            handlers: Arc::default(),
+        };
+        let runtime = single_worker_runtime("agent-links")?;
+        let listener = {
+            let _context = runtime.enter();
+            TcpListener::from_std(listener)?
+        };
+        runtime.spawn(agents.clone().accept(listener));
+        Ok(AgentServer { agents, runtime: Some(runtime) })
+    }
+}
+
+impl Drop for AgentServer {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+        // Handlers may hold the agents, which would be a reference cycle.
+        let handlers = std::mem::take(&mut *self.agents.handlers.lock());
+        drop(handlers);
+    }
+}
+
+/// A request that was sent to a node.
+struct InFlight {
+    response: mpsc::Receiver<Result<String, LinkError>>,
+    _call: Call,
+}
+
+impl InFlight {
+    fn send(link: &Link, name: &str, body: &str) -> Result<InFlight, LinkError> {
+        let (sender, response) = mpsc::channel();
+        let call = link.request(name, body, Box::new(move |result| drop(sender.send(result))))?;
+        Ok(InFlight { response, _call: call })
+    }
+
+    fn wait(self, sent: Instant, timeout: Duration) -> Result<String, LinkError> {
+        let response = self.response.recv_timeout(timeout.saturating_sub(sent.elapsed()));
+        response.unwrap_or_else(|_| Err(LinkError::Failed(format!("no response in {timeout:?}"))))
+    }
+}
+
+#[allow(dead_code, reason = "client and disk faults use these")]
+impl Agents {
+    /// Replaces the value of `key` on one node, now and after every restart. Returns once the node
+    /// has applied it. A node that is down gets it at startup, and a frozen one when it is thawed.
+    pub(crate) fn publish(&self, node: NodeId, key: &str, value: &impl Serialize) -> Result<()> {
+        self.publish_encoded(Some(node), key, encode(value).map_err(anyhow::Error::msg)?)
+    }
+
+    /// Like [`Agents::publish`], on every node.
+    pub(crate) fn publish_all(&self, key: &str, value: &impl Serialize) -> Result<()> {
+        self.publish_encoded(None, key, encode(value).map_err(anyhow::Error::msg)?)
+    }
+
+    /// Sends a request to a node. Fails at once if it is frozen, down or not yet connected.
+    pub(crate) fn call<Resp: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        name: &str,
+        request: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<Resp> {
+        let response = self.call_all(&[node], name, request, timeout).remove(&node);
+        response.context("no response")?.with_context(|| format!("node {node}"))
+    }
+
+    /// Like [`Agents::call`], on several nodes concurrently.
+    pub(crate) fn call_all<Resp: DeserializeOwned>(
+        &self,
+        nodes: &[NodeId],
+        name: &str,
+        request: &impl Serialize,
+        timeout: Duration,
+    ) -> BTreeMap<NodeId, Result<Resp>> {
+        let (body, sent) = (encode(request).map_err(LinkError::Failed), Instant::now());
+        let send = |node| InFlight::send(&self.responsive_link(node)?, name, &body.clone()?);
+        let calls: Vec<_> = nodes.iter().map(|node| (*node, send(*node))).collect();
+        let finish = |call: Result<InFlight, LinkError>| {
+            decode(&call?.wait(sent, timeout)?).map_err(anyhow::Error::msg)
+        };
+        calls.into_iter().map(|(node, call)| (node, finish(call))).collect()
+    }
+
+    /// Handles the nodes' requests named `name`, in arrival order. `handle` runs on the links'
+    /// thread, so it must not block, publish or call.
+    pub(crate) fn serve<Req: DeserializeOwned, Resp: Serialize>(
+        &self,
+        name: &'static str,
+        handle: impl Fn(NodeId, Req) -> Result<Resp, String> + Send + Sync + 'static,
+    ) {
+        let handler: Handler<NodeId> =
+            Arc::new(move |node, body| encode(&handle(node, decode(body)?)?));
+        self.handlers.lock().insert(name, handler);
+    }
+}
+
+impl Agents {
+    /// Returns the settings with which a node that is about to start can connect. Its previous
+    /// token stops working.
+    pub(crate) fn admit(&self, node: NodeId) -> Settings {
+        let token = format!("{:032x}", rand::random::<u128>());
+        let mut peers = self.peers.lock();
+        let peer = peers.entry(node).or_default();
+        (peer.token, peer.link, peer.is_frozen) = (Some(token.clone()), None, false);
+        [(ADDRESS_KEY.to_owned(), self.address.to_string()), (TOKEN_KEY.to_owned(), token)].into()
+    }
+
+    /// Records whether a node is frozen, so that nothing waits for its responses.
+    pub(crate) fn set_frozen(&self, node: NodeId, is_frozen: bool) {
+        if let Some(peer) = self.peers.lock().get_mut(&node) {
+            peer.is_frozen = is_frozen;
+        }
+    }
+
+    fn responsive_link(&self, node: NodeId) -> Result<Link, LinkError> {
+        let error = match self.peers.lock().get(&node) {
+            Some(Peer { is_frozen: true, .. }) => "the node is frozen",
+            Some(Peer { link: Some(link), .. }) => return Ok(link.clone()),
+            _ => "the node has not connected to its supervisor",
+        };
+        Err(LinkError::Failed(error.to_owned()))
+    }
+
+    fn publish_encoded(&self, only: Option<NodeId>, key: &str, value: String) -> Result<()> {
+        let change = State::from([(key.to_owned(), value)]);
+        let body = encode(&change).map_err(anyhow::Error::msg)?;
+        let (mut calls, sent) = (Vec::new(), Instant::now());
+        // Sending under the lock keeps each node's changes in the order of the stored state.
+        for (node, peer) in self.peers.lock().iter_mut() {
+            if only.is_some_and(|only| only != *node) {
+                continue;
+            }
+            peer.state.extend(change.clone());
+            let call = peer.link.as_ref().map(|link| InFlight::send(link, PUBLISH, &body));
+            calls.extend(call.filter(|call| !peer.is_frozen || call.is_err()).map(|c| (*node, c)));
+        }
+        for (node, call) in calls {
+            match call.and_then(|call| call.wait(sent, PUBLISH_TIMEOUT)) {
+                Ok(_) | Err(LinkError::Closed) => {}
+                Err(error) => return Err(anyhow!("cannot update {key} on node {node}: {error}")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn accept(self, listener: TcpListener) {
+        loop {
+            match listener.accept().await {
+                Ok((stream, _)) => drop(tokio::spawn(self.clone().drive(stream))),
+                Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+            }
+        }
+    }
+
+    /// Authenticates a connection and drives it until it closes.
+    async fn drive(self, stream: TcpStream) -> Option<()> {
+        let mut connection = Connection::new(stream).ok()?;
+        let token = tokio::time::timeout(HANDSHAKE_TIMEOUT, connection.read_line(MAX_TOKEN_BYTES));
+        let (node, state, driver) = self.register(&token.await.ok()?.ok()?)?;
+        connection.write_line(&state).await.ok()?;
+        driver.run(connection, Box::new(move |request| self.on_request(node, request))).await;
+        Some(())
+    }
+
+    /// Gives the token's owner a new link, which carries every change after the returned state.
+    fn register(&self, token: &str) -> Option<(NodeId, String, LinkDriver)> {
+        let mut peers = self.peers.lock();
+        let is_owner = |peer: &Peer| peer.token.as_deref().is_some_and(|own| is_same(own, token));
+        let (node, peer) = peers.iter_mut().find(|(_, peer)| is_owner(peer))?;
+        let (link, driver) = Link::open();
+        peer.link = Some(link);
+        Some((*node, encode(&peer.state).ok()?, driver))
+    }
+
+    fn on_request(&self, node: NodeId, request: Request) {
+        let handler = self.handlers.lock().get(request.name.as_str()).cloned();
+        let result = match handler {
+            Some(handler) => handler(node, &request.body),
+            None => Err(format!("the supervisor cannot handle {:?}", request.name)),
+        };
+        request.respond(result);
+    }
+}
+
+/// Compares tokens in a time that does not depend on where they differ.
+fn is_same(one: &str, other: &str) -> bool {
+    let differences = one.bytes().zip(other.bytes()).fold(0, |bits, (a, b)| bits | (a ^ b));
+    one.len() == other.len() && differences == 0
+}
