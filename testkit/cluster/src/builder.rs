@@ -39,6 +39,14 @@ impl ClusterBuilder {
         self
     }
 
+    /// Runs the quorum on `count` dedicated controllers, with ids from 3000, instead of on the
+    /// brokers.
+    #[must_use]
+    pub fn controllers(mut self, count: i32) -> Self {
+        self.spec.quorum = Quorum::Dedicated { controllers: count };
+        self
+    }
+
     /// Uses a dynamic quorum (KIP-853). The first `count` nodes start as voters, and the others can
     /// be added at run time.
     #[must_use]

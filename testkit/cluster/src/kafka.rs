@@ -12,6 +12,8 @@ use protocol::messages::metadata_response::MetadataResponsePartition;
 use rustix::process::{Pid, test_kill_process};
 use tempfile::TempDir;
 
+use super::exit_guard::ExitGuard;
+use super::plan::FIRST_CONTROLLER_ID;
 use super::ports::PortLease;
 use super::topics::{create_topic_request, partitions_of, read_log_files};
 use super::view::live_nodes;
@@ -29,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xshare:auto -Djava.awt.headless=true";
 const HEAP: &str = "256m";
 
-/// A running Apache Kafka cluster of combined broker and controller nodes. Dropping it stops it.
+/// A running Apache Kafka cluster. Dropping it stops it.
 #[derive(Debug)]
 pub struct KafkaCluster {
     script: PathBuf,
@@ -37,6 +39,8 @@ pub struct KafkaCluster {
     ports: BTreeMap<NodeId, u16>,
     running: BTreeSet<NodeId>,
     frozen: BTreeSet<NodeId>,
+    /// Runs `refkafka down` if this process dies, because the JVMs would outlive it.
+    _guard: ExitGuard,
     _lease: PortLease,
 }
 
@@ -73,35 +77,59 @@ impl KafkaCluster {
         racks: bool,
         settings: &[(&str, &str)],
     ) -> Result<Self> {
-        let start = || Self::try_start(script, nodes, racks, settings);
+        Self::start_with_controllers(script, nodes, 0, racks, settings)
+    }
+
+    /// Like [`KafkaCluster::start`], with the quorum on dedicated controllers whose ids start at
+    /// 3000. With 0, every broker is also a controller.
+    ///
+    /// # Errors
+    /// The cluster does not start.
+    pub fn start_with_controllers(
+        script: &Path,
+        brokers: NodeId,
+        controllers: NodeId,
+        racks: bool,
+        settings: &[(&str, &str)],
+    ) -> Result<Self> {
+        let start = || Self::try_start(script, brokers, controllers, racks, settings);
         (1..ATTEMPTS).find_map(|_| start().ok()).map_or_else(start, Ok)
     }
 
     fn try_start(
         script: &Path,
-        nodes: NodeId,
+        brokers: NodeId,
+        controllers: NodeId,
         racks: bool,
         settings: &[(&str, &str)],
     ) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("kafka-").tempdir()?;
-        let lease = PortLease::acquire(2 * usize::try_from(nodes)?)?;
+        let lease = PortLease::acquire(2 * usize::try_from(brokers + controllers)?)?;
         let first = lease.first;
         // Each node has a client port followed by a controller port.
         let (mut ports, mut running) = (BTreeMap::new(), BTreeSet::new());
-        for (node, port) in (1..=nodes).zip((first..).step_by(2)) {
+        let nodes = (1..=brokers).chain(FIRST_CONTROLLER_ID..FIRST_CONTROLLER_ID + controllers);
+        for (node, port) in nodes.zip((first..).step_by(2)) {
             ports.insert(node, port);
             running.insert(node);
         }
+        let arguments = [script.as_os_str(), directory.path().as_os_str()];
+        let guard = ExitGuard::new(r#""$1" down --dir "$2" --wipe"#, &arguments);
         let cluster = Self {
             script: script.to_owned(),
             directory,
             ports,
             running,
             frozen: BTreeSet::new(),
+            _guard: guard,
             _lease: lease,
         };
-        let (count, port) = (nodes.to_string(), first.to_string());
+        let (count, port) = (brokers.to_string(), first.to_string());
         let mut arguments = vec!["--brokers", &count, "--port", &port, "--heap", HEAP];
+        let dedicated = controllers.to_string();
+        if controllers > 0 {
+            arguments.extend(["--controllers", &dedicated]);
+        }
         let settings: Vec<String> =
             settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
         arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
@@ -134,9 +162,10 @@ impl KafkaCluster {
         fs::read_to_string(self.node_dir(node).join("log")).unwrap_or_default()
     }
 
-    /// The nodes that run and are not frozen.
+    /// The brokers that run and are not frozen.
     pub fn responsive(&self) -> Vec<NodeId> {
-        self.running.difference(&self.frozen).copied().collect()
+        let nodes = self.running.difference(&self.frozen).copied();
+        nodes.filter(|node| *node < FIRST_CONTROLLER_ID).collect()
     }
 
     /// Fetches metadata from the first broker that responds.

@@ -17,6 +17,7 @@ mod cluster;
 mod compat;
 pub mod control;
 mod encryption;
+mod exit_guard;
 pub mod foreground;
 mod http;
 mod kafka;
@@ -62,4 +63,4 @@ pub use view::{ClusterView, EpochStart, PartitionView, ReplicaView, snapshot};
 
 // Shared with other crates of this workspace; not part of the API.
 #[doc(hidden)]
-pub use {task::error_chain, topics::partitions_of};
+pub use {exit_guard::ExitGuard, task::error_chain, topics::partitions_of};

@@ -3,13 +3,14 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+
+use crate::ExitGuard;
 
 /// The environment variable that sets tokio's worker count.
 const WORKER_THREADS: &str = "TOKIO_WORKER_THREADS";
@@ -21,30 +22,8 @@ pub(crate) const CLUSTER_ID: &str = "CLUSTER_ID";
 #[derive(Debug)]
 pub struct NodeProcess {
     child: Child,
-    frozen: Option<ThawGuard>,
-}
-
-/// A frozen node cannot notice that its parent died. This helper shell waits on its own pipe and
-/// then resumes the node. Contains `None` if no shell could be started.
-#[derive(Debug)]
-struct ThawGuard(Option<Child>);
-
-impl ThawGuard {
-    fn of(process: u32) -> ThawGuard {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("read end; kill -CONT {process}")]).process_group(0);
-        ThawGuard(
-            shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok(),
-        )
-    }
-}
-
-impl Drop for ThawGuard {
-    fn drop(&mut self) {
-        if let Some(shell) = &mut self.0 {
-            let _ = shell.kill().and_then(|()| shell.wait());
-        }
-    }
+    /// A frozen node cannot notice that its parent died, so the guard resumes it.
+    frozen: Option<ExitGuard>,
 }
 
 impl NodeProcess {
@@ -143,7 +122,7 @@ impl NodeProcess {
 
     /// Sends SIGSTOP and waits for it to take effect. Sockets stay open but nothing responds.
     pub fn freeze(&mut self) -> Result<()> {
-        self.frozen = Some(ThawGuard::of(self.id()));
+        self.frozen = Some(ExitGuard::new(&format!("kill -CONT {}", self.id()), &[]));
         self.signal(Signal::STOP)?;
         // The signal is asynchronous: on a busy machine, threads keep running for a while.
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;

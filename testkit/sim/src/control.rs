@@ -28,10 +28,10 @@ impl Simulation {
     pub fn start(&mut self, id: NodeId) -> Result<()> {
         let trace = self.trace.clone();
         let (settings, seed) = (self.config.settings.clone(), self.config.seed);
-        let nodes = self.node_ids.clone();
+        let controllers = self.controller_ids();
         let node = self.nodes.get_mut(&id).context("no such node")?;
         ensure!(node.running.is_none(), "node {id} is already running");
-        node.start(&settings, &nodes, seed, &trace)?;
+        node.start(&settings, &controllers, seed, &trace)?;
         self.emit(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
         self.settle(id, Woken::BOTH)
     }
@@ -109,10 +109,11 @@ impl Simulation {
 
     /// Exits a stopping process once its broker may shut down and its controller has handed over.
     pub(super) fn maybe_end_process(&mut self, id: NodeId, now: Now) -> Result<()> {
+        let is_broker = self.nodes[&id].is_broker();
         let Some(process) = self.process(id).filter(|process| process.stopping) else {
             return Ok(());
         };
-        let closes = process.closed_by.is_none() && process.broker.may_stop();
+        let closes = process.closed_by.is_none() && (!is_broker || process.broker.may_stop());
         if closes {
             let timeout = match process.controller.resign(&BTreeSet::new(), now) {
                 Some(_) => HANDOVER_TIMEOUT,

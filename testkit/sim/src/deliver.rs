@@ -126,11 +126,12 @@ impl Simulation {
 
     pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
         let now = self.nodes[&id].clock.read();
+        let is_broker = self.nodes[&id].is_broker();
         let Some(process) = self.process(id) else {
             return;
         };
         match request {
-            RpcRequest::Kafka { .. } if process.closed_by.is_some() => {
+            RpcRequest::Kafka { .. } if process.closed_by.is_some() || !is_broker => {
                 self.respond(rpc, RpcResponse::Broken);
             }
             RpcRequest::Kafka { version, body } => {

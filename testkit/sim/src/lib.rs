@@ -23,7 +23,7 @@
 //! |---|---|
 //! | `world` | event queue, stepping and RPC tracking |
 //! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
-//! | `node`, `links` | one node, and the host traits its broker uses |
+//! | `node`, `roles`, `links` | one node, its roles, and the host traits its broker uses |
 //! | `control`, `query` | actions on a cluster; queries and waits |
 //! | `volumes`, `disk_jobs` | wiped, restored and stalled disks |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
@@ -47,6 +47,7 @@ mod observe;
 mod query;
 mod quorum_storage;
 pub mod random;
+mod roles;
 mod run;
 mod sending;
 mod settle;

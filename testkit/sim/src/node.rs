@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use broker::config::Roles;
 use broker::core::coordinators::groups::GroupConfig;
 use broker::core::coordinators::transactions::TransactionSettings;
 use broker::core::host::{ClientIdentity, ControllerReply, Host, NoCertificates};
@@ -200,6 +201,7 @@ pub struct SimNode {
     pub disk: SimDisk,
     /// The node's clocks.
     pub clock: SimClock,
+    pub(super) roles: Roles,
     pub(super) quorum_storage: SimQuorumStorage,
     pub(super) incarnation: u32,
     /// The last incarnation before the metadata directory was formatted.
@@ -245,9 +247,10 @@ fn uuid_of(node: NodeId, life: u32, what: u8) -> Uuid {
 }
 
 impl SimNode {
-    pub(super) fn new(id: NodeId, clock: SimClock) -> Self {
+    pub(super) fn new(id: NodeId, roles: Roles, clock: SimClock) -> Self {
         Self {
             id,
+            roles,
             disk: SimDisk::new(),
             clock,
             quorum_storage: SimQuorumStorage::new(),
@@ -327,7 +330,7 @@ impl SimNode {
             peer_calls: BTreeMap::new(),
             call_queue: Vec::new(),
             core_wake: now.monotonic,
-            broker_wake: now.monotonic,
+            broker_wake: if self.roles.broker { now.monotonic } else { Instant(Duration::MAX) },
             timer: None,
             serving: BTreeMap::new(),
             parked_reads: Vec::new(),
@@ -403,7 +406,8 @@ impl SimNode {
         // A future voter starts with an empty voter set.
         let knows = voters.contains(&self.id);
         let mut quorum = QuorumConfig::new(self.id, if knows { voters } else { Vec::new() });
-        quorum.is_dynamic = is_dynamic;
+        // A broker-only node has a controller that never runs, and only an observer may lack voters.
+        quorum.is_dynamic = is_dynamic || !self.roles.controller;
         quorum.directory_id = if is_dynamic { self.directory_id() } else { Uuid::ZERO };
         quorum.election_timeout = settings.quorum_election_timeout;
         quorum.fetch_timeout = settings.quorum_fetch_timeout;

@@ -38,9 +38,10 @@ impl Simulation {
     /// Whether every running broker is unfenced, according to both the controller and all running
     /// brokers.
     pub fn all_live(&self) -> bool {
-        self.nodes.values().filter_map(|node| node.running()).all(|process| {
+        let brokers = || self.nodes.values().filter(|node| node.is_broker());
+        brokers().filter_map(|node| node.running()).all(|process| {
             process.broker.lifecycle.state() == LifecycleState::Running
-                && self.nodes.values().filter(|node| node.running().is_some()).all(|other| {
+                && brokers().filter(|node| node.running().is_some()).all(|other| {
                     process.broker.metadata().alive(other.id).is_some()
                         && self.cluster.is_active(other.id)
                 })
@@ -61,7 +62,7 @@ impl Simulation {
         let to = self
             .nodes
             .values()
-            .find(|node| node.is_responsive())
+            .find(|node| node.is_broker() && node.is_responsive())
             .map(|node| node.id)
             .context("no node is running")?;
         match self.call(to, CREATE_TOPICS_VERSION, request)? {

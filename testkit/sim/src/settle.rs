@@ -50,17 +50,19 @@ impl Woken {
 impl Simulation {
     /// Runs all work that is due on a node or caused by its latest input.
     pub(super) fn settle(&mut self, id: NodeId, woken: Woken) -> Result<()> {
-        let now = self.nodes[&id].clock.read();
+        let node = &self.nodes[&id];
+        let (now, roles) = (node.clock.read(), node.roles);
         let Some(process) = self.process(id) else {
             return Ok(());
         };
-        let ticks = process.controller.next_wakeup() <= now.monotonic;
+        let ticks = roles.controller && process.controller.next_wakeup() <= now.monotonic;
         if ticks {
             process.controller.on_tick(now);
         }
-        let controller = woken.controller || ticks || process.stopping;
-        let broker =
-            process.closed_by.is_none() && (woken.broker || process.broker_wake <= now.monotonic);
+        let controller = roles.controller && (woken.controller || ticks || process.stopping);
+        let broker = roles.broker
+            && process.closed_by.is_none()
+            && (woken.broker || process.broker_wake <= now.monotonic);
         let reads =
             controller || process.parked_reads.iter().any(|read| read.until <= now.monotonic);
         if controller {

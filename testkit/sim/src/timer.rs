@@ -1,5 +1,7 @@
 //! Schedules a simulated node's next wakeup.
 
+use std::time::Duration;
+
 use protocol::NodeId;
 use replication::time::Instant;
 
@@ -25,13 +27,14 @@ impl RunningNode {
 impl Simulation {
     /// Sets the node's timer to the earliest deadline of its components.
     pub(super) fn arm_timer(&mut self, id: NodeId) {
+        let is_controller = self.nodes[&id].is_controller();
         let Some(process) = self.process(id) else {
             return;
         };
         let reads = process.parked_reads.iter().map(|read| read.until);
-        let next =
-            reads.fold(process.broker_wake.min(process.controller.next_wakeup()), Instant::min);
-        if process.timer.is_some_and(|at| at <= next) {
+        let controller = is_controller.then(|| process.controller.next_wakeup());
+        let next = reads.chain(controller).fold(process.broker_wake, Instant::min);
+        if next == Instant(Duration::MAX) || process.timer.is_some_and(|at| at <= next) {
             return;
         }
         process.timer = Some(next);

@@ -15,7 +15,7 @@ use testkit_checker::history::Recorder;
 use testkit_checker::invariants::{Checker, FaultModel, Violation};
 
 use super::clients::{Client, RAW_CLIENT};
-use super::clock::{SimClock, VirtualTime};
+use super::clock::VirtualTime;
 use super::links::{SimTrace, TraceEntry};
 use super::network::{
     Address, Delivery, Envelope, Kind, Network, NetworkConfig, Payload, RpcRequest, RpcResponse,
@@ -177,16 +177,17 @@ impl Simulation {
 
     /// Like [`Simulation::new`], but writes to an empty trace that can outlive the simulation.
     pub(super) fn traced(config: SimConfig, trace: SimTrace) -> Result<Self> {
+        Self::build(config, 0, trace)
+    }
+
+    pub(super) fn build(config: SimConfig, controllers: i32, trace: SimTrace) -> Result<Self> {
         // This also disables any bugs left on by an earlier simulation on this thread.
         super::bugs::switch_on(&config.bugs)?;
         let mut random = SimRandom::new(config.seed);
         let network = Network::new(config.network, random.fork());
         let time = VirtualTime::default();
-        let node_ids: Vec<NodeId> = (1..=config.nodes).map(NodeId).collect();
-        let nodes = node_ids
-            .iter()
-            .map(|id| (*id, SimNode::new(*id, SimClock::new(time.clone()))))
-            .collect();
+        let nodes = super::roles::create_nodes(config.nodes, controllers, &time);
+        let node_ids: Vec<NodeId> = nodes.keys().copied().collect();
         let mut simulation = Self {
             time,
             queue: BTreeMap::new(),

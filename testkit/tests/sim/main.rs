@@ -5,6 +5,7 @@ mod bugs;
 mod clocks;
 mod compaction;
 mod controllers;
+mod dedicated_controllers;
 mod eligible;
 mod groups;
 mod histories;
