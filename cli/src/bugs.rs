@@ -1,6 +1,5 @@
 //! `--bug NAME` for `scenario run` and `sim`: enables a historical replication bug from
-//! `replication::bugs`. A build without the `historical-bugs` feature rejects the option and
-//! explains how to enable it.
+//! `replication::bugs` in the simulator.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -9,14 +8,13 @@ use replication::bugs::Bug;
 /// The `--bug` option.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BugArgument {
-    /// Enable a historical bug (repeatable; an unknown name lists them all). Requires a build with
-    /// the `historical-bugs` feature.
+    /// Enable a historical bug in the simulator (repeatable; an unknown name lists them all).
     #[arg(long = "bug", value_name = "NAME")]
     names: Vec<String>,
 }
 
 impl BugArgument {
-    /// Resolves the names. Fails if one is unknown or this build has no historical bugs.
+    /// Resolves the names. Fails if one is unknown.
     pub fn bugs(&self) -> Result<Vec<Bug>> {
         let mut bugs = Vec::new();
         for name in &self.names {
@@ -33,7 +31,6 @@ impl BugArgument {
             };
             bugs.push(bug);
         }
-        testkit::sim::bugs::ensure_built_in(&bugs)?;
         Ok(bugs)
     }
 

@@ -3,8 +3,12 @@
 //! Each bug sits next to the correct rule as `if bugs::is_on(Bug::X) { ... }`, so tests can show
 //! the damage it does and that an invariant detects it.
 //!
-//! Bugs need the `historical-bugs` feature and are enabled per thread. Without the feature,
-//! [`is_on`] is a constant `false` and the faulty branches are compiled out.
+//! A bug is in effect only while a simulator call is on the thread's stack ([`SimulationScope`]).
+//! No setting or global switch exists, so a real node has no bug even if it shares a thread with a
+//! simulation.
+
+use std::cell::Cell;
+use std::marker::PhantomData;
 
 /// A deliberately incorrect variant of a replication rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -202,35 +206,58 @@ impl Bug {
     }
 }
 
-#[cfg(feature = "historical-bugs")]
-mod switch {
-    use std::cell::Cell;
+thread_local! {
+    /// The bugs that simulated nodes on this thread have, as a bit set.
+    static SELECTED: Cell<u64> = const { Cell::new(0) };
+    /// The bugs in effect: `SELECTED` within a [`SimulationScope`], and none outside.
+    static ON: Cell<u64> = const { Cell::new(0) };
+}
 
-    use super::Bug;
+/// Whether `bug` is in effect.
+#[inline]
+pub fn is_on(bug: Bug) -> bool {
+    ON.get() & (1 << bug as u8) != 0
+}
 
-    thread_local! {
-        static ON: Cell<u64> = const { Cell::new(0) };
-    }
+/// Selects exactly these bugs for this thread's later [`SimulationScope`]s.
+pub fn select(bugs: &[Bug]) {
+    SELECTED.set(bugs.iter().fold(0, |on, bug| on | 1 << *bug as u8));
+}
 
-    /// Whether `bug` is enabled on this thread.
-    pub fn is_on(bug: Bug) -> bool {
-        ON.get() & (1 << bug as u8) != 0
-    }
+/// Puts the selected bugs into effect until it is dropped. The simulator holds one only within its
+/// own synchronous calls, where no code of a real node can run.
+#[derive(Debug)]
+#[must_use]
+pub struct SimulationScope {
+    outer: u64,
+    /// The scope belongs to its thread, and cannot be held across an `await` in a spawned task.
+    not_send: PhantomData<*const ()>,
+}
 
-    /// Enables exactly these bugs on this thread.
-    pub fn set(bugs: &[Bug]) {
-        ON.set(bugs.iter().fold(0, |on, bug| on | 1 << *bug as u8));
+impl SimulationScope {
+    /// Enters a scope. Scopes can be nested.
+    pub fn enter() -> Self {
+        Self { outer: ON.replace(SELECTED.get()), not_send: PhantomData }
     }
 }
 
-#[cfg(feature = "historical-bugs")]
-pub use switch::{is_on, set};
+impl Drop for SimulationScope {
+    fn drop(&mut self) {
+        ON.set(self.outer);
+    }
+}
 
-/// Always `false`, because the `historical-bugs` feature is off.
-#[cfg(not(feature = "historical-bugs"))]
-#[inline(always)]
-pub const fn is_on(_: Bug) -> bool {
-    false
+/// Puts exactly these bugs into effect on this thread, for tests that call a state machine without
+/// the simulator. Starting a real node on the thread turns them off.
+#[cfg(feature = "historical-bugs")]
+pub fn set(bugs: &[Bug]) {
+    select(bugs);
+    ON.set(SELECTED.get());
+}
+
+/// Turns off the bugs that are in effect on this thread.
+pub fn disable() {
+    ON.set(0);
 }
 
 #[cfg(test)]
@@ -244,6 +271,20 @@ mod tests {
             let same = Bug::ALL.iter().filter(|b| b.description().name == bug.description().name);
             assert_eq!(same.count(), 1, "{bug:?}");
         }
+    }
+
+    #[test]
+    fn selected_bugs_are_on_only_within_a_scope_even_if_it_unwinds() {
+        let bug = Bug::AckedByAppendAlone;
+        select(&[bug]);
+        assert!(!is_on(bug));
+        let panicked = std::panic::catch_unwind(|| {
+            let _outer = SimulationScope::enter();
+            drop(SimulationScope::enter());
+            std::panic::resume_unwind(Box::new(is_on(bug)));
+        });
+        assert_eq!(panicked.unwrap_err().downcast_ref::<bool>(), Some(&true));
+        assert!(!is_on(bug));
     }
 
     #[test]

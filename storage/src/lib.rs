@@ -6,6 +6,7 @@
 //! - [`cleaner`] implements log compaction.
 //! - [`Disk`] abstracts the file system. `RealDisk` (feature `host`) uses the operating system, and
 //!   [`memory::SimDisk`] simulates crashes and I/O faults.
+//! - `faults` (feature `host`) injects power loss, slow syncs and a full disk into real files.
 
 mod batches;
 pub mod checkpoint;
@@ -16,6 +17,8 @@ mod dir_checkpoints;
 pub mod disk;
 mod dyn_disk;
 mod error;
+#[cfg(feature = "host")]
+pub mod faults;
 mod files;
 mod index_file;
 mod log;

@@ -37,10 +37,10 @@
 //!
 //! [`backend`] lets one scenario run on the simulator, a real cluster or Apache Kafka.
 //!
-//! # Features
+//! # Historical bugs
 //!
-//! `historical-bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
-//! checkers detect them.
+//! `SimConfig::bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
+//! checkers detect them. Real nodes never have them. The `historical-bugs` feature is not needed.
 
 pub mod backend;
 mod compat;

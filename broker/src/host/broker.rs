@@ -12,7 +12,7 @@ use fetcher::FetcherConfig;
 use fetcher::host::{ConnectionConfig, run_blocking};
 use protocol::Offset;
 use rand::RngCore;
-use storage::{DynDisk, RealDisk};
+use storage::RealDisk;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -22,7 +22,7 @@ use super::errors::{DirsFailure, StartError};
 use super::fetchers::{self, FetcherRegistry, FetcherSettings, RealFetcherLink};
 use super::health::Health;
 use super::links::{RealClock, RealControllerLink, WakeUp};
-use super::log_dirs::new_uuid;
+use super::log_dirs::{LogDirs, new_uuid};
 use super::observability::Observability;
 use super::options::NodeOptions;
 use super::peers::{RealPeerLink, RealPeers};
@@ -33,7 +33,7 @@ use super::{disk, drive};
 use crate::config::BrokerConfig;
 use crate::core::host::Host;
 use crate::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
-use crate::core::log_manager::{DirToLoad, OpenReplicas, previous_broker_epoch};
+use crate::core::log_manager::{OpenReplicas, previous_broker_epoch};
 use crate::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
 use crate::core::{Broker, BrokerCore, HandlerConfig};
 use crate::metrics::Observer;
@@ -82,7 +82,7 @@ impl RunningBroker {
         options: &NodeOptions,
         services: NodeServices<'_>,
         clock: MonotonicClock,
-        dirs: Vec<DirToLoad>,
+        dirs: LogDirs,
     ) -> Result<Self, StartError> {
         let NodeServices { security, observability, controller, .. } = services;
         let mut listeners =
@@ -245,16 +245,12 @@ fn open_core(
     cluster_id: &str,
     host: Host,
     listeners: Vec<AdvertisedListener>,
-    dirs: Vec<DirToLoad>,
+    LogDirs { disk, dirs }: LogDirs,
 ) -> Result<Arc<Broker>, StartError> {
     let incarnation = new_uuid();
     let previous_broker_epoch = previous_broker_epoch(&dirs);
     let replicas = ReplicaManager::open(
-        OpenReplicas {
-            disk: &DynDisk::new(RealDisk),
-            dirs,
-            recovery_threads: config.log.recovery_threads_per_dir,
-        },
+        OpenReplicas { disk: &disk, dirs, recovery_threads: config.log.recovery_threads_per_dir },
         replica_manager_config(config),
         host.clone(),
     )?;

@@ -1,25 +1,35 @@
 //! Locks and formats a node's directories at startup.
 
+use controller::quorum::WriteHook;
 use protocol::Uuid;
 use rand::RngCore;
-use storage::{DynDisk, Identity, LogDir, RealDisk};
+use storage::{DynDisk, Identity, LogDir};
 
+use super::disk_faults::open_disk;
 use super::errors::StartError;
 use crate::config::BrokerConfig;
 use crate::core::log_manager::{DirToLoad, StartupError, open_dirs};
 
 /// A node's directories, locked from before the first write until the node stops.
 pub(super) struct LockedDirs {
-    /// `log.dirs`, in order. Empty on a controller-only node.
-    pub(super) logs: Vec<DirToLoad>,
+    pub(super) logs: LogDirs,
+    /// Applies injected disk faults to the metadata log.
+    pub(super) write_hook: WriteHook,
     /// Directories kept only for their locks.
     pub(super) locked: Vec<LogDir>,
+}
+
+/// The broker's log directories and their disk.
+pub(super) struct LogDirs {
+    pub(super) disk: DynDisk,
+    /// `log.dirs`, in order. Empty on a controller-only node.
+    pub(super) dirs: Vec<DirToLoad>,
 }
 
 impl LockedDirs {
     /// The directory ID of the metadata log directory.
     pub(super) fn metadata_directory_id(&self, config: &BrokerConfig) -> Uuid {
-        let opened = self.logs.iter().filter_map(|dir| dir.opened.as_ref().ok());
+        let opened = self.logs.dirs.iter().filter_map(|dir| dir.opened.as_ref().ok());
         let dir = opened.chain(&self.locked).find(|dir| dir.path() == config.log.metadata_dir);
         dir.map_or(Uuid::ZERO, LogDir::directory_id)
     }
@@ -30,29 +40,29 @@ impl LockedDirs {
 pub(super) fn lock_dirs(config: &BrokerConfig, cluster_id: &str) -> Result<LockedDirs, StartError> {
     let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     let metadata = &config.log.metadata_dir;
-    let disk = DynDisk::new(RealDisk);
+    let (disk, write_hook) = open_disk(config)?;
     let logs = open_dirs(&disk, &config.log.dirs, &identity, new_uuid);
-    let logs = logs.map_err(StartupError::from)?;
-    let mut dirs = LockedDirs { logs, locked: Vec::new() };
+    let mut logs = logs.map_err(StartupError::from)?;
+    let mut locked = Vec::new();
     if config.roles.controller {
-        match dirs.logs.iter().position(|dir| dir.path == *metadata) {
-            Some(at) if dirs.logs[at].opened.is_ok() => {}
+        match logs.iter().position(|dir| dir.path == *metadata) {
+            Some(at) if logs[at].opened.is_ok() => {}
             Some(at) => {
-                let failed = dirs.logs.swap_remove(at);
+                let failed = logs.swap_remove(at);
                 if let Err(error) = failed.opened {
                     return Err(StartupError::Dir(error.into()).into());
                 }
             }
             None => {
                 let dir = LogDir::open(&disk, metadata, &identity, new_uuid());
-                dirs.locked.push(dir.map_err(StartupError::from)?);
+                locked.push(dir.map_err(StartupError::from)?);
             }
         }
     }
     if !config.roles.broker {
-        dirs.locked.extend(dirs.logs.drain(..).filter_map(|dir| dir.opened.ok()));
+        locked.extend(logs.drain(..).filter_map(|dir| dir.opened.ok()));
     }
-    Ok(dirs)
+    Ok(LockedDirs { logs: LogDirs { disk, dirs: logs }, write_hook, locked })
 }
 
 pub(super) fn new_uuid() -> Uuid {

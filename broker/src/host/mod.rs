@@ -10,6 +10,7 @@
 //! | `health.rs` | what the node is waiting for, for its log and health checks |
 //! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
 //! | `disk.rs` | flushes, log maintenance and compaction, on blocking threads |
+//! | `disk_faults.rs` | the choice between the plain disk and one with injected faults |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
 //! | `connection_limits.rs` | applies dynamic connection limits |
 //! | `security.rs` | TLS configuration and certificate reloading |
@@ -22,6 +23,7 @@ mod broker;
 mod cluster_id;
 mod connection_limits;
 mod disk;
+mod disk_faults;
 mod drive;
 mod errors;
 mod fetchers;
@@ -37,6 +39,8 @@ mod security;
 mod service;
 
 pub use cluster_id::{cluster_id_of, derive_cluster_id, find_cluster_id};
+#[doc(hidden)]
+pub use disk_faults::FAULT_DIR_KEY;
 pub use errors::{DirsFailure, FatalError, StartError};
 pub use health::HEALTH_TAG;
 pub use node::Node;

@@ -110,6 +110,7 @@ impl Node {
         options: NodeOptions,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(TaskGroup::current().scope(async move {
+            replication::bugs::disable();
             open_files::raise_limit();
             let clock = MonotonicClock::start();
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
@@ -121,12 +122,13 @@ impl Node {
             let controller = if config.roles.controller {
                 let options = observability.with_trace_sinks(TraceRole::Controller, &options);
                 let directory_id = dirs.metadata_directory_id(&config);
-                let start = ControllerStart { config: &config, directory_id, clock };
+                let write_hook = dirs.write_hook.clone();
+                let start = ControllerStart { config: &config, directory_id, clock, write_hook };
                 Some(start.controller(&options, &security).await?)
             } else {
                 None
             };
-            let LockedDirs { logs, locked } = dirs;
+            let LockedDirs { logs, locked, .. } = dirs;
             let broker = if config.roles.broker {
                 let options = observability.with_trace_sinks(TraceRole::Broker, &options);
                 let services = NodeServices {

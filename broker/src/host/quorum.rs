@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use controller::client::ControllerClientConfig;
 use controller::node::{ControllerEndpoint, NodeConfig};
-use controller::quorum::QuorumConfig;
+use controller::quorum::{QuorumConfig, WriteHook};
 use controller::rpc::{ControllerHost, HANDOVER_TIMEOUT, HostConfig, MonotonicClock};
 use controller::state::ControllerConfig;
 use controller::voters::VoterEndpoint;
@@ -30,6 +30,7 @@ pub(super) struct ControllerStart<'a> {
     /// The ID of the metadata log directory.
     pub(super) directory_id: Uuid,
     pub(super) clock: MonotonicClock,
+    pub(super) write_hook: WriteHook,
 }
 
 impl ControllerStart<'_> {
@@ -52,7 +53,8 @@ impl ControllerStart<'_> {
             security: security.control.clone(),
             handover_patience: HANDOVER_TIMEOUT,
         };
-        Ok(ControllerHost::start_traced(host, listener, options.trace.clone()).await?)
+        let trace = options.trace.clone();
+        Ok(ControllerHost::start_with_hook(host, listener, trace, self.write_hook).await?)
     }
 
     fn node(&self, cluster_id: &str, listener: &str) -> Result<NodeConfig, StartError> {

@@ -12,6 +12,7 @@
 mod retry;
 mod segment;
 pub(super) mod static_voters;
+pub(super) mod write_hook;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, OpenOptions};
@@ -47,6 +48,7 @@ pub struct FileQuorumStorage {
     /// Keyed by sequence number. The last segment is the active one.
     segments: BTreeMap<u64, Segment>,
     needs_sync: bool,
+    write_hook: write_hook::WriteHook,
 }
 
 #[derive(Debug)]
@@ -83,6 +85,7 @@ impl FileQuorumStorage {
             locations: VecDeque::new(),
             segments: BTreeMap::new(),
             needs_sync: false,
+            write_hook: Default::default(),
             segment_bytes,
             dir,
         };
@@ -255,6 +258,7 @@ impl FileQuorumStorage {
     }
 
     fn write_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
+        self.before_write()?;
         let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + snapshot.data.len());
         bytes.extend_from_slice(SNAPSHOT_MAGIC);
         for word in [snapshot.index, snapshot.term, snapshot.data.len() as u64] {
@@ -311,6 +315,7 @@ impl FileQuorumStorage {
 
     /// Writes one frame, first creating or rolling the active segment if needed.
     fn append_frame(&mut self, entries: &[LogEntry]) -> Result<(), QuorumError> {
+        self.before_write()?;
         let active = self.segments.last_key_value().map(|(sequence, file)| (*sequence, file.bytes));
         match active {
             None => self.add_segment(1)?,
@@ -446,6 +451,7 @@ impl QuorumStorage for FileQuorumStorage {
     }
 
     fn set_hard_state(&mut self, state: HardState) -> Result<(), QuorumError> {
+        self.before_write()?;
         let path = self.dir.join("hard-state");
         replace_file(&self.dir, &path, &encode_hard_state(state))?;
         self.hard_state = state;

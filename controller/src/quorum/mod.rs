@@ -29,7 +29,7 @@ pub(crate) use file::static_voters::{
     HOW_TO_CHANGE_VOTERS, check_voters, list_voters, record_voters,
 };
 #[cfg(feature = "host")]
-pub use file::{FileQuorumStorage, static_voters::stored_voters};
+pub use file::{FileQuorumStorage, static_voters::stored_voters, write_hook::WriteHook};
 pub use node::{
     CatchUp, Committed, ProposeError, QuorumNode, QuorumRole, QuorumStatus, QuorumUpdate,
     QuorumWait, VoterProgress,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::messages::RequestBody;
@@ -14,6 +14,7 @@ use replication::time::{Instant, Now};
 use replication::trace::{Event, NoTrace, TraceSink};
 use tokio::sync::{oneshot, watch};
 
+pub use super::clock::MonotonicClock;
 use super::peers::{PeerContext, Peers};
 use super::tls::ControlSecurity;
 use super::{WaitLog, server};
@@ -22,8 +23,8 @@ use crate::node::{
     ControllerNode, MetadataRead, NodeConfig, NodeError, NodeSink, NodeStatus, Reply, ReplyToken,
 };
 use crate::quorum::{
-    FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, check_voters,
-    record_voters,
+    FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, WriteHook,
+    check_voters, record_voters,
 };
 use crate::records::MetadataRecord;
 use crate::state::RequestContext;
@@ -39,28 +40,6 @@ const INPUT_QUEUE: usize = 4096;
 const MAX_INPUT_BATCH: usize = 256;
 /// How long shutdown waits for a leadership transfer.
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1000);
-
-/// Reads the system's monotonic and wall clocks.
-#[derive(Clone, Copy, Debug)]
-pub struct MonotonicClock {
-    start: std::time::Instant,
-}
-
-impl MonotonicClock {
-    /// Creates a clock whose monotonic time starts at zero.
-    pub fn start() -> Self {
-        Self { start: std::time::Instant::now() }
-    }
-
-    /// Reads both clocks.
-    pub fn now(&self) -> Now {
-        let wall_clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Now {
-            monotonic: Instant(self.start.elapsed()),
-            wall_clock_ms: i64::try_from(wall_clock.as_millis()).unwrap_or(i64::MAX),
-        }
-    }
-}
 
 /// Configuration of a [`ControllerHost`].
 #[derive(Clone, Debug)]
@@ -275,6 +254,19 @@ impl ControllerHost {
         listener: tokio::net::TcpListener,
         trace: Arc<dyn TraceSink>,
     ) -> Result<Self, HostError> {
+        Self::start_with_hook(config, listener, trace, WriteHook::default()).await
+    }
+
+    /// Like [`ControllerHost::start_traced`], and calls `hook` before each write to the storage.
+    ///
+    /// # Errors
+    /// See [`ControllerHost::start`].
+    pub async fn start_with_hook(
+        config: HostConfig,
+        listener: tokio::net::TcpListener,
+        trace: Arc<dyn TraceSink>,
+        hook: WriteHook,
+    ) -> Result<Self, HostError> {
         let (inputs, queue) = sync_channel(INPUT_QUEUE);
         let tls = config.security.server.clone();
         let (started, on_start) = oneshot::channel();
@@ -284,7 +276,9 @@ impl ControllerHost {
         let (thread_tasks, feedback) = (tasks.clone(), inputs.clone());
         std::thread::Builder::new()
             .name(format!("controller-{}", config.node.quorum.node_id))
-            .spawn(move || run_thread(&thread_tasks, config, trace, feedback, &queue, started, end))
+            .spawn(move || {
+                run_thread(&thread_tasks, (config, hook), trace, feedback, &queue, started, end)
+            })
             .map_err(HostError::Thread)?;
         let stopped_early =
             || HostError::Service("the controller thread exited during startup".to_owned());
@@ -352,7 +346,7 @@ type Started = Result<(watch::Receiver<NodeStatus>, watch::Receiver<QuorumView>)
 
 fn run_thread(
     tasks: &TaskGroup,
-    config: HostConfig,
+    (config, hook): (HostConfig, WriteHook),
     trace: Arc<dyn TraceSink>,
     feedback: SyncSender<Input>,
     queue: &Receiver<Input>,
@@ -360,7 +354,7 @@ fn run_thread(
     end: oneshot::Sender<Result<(), HostError>>,
 ) {
     let clock = config.clock;
-    let (node, must_record_voters) = match open(&config) {
+    let (node, must_record_voters) = match open(&config, hook) {
         Ok(opened) => opened,
         Err(error) => {
             let _ = started.send(Err(error.into()));
@@ -414,8 +408,11 @@ fn run_thread(
 }
 
 /// Restores the controller, and returns whether its configured voters have yet to be recorded.
-fn open(config: &HostConfig) -> Result<(ControllerNode<FileQuorumStorage>, bool), NodeError> {
-    let storage = FileQuorumStorage::open(&config.folder)?;
+fn open(
+    config: &HostConfig,
+    hook: WriteHook,
+) -> Result<(ControllerNode<FileQuorumStorage>, bool), NodeError> {
+    let storage = FileQuorumStorage::open(&config.folder)?.with_write_hook(hook);
     let node = ControllerNode::new(config.node.clone(), storage, config.clock.now())?;
     let voters = &node.quorum().config().voters;
     let must_record = node.quorum().voter_set().is_empty()

@@ -4,6 +4,7 @@
 //! writes. `server` implements the Control service and `peers` maintains the outbound Raft streams.
 //! None of them contains consensus logic. Brokers connect through [`crate::client`].
 
+mod clock;
 mod discovery;
 pub mod host;
 mod incoming;

@@ -94,6 +94,22 @@ impl Disk for RealDisk {
     }
 }
 
+impl RealFile {
+    pub(crate) fn std(&self) -> &fs::File {
+        &self.0
+    }
+
+    /// Syncs after an injected `delay`, which counts towards the reported duration.
+    pub(crate) fn sync_after(&self, delay: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let began = Instant::now();
+        let result = delay().and_then(|()| self.0.sync_data());
+        if let Some(watcher) = SYNC_WATCHER.get() {
+            watcher(began.elapsed());
+        }
+        result
+    }
+}
+
 impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
@@ -143,13 +159,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let Some(watcher) = SYNC_WATCHER.get() else {
-            return self.0.sync_data();
-        };
-        let began = Instant::now();
-        let result = self.0.sync_data();
-        watcher(began.elapsed());
-        result
+        self.sync_after(|| Ok(()))
     }
 
     fn try_lock(&self) -> io::Result<bool> {

@@ -52,6 +52,21 @@ impl SimDisk {
         }
     }
 
+    /// Applies a power loss in place that reverts every file to its contents at its last sync, and
+    /// keeps all creations, renames and deletions. Existing file handles must not be used afterwards.
+    pub fn discard_unsynced_writes(&self) {
+        let mut state = self.state.lock();
+        state.faults.lock().io_faults.disarm();
+        state.journal.clear();
+        state.durable = state.current.clone();
+        for entry in state.current.values() {
+            let Entry::File(file) = entry else { continue };
+            let mut file = file.lock();
+            file.locked_by = None;
+            file.revert_or_tear(None);
+        }
+    }
+
     /// Returns an independent copy of the disk as a restarted process would find it, with no locks
     /// or faults. This disk is unchanged, so a test can try many crashes from one state.
     #[must_use]

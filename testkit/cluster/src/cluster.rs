@@ -215,7 +215,8 @@ impl Cluster {
         })
     }
 
-    /// Restores a node's failed log directories. The node uses them again after its next start.
+    /// Repairs a node's failed, slow or full disk. The node uses offline log directories again after
+    /// its next start.
     ///
     /// # Errors
     /// A directory cannot be moved back.

@@ -16,6 +16,7 @@ mod builder;
 mod cluster;
 mod compat;
 pub mod control;
+mod disk_faults;
 mod encryption;
 mod exit_guard;
 pub mod foreground;

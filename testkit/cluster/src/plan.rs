@@ -252,7 +252,11 @@ impl Plan {
         for (id, settings) in settings {
             let mut command = self.namespaces.as_ref().map_or(Vec::new(), |net| net.command(id));
             command.extend_from_slice(&self.spec.wrapper);
-            specs.insert(id, NodeSpec { settings, folder: self.node_dir(id), command });
+            let mut spec = NodeSpec { settings, folder: self.node_dir(id), command };
+            if self.spec.fault_proxy {
+                spec.enable_disk_faults()?;
+            }
+            specs.insert(id, spec);
         }
         let mut supervisor = match &self.spec.mode {
             RunMode::Processes(binary) => {

@@ -273,7 +273,12 @@ impl Supervisor {
     pub fn kill(&mut self, node: NodeId) -> Result<()> {
         match self.take(node)? {
             Running::Process(process) => process.kill(),
-            Running::Thread(thread) => thread.kill(),
+            Running::Thread(mut thread) => {
+                // The node must be unable to respond before its delayed syncs fail.
+                thread.shut_down_runtime();
+                self.spec(node)?.fault_dir().map_or(Ok(()), |dir| dir.abort_delayed_syncs())?;
+                thread.kill()
+            }
             task @ Running::Task(_) => {
                 self.running.insert(node, task);
                 bail!("node {node} shares its runtime and cannot be killed; use another RunMode")
@@ -305,6 +310,10 @@ impl Supervisor {
     /// # Errors
     /// The error of the first node that did not stop cleanly.
     pub fn stop_all(&mut self, timeout: Duration) -> Result<()> {
+        for node in self.nodes() {
+            // A slow or full disk would prevent a clean shutdown. Stopping matters more than that.
+            let _ = self.end_io_faults(node);
+        }
         for task in self.draining.drain(..) {
             task.wait_for(Phase::Stopped, timeout)?;
         }
@@ -429,13 +438,13 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Restores a node's failed log directories and returns their number. The node uses them again
-    /// after its next start.
+    /// Ends a node's disk faults, and returns their number: one for each failed log directory, a slow
+    /// disk and a full disk. The node uses offline directories again after its next start.
     ///
     /// # Errors
     /// A directory cannot be moved back.
     pub fn repair_disk(&mut self, node: NodeId) -> Result<usize> {
-        let mut repaired = 0;
+        let mut repaired = self.end_io_faults(node)?;
         for dir in self.log_dirs(node)? {
             if Self::is_disk_failed(&dir) {
                 if dir.is_file() {

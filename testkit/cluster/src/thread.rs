@@ -74,7 +74,7 @@ impl NodeThread {
         Ok(())
     }
 
-    fn shut_down_runtime(&mut self) {
+    pub(crate) fn shut_down_runtime(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

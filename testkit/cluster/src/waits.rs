@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+use super::NodeId;
 use super::cluster::Cluster;
 use super::sessions::{FetchSessions, FollowerSession};
 use super::view::{self, EpochStart, PartitionView};
-use super::{NodeId, Supervisor};
 use testkit_client::ReadRecord;
 
 /// Polling backs off between these, so that parallel tests do not starve each other.
@@ -48,8 +48,7 @@ impl Cluster {
     /// Fails if a node has exited, unless an injected disk failure explains it.
     fn check_alive(&mut self) -> Result<()> {
         for node in self.supervisor.reap_exited()? {
-            let dirs = self.supervisor.log_dirs(node)?;
-            if !dirs.iter().any(|dir| Supervisor::is_disk_failed(dir)) {
+            if !self.supervisor.has_fatal_disk_fault(node)? {
                 bail!("node {node} exited unexpectedly:\n{}", self.output(node));
             }
         }

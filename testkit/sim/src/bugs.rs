@@ -1,27 +1,23 @@
-//! Enables historical bugs ([`replication::bugs`]) in builds with the `historical-bugs` feature.
+//! Selects the historical bugs ([`replication::bugs`]) that simulated nodes have.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use replication::bugs::Bug;
 
-/// Checks that this build can enable `bugs`.
+/// Checks that this build can enable `bugs`, which every build can.
 ///
 /// # Errors
-/// If `bugs` is not empty and the `historical-bugs` feature is off.
-pub fn ensure_built_in(bugs: &[Bug]) -> Result<()> {
-    ensure!(
-        bugs.is_empty() || cfg!(feature = "historical-bugs"),
-        "this build has no historical bugs; rebuild with: \
-         cargo build --release --features historical-bugs"
-    );
+/// Never.
+#[doc(hidden)]
+pub fn ensure_built_in(_bugs: &[Bug]) -> Result<()> {
     Ok(())
 }
 
-/// Enables exactly these bugs on the current thread.
+/// Gives exactly these bugs to the simulation that runs on the current thread. Creating a simulation
+/// replaces them with its [`SimConfig::bugs`](crate::SimConfig::bugs). Real nodes are not affected.
 ///
 /// # Errors
-/// See [`ensure_built_in`].
+/// Never.
 pub fn switch_on(bugs: &[Bug]) -> Result<()> {
-    #[cfg(feature = "historical-bugs")]
-    replication::bugs::set(bugs);
-    ensure_built_in(bugs)
+    replication::bugs::select(bugs);
+    Ok(())
 }

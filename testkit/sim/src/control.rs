@@ -26,6 +26,7 @@ impl Simulation {
     /// # Errors
     /// If the node is already running or fails to start.
     pub fn start(&mut self, id: NodeId) -> Result<()> {
+        let _bugs = replication::bugs::SimulationScope::enter();
         let trace = self.trace.clone();
         let (settings, seed) = (self.config.settings.clone(), self.config.seed);
         let controllers = self.controller_ids();
@@ -169,7 +170,7 @@ impl Simulation {
         if has_failed { self.crash(id, CrashKind::KeepPageCache) } else { Ok(()) }
     }
 
-    fn end_process(&mut self, id: NodeId) -> Result<()> {
+    pub(super) fn end_process(&mut self, id: NodeId) -> Result<()> {
         let node = self.nodes.get_mut(&id).context("no such node")?;
         let process = node.running.take().with_context(|| format!("node {id} is not running"))?;
         node.frozen = false;
@@ -204,6 +205,7 @@ impl Simulation {
     /// # Errors
     /// If the node fails while handling them.
     pub fn thaw(&mut self, id: NodeId) -> Result<()> {
+        let _bugs = replication::bugs::SimulationScope::enter();
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.frozen) else {
             return Ok(());
         };

@@ -69,6 +69,13 @@ pub(super) struct DiskJobs {
     completes: [Option<Instant>; 2],
 }
 
+impl DiskJobs {
+    /// Makes the steps in progress take effect no later than `deadline`.
+    pub(super) fn complete_by(&mut self, deadline: Instant) {
+        self.completes.iter_mut().flatten().for_each(|at| *at = deadline.min(*at));
+    }
+}
+
 impl Simulation {
     /// Runs the job steps that complete now. Returns when to call again.
     pub(super) fn run_disk_jobs(&mut self, id: NodeId) -> Instant {

@@ -25,7 +25,7 @@
 //! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
 //! | `node`, `roles`, `links` | one node, its roles, and the host traits its broker uses |
 //! | `control`, `query` | actions on a cluster; queries and waits |
-//! | `volumes`, `disk_jobs` | wiped, restored and stalled disks |
+//! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
 //! | `observe` | feeds node state to the invariant checker |
@@ -39,6 +39,7 @@ mod compat;
 mod control;
 mod deliver;
 pub mod disk;
+mod disk_actions;
 mod disk_jobs;
 mod links;
 mod network;

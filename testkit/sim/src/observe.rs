@@ -247,6 +247,7 @@ impl Simulation {
     /// # Errors
     /// If a log changed without a trace event or an invariant is violated.
     pub fn check_everything(&mut self) -> Result<()> {
+        let _bugs = replication::bugs::SimulationScope::enter();
         for node in self.nodes.values() {
             let Some(process) = node.running().filter(|process| process.closed_by.is_none()) else {
                 continue;

@@ -116,6 +116,7 @@ impl Simulation {
 
     /// The current state of a running node's replica.
     pub fn replica(&self, node: NodeId, topic: &str, index: i32) -> Option<ReplicaFacts> {
+        let _bugs = replication::bugs::SimulationScope::enter();
         let process = self.nodes.get(&node)?.running()?;
         let partition = TopicPartition::new(topic, index);
         let found = process.broker.replicas.partition(&partition, protocol::Uuid::ZERO).ok()?;

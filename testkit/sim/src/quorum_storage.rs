@@ -48,6 +48,13 @@ impl SimQuorumStorage {
         state.seen = state.durable.clone();
         Ok(())
     }
+
+    /// Applies a power loss that keeps none of the unsynced appends.
+    pub(super) fn discard_unsynced_writes(&self) {
+        let mut state = self.state.lock();
+        state.unsynced.clear();
+        state.seen = state.durable.clone();
+    }
 }
 
 impl QuorumStorage for SimQuorumStorage {

@@ -50,6 +50,7 @@ impl Woken {
 impl Simulation {
     /// Runs all work that is due on a node or caused by its latest input.
     pub(super) fn settle(&mut self, id: NodeId, woken: Woken) -> Result<()> {
+        let _bugs = replication::bugs::SimulationScope::enter();
         let node = &self.nodes[&id];
         let (now, roles) = (node.clock.read(), node.roles);
         let Some(process) = self.process(id) else {

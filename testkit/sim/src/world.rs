@@ -49,7 +49,7 @@ pub struct SimConfig {
     /// atomicity (KIP-890). If false, such requests are dropped. INV-X2 holds for these producers
     /// only under that assumption.
     pub late_ends: bool,
-    /// The historical bugs to enable on this simulation's thread; see [`super::bugs`].
+    /// The historical bugs that the nodes have; see [`super::bugs`].
     pub bugs: Vec<replication::bugs::Bug>,
 }
 
@@ -298,6 +298,7 @@ impl Simulation {
     /// # Errors
     /// If an invariant is violated or a node fails.
     pub fn step(&mut self) -> Result<bool> {
+        let _bugs = replication::bugs::SimulationScope::enter();
         let Some(((at, _), event)) = self.queue.pop_first() else {
             return Ok(false);
         };

@@ -6,6 +6,7 @@ mod clocks;
 mod compaction;
 mod controllers;
 mod dedicated_controllers;
+mod disk_actions;
 mod eligible;
 mod groups;
 mod histories;

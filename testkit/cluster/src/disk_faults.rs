@@ -1,0 +1,205 @@
+//! Power loss, and wiped, slow and full disks, on real nodes. [`storage::faults`] has the
+//! mechanism.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use broker::config::{BrokerConfig, merge};
+use broker::host::FAULT_DIR_KEY;
+use storage::faults::FaultDir;
+use storage::{RealDisk, checkpoint};
+
+use crate::{Cluster, MAX_LATENCY, NodeId, NodeSpec, Supervisor};
+
+impl NodeSpec {
+    /// Enables disk faults. Those of an earlier run end, and existing files count as synced.
+    pub(crate) fn enable_disk_faults(&mut self) -> Result<()> {
+        let dir = FaultDir::new(self.folder.join("disk-faults"));
+        let reset = dir.repair().and_then(|_| dir.mark_all_synced());
+        reset.with_context(|| format!("cannot write to {}", dir.path().display()))?;
+        self.settings.insert(FAULT_DIR_KEY.to_owned(), dir.path().display().to_string());
+        Ok(())
+    }
+
+    pub(crate) fn fault_dir(&self) -> Option<FaultDir> {
+        self.settings.get(FAULT_DIR_KEY).filter(|path| !path.is_empty()).map(FaultDir::new)
+    }
+
+    /// The log directories and, on a controller, the metadata log directory.
+    fn data_dirs(&self) -> Result<Vec<PathBuf>> {
+        let (config, _) = BrokerConfig::from_settings(&merge([&self.settings]))?;
+        let mut dirs = config.log.dirs;
+        if config.roles.controller && !dirs.contains(&config.log.metadata_dir) {
+            dirs.push(config.log.metadata_dir);
+        }
+        Ok(dirs)
+    }
+}
+
+impl Supervisor {
+    fn fault_dir(&self, node: NodeId) -> Result<FaultDir> {
+        let dir = self.spec(node)?.fault_dir();
+        dir.context("this disk fault requires a cluster built with `with_faults(true)`")
+    }
+
+    fn kill_if_running(&mut self, node: NodeId) -> Result<()> {
+        if self.running().contains(&node) { self.kill(node) } else { Ok(()) }
+    }
+
+    /// Ends a node's slow and full disk faults, and returns how many of the two were active.
+    pub(crate) fn end_io_faults(&self, node: NodeId) -> Result<usize> {
+        Ok(self.spec(node)?.fault_dir().map_or(Ok(0), |dir| dir.repair())?)
+    }
+
+    /// Whether an injected disk fault can explain an exit of the node.
+    pub(crate) fn has_fatal_disk_fault(&self, node: NodeId) -> Result<bool> {
+        let is_full = self.spec(node)?.fault_dir().map_or(Ok(false), |dir| dir.is_full())?;
+        Ok(is_full || self.log_dirs(node)?.iter().any(|dir| Self::is_disk_failed(dir)))
+    }
+}
+
+impl Cluster {
+    /// Cuts a node's power: crashes it, unless it is already down, and reverts each of its files to
+    /// the contents at its last sync. The node stays down until [`Cluster::start`].
+    ///
+    /// ```no_run
+    /// let builder = testkit_cluster::Cluster::builder().in_one_process().with_faults(true);
+    /// let mut cluster = builder.start()?;
+    /// cluster.power_loss(1)?;
+    /// cluster.start(1)?;
+    /// # anyhow::Ok(())
+    /// ```
+    ///
+    /// # Errors
+    /// The node does not exist, or the cluster was built without `with_faults(true)`.
+    pub fn power_loss(&mut self, node: NodeId) -> Result<()> {
+        let faults = self.supervisor.fault_dir(node)?;
+        let dirs = self.supervisor.spec(node)?.data_dirs()?;
+        self.supervisor.kill_if_running(node)?;
+        let dirs: Vec<PathBuf> = dirs.iter().map(|dir| Supervisor::files_of(dir)).collect();
+        let discarded = faults.discard_unsynced(&dirs);
+        discarded.with_context(|| format!("cannot discard the unsynced writes of node {node}"))
+    }
+
+    /// Replaces a node's disk with an empty, healthy one: crashes the node, unless it is already
+    /// down, ends its disk faults, and deletes its logs and its metadata log. The node stays down
+    /// until [`Cluster::start`].
+    ///
+    /// # Errors
+    /// The node does not exist, or is configured with a directory that holds someone else's files.
+    /// Nothing is changed in that case.
+    pub fn wipe(&mut self, node: NodeId) -> Result<()> {
+        let spec = self.supervisor.spec(node)?;
+        let (dirs, faults) = (spec.data_dirs()?, spec.fault_dir());
+        for dir in &dirs {
+            check_owner(&Supervisor::files_of(dir), node, &spec.folder)?;
+        }
+        self.supervisor.kill_if_running(node)?;
+        self.supervisor.repair_disk(node)?;
+        for dir in &dirs {
+            delete_contents(dir).with_context(|| format!("cannot wipe {}", dir.display()))?;
+        }
+        Ok(faults.map_or(Ok(()), |faults| faults.mark_all_synced())?)
+    }
+
+    /// Delays each of a node's syncs by `latency`, across restarts, until [`Cluster::repair_disk`].
+    /// Reads and unsynced writes use the page cache and are not delayed.
+    ///
+    /// # Errors
+    /// The node does not exist, `latency` exceeds [`MAX_LATENCY`], or the cluster was built without
+    /// `with_faults(true)`.
+    pub fn slow_disk(&mut self, node: NodeId, latency: Duration) -> Result<()> {
+        ensure!(
+            latency <= MAX_LATENCY,
+            "a disk latency of {latency:?} is too long; use at most {MAX_LATENCY:?}"
+        );
+        Ok(self.supervisor.fault_dir(node)?.set_sync_latency(latency)?)
+    }
+
+    /// Makes every write that grows one of a node's files fail with ENOSPC, across restarts, until
+    /// [`Cluster::repair_disk`]. As in Kafka, such a write takes its log directory offline, and the
+    /// node exits when it has none left or cannot write its metadata log.
+    ///
+    /// # Errors
+    /// The node does not exist, or the cluster was built without `with_faults(true)`.
+    pub fn full_disk(&mut self, node: NodeId) -> Result<()> {
+        Ok(self.supervisor.fault_dir(node)?.set_full(true)?)
+    }
+}
+
+/// The entries of `dir`, except the one that belongs to a mounted file system.
+fn entries(dir: &Path) -> std::io::Result<Vec<fs::DirEntry>> {
+    let mut entries: Vec<fs::DirEntry> = match fs::read_dir(dir) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        listing => listing?.collect::<Result<_, _>>()?,
+    };
+    entries.retain(|entry| entry.file_name() != "lost+found");
+    Ok(entries)
+}
+
+/// `log.dirs` can name any path. Outside the node's own directory, only `meta.properties` shows
+/// that the files there are the node's.
+fn check_owner(dir: &Path, node: NodeId, node_dir: &Path) -> Result<()> {
+    let is_in_node_dir = match (dir.canonicalize(), node_dir.canonicalize()) {
+        (Ok(dir), Ok(node_dir)) => dir != node_dir && dir.starts_with(node_dir),
+        _ => false,
+    };
+    if is_in_node_dir
+        || entries(dir).with_context(|| format!("cannot list {}", dir.display()))?.is_empty()
+    {
+        return Ok(());
+    }
+    let meta = checkpoint::read_meta_properties(&RealDisk, dir)?;
+    ensure!(
+        meta.is_some_and(|meta| meta.node_id.get() == node),
+        "cannot wipe {}: it has no meta.properties of node {node}; correct log.dirs, or delete \
+         the files yourself",
+        dir.display()
+    );
+    Ok(())
+}
+
+/// Keeps `dir` itself, which may be a mount point or a link. Links inside it are not followed.
+fn delete_contents(dir: &Path) -> std::io::Result<()> {
+    for entry in entries(dir)? {
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_elsewhere_is_wiped_only_if_the_node_formatted_it() {
+        let (node_dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let check = |node| check_owner(other.path(), node, node_dir.path());
+        check(1).unwrap();
+        fs::write(other.path().join("notes.txt"), "keep").unwrap();
+        assert!(check(1).unwrap_err().to_string().contains("no meta.properties of node 1"));
+        let meta = "version=1\nnode.id=2\ncluster.id=c\n";
+        fs::write(other.path().join("meta.properties"), meta).unwrap();
+        check(1).unwrap_err();
+        check(2).unwrap();
+    }
+
+    #[test]
+    fn wiping_does_not_follow_links() {
+        let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::write(other.path().join("notes.txt"), "keep").unwrap();
+        fs::create_dir(data.path().join("t-0")).unwrap();
+        for link in ["link", "t-0/link"] {
+            std::os::unix::fs::symlink(other.path(), data.path().join(link)).unwrap();
+        }
+        delete_contents(data.path()).unwrap();
+        assert!(entries(data.path()).unwrap().is_empty());
+        assert_eq!(fs::read_to_string(other.path().join("notes.txt")).unwrap(), "keep");
+    }
+}

@@ -1,0 +1,105 @@
+//! The disk faults that real clusters have too, with the same names and meaning.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use protocol::NodeId;
+use replication::trace::Event;
+
+use super::disk::CrashKind;
+use super::node::SimNode;
+use super::settle::Woken;
+use super::world::Simulation;
+
+impl Simulation {
+    /// Cuts a node's power: crashes it, unless it is already down, and discards all its unsynced
+    /// writes. [`Simulation::crash`] with [`CrashKind::LoseUnsynced`] keeps a random part of them.
+    ///
+    /// ```
+    /// use testkit_sim::{SimConfig, Simulation};
+    ///
+    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// let node = cluster.node_ids()[0];
+    /// cluster.power_loss(node)?;
+    /// cluster.start(node)?;
+    /// # anyhow::Ok(())
+    /// ```
+    ///
+    /// # Errors
+    /// If the node does not exist.
+    pub fn power_loss(&mut self, id: NodeId) -> Result<()> {
+        if self.existing(id)?.running().is_some() {
+            self.end_process(id)?;
+            self.emit_fault(id, |why| Event::NodeCrashed {
+                crashed: id,
+                loses_unsynced: true,
+                why,
+            });
+        }
+        let node = self.node(id);
+        node.disk.discard_unsynced_writes();
+        node.quorum_storage.discard_unsynced_writes();
+        Ok(())
+    }
+
+    /// Replaces a node's disk with an empty, healthy one: crashes the node, unless it is already
+    /// down, ends its disk faults, and deletes its logs and its metadata log.
+    ///
+    /// # Errors
+    /// If the node does not exist.
+    pub fn wipe(&mut self, id: NodeId) -> Result<()> {
+        if self.existing(id)?.running().is_some() {
+            self.crash(id, CrashKind::KeepPageCache)?;
+        }
+        self.wipe_node(id)?;
+        self.repair_disk(id)
+    }
+
+    /// Delays each sync of a node's log directories, until [`Simulation::repair_disk`].
+    ///
+    /// # Errors
+    /// If the node does not exist.
+    pub fn slow_disk(&mut self, id: NodeId, latency: Duration) -> Result<()> {
+        self.existing(id)?;
+        self.stall_syncs(id, latency);
+        self.reschedule_disk_jobs(id)
+    }
+
+    /// Makes every write that grows a file in a node's log directories fail, until
+    /// [`Simulation::repair_disk`]. The node exits when all its log directories are offline.
+    ///
+    /// # Errors
+    /// If the node does not exist.
+    pub fn full_disk(&mut self, id: NodeId) -> Result<()> {
+        self.existing(id)?.disk.set_full(true);
+        Ok(())
+    }
+
+    /// Ends all disk faults of a node. An offline log directory stays offline until it restarts.
+    ///
+    /// # Errors
+    /// If the node does not exist.
+    pub fn repair_disk(&mut self, id: NodeId) -> Result<()> {
+        self.existing(id)?.disk.heal();
+        self.slow_disk(id, Duration::ZERO)
+    }
+
+    /// Applies a new sync latency to the background jobs at once.
+    fn reschedule_disk_jobs(&mut self, id: NodeId) -> Result<()> {
+        let (now, node) = (self.now(), self.node(id));
+        let deadline = now + node.sync_latency;
+        let can_run = node.is_responsive() && node.busy_until <= now;
+        let Some(process) = self.process(id).filter(|process| process.closed_by.is_none()) else {
+            return Ok(());
+        };
+        if let Some(jobs) = &mut process.disk_jobs {
+            jobs.complete_by(deadline);
+        }
+        process.core_wake = now;
+        if can_run { self.settle(id, Woken::BOTH) } else { Ok(()) }
+    }
+
+    fn existing(&self, id: NodeId) -> Result<&SimNode> {
+        self.nodes.get(&id).with_context(|| format!("no node {id} in this cluster"))
+    }
+}

@@ -1,0 +1,81 @@
+//! The disk faults that the simulator shares with real clusters.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use protocol::NodeId;
+use testkit::sim::disk::CrashKind;
+use testkit::sim::{SimConfig, Simulation};
+
+use crate::support::{
+    TOPIC, cluster, cluster_of, healthy, offsets, produce, produced, send, until, write,
+};
+
+const SYNCED: &[(&str, &str)] = &[("flush.messages", "1")];
+const ONE: NodeId = NodeId(1);
+
+fn restart(simulation: &mut Simulation) -> Result<()> {
+    simulation.start(ONE)?;
+    until(simulation, "a healthy cluster", Simulation::is_healthy)
+}
+
+#[test]
+fn power_loss_discards_all_unsynced_writes_and_no_others() -> Result<()> {
+    for seed in 0..8 {
+        for (configs, kept) in [(&[][..], 2), (SYNCED, 6)] {
+            let mut config = SimConfig::new(seed);
+            config.nodes = 1;
+            // The only replica loses committed records.
+            config.model.unclean_elections = true;
+            let mut simulation = cluster_of(config, &[1], configs)?;
+            write(&mut simulation, 1, 1, 2)?;
+            simulation.stop_and_wait(ONE)?;
+            restart(&mut simulation)?;
+            write(&mut simulation, 1, 1, 2)?;
+            simulation.crash(ONE, CrashKind::KeepPageCache)?;
+            restart(&mut simulation)?;
+            write(&mut simulation, 1, 1, 2)?;
+            match seed % 3 {
+                0 => simulation.freeze(ONE),
+                1 => simulation.crash(ONE, CrashKind::KeepPageCache)?,
+                _ => {}
+            }
+            simulation.power_loss(ONE)?;
+            assert!(simulation.node(ONE).running().is_none());
+            restart(&mut simulation)?;
+            assert_eq!(offsets(&simulation, 1), (kept, kept), "seed {seed}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_slow_disk_delays_a_synced_write_until_it_is_repaired() -> Result<()> {
+    let mut simulation = cluster(1, &[1], SYNCED, &[])?;
+    simulation.slow_disk(ONE, Duration::from_secs(60))?;
+    let sent = send(&mut simulation, 1, 1, &["a"])?;
+    simulation.run_for(Duration::from_secs(1))?;
+    assert!(simulation.try_response(sent).is_none());
+    let deadline = simulation.after(Duration::from_millis(100));
+    simulation.repair_disk(ONE)?;
+    assert_eq!(produced(&mut simulation, sent)?, (0, 0));
+    assert!(simulation.now() < deadline);
+    Ok(())
+}
+
+#[test]
+fn a_full_disk_stops_the_node_and_a_wipe_replaces_it() -> Result<()> {
+    let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
+    write(&mut simulation, 1, -1, 2)?;
+    simulation.full_disk(ONE)?;
+    assert!(!matches!(produce(&mut simulation, 1, 1, &["rejected"]), Ok((0, _))));
+    assert!(simulation.node(ONE).running().is_none());
+    simulation.wait_for_leader(TOPIC, 0, Some(ONE))?;
+    simulation.wipe(ONE)?;
+    assert!(simulation.node(ONE).disk.files(std::path::Path::new("/"), "").is_empty());
+    simulation.start(ONE)?;
+    healthy(&mut simulation)?;
+    assert_eq!(offsets(&simulation, 1).1, 2);
+    assert!(simulation.full_disk(NodeId(9)).unwrap_err().to_string().contains("no node 9"));
+    Ok(())
+}
