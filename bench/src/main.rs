@@ -2,6 +2,7 @@
 
 mod cluster;
 mod disk;
+mod failover;
 #[cfg(target_os = "linux")]
 mod fetch;
 mod load;
@@ -21,6 +22,8 @@ enum Command {
     Cluster(cluster::Options),
     /// Delays of unrelated requests during slow syncs and mass log creation
     Disk(disk::Options),
+    /// Failover and ISR shrink times with `--preset fast`, and its stability under CPU load
+    Failover(failover::Options),
     /// The fetch path of one node, compared with a bare sendfile loop
     #[cfg(target_os = "linux")]
     Fetch(fetch::Options),
@@ -41,6 +44,7 @@ fn main() -> Result<()> {
         #[cfg(target_os = "linux")]
         Command::Fetch(options) => fetch::run(&options)?,
         Command::Disk(options) => disk::run(&options)?,
+        Command::Failover(options) => failover::run(&options)?,
         Command::Partitions(options) => partitions::run(&options)?,
         Command::Purgatory => purgatory::run(),
         #[cfg(target_os = "linux")]
