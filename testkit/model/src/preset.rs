@@ -24,7 +24,7 @@ pub enum Preset {
 /// `bench failover` measures the effect of these values.
 const FAST: &[(&str, &str)] = &[
     // A failover takes the session timeout, one controller tick and one metadata commit.
-    ("broker.session.timeout.ms", "700"),
+    ("broker.session.timeout.ms", "600"),
     ("broker.heartbeat.interval.ms", "100"),
     ("highwater.controller.stall.compensation.enable", "true"),
     // A leader checks its ISR twice per lag time, so a follower leaves within 1.5 lag times.
