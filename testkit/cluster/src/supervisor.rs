@@ -305,7 +305,7 @@ impl Supervisor {
         }
     }
 
-    /// Stops all running nodes concurrently.
+    /// Stops all running brokers concurrently, and then the dedicated controllers.
     ///
     /// # Errors
     /// The error of the first node that did not stop cleanly.
@@ -320,8 +320,25 @@ impl Supervisor {
         // Brokers go first where that is possible, because controlled shutdown needs a controller.
         self.tasks().for_each(|task| task.request(Phase::BrokerStopped));
         self.tasks().try_for_each(|task| task.wait_for(Phase::BrokerStopped, timeout))?;
+        let is_dedicated_controller = |node: &NodeId| {
+            self.specs[node]
+                .settings
+                .get("process.roles")
+                .is_some_and(|roles| roles == "controller")
+        };
+        let (controllers, brokers): (Vec<NodeId>, Vec<NodeId>) =
+            self.running().into_iter().partition(is_dedicated_controller);
+        for node in &controllers {
+            // Fails if the controller is not frozen.
+            let _ = self.thaw(*node);
+        }
+        let brokers = self.stop_concurrently(&brokers, timeout);
+        brokers.and(self.stop_concurrently(&controllers, timeout))
+    }
+
+    fn stop_concurrently(&mut self, nodes: &[NodeId], timeout: Duration) -> Result<()> {
         let mut threads = Vec::new();
-        while let Some((node, running)) = self.running.pop_first() {
+        for (node, running) in nodes.iter().filter_map(|node| self.running.remove_entry(node)) {
             threads.push((node, std::thread::spawn(move || running.stop(timeout))));
         }
         let mut result = Ok(());
