@@ -9,6 +9,7 @@
 mod admission;
 mod effects;
 mod follower;
+mod inspection;
 mod isr_change;
 mod leader;
 

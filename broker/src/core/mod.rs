@@ -32,6 +32,8 @@ pub mod quotas;
 pub mod replica_manager;
 mod scheduler;
 pub mod settings;
+#[doc(hidden)]
+pub mod view;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -14,7 +14,7 @@ use protocol::Offset;
 use storage::{LogDir, RealDisk};
 use tokio::sync::watch;
 
-use super::agent::AgentTask;
+use super::agent::{AgentTask, serve_view};
 use super::broker::{NodeServices, RunningBroker};
 use super::errors::{FatalError, StartError};
 use super::log_dirs::{LockedDirs, lock_dirs};
@@ -141,6 +141,10 @@ impl Node {
             } else {
                 None
             };
+            if let Some(agent) = &agent {
+                let core = broker.as_ref().map(|broker| &broker.core);
+                serve_view(agent, &config, core, controller.as_ref());
+            }
             let metrics = observability.serve(listener, controller.as_ref());
             Ok(Node {
                 broker: ManuallyDrop::new(broker),

@@ -57,7 +57,7 @@ fn h03_the_high_watermark_waits_while_an_isr_shrink_is_pending() {
             Ok(if held > 0 { Ok(()) } else { Err("none".to_owned()) })
         })
         .expect("the leader proposes");
-    let seen = cluster.snapshot();
+    let seen = cluster.view();
     let partition = seen.partition(TOPIC, 0).expect("the partition");
     assert_eq!(partition.isr, [1, 2], "{seen:?}");
     let leader = partition.replica(1).expect("the leader's replica");

@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     pub fn look(&self) -> ClusterView {
-        self.snapshot()
+        self.view()
     }
 
     pub fn lose(&self, fault: FaultId) -> Result<()> {

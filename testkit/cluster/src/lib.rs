@@ -6,7 +6,7 @@
 //! - [`Supervisor`] runs the nodes, in child processes or in this one, and injects node and disk
 //!   faults.
 //! - [`Proxy`] sits between the nodes and injects network faults. [`Mesh`] routes them through it.
-//! - [`snapshot`] and [`metrics`] observe a cluster from outside.
+//! - [`Cluster::snapshot`] and [`metrics`] observe a cluster.
 //! - [`foreground`] runs a cluster until it is stopped, optionally with the HTTP API in [`control`].
 //!
 //! [`KafkaCluster`] runs Apache Kafka for comparison. Both clusters implement [`RealCluster`].
@@ -25,6 +25,7 @@ mod kafka;
 mod mesh;
 pub mod metrics;
 mod namespaces;
+mod observe;
 mod plan;
 mod ports;
 mod process;

@@ -141,8 +141,8 @@ impl Cluster {
         Ok(data.high_watermark)
     }
 
-    /// Takes a [`crate::snapshot`] of all topics except internal ones.
-    pub fn snapshot(&self) -> ClusterView {
+    /// Queries the brokers about all topics except internal ones; see [`crate::snapshot`].
+    pub fn view(&self) -> ClusterView {
         view::snapshot(&self.responsive_brokers(), SNAPSHOT_TIMEOUT, &|topic| !topic.is_internal)
     }
 
@@ -151,7 +151,7 @@ impl Cluster {
     /// # Errors
     /// The node has no such replica.
     pub fn replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<ReplicaView> {
-        let seen = self.snapshot();
+        let seen = self.view();
         let partition = seen.partition(topic, partition);
         let replica = partition.and_then(|partition| partition.replica(node)).cloned();
         replica.with_context(|| format!("node {node} has no replica of {topic}"))

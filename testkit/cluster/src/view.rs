@@ -100,31 +100,49 @@ pub fn snapshot(
     timeout: Duration,
     include: &(dyn Fn(&MetadataResponseTopic) -> bool + Sync),
 ) -> ClusterView {
+    query_brokers(addresses, timeout, include).0
+}
+
+/// A broker that responded, with the parts of its responses that a [`ClusterView`] omits.
+pub(crate) struct BrokerReport {
+    pub(crate) node: NodeId,
+    pub(crate) client: Client,
+    pub(crate) metadata: MetadataResponse,
+    pub(crate) last_stable: BTreeMap<PartitionKey, i64>,
+}
+
+/// Like [`snapshot`], and also returns each broker's own responses.
+pub(crate) fn query_brokers(
+    addresses: &BTreeMap<NodeId, String>,
+    timeout: Duration,
+    include: &(dyn Fn(&MetadataResponseTopic) -> bool + Sync),
+) -> (ClusterView, Vec<BrokerReport>) {
     let mut view = ClusterView::default();
     let mut responsive = Vec::new();
     for (node, result) in query_all(addresses, |address| fetch_metadata(address, timeout)) {
         match result {
             Ok((client, metadata)) => {
                 view.live.insert(node, live_nodes(&metadata));
-                responsive.push((node, client, metadata));
+                let last_stable = BTreeMap::new();
+                responsive.push(BrokerReport { node, client, metadata, last_stable });
             }
             Err(error) => {
                 view.silent.insert(node, format!("{error:#}"));
             }
         }
     }
-    for (node, _, metadata) in &responsive {
+    for BrokerReport { node, metadata, .. } in &responsive {
         for topic in metadata.topics.iter().filter(|topic| include(topic)) {
             for partition in &topic.partitions {
                 merge(&mut view, *node, topic.name.as_deref().unwrap_or_default(), partition);
             }
         }
     }
-    for (node, client, _) in &mut responsive {
+    for broker in &mut responsive {
         // If the broker stops responding, its replicas' offsets stay unknown.
-        let _ = query_replicas(*node, client, &mut view.partitions);
+        let _ = query_replicas(broker, &mut view.partitions);
     }
-    view
+    (view, responsive)
 }
 
 /// The sorted ids of the live brokers in a Metadata response.
@@ -193,12 +211,9 @@ fn merge(
 
 type PartitionKey = (String, i32);
 
-/// Fills in the offsets of the replicas on `node`.
-fn query_replicas(
-    node: NodeId,
-    client: &mut Client,
-    partitions: &mut [PartitionView],
-) -> Result<()> {
+/// Fills in the offsets of the replicas on a broker.
+fn query_replicas(broker: &mut BrokerReport, partitions: &mut [PartitionView]) -> Result<()> {
+    let (node, client) = (broker.node, &mut broker.client);
     let hosted = partitions.iter().filter(|partition| partition.replica(node).is_some());
     let hosted: Vec<PartitionKey> =
         hosted.map(|partition| (partition.topic.clone(), partition.partition)).collect();
@@ -221,7 +236,10 @@ fn query_replicas(
         if let Some(replica) = replicas.find(|replica| replica.node == node) {
             replica.log_start = starts.get(&key).copied();
             replica.log_end = ends.get(&key).copied();
-            replica.high_watermark = watermarks.get(&key).copied();
+            if let Some((high_watermark, last_stable)) = watermarks.get(&key) {
+                replica.high_watermark = Some(*high_watermark);
+                broker.last_stable.insert(key, *last_stable);
+            }
         }
     }
     Ok(())
@@ -274,10 +292,11 @@ fn offsets(
     Ok(offsets)
 }
 
+/// The high watermark and last stable offset of each partition.
 fn high_watermarks(
     client: &mut Client,
     keys: &BTreeMap<PartitionKey, i64>,
-) -> Result<BTreeMap<PartitionKey, i64>> {
+) -> Result<BTreeMap<PartitionKey, (i64, i64)>> {
     let topics = by_topic(keys.iter().map(|(key, offset)| (key.clone(), *offset)));
     let request = FetchRequest {
         max_wait_ms: 0,
@@ -305,7 +324,7 @@ fn high_watermarks(
     for topic in response.responses {
         for partition in topic.partitions.into_iter().filter(|entry| entry.error_code == 0) {
             let key = (topic.topic.clone(), partition.partition_index);
-            watermarks.insert(key, partition.high_watermark);
+            watermarks.insert(key, (partition.high_watermark, partition.last_stable_offset));
         }
     }
     Ok(watermarks)

@@ -124,7 +124,7 @@ impl Cluster {
         predicate: impl Fn(&PartitionView) -> bool,
     ) -> Result<PartitionView> {
         self.wait_for(what, |cluster| {
-            let seen = cluster.snapshot();
+            let seen = cluster.view();
             let found = seen.partition(topic, partition);
             let found = found.with_context(|| format!("unknown partition {topic}-{partition}"))?;
             Ok(if predicate(found) { Ok(found.clone()) } else { Err(format!("{found:?}")) })

@@ -1,5 +1,7 @@
 //! A cluster's state: what each node believes, next to what the controller has decided.
 
+mod assemble;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -13,10 +15,17 @@ use crate::{NodeId, Role};
 pub struct Snapshot {
     /// The controller that a majority of the voters follows, or none without a quorum.
     pub active_controller: Option<NodeId>,
+    /// Whether there is no active controller. Leaders, ISRs and fencing are then the last known
+    /// decisions, and do not reflect later failures.
+    #[serde(default)]
+    pub stale: bool,
+    /// The offset of the newest committed metadata, which stands for the controller's view.
+    pub metadata_offset: Option<i64>,
     /// All nodes, sorted by id.
     pub nodes: Vec<Node>,
     /// The error for each running node that did not respond.
     #[serde(rename = "silent")]
+    #[schema(value_type = BTreeMap<String, String>)]
     pub unresponsive: BTreeMap<NodeId, String>,
     /// The topics, sorted by name.
     pub topics: Vec<Topic>,
@@ -51,7 +60,60 @@ pub struct Node {
     /// Whether it is a controller.
     pub controller: bool,
     /// Whether the controller has it registered as an unfenced broker.
+    #[serde(default)]
     pub live: bool,
+    /// The last metadata offset that it has applied, or -1 before the first.
+    pub metadata_offset: Option<i64>,
+    /// Its own view of the metadata quorum, if it is a controller.
+    pub quorum: Option<Quorum>,
+    /// The client address of a real broker.
+    #[schema(required)]
+    pub address: Option<String>,
+    /// The process id, if the node is running as a child process.
+    #[schema(required)]
+    pub pid: Option<u32>,
+    /// The log directories of a real Highwater node.
+    pub log_dirs: Vec<LogDir>,
+}
+
+/// A log directory.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LogDir {
+    /// Its path.
+    pub path: String,
+    /// Whether it has an injected failure.
+    #[serde(rename = "taken_away")]
+    pub failed: bool,
+}
+
+/// What a controller believes about the metadata quorum.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Quorum {
+    /// Its own role.
+    pub role: QuorumRole,
+    /// Its quorum epoch.
+    pub epoch: i32,
+    /// The leader of that epoch, if it knows one.
+    pub leader: Option<NodeId>,
+}
+
+/// A controller's role in the metadata quorum.
+#[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum QuorumRole {
+    /// It leads its epoch.
+    Leader,
+    /// It follows a leader, or waits for one.
+    Follower,
+    /// It has lost its leader and is collecting pre-votes.
+    Prospective,
+    /// It is collecting votes in a new epoch.
+    Candidate,
+    /// It has no vote.
+    Observer,
 }
 
 /// A topic.
@@ -77,9 +139,13 @@ pub struct Partition {
     /// The ISR, sorted.
     pub isr: Vec<NodeId>,
     /// The eligible leader replicas, sorted.
+    #[serde(default)]
     pub elr: Vec<NodeId>,
     /// The replicas, with the preferred leader first.
     pub replicas: Vec<Replica>,
+    /// Replicas that a reassignment has removed, on brokers that have not learned of it yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed_replicas: Vec<Replica>,
 }
 
 /// What a replica reports about itself. A field has no value if it was not reported.
@@ -90,18 +156,56 @@ pub struct Replica {
     pub node: NodeId,
     /// The role that it believes it has.
     pub role: Option<Role>,
+    /// The leader that it knows, or -1 if it believes that there is none.
+    pub leader: Option<NodeId>,
     /// The leader epoch that it knows.
     pub leader_epoch: Option<i32>,
     /// The ISR that it knows, sorted.
     pub isr: Option<Vec<NodeId>>,
     /// Log start offset.
+    #[schema(required)]
     pub log_start: Option<i64>,
     /// Log end offset: the offset after the last record.
+    #[schema(required)]
     pub log_end: Option<i64>,
     /// High watermark.
+    #[schema(required)]
     pub high_watermark: Option<i64>,
     /// Last stable offset.
     pub last_stable_offset: Option<i64>,
+    /// On a leader, the ISR that it has proposed and the controller has not confirmed.
+    pub pending_isr: Option<Vec<NodeId>>,
+    /// On a leader, `min.insync.replicas`, capped at the number of replicas.
+    pub min_isr: Option<usize>,
+    /// On a leader, its followers as it knows them, sorted by id.
+    #[serde(default)]
+    pub followers: Vec<Follower>,
+    /// On a leader with uncommitted records, what its high watermark is waiting for.
+    pub waiting_for: Option<HighWatermarkWait>,
+}
+
+/// A follower, as its leader knows it.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Follower {
+    /// The follower's id.
+    pub node: NodeId,
+    /// The offset of its last fetch, if it has fetched from this leader.
+    pub log_end: Option<i64>,
+    /// For an ISR member that is behind, the time until the leader proposes its removal unless it
+    /// catches up. Not set while another ISR change is pending.
+    pub leaves_isr_in_ms: Option<u64>,
+}
+
+/// The reasons why a leader's high watermark is below its log end offset.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct HighWatermarkWait {
+    /// The followers that must fetch before it can advance, sorted.
+    pub replicas: Vec<NodeId>,
+    /// Whether the leader is known to have fewer in-sync replicas than `min.insync.replicas`. The
+    /// high watermark then stays where it is until the ISR grows.
+    pub below_min_isr: bool,
 }
 
 impl Snapshot {

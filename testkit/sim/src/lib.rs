@@ -24,7 +24,7 @@
 //! | `world` | event queue, stepping and RPC tracking |
 //! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
 //! | `node`, `roles`, `links` | one node, its roles, and the host traits its broker uses |
-//! | `control`, `query` | actions on a cluster; queries and waits |
+//! | `control`, `query`, `snapshot` | actions on a cluster; queries and waits |
 //! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
@@ -52,6 +52,7 @@ mod roles;
 mod run;
 mod sending;
 mod settle;
+mod snapshot;
 mod timer;
 mod trace_lines;
 mod volumes;

@@ -95,13 +95,13 @@ fn a_broker_with_held_metadata_does_not_see_another_being_fenced() {
     cluster.kill(2).expect("killed");
     cluster
         .wait_for("node 1 to see node 2 fenced", |cluster| {
-            let seen = cluster.snapshot();
+            let seen = cluster.view();
             let is_fenced = seen.live.get(&1).is_some_and(|live| *live == [1, 3]);
             Ok(if is_fenced { Ok(()) } else { Err(format!("{seen:?}")) })
         })
         .expect("node 2 is fenced");
     assert!(cluster.held(held).expect("an active fault") > 0);
-    assert_eq!(cluster.snapshot().live.get(&3).map(Vec::as_slice), Some(&[1, 2, 3][..]));
+    assert_eq!(cluster.view().live.get(&3).map(Vec::as_slice), Some(&[1, 2, 3][..]));
     cluster.release(held).expect("released");
     cluster.wait_until_all_live().expect("node 3 sees node 2 fenced");
 }
@@ -135,7 +135,7 @@ fn hold_and_drop_controller_responses(cluster: &mut Cluster) {
             Ok(if met >= before + 5 { Ok(()) } else { Err(format!("{met} since {before}")) })
         })
         .expect("heartbeats continue");
-    let live = cluster.snapshot().live;
+    let live = cluster.view().live;
     assert_eq!(live.get(&1).map(Vec::as_slice), Some(&[1, 2, 3][..]), "it is not fenced: {live:?}");
     cluster.release(held).expect("released");
     cluster.heal().expect("healed");

@@ -30,6 +30,7 @@ mod read_pass;
 mod tests;
 mod throttle;
 mod verification;
+mod view;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

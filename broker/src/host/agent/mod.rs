@@ -7,6 +7,7 @@
 //! faults active. From then on, either side sends requests.
 
 pub mod link;
+mod view;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,6 +23,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use self::link::{Connection, Handler, Link, MAX_BODY_BYTES, Request, decode, encode};
+pub(super) use self::view::serve_view;
 use crate::config::BrokerConfig;
 
 /// The configuration key of the supervisor's address.
@@ -30,6 +32,9 @@ pub const ADDRESS_KEY: &str = "highwater.agent.address";
 pub const TOKEN_KEY: &str = "highwater.agent.token";
 /// The request that replaces the values of some keys of the [`State`].
 pub const PUBLISH: &str = "publish";
+/// The request for a [`crate::core::view::NodeView`]. Its argument is whether to include internal
+/// topics.
+pub const VIEW: &str = "view";
 
 /// The values that the supervisor has published for a node, by key. Each value is JSON text.
 pub type State = BTreeMap<String, String>;

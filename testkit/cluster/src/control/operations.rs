@@ -97,8 +97,8 @@ fn method_name(methods: &[HttpMethod]) -> &'static str {
 
 /// Describe the cluster
 ///
-/// Returns nodes, links and faults, topics from the newest metadata among the responding brokers,
-/// and the offsets that each replica reports for itself.
+/// Returns nodes, links and faults, the active controller, topics from the newest committed
+/// metadata among the responding nodes, and each replica's own view.
 #[utoipa::path(get, path = "/cluster",
     params(("internal" = Option<bool>, Query, description = "Include internal topics.")),
     responses((status = OK, description = "Success.", body = ClusterResponse)))]

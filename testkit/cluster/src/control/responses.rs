@@ -3,20 +3,13 @@
 //! Doc comments and schema names appear in the OpenAPI document, and generated clients depend on
 //! the names.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use parking_lot::Mutex;
 use serde::Serialize;
+use testkit_model::Snapshot;
+use testkit_model::snapshot::State;
 use utoipa::ToSchema;
 
-use crate::{
-    Cluster, Fault, FaultKind, Faults, Hosting, NodeState, PartitionView, Plane, ReplicaView,
-    Supervisor,
-};
-
-/// Time after which a broker is reported as unresponsive.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::{Cluster, Fault, FaultKind, Faults, Hosting, Plane};
 
 /// A node's state after an operation.
 #[derive(Serialize, ToSchema)]
@@ -24,27 +17,6 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct NodeResponse {
     pub node: i32,
     pub state: State,
-}
-
-/// A node is `down` if it was killed or stopped, and `failed` if it exited unexpectedly.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum State {
-    Running,
-    Frozen,
-    Down,
-    Failed,
-}
-
-impl From<NodeState> for State {
-    fn from(state: NodeState) -> Self {
-        match state {
-            NodeState::Runs => State::Running,
-            NodeState::IsFrozen => State::Frozen,
-            NodeState::IsDown => State::Down,
-            NodeState::HasFailed => State::Failed,
-        }
-    }
 }
 
 /// The faults that were injected, one per direction.
@@ -173,15 +145,11 @@ impl From<Fault> for FaultInfo {
 #[schema(as = Cluster)]
 pub(super) struct ClusterResponse {
     mode: Mode,
-    nodes: Vec<Node>,
+    #[serde(flatten)]
+    snapshot: Snapshot,
     /// Links that have open connections or are partitioned.
     links: Vec<Link>,
     faults: FaultList,
-    /// The error for each running broker that did not respond, by node id.
-    #[serde(rename = "silent")]
-    #[schema(value_type = BTreeMap<String, String>)]
-    unresponsive: BTreeMap<i32, String>,
-    topics: Vec<Topic>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -190,29 +158,6 @@ enum Mode {
     Processes,
     #[serde(rename = "one process")]
     OneProcess,
-}
-
-#[derive(Serialize, ToSchema)]
-struct Node {
-    id: i32,
-    state: State,
-    broker: bool,
-    controller: bool,
-    /// The client address, or null for a dedicated controller.
-    #[schema(required)]
-    address: Option<String>,
-    /// Null unless the node is running as a child process.
-    #[schema(required)]
-    pid: Option<u32>,
-    log_dirs: Vec<LogDir>,
-}
-
-#[derive(Serialize, ToSchema)]
-struct LogDir {
-    path: String,
-    /// Whether the directory has an injected failure.
-    #[serde(rename = "taken_away")]
-    failed: bool,
 }
 
 /// One direction between two nodes.
@@ -227,58 +172,18 @@ struct Link {
     cut: bool,
 }
 
-#[derive(Serialize, ToSchema)]
-struct Topic {
-    name: String,
-    partitions: Vec<Partition>,
-}
-
-#[derive(Serialize, ToSchema)]
-struct Partition {
-    partition: i32,
-    /// The leader's id, or -1 if there is none.
-    leader: i32,
-    leader_epoch: i32,
-    isr: Vec<i32>,
-    replicas: Vec<ReplicaView>,
-}
-
 impl ClusterResponse {
-    /// Queries the brokers with the lock released, so that a slow one does not block other requests.
+    /// Queries the nodes with the lock released, so that a slow one does not block other requests.
     pub fn collect(cluster: &Mutex<Cluster>, faults: &Faults, internal: bool) -> Self {
         let cluster = cluster.lock();
         let mode = match cluster.supervisor.hosting() {
             Hosting::Processes(_) => Mode::Processes,
             Hosting::OneProcess => Mode::OneProcess,
         };
-        let (nodes, links) = (nodes(&cluster), links(&cluster, faults));
-        let brokers = cluster.responsive_brokers();
+        let (source, links) = (cluster.snapshot_source(), links(&cluster, faults));
         drop(cluster);
-        let view =
-            crate::snapshot(&brokers, SNAPSHOT_TIMEOUT, &|topic| internal || !topic.is_internal);
-        let (unresponsive, topics) = (view.silent, topics(view.partitions));
-        Self { mode, nodes, links, faults: faults.list().into(), unresponsive, topics }
+        Self { mode, snapshot: source.snapshot(internal), links, faults: faults.list().into() }
     }
-}
-
-fn nodes(cluster: &Cluster) -> Vec<Node> {
-    let nodes = cluster.plan.nodes.iter().map(|node| {
-        let dirs = cluster.supervisor.log_dirs(node.id).unwrap_or_default();
-        let dirs = dirs.iter().map(|dir| LogDir {
-            path: dir.display().to_string(),
-            failed: Supervisor::is_disk_failed(dir),
-        });
-        Node {
-            id: node.id,
-            state: cluster.state(node.id).into(),
-            broker: node.is_broker,
-            controller: node.is_controller,
-            address: node.is_broker.then(|| node.client_address()),
-            pid: cluster.pid(node.id),
-            log_dirs: dirs.collect(),
-        }
-    });
-    nodes.collect()
 }
 
 fn links(cluster: &Cluster, faults: &Faults) -> Vec<Link> {
@@ -301,17 +206,4 @@ fn links(cluster: &Cluster, faults: &Faults) -> Vec<Link> {
         }
     }
     links
-}
-
-/// Groups partitions, which are already sorted by topic.
-fn topics(partitions: Vec<PartitionView>) -> Vec<Topic> {
-    let mut topics: Vec<Topic> = Vec::new();
-    for PartitionView { topic, partition, leader, leader_epoch, isr, replicas } in partitions {
-        let partition = Partition { partition, leader, leader_epoch, isr, replicas };
-        match topics.last_mut() {
-            Some(last) if last.name == topic => last.partitions.push(partition),
-            _ => topics.push(Topic { name: topic, partitions: vec![partition] }),
-        }
-    }
-    topics
 }

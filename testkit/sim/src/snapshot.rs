@@ -1,0 +1,54 @@
+//! Takes a snapshot of a simulated cluster.
+
+use broker::core::view::{LocalController, NodeView};
+use testkit_model::Snapshot;
+use testkit_model::snapshot::{Node, State};
+
+use super::node::SimNode;
+use super::world::Simulation;
+
+impl Simulation {
+    /// Returns what each node believes, next to what the controller has decided. `internal`
+    /// includes the internal topics. As in a real cluster, a frozen node reports nothing.
+    ///
+    /// This takes no virtual time and does not affect the run.
+    ///
+    /// ```
+    /// use testkit_sim::{SimConfig, Simulation};
+    ///
+    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// cluster.wait_until_all_live()?;
+    /// assert!(cluster.snapshot(false).nodes.iter().all(|node| node.live));
+    /// # anyhow::Ok(())
+    /// ```
+    pub fn snapshot(&self, internal: bool) -> Snapshot {
+        let views = self.nodes.values().filter_map(|node| {
+            let view = view(node, internal)?;
+            Some((node.id.get(), Ok(view)))
+        });
+        Snapshot::assemble(self.nodes.values().map(describe).collect(), views.collect())
+    }
+}
+
+fn describe(node: &SimNode) -> Node {
+    let state = match node.running() {
+        None => State::Down,
+        Some(_) if node.frozen => State::Frozen,
+        Some(_) => State::Running,
+    };
+    let mut described = Node::default();
+    (described.id, described.state) = (node.id.get(), state);
+    (described.broker, described.controller) = (node.is_broker(), node.is_controller());
+    described
+}
+
+fn view(node: &SimNode, internal: bool) -> Option<NodeView> {
+    let process = node.running().filter(|_| !node.frozen)?;
+    let controller = LocalController {
+        status: process.controller.status(),
+        image: process.controller.image(),
+        static_voters: &process.controller.quorum().config().voters,
+    };
+    let broker = node.is_broker().then_some(&*process.broker);
+    Some(NodeView::of(broker, node.is_controller().then_some(controller), internal))
+}
