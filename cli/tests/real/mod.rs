@@ -9,6 +9,7 @@ mod command_line;
 mod configuration;
 mod connections;
 mod control_api;
+mod describe;
 mod disk_faults;
 mod eligible_leaders;
 mod event_log;

@@ -17,6 +17,7 @@ mod lost_logs;
 mod racks;
 mod random_runs;
 mod rule_coverage;
+mod snapshots;
 mod support;
 mod transactions;
 mod truncation;
