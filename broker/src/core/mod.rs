@@ -16,6 +16,8 @@
 //!
 //! Files are accessed through [`storage::DynDisk`], so all hosts share one compiled copy.
 
+#[doc(hidden)]
+pub mod client_faults;
 pub mod coordinators;
 pub mod counts;
 mod dynamic_config;
@@ -47,6 +49,7 @@ use protocol::{NodeId, Offset, ResponseBody};
 use replication::quota::QuotaWindow;
 use replication::time::Instant;
 
+use client_faults::ClientFaults;
 use coordinators::groups::{GroupConfig, GroupCoordinator};
 use coordinators::transactions::{Dependencies, TransactionCoordinator, TransactionSettings};
 use host::Host;
@@ -173,6 +176,9 @@ pub struct Broker {
     pub quotas: QuotaManager,
     /// The producer id allocator.
     pub producer_ids: Arc<ProducerIds>,
+    /// Injected client faults.
+    #[doc(hidden)]
+    pub client_faults: Arc<ClientFaults>,
     /// Delayed callbacks of request handlers.
     pub(crate) scheduler: Scheduler,
     /// Topics with an auto-creation request in flight.
@@ -221,6 +227,7 @@ impl Broker {
             host,
             replicas,
             lifecycle,
+            client_faults: Arc::default(),
             creating_topics: Arc::default(),
             strays_removed: Mutex::new(false),
             joined: Mutex::new(false),
@@ -296,6 +303,7 @@ impl Broker {
     /// Pending requests form reference cycles with the broker. A host that kills a broker
     /// in-process calls this to release its memory and file locks.
     pub fn drop_pending_requests(&self) {
+        self.client_faults.close();
         self.replicas.drop_pending_requests();
         self.groups.drop_pending_requests();
         self.transactions.drop_pending_requests();
@@ -305,6 +313,7 @@ impl Broker {
 
     /// Closes all logs and writes the clean shutdown marker.
     pub fn shut_down(&self) {
+        self.client_faults.close();
         self.replicas.shut_down(self.lifecycle.last_epoch());
     }
 }

@@ -28,19 +28,28 @@ pub(super) fn handle(
     context: &CallContext,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
+    describe_from(core, context, request, &core.metadata())
+}
+
+/// Builds the response from `metadata`.
+pub(super) fn describe_from(
+    core: &Broker,
+    context: &CallContext,
+    request: &DescribeTopicPartitionsRequest,
+    metadata: &MetadataCache,
+) -> DescribeTopicPartitionsResponse {
     if request.topics.iter().any(|topic| topic.name.is_empty()) {
         return error_response(request, ErrorCode::UnknownServerError);
     }
-    let metadata = core.metadata();
     let from = request.cursor.as_ref();
     if from.is_some_and(|cursor| !is_valid_cursor(request, cursor)) {
         return error_response(request, ErrorCode::InvalidRequest);
     }
     let limit = request.response_partition_limit.min(core.config.max_request_partitions).max(1);
     let is_all = request.topics.is_empty();
-    let names = requested_names(&metadata, request, from);
+    let names = requested_names(metadata, request, from);
     let mut page = Page {
-        metadata: &metadata,
+        metadata,
         listener: &context.listener,
         remaining: usize::try_from(limit).unwrap_or(1),
         response: DescribeTopicPartitionsResponse::default(),

@@ -41,7 +41,7 @@ const SIZE_PREFIX_BYTES: usize = 4;
 /// The first version that lets consumers fetch from followers.
 const FIRST_FOLLOWER_FETCH_VERSION: i16 = 11;
 /// The first version whose response can identify the current leader.
-const FIRST_LEADER_HINT_VERSION: i16 = 16;
+pub(super) const FIRST_LEADER_HINT_VERSION: i16 = 16;
 /// The first version that names topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The last version without `KAFKA_STORAGE_ERROR`.
@@ -105,7 +105,7 @@ pub(super) fn handle(
 }
 
 /// Extracts the fetch parameters. Returns `None` for an invalid isolation level (F03).
-fn params(request: &FetchRequest, context: &CallContext) -> Option<FetchParams> {
+pub(super) fn params(request: &FetchRequest, context: &CallContext) -> Option<FetchParams> {
     let version = context.api_version;
     let (replica_id, replica_epoch) = if version >= 15 {
         (request.replica_state.replica_id, request.replica_state.replica_epoch)
@@ -163,7 +163,7 @@ fn error_response(request: FetchRequest, version: i16, error: ErrorCode) -> Fetc
 
 /// Updates the session and builds the response. `hints_for` is the listener whose leader endpoints
 /// may be included.
-fn build_response(
+pub(super) fn build_response(
     core: &Broker,
     mut context: FetchContext,
     mut results: Vec<FetchResult>,

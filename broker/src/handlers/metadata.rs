@@ -42,12 +42,33 @@ pub(super) fn handle(
     request: MetadataRequest,
     reply: Responder,
 ) {
+    let mut missing = Vec::new();
+    let response = describe_from(core, context, &request, &core.metadata(), &mut missing);
+    if core.config.auto_create_topics && request.allow_auto_topic_creation && !missing.is_empty() {
+        super::create_topics::create_missing(core, context, &missing);
+    }
+    let all = is_for_all_topics(&request, context.api_version);
+    super::local_leaders::respond(core, response, all, reply);
+}
+
+fn is_for_all_topics(request: &MetadataRequest, version: i16) -> bool {
+    request.topics.as_ref().is_none_or(|topics| version == 0 && topics.is_empty())
+}
+
+/// Builds the response from `metadata`, and adds the valid names that it lacks to `missing`.
+pub(super) fn describe_from(
+    core: &Broker,
+    context: &CallContext,
+    request: &MetadataRequest,
+    metadata: &MetadataCache,
+    missing: &mut Vec<String>,
+) -> MetadataResponse {
     let version = context.api_version;
     if let Some(topics) = &request.topics
         && version < FIRST_BY_ID
         && topics.iter().any(|topic| !topic.topic_id.is_zero() || topic.name.is_none())
     {
-        return super::respond(reply, error_response(topics, version, ErrorCode::InvalidRequest));
+        return error_response(topics, version, ErrorCode::InvalidRequest);
     }
     // If any id is present, names are ignored. Otherwise every topic needs a name.
     let by_id = request.topics.iter().flatten().any(|topic| !topic.topic_id.is_zero());
@@ -55,33 +76,19 @@ pub(super) fn handle(
         && !by_id
         && topics.iter().any(|topic| topic.name.is_none())
     {
-        return super::respond(
-            reply,
-            error_response(topics, version, ErrorCode::UnknownServerError),
-        );
+        return error_response(topics, version, ErrorCode::UnknownServerError);
     }
-    let metadata = core.metadata();
     let listener = context.listener.clone();
-    let all = match &request.topics {
-        None => true,
-        Some(topics) => version == 0 && topics.is_empty(),
-    };
-    let mut topics: Vec<MetadataResponseTopic> = if all {
-        metadata.image.topics_by_name().map(|topic| describe(&metadata, topic, &listener)).collect()
+    let mut topics: Vec<MetadataResponseTopic> = if is_for_all_topics(request, version) {
+        metadata.image.topics_by_name().map(|topic| describe(metadata, topic, &listener)).collect()
     } else {
-        let mut missing = Vec::new();
         let mut seen = BTreeSet::new();
         let requested = request.topics.iter().flatten();
         let requested = requested.filter(|topic| !by_id || !topic.topic_id.is_zero());
         let requested = requested.filter(|topic| {
             seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| !by_id)))
         });
-        let topics =
-            requested.map(|topic| look_up(&metadata, topic, &listener, &mut missing)).collect();
-        if core.config.auto_create_topics && request.allow_auto_topic_creation {
-            super::create_topics::create_missing(core, context, &missing);
-        }
-        topics
+        requested.map(|topic| look_up(metadata, topic, &listener, missing)).collect()
     };
     if version < FIRST_WITH_LISTENER_ERROR {
         for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -93,11 +100,11 @@ pub(super) fn handle(
             topic.topic_authorized_operations = operations::TOPIC;
         }
     }
-    let mut response = build_response(core, &metadata, &listener, topics);
+    let mut response = build_response(core, metadata, &listener, topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
-    super::local_leaders::respond(core, response, all, reply);
+    response
 }
 
 /// Adapts a partition to versions before v6.

@@ -4,6 +4,7 @@
 mod alter_configs;
 mod alter_replica_log_dirs;
 mod api_versions;
+mod client_faults;
 mod create_topics;
 mod delete_records;
 mod describe_client_quotas;
@@ -38,6 +39,8 @@ use std::sync::Arc;
 
 use protocol::{ApiKey, RequestBody, ResponseBody};
 
+#[doc(hidden)]
+pub use self::client_faults::FilterScope;
 use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The APIs that a broker's listeners serve; ApiVersions lists exactly these.
@@ -107,6 +110,15 @@ fn respond(reply: Responder, response: impl Into<ResponseBody>) {
 /// Handles one request from a client or another broker. `reply` may be called before this returns,
 /// or later from any thread.
 pub fn handle(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
+    if core.client_faults.is_active() {
+        client_faults::intercept(core, context, request, reply);
+    } else {
+        serve(core, context, request, reply);
+    }
+}
+
+/// Handles a request that has passed the client faults.
+fn serve(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
     if core.quotas.is_on() {
         metering::dispatch_metered(core, context, request, reply);
     } else {

@@ -54,7 +54,6 @@ pub(super) struct NodeServices<'a> {
     pub(super) security: &'a Arc<NodeSecurity>,
     pub(super) observability: &'a Arc<Observability>,
     pub(super) controller: Option<&'a ControllerHost>,
-    #[allow(dead_code, reason = "client and disk faults use it")]
     pub(super) agent: Option<&'a Agent>,
 }
 
@@ -124,6 +123,9 @@ impl RunningBroker {
         let group = TaskGroup::current();
         let controller = controller.map(ControllerHost::handle);
         let health = Arc::new(Health { client: client.clone(), controller });
+        if let Some(agent) = services.agent {
+            super::client_faults::attach(agent, &core);
+        }
         let service = CoreService(handle.clone(), health.clone());
         let server =
             group.spawn("the network server", serve_once_caught_up(service, listeners, observer));

@@ -15,11 +15,12 @@
 //! | `connection_limits.rs` | applies dynamic connection limits |
 //! | `security.rs` | TLS configuration and certificate reloading |
 //! | `observability.rs` | metrics, the request log and the trace file |
-//! | `agent/` | the link to the supervisor of a test cluster |
+//! | `agent/`, `client_faults.rs` | the link to the supervisor of a test cluster; faults sent over it |
 
 #[doc(hidden)]
 pub mod agent;
 mod broker;
+mod client_faults;
 mod cluster_id;
 mod connection_limits;
 mod disk;

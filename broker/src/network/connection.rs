@@ -106,6 +106,10 @@ impl Pending {
     /// Encodes the response frame.
     pub(super) fn encode(&self, body: &ResponseBody) -> Result<Vec<Part>, CloseReason> {
         let Pending { api_key, version, correlation_id } = *self;
+        // Clients read this error in version 0, whichever version they sent (P01).
+        let is_rejection = matches!(body, ResponseBody::ApiVersions(body)
+            if body.error_code == ErrorCode::UnsupportedVersion.code());
+        let version = if is_rejection { 0 } else { version };
         encode_response(correlation_id, api_key, version, body)
             .map_err(|error| CloseReason::Encode { api_key, version, error })
     }

@@ -107,13 +107,14 @@ impl Cluster {
         namespaces.cut(one, other)
     }
 
-    /// Removes all network faults and delivers held messages.
+    /// Removes all network and client faults, and delivers held messages.
     ///
     /// # Errors
     /// A namespace routing rule cannot be removed.
     pub fn heal(&mut self) -> Result<()> {
         if let Some(mesh) = &self.mesh {
             mesh.faults().heal(|_| true);
+            mesh.faults().client.clear()?;
         }
         self.plan.namespaces.as_mut().map_or(Ok(()), NetworkNamespaces::heal)
     }
@@ -184,6 +185,9 @@ impl Cluster {
     /// # Errors
     /// The fault is not active.
     pub fn release(&self, fault: FaultId) -> Result<()> {
+        if self.remove_client_fault(fault.0)?.is_some() {
+            return Ok(());
+        }
         let ended = self.faults()?.end(fault);
         ended.map(|_| ()).with_context(|| format!("no active fault has id {fault}"))
     }
@@ -193,6 +197,9 @@ impl Cluster {
     /// # Errors
     /// The fault is not active.
     pub fn discard(&self, fault: FaultId) -> Result<()> {
+        if self.remove_client_fault(fault.0)?.is_some() {
+            return Ok(());
+        }
         let ended = self.faults()?.end_and_discard(fault);
         ended.map(|_| ()).with_context(|| format!("no active fault has id {fault}"))
     }

@@ -13,6 +13,7 @@
 
 mod agent;
 mod builder;
+mod client_faults;
 mod cluster;
 mod compat;
 pub mod control;

@@ -1,12 +1,23 @@
 //! Faults that are injected into client requests.
 
-use serde::{Deserialize, Serialize};
+mod builder;
+mod rule;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
+pub use self::rule::InvalidClientFault;
+pub use self::table::{ActiveClientFault, ClientFaultTable};
 use crate::Target;
 
 /// The effect of a client fault.
-#[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum ClientFaultAction {
@@ -24,6 +35,49 @@ pub enum ClientFaultAction {
     BlackHole,
     /// Serve the metadata from when the fault was injected.
     StaleMetadata,
+}
+
+impl ClientFaultAction {
+    const ALL: [Self; 7] = [
+        Self::Error,
+        Self::DropResponse,
+        Self::Delay,
+        Self::Throttle,
+        Self::Disconnect,
+        Self::BlackHole,
+        Self::StaleMetadata,
+    ];
+
+    /// The serialized name, such as `drop-response`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::DropResponse => "drop-response",
+            Self::Delay => "delay",
+            Self::Throttle => "throttle",
+            Self::Disconnect => "disconnect",
+            Self::BlackHole => "black-hole",
+            Self::StaleMetadata => "stale-metadata",
+        }
+    }
+}
+
+impl FromStr for ClientFaultAction {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Self::ALL.into_iter().find(|action| action.name() == text).ok_or_else(|| {
+            let names = Self::ALL.map(Self::name);
+            let hint = format!("expected one of {}", names.join(", "));
+            rule::unknown("client fault action", text, &names, &hint)
+        })
+    }
+}
+
+impl<'de> Deserialize<'de> for ClientFaultAction {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_str(crate::target::NumberOrText::new("a client fault action"))
+    }
 }
 
 /// Whether a fault comes before or after the request takes effect.
@@ -86,4 +140,31 @@ pub struct ClientFault {
     /// Random seed for `probability`.
     #[serde(default)]
     pub seed: u64,
+}
+
+/// One line, such as `error NOT_ENOUGH_REPLICAS on Produce, topic orders, 3 times`.
+impl fmt::Display for ClientFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.action.name())?;
+        if let Some(error) = &self.error {
+            write!(f, " {}", error.escape_debug())?;
+        }
+        if let Some(delay_ms) = self.delay_ms {
+            write!(f, " {delay_ms} ms")?;
+        }
+        write!(f, " on {}", self.api.as_deref().unwrap_or("any API").escape_debug())?;
+        let times = |count| if count == 1 { "once".to_owned() } else { format!("{count} times") };
+        let details = [
+            self.when.filter(|when| *when == When::After).map(|_| "after applying it".to_owned()),
+            self.topic.as_ref().map(|topic| format!("topic {topic}")),
+            self.partition.map(|partition| format!("partition {partition}")),
+            self.group.as_ref().map(|group| format!("group {group}")),
+            self.client_id.as_ref().map(|client_id| format!("client {client_id}")),
+            self.node.as_ref().map(|node| format!("node {node}")),
+            (self.skip > 0).then(|| format!("skipping {}", self.skip)),
+            self.probability.map(|chance| format!("probability {chance} (seed {})", self.seed)),
+            self.count.map(times),
+        ];
+        details.iter().flatten().try_for_each(|detail| write!(f, ", {}", detail.escape_debug()))
+    }
 }

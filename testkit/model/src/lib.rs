@@ -14,7 +14,9 @@ mod suggest;
 mod target;
 
 pub use action::Action;
-pub use client_fault::{ClientFault, ClientFaultAction, When};
+pub use client_fault::{
+    ActiveClientFault, ClientFault, ClientFaultAction, ClientFaultTable, InvalidClientFault, When,
+};
 pub use condition::{Condition, Role, Who};
 pub use outcome::{Outcome, Record};
 pub use preset::Preset;

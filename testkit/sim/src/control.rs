@@ -33,6 +33,7 @@ impl Simulation {
         let node = self.nodes.get_mut(&id).context("no such node")?;
         ensure!(node.running.is_none(), "node {id} is already running");
         node.start(&settings, &controllers, seed, &trace)?;
+        self.install_client_faults(id);
         self.emit(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
         self.settle(id, Woken::BOTH)
     }
@@ -212,6 +213,7 @@ impl Simulation {
         node.frozen = false;
         let life = node.incarnation;
         let backlog = std::mem::take(&mut node.backlog);
+        self.update_client_faults(id)?;
         for event in backlog {
             self.on_node_event(id, life, event)?;
         }

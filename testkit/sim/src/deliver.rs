@@ -89,6 +89,9 @@ impl Simulation {
                 }
             }
             Payload::Request(_, request) if self.is_too_late(envelope.from, &request) => {}
+            Payload::Request(rpc, _) if self.muted_until(rpc).is_some() => {
+                self.deliver_after_mute(rpc, envelope);
+            }
             Payload::Request(rpc, request) => self.on_request(id, envelope.from, rpc, request),
             Payload::Answer(rpc, response) => {
                 let in_flight = self.rpcs.get(&rpc).copied();
@@ -127,6 +130,7 @@ impl Simulation {
     pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
         let now = self.nodes[&id].clock.read();
         let is_broker = self.nodes[&id].is_broker();
+        let client_id = self.client_faults.client_id(from, rpc);
         let Some(process) = self.process(id) else {
             return;
         };
@@ -143,7 +147,7 @@ impl Simulation {
                 }
                 let context = CallContext {
                     api_version: version,
-                    client_id: Some(from.to_string()),
+                    client_id: Some(client_id),
                     listener: LISTENER.into(),
                     peer: "127.0.0.1".into(),
                     request_bytes: 0,

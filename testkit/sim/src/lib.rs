@@ -28,11 +28,13 @@
 //! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
+//! | `client_faults` | faults in the requests of those clients |
 //! | `observe` | feeds node state to the invariant checker |
 //! | `run` | generates, executes and shrinks random runs |
 //! | `trace_lines` | writes the trace as JSON Lines |
 
 pub mod bugs;
+mod client_faults;
 mod clients;
 mod clock;
 mod compat;

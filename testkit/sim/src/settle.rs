@@ -209,6 +209,9 @@ impl Simulation {
                     }
                 }
                 Action::Respond(rpc, outcome) => {
+                    if let Outcome::HeldBack(_, throttle) = &outcome {
+                        self.mute(rpc, *throttle);
+                    }
                     let Some(process) = self.process(id) else {
                         continue;
                     };

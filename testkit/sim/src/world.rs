@@ -148,6 +148,7 @@ pub struct Simulation {
     pub(super) checker: Checker,
     pub(super) observer: Observer,
     pub(super) faults: SimRandom,
+    pub(super) client_faults: super::client_faults::SimClientFaults,
     steps: u64,
     /// Steps taken in the current virtual second.
     this_second: usize,
@@ -206,6 +207,7 @@ impl Simulation {
             checker: Checker::new(config.model),
             observer: Observer::default(),
             faults: random.fork(),
+            client_faults: Default::default(),
             steps: 0,
             this_second: 0,
             fingerprint: 0xcbf2_9ce4_8422_2325,

@@ -140,9 +140,13 @@ pub(super) struct FaultTable {
 }
 
 impl FaultTable {
-    pub(super) fn add(&mut self, way: LinkFilter, harm: FaultKind) -> FaultId {
+    pub(super) fn next_id(&mut self) -> FaultId {
         self.last_id += 1;
-        let id = FaultId(self.last_id);
+        FaultId(self.last_id)
+    }
+
+    pub(super) fn add(&mut self, way: LinkFilter, harm: FaultKind) -> FaultId {
+        let id = self.next_id();
         self.faults.insert(id, Fault { id, way, harm, held: 0, met: 0 });
         id
     }

@@ -36,6 +36,7 @@ use self::connection::{Endpoints, relay};
 use self::registry::FaultRegistry;
 use self::tls::Stream;
 use super::NodeId;
+use super::client_faults::ClientFaults;
 use super::sessions::FollowerSession;
 
 pub use faults::{Fault, FaultId, FaultKind, LinkFilter};
@@ -62,6 +63,8 @@ pub struct Proxy {
 #[derive(Clone, Debug)]
 pub struct Faults {
     registry: Arc<FaultRegistry>,
+    /// Brokers apply these themselves. They are kept here because they share ids with the others.
+    pub(crate) client: Arc<ClientFaults>,
 }
 
 impl Proxy {
@@ -76,7 +79,7 @@ impl Proxy {
             .enable_all()
             .build()?;
         let registry = Arc::new(FaultRegistry::new());
-        Ok(Proxy { runtime: Some(runtime), faults: Faults { registry } })
+        Ok(Proxy { runtime: Some(runtime), faults: Faults { registry, client: Arc::default() } })
     }
 
     /// The handle for injecting network faults.
@@ -191,6 +194,18 @@ async fn serve_connection(
     relay(registry, endpoints, first, reads, writes).await;
 }
 
+/// The command that has the closest effect on clients to a `Hold` or `Drop` fault.
+fn client_fault_hint(kind: FaultKind) -> String {
+    let (action, api) = match kind {
+        FaultKind::Hold(Message::Request(api)) => ("black-hole", api),
+        FaultKind::Hold(Message::Answer(api)) => ("delay --when after --delay-ms 5000", api),
+        FaultKind::Drop(Message::Request(api)) => ("disconnect", api),
+        FaultKind::Drop(Message::Answer(api)) => ("drop-response", api),
+        _ => return "highwater fault client --help".to_owned(),
+    };
+    format!("highwater fault client {action} --api {}", api.name())
+}
+
 impl Faults {
     /// Injects a fault.
     ///
@@ -212,9 +227,10 @@ impl Faults {
             }
             FaultKind::Hold(message) | FaultKind::Drop(message) => {
                 let Some(plane) = message.plane() else {
+                    let hint = client_fault_hint(kind);
                     bail!(
                         "nodes never send {message} to each other, and clients bypass the proxy; \
-                         to delay a client, freeze its broker or hold Fetch"
+                         use a client fault instead: {hint}"
                     );
                 };
                 ensure!(
@@ -225,6 +241,11 @@ impl Faults {
             FaultKind::Cut => {}
         }
         Ok(self.registry.change(|table| table.add(filter, kind)))
+    }
+
+    /// Allocates an id for a client fault.
+    pub(crate) fn next_id(&self) -> FaultId {
+        self.registry.with(|table| table.next_id())
     }
 
     /// Partitions two nodes from each other.

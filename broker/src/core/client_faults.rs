@@ -1,0 +1,259 @@
+//! The client faults that a broker applies, and the requests that they hold.
+//!
+//! A broker only matches requests. Whether a match is a hit is decided by an [`Arbiter`] that all
+//! brokers share, so counts are exact across brokers and restarts. Only a test supervisor or the
+//! simulator can install faults.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use controller::ClusterImage;
+use controller::records::MetadataSnapshot;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::metadata_cache::MetadataCache;
+
+/// The `client.id` of requests that inspect or administer a cluster. Client faults skip them.
+pub const INTERNAL_CLIENT_ID: &str = "highwater-internal";
+
+/// The agent state that holds the active [`Rule`]s.
+pub const RULES_KEY: &str = "client-faults";
+/// The agent request with which a node gets a [`Verdict`] for a fault id.
+pub const CLAIM_CALL: &str = "claim-client-fault";
+/// The agent request that returns a broker's metadata offset and snapshot.
+pub const METADATA_CALL: &str = "metadata-snapshot";
+
+/// Whether `client_id` belongs to Highwater's own tools or to a broker.
+pub fn is_internal_client(client_id: &str) -> bool {
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    let broker = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
+    client_id == INTERNAL_CLIENT_ID
+        || broker.is_some_and(|(node, role)| {
+            is_number(node)
+                && (role == "transactions" || role.strip_prefix("fetcher-").is_some_and(is_number))
+        })
+}
+
+/// Selects requests. A field that is `None` matches everything.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Filter {
+    /// The API key.
+    pub api: Option<i16>,
+    /// The client's `client.id`.
+    pub client_id: Option<String>,
+    /// The broker that receives the request.
+    pub node: Option<i32>,
+    /// A topic that the request names.
+    pub topic: Option<String>,
+    /// A partition that the request names.
+    pub partition: Option<i32>,
+    /// A group that the request names.
+    pub group: Option<String>,
+}
+
+/// What happens to a request that is hit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Effect {
+    /// Fail the matching entries with this code, without applying them.
+    ErrorBefore(i16),
+    /// Apply the request, then report this code for the matching entries.
+    ErrorAfter(i16),
+    /// Wait before applying the request.
+    DelayBefore(Duration),
+    /// Wait before responding.
+    DelayAfter(Duration),
+    /// Report this throttle time and mute the connection for it.
+    Throttle(Duration),
+    /// Apply the request, then close the connection.
+    DropResponse,
+    /// Close the connection.
+    Disconnect,
+    /// Hold the connection until the fault is removed, then close it.
+    BlackHole,
+    /// Respond from this encoded metadata snapshot.
+    StaleMetadata(Vec<u8>),
+}
+
+/// A client fault in the form that brokers apply.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Rule {
+    /// The fault's id, which is never reused.
+    pub id: u64,
+    /// The requests that it applies to.
+    pub filter: Filter,
+    /// What it does to them.
+    pub effect: Effect,
+}
+
+/// The decision for one matching request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// The fault applies to the request, and the hit has been counted.
+    pub is_hit: bool,
+    /// The fault will not hit again, so later matches need no verdict.
+    pub is_exhausted: bool,
+}
+
+/// Counts the matches of all brokers.
+pub trait Arbiter: Send + Sync {
+    /// Counts one match of the fault `id`. Calls `reply` once, inline or from any thread.
+    fn claim(&self, id: u64, reply: Box<dyn FnOnce(Verdict) + Send>);
+}
+
+/// A rule on one broker.
+pub(crate) struct InstalledRule {
+    pub(crate) rule: Rule,
+    /// The decoded snapshot of [`Effect::StaleMetadata`].
+    pub(crate) stale: Option<MetadataCache>,
+    arbiter: Arc<dyn Arbiter>,
+    is_exhausted: AtomicBool,
+}
+
+impl InstalledRule {
+    fn new(rule: Rule, arbiter: Arc<dyn Arbiter>) -> Self {
+        let stale = match &rule.effect {
+            Effect::StaleMetadata(bytes) => decode_metadata(bytes)
+                .inspect_err(|error| tracing::error!(rule.id, error, "invalid metadata snapshot"))
+                .ok(),
+            _ => None,
+        };
+        Self { rule, stale, arbiter, is_exhausted: AtomicBool::new(false) }
+    }
+
+    fn can_hit(&self) -> bool {
+        !self.is_exhausted.load(Ordering::Relaxed)
+    }
+}
+
+fn decode_metadata(bytes: &[u8]) -> Result<MetadataCache, String> {
+    let snapshot = MetadataSnapshot::from_bytes(bytes).map_err(|error| error.to_string())?;
+    let image = ClusterImage::from_snapshot(&snapshot).map_err(|error| error.to_string())?;
+    Ok(MetadataCache { image, ..MetadataCache::empty() })
+}
+
+/// Continues a held request. The argument is false if the fault does not apply any more.
+pub(crate) type Resume = Box<dyn FnOnce(bool) + Send>;
+
+/// Identifies a held request: the id of the fault that holds it, and a sequence number.
+pub(crate) type HoldKey = (u64, u64);
+
+#[derive(Default)]
+struct State {
+    /// Oldest first.
+    rules: Vec<Arc<InstalledRule>>,
+    /// Held requests keep the broker alive, so timers and connections refer to them only by key.
+    held: BTreeMap<HoldKey, Resume>,
+    last_hold: u64,
+    is_closed: bool,
+}
+
+/// The client faults of one broker.
+#[derive(Default)]
+pub struct ClientFaults {
+    /// Whether any rule can still hit. Only written under the lock.
+    is_active: AtomicBool,
+    state: Mutex<State>,
+}
+
+impl fmt::Debug for ClientFaults {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientFaults").field("is_active", &self.is_active).finish_non_exhaustive()
+    }
+}
+
+/// The fault id under which requests wait for a verdict. Removing a fault does not end that wait,
+/// because its hit may already have been counted.
+const AWAITING_VERDICT: u64 = u64::MAX;
+
+impl ClientFaults {
+    /// Replaces the rules, and resumes the requests that removed rules were holding.
+    pub fn install(&self, rules: Vec<Rule>, arbiter: &Arc<dyn Arbiter>) {
+        let mut state = self.state.lock();
+        let known = std::mem::take(&mut state.rules);
+        let install = |rule: Rule| match known.iter().find(|known| known.rule.id == rule.id) {
+            Some(known) => known.clone(),
+            None => Arc::new(InstalledRule::new(rule, arbiter.clone())),
+        };
+        state.rules = rules.into_iter().map(install).collect();
+        self.update_activity(&state);
+        let freed: Vec<HoldKey> =
+            state.held.keys().copied().filter(|(id, _)| !state.may_hold(*id)).collect();
+        drop(state);
+        for key in freed {
+            self.resume(key, false);
+        }
+    }
+
+    /// Whether requests must be matched. This is all that a request costs otherwise.
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Acquire)
+    }
+
+    fn update_activity(&self, state: &State) {
+        self.is_active.store(state.rules.iter().any(|rule| rule.can_hit()), Ordering::Release);
+    }
+
+    /// The rules that can still hit, oldest first.
+    pub(crate) fn rules(&self) -> Vec<Arc<InstalledRule>> {
+        self.state.lock().rules.iter().filter(|rule| rule.can_hit()).cloned().collect()
+    }
+
+    /// Reports a match to the arbiter, then calls `resume` with whether it is a hit.
+    pub(crate) fn claim(self: &Arc<Self>, rule: Arc<InstalledRule>, resume: Resume) {
+        let Some(key) = self.hold(AWAITING_VERDICT, resume) else { return };
+        let (faults, arbiter, id) = (self.clone(), rule.arbiter.clone(), rule.rule.id);
+        let on_verdict = move |verdict: Verdict| {
+            if verdict.is_exhausted {
+                rule.is_exhausted.store(true, Ordering::Relaxed);
+                faults.update_activity(&faults.state.lock());
+            }
+            faults.resume(key, verdict.is_hit);
+        };
+        arbiter.claim(id, Box::new(on_verdict));
+    }
+
+    /// Holds a request until [`ClientFaults::resume`] or the removal of the fault `id`. Returns
+    /// `None` if the fault is already gone, or the broker has stopped.
+    pub(crate) fn hold(&self, id: u64, resume: Resume) -> Option<HoldKey> {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return None;
+        }
+        if !state.may_hold(id) {
+            drop(state);
+            resume(false);
+            return None;
+        }
+        state.last_hold += 1;
+        let key = (id, state.last_hold);
+        state.held.insert(key, resume);
+        Some(key)
+    }
+
+    /// Continues a request if it is still held.
+    pub(crate) fn resume(&self, key: HoldKey, applies: bool) {
+        let resume = self.state.lock().held.remove(&key);
+        if let Some(resume) = resume {
+            resume(applies);
+        }
+    }
+
+    /// Drops all held requests, now and later, so that none reaches a broker that has stopped.
+    pub(super) fn close(&self) {
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        let held = std::mem::take(&mut state.held);
+        drop(state);
+        drop(held);
+    }
+}
+
+impl State {
+    fn may_hold(&self, id: u64) -> bool {
+        id == AWAITING_VERDICT || self.rules.iter().any(|installed| installed.rule.id == id)
+    }
+}

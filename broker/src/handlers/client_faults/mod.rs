@@ -1,0 +1,252 @@
+//! Applies client faults to a request, for the real host and the simulator alike.
+//!
+//! Faults are tried oldest first. Each one that matches gets a verdict from the arbiter, and a hit
+//! is recorded in a plan for the response. A part of the request that one fault has failed is
+//! hidden from later ones, except delays and throttles, so two counted errors run in sequence.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `selection.rs` | which entries of a request a filter selects |
+//! | `errors.rs` | each API's entries and error fields |
+//! | `merge.rs` | combines injected errors with the handler's response |
+//! | `fetch.rs` | errors that keep a fetch session consistent |
+//! | `metadata.rs` | errors and stale entries in metadata responses |
+
+mod errors;
+mod fetch;
+mod merge;
+mod metadata;
+mod selection;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::{ErrorCode, RequestBody, ResponseBody};
+
+pub use self::selection::FilterScope;
+use self::selection::Selection;
+use crate::core::client_faults::{Effect, Filter, InstalledRule, Resume, is_internal_client};
+use crate::core::quotas::throttled;
+use crate::core::{Broker, CallContext, Outcome, Responder};
+
+/// Handles a request while client faults are active.
+pub(super) fn intercept(
+    core: &Arc<Broker>,
+    context: CallContext,
+    request: RequestBody,
+    reply: Responder,
+) {
+    if !is_from_client(&context, &request) {
+        return super::serve(core, context, request, reply);
+    }
+    let rules = core.client_faults.rules().into_iter();
+    let plan = Plan::default();
+    Box::new(Intercepted { core: core.clone(), context, request, reply, rules, plan }).advance();
+}
+
+fn is_from_client(context: &CallContext, request: &RequestBody) -> bool {
+    let is_follower = matches!(request, RequestBody::Fetch(fetch)
+        if fetch.replica_id >= 0 || fetch.replica_state.replica_id >= 0);
+    !is_follower && !context.client_id.as_deref().is_some_and(is_internal_client)
+}
+
+/// An error that has hit a request.
+struct Failure {
+    filter: Filter,
+    error: ErrorCode,
+    /// Whether the failed entries are withheld from the handler.
+    is_before: bool,
+    /// The failed entries.
+    response: ResponseBody,
+    /// Whether `response` replaces the handler's instead of amending it.
+    is_whole: bool,
+}
+
+/// What the faults that hit a request do to its response.
+#[derive(Default)]
+struct Plan {
+    failures: Vec<Failure>,
+    /// Responses from old metadata, each with the filter that selects its entries.
+    stale: Vec<(Filter, ResponseBody)>,
+    throttle: Duration,
+    drops_response: bool,
+    /// Delays of the response, by fault id.
+    delays: Vec<(u64, Duration)>,
+}
+
+/// A request on its way through the faults.
+struct Intercepted {
+    core: Arc<Broker>,
+    context: CallContext,
+    request: RequestBody,
+    reply: Responder,
+    /// The faults that have not been tried yet.
+    rules: std::vec::IntoIter<Arc<InstalledRule>>,
+    plan: Plan,
+}
+
+impl Intercepted {
+    /// Claims the next fault that matches, or serves the request if there is none.
+    fn advance(mut self: Box<Self>) {
+        while let Some(rule) = self.rules.next() {
+            if self.matches(&rule) {
+                let (faults, claimed) = (self.core.client_faults.clone(), rule.clone());
+                let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
+                return faults.claim(claimed, Box::new(resume));
+            }
+        }
+        self.serve();
+    }
+
+    fn matches(&mut self, installed: &InstalledRule) -> bool {
+        let (filter, effect) = (&installed.rule.filter, &installed.rule.effect);
+        let api = self.request.api_key();
+        let client_id = self.context.client_id.as_deref().unwrap_or_default();
+        if filter.api.is_some_and(|key| key != api.to_i16())
+            || filter.node.is_some_and(|node| node != self.core.node.get())
+            || filter.client_id.as_deref().is_some_and(|wanted| wanted != client_id)
+            || (matches!(effect, Effect::StaleMetadata(_)) && !FilterScope::of(api).can_be_stale)
+        {
+            return false;
+        }
+        let is_timing =
+            matches!(effect, Effect::DelayBefore(_) | Effect::DelayAfter(_) | Effect::Throttle(_));
+        let failures = &self.plan.failures[..];
+        if !is_timing && (self.plan.drops_response || failures.iter().any(|one| one.is_whole)) {
+            return false;
+        }
+        let earlier: &[Failure] = if is_timing { &[] } else { failures };
+        let error = match effect {
+            Effect::ErrorBefore(code) | Effect::ErrorAfter(code) => ErrorCode::from_code(*code),
+            _ if earlier.is_empty() && !selection::names_entries(filter) => return true,
+            _ => ErrorCode::UnknownServerError,
+        };
+        let mut selection = Selection::new(&self.core, &self.context, filter, earlier, error);
+        errors::fail(&mut self.request, &mut selection);
+        selection.selected > 0
+    }
+
+    fn apply(mut self: Box<Self>, installed: &InstalledRule) {
+        let (id, filter) = (installed.rule.id, &installed.rule.filter);
+        match installed.rule.effect {
+            Effect::Disconnect => return (self.reply)(Outcome::Close),
+            Effect::BlackHole => return self.black_hole(id),
+            Effect::DelayBefore(delay) => {
+                let core = self.core.clone();
+                return hold_for(&core, id, delay, Box::new(move |_| self.advance()));
+            }
+            Effect::DelayAfter(delay) => self.plan.delays.push((id, delay)),
+            Effect::Throttle(time) => self.plan.throttle = self.plan.throttle.max(time),
+            Effect::DropResponse => self.plan.drops_response = true,
+            Effect::ErrorBefore(code) | Effect::ErrorAfter(code) => {
+                let (error, earlier) = (ErrorCode::from_code(code), &self.plan.failures);
+                let mut selection =
+                    Selection::new(&self.core, &self.context, filter, earlier, error);
+                let response = errors::fail(&mut self.request, &mut selection);
+                let is_whole = selection.is_whole;
+                let is_before = matches!(installed.rule.effect, Effect::ErrorBefore(_));
+                let filter = filter.clone();
+                let failure = |response| Failure { filter, error, is_before, response, is_whole };
+                self.plan.failures.extend(response.map(failure));
+            }
+            Effect::StaleMetadata(_) => {
+                let respond = |old| metadata::stale(&self.core, &self.context, &self.request, old);
+                let response = installed.stale.as_ref().and_then(respond);
+                self.plan.stale.extend(response.map(|response| (filter.clone(), response)));
+            }
+        }
+        self.advance();
+    }
+
+    /// A connection cannot skip a response, so it is closed when the fault is removed.
+    fn black_hole(self: Box<Self>, id: u64) {
+        let Intercepted { core, context, reply, .. } = *self;
+        let faults = core.client_faults.clone();
+        if let Some(key) = faults.hold(id, Box::new(move |_| reply(Outcome::Close))) {
+            context.gone.on_gone(Box::new(move || faults.resume(key, false)));
+        }
+    }
+
+    /// Passes what is left of the request to its handler, and applies the plan to the outcome.
+    fn serve(self: Box<Self>) {
+        let Intercepted { core, context, mut request, reply, plan, .. } = *self;
+        let mut skips_handler = false;
+        for (index, failure) in plan.failures.iter().enumerate().filter(|(_, one)| one.is_before) {
+            let earlier = &plan.failures[..index];
+            let mut selection =
+                Selection::new(&core, &context, &failure.filter, earlier, failure.error);
+            selection.removes = true;
+            errors::fail(&mut request, &mut selection);
+            skips_handler |= failure.is_whole || selection.kept == 0;
+        }
+        let expects_response = !matches!(&request, RequestBody::Produce(one) if one.acks == 0);
+        let partial = plan.failures.iter().filter(|failure| !failure.is_whole);
+        let errors: Vec<_> = partial.map(|one| (one.filter.clone(), one.error)).collect();
+        let broker = core.clone();
+        let finish = move |outcome| {
+            let (outcome, delays) = plan.rewrite(outcome, expects_response);
+            respond_after(&broker, delays, outcome, reply);
+        };
+        match request {
+            _ if skips_handler => finish(Outcome::NoResponse),
+            RequestBody::Fetch(request) if !errors.is_empty() => {
+                fetch::handle(&core, &context, request, &errors, Box::new(finish));
+            }
+            request => super::serve(&core, context, request, Box::new(finish)),
+        }
+    }
+}
+
+impl Plan {
+    /// Returns the outcome that the client sees, and the delays that precede it.
+    fn rewrite(self, outcome: Outcome, expects_response: bool) -> (Outcome, Vec<(u64, Duration)>) {
+        // With acks=0, closing the connection is the only way to report an error (P04).
+        let closes = self.drops_response || (!expects_response && !self.failures.is_empty());
+        let (mut response, throttle) = match outcome {
+            Outcome::Answer(response) if !closes => (Some(response), Duration::ZERO),
+            Outcome::HeldBack(response, throttle) if !closes => (response, throttle),
+            Outcome::NoResponse if !closes => (None, Duration::ZERO),
+            _ => return (Outcome::Close, self.delays),
+        };
+        if let Some(response) = &mut response {
+            for (filter, stale) in self.stale.into_iter().rev() {
+                metadata::merge_stale(response, stale, &filter);
+            }
+        }
+        // Nothing hits after a whole failure, so it comes first here.
+        for failure in self.failures.into_iter().rev() {
+            match &mut response {
+                Some(response) if !failure.is_whole => merge::merge(response, failure.response),
+                _ => response = Some(failure.response),
+            }
+        }
+        let throttle = throttle.max(self.throttle);
+        let outcome = match response {
+            Some(response) => throttled(response, throttle),
+            None if throttle.is_zero() => Outcome::NoResponse,
+            None => Outcome::HeldBack(None, throttle),
+        };
+        (outcome, self.delays)
+    }
+}
+
+/// Calls `resume` after `delay`, or as soon as the fault `id` is removed.
+fn hold_for(core: &Broker, id: u64, delay: Duration, resume: Resume) {
+    let faults = core.client_faults.clone();
+    if let Some(key) = faults.hold(id, resume) {
+        core.scheduler.after(delay, move || faults.resume(key, true));
+    }
+}
+
+fn respond_after(
+    core: &Arc<Broker>,
+    mut delays: Vec<(u64, Duration)>,
+    outcome: Outcome,
+    reply: Responder,
+) {
+    let Some((id, delay)) = delays.pop() else { return reply(outcome) };
+    let broker = core.clone();
+    hold_for(core, id, delay, Box::new(move |_| respond_after(&broker, delays, outcome, reply)));
+}

@@ -1,0 +1,49 @@
+//! Connects a broker's client faults to its supervisor, which publishes them and counts their hits.
+
+use std::sync::Arc;
+
+use controller::tasks::TaskGroup;
+use tokio::runtime::Handle;
+
+use super::agent::Agent;
+use crate::core::Broker;
+use crate::core::client_faults::{Arbiter, CLAIM_CALL, METADATA_CALL, RULES_KEY, Rule, Verdict};
+
+/// Gets verdicts over the agent link.
+struct RemoteArbiter {
+    agent: Agent,
+    runtime: Handle,
+    group: TaskGroup,
+}
+
+impl Arbiter for RemoteArbiter {
+    fn claim(&self, id: u64, reply: Box<dyn FnOnce(Verdict) + Send>) {
+        let (agent, group) = (self.agent.clone(), self.group.clone());
+        self.runtime.spawn(async move {
+            let verdict = agent.call::<Verdict>(CLAIM_CALL, &id).await.unwrap_or_else(|error| {
+                tracing::debug!(id, error, "no verdict for a client fault; serving the request");
+                Verdict::default()
+            });
+            // The request's handler runs here. If it panics, the group stops the node.
+            let _ = group.run("a request with a client fault", || reply(verdict));
+        });
+    }
+}
+
+/// Installs the published faults, now and whenever they change. Call it before serving requests.
+pub(super) fn attach(agent: &Agent, core: &Arc<Broker>) {
+    let (runtime, group) = (Handle::current(), TaskGroup::current());
+    let arbiter: Arc<dyn Arbiter> =
+        Arc::new(RemoteArbiter { agent: agent.clone(), runtime, group });
+    let broker = Arc::downgrade(core);
+    agent.subscribe(RULES_KEY, move |rules: Vec<Rule>| {
+        if let Some(broker) = broker.upgrade() {
+            broker.client_faults.install(rules, &arbiter);
+        }
+    });
+    let broker = Arc::downgrade(core);
+    agent.serve(METADATA_CALL, move |(): ()| {
+        let metadata = broker.upgrade().ok_or("the broker has stopped")?.metadata();
+        Ok((metadata.offset().get(), metadata.image.to_snapshot().to_bytes().to_vec()))
+    });
+}

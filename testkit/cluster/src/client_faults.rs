@@ -1,0 +1,133 @@
+//! Client faults on real nodes. The supervisor publishes their rules over the agent link, and
+//! decides which of the matches that brokers report are hits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use broker::core::client_faults::{CLAIM_CALL, METADATA_CALL, RULES_KEY};
+use parking_lot::Mutex;
+use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable};
+
+use crate::agent::Agents;
+use crate::{Cluster, NodeId};
+
+/// Time allowed for a broker to return its metadata.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The client faults of a cluster. They can be read and removed without the cluster.
+#[derive(Default)]
+pub(crate) struct ClientFaults {
+    pub(crate) table: Arc<ClientFaultTable>,
+    /// Set by the first fault. Locked while publishing, so that nodes end up with the latest rules.
+    agents: Mutex<Option<Agents>>,
+}
+
+impl std::fmt::Debug for ClientFaults {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.table.fmt(f)
+    }
+}
+
+impl ClientFaults {
+    fn connect(&self, agents: &Agents) {
+        self.agents.lock().get_or_insert_with(|| {
+            let table = self.table.clone();
+            agents.serve(CLAIM_CALL, move |_: NodeId, id: u64| Ok(table.decide(id)));
+            agents.clone()
+        });
+    }
+
+    fn publish(&self) -> Result<()> {
+        let agents = self.agents.lock();
+        let publish = |agents: &Agents| agents.publish_all(RULES_KEY, &self.table.rules());
+        agents
+            .as_ref()
+            .map_or(Ok(()), publish)
+            .context("cannot send the client faults to the nodes")
+    }
+
+    pub(crate) fn remove(&self, id: u64) -> Result<Option<ActiveClientFault>> {
+        let Some(removed) = self.table.remove(id) else { return Ok(None) };
+        self.publish()?;
+        Ok(Some(removed))
+    }
+
+    pub(crate) fn clear(&self) -> Result<usize> {
+        let removed = self.table.clear();
+        if removed > 0 {
+            self.publish()?;
+        }
+        Ok(removed)
+    }
+}
+
+impl Cluster {
+    /// Injects a fault into matching client requests and returns its id. When this returns, every
+    /// running broker applies it, and so will any broker that starts later.
+    ///
+    /// ```no_run
+    /// use testkit_cluster::Cluster;
+    /// use testkit_model::ClientFault;
+    ///
+    /// let cluster = Cluster::builder().with_faults(true).start()?;
+    /// let id = cluster.inject_client_fault(&ClientFault::disconnect().api("Metadata").count(1))?;
+    /// assert!(cluster.client(1)?.metadata().is_err());
+    /// assert_eq!(cluster.client_fault(id).map(|fault| fault.hits), Some(1));
+    /// # anyhow::Ok(())
+    /// ```
+    ///
+    /// # Errors
+    /// The fault is invalid, its `node` is not a broker's id, there are too many faults, or the
+    /// cluster was built without [`crate::ClusterBuilder::with_faults`].
+    pub fn inject_client_fault(&self, fault: &ClientFault) -> Result<u64> {
+        let (faults, agents) = (self.faults()?, self.supervisor.agents()?);
+        let brokers: Vec<NodeId> = self.plan.brokers().map(|node| node.id).collect();
+        let metadata = || newest_metadata(agents, &brokers);
+        faults.client.connect(agents);
+        let id =
+            faults.client.table.insert(fault, &brokers, &metadata, &mut || faults.next_id().0)?;
+        if let Err(error) = faults.client.publish() {
+            // Brokers that did get the rule drop it at its first match, which finds no fault.
+            faults.client.table.remove(id);
+            return Err(error);
+        }
+        Ok(id)
+    }
+
+    /// The client fault with this id, and its hit count.
+    pub fn client_fault(&self, id: u64) -> Option<ActiveClientFault> {
+        self.faults().ok()?.client.table.get(id)
+    }
+
+    /// The client faults, oldest first.
+    pub fn client_faults(&self) -> Vec<ActiveClientFault> {
+        self.faults().map(|faults| faults.client.table.list()).unwrap_or_default()
+    }
+
+    /// Removes a client fault and frees the requests that it holds. Returns `None` if no client
+    /// fault has this id.
+    ///
+    /// # Errors
+    /// A running node does not confirm the removal.
+    pub fn remove_client_fault(&self, id: u64) -> Result<Option<ActiveClientFault>> {
+        self.faults().map_or(Ok(None), |faults| faults.client.remove(id))
+    }
+
+    /// Removes all client faults and returns their number.
+    ///
+    /// # Errors
+    /// See [`Cluster::remove_client_fault`].
+    pub fn clear_client_faults(&self) -> Result<usize> {
+        self.faults().map_or(Ok(0), |faults| faults.client.clear())
+    }
+}
+
+/// The most recent metadata snapshot among the brokers that respond.
+fn newest_metadata(agents: &Agents, brokers: &[NodeId]) -> Result<Vec<u8>> {
+    let snapshots =
+        agents.call_all::<(i64, Vec<u8>)>(brokers, METADATA_CALL, &(), METADATA_TIMEOUT);
+    let newest = snapshots.into_values().flatten().max_by_key(|(offset, _)| *offset);
+    let (_, snapshot) = newest.context("stale-metadata needs a running broker to copy from")?;
+    Ok(snapshot)
+}
