@@ -16,6 +16,7 @@ mod event_log;
 mod failover;
 mod faults;
 mod fetch;
+mod fixtures;
 mod follower_fetching;
 mod group_failover;
 mod group_kcat;
