@@ -23,6 +23,9 @@ pub type NodeId = i32;
 pub struct Cluster {
     pub(crate) supervisor: Supervisor,
     pub(crate) mesh: Option<Mesh>,
+    pub(crate) engine: testkit_model::Engine,
+    /// Set once shutdown has begun. It ends the actions that are in progress.
+    pub(crate) is_closing: bool,
     /// Dropped last, so that namespaces, files and port reservations outlive the nodes.
     pub(crate) plan: Plan,
 }

@@ -247,6 +247,7 @@ fn is_viable(plan: &Plan, failed: &[NodeId]) -> bool {
 
 /// Stops all nodes and undoes injected faults, leaving the data directory ready for another run.
 fn shut_down(cluster: &mut Cluster) -> Result<()> {
+    cluster.is_closing = true;
     cluster.heal()?;
     // Nodes on a shared runtime cannot be killed, so they get as long as flushing their logs takes.
     let is_shared = cluster.plan.spec.mode == RunMode::SharedRuntime;

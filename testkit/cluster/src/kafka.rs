@@ -157,6 +157,10 @@ impl KafkaCluster {
         self.directory.path().join(format!("node{node}"))
     }
 
+    pub(crate) fn log_dir(&self, node: NodeId) -> PathBuf {
+        self.node_dir(node).join("data")
+    }
+
     /// The node's output across all restarts.
     pub fn output(&self, node: NodeId) -> String {
         fs::read_to_string(self.node_dir(node).join("log")).unwrap_or_default()
@@ -323,7 +327,10 @@ impl RealCluster for KafkaCluster {
     }
 
     fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>> {
-        let directory = self.node_dir(node).join("data");
-        read_log_files(&directory.join(format!("{topic}-{partition}")))
+        read_log_files(&self.log_dir(node).join(format!("{topic}-{partition}")))
+    }
+
+    fn driver(&mut self) -> Option<Box<dyn testkit_model::Driver + '_>> {
+        Some(Box::new(crate::driver::KafkaDriver(self)))
     }
 }

@@ -18,6 +18,7 @@ mod cluster;
 mod compat;
 pub mod control;
 mod disk_faults;
+mod driver;
 mod encryption;
 mod exit_guard;
 pub mod foreground;

@@ -269,7 +269,8 @@ impl Plan {
         if self.spec.fault_proxy {
             supervisor.enable_agents()?;
         }
-        let mut cluster = Cluster { supervisor, mesh, plan: self };
+        let (engine, is_closing) = Default::default();
+        let mut cluster = Cluster { supervisor, mesh, engine, is_closing, plan: self };
         for node in cluster.nodes() {
             if cluster.mesh.is_some() {
                 // A fault injection run that was killed leaves its disk failures behind.

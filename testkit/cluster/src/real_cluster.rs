@@ -6,8 +6,10 @@ use anyhow::Result;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::cluster::{Cluster, NodeId};
+use super::driver::ClusterDriver;
 use super::supervisor::NodeState;
 use testkit_client::{Client, ReadRecord};
+use testkit_model::Driver;
 
 /// A cluster with real sockets and files: Highwater or Apache Kafka.
 pub trait RealCluster: Debug {
@@ -92,6 +94,11 @@ pub trait RealCluster: Debug {
     /// # Errors
     /// The node has no such replica.
     fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>>;
+
+    /// The primitives for performing actions, if this cluster has them.
+    fn driver(&mut self) -> Option<Box<dyn Driver + '_>> {
+        None
+    }
 }
 
 impl RealCluster for Cluster {
@@ -158,5 +165,9 @@ impl RealCluster for Cluster {
 
     fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>> {
         Cluster::read_replica(self, node, topic, partition)
+    }
+
+    fn driver(&mut self) -> Option<Box<dyn Driver + '_>> {
+        Some(Box::new(ClusterDriver::exclusive(self)))
     }
 }

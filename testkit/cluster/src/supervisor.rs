@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -111,6 +112,24 @@ impl Running {
     }
 }
 
+/// A node that is about to be shut down; see [`Supervisor::begin_stop`].
+pub(crate) struct Stopping {
+    node: NodeId,
+    running: Running,
+    output: PathBuf,
+    alive: Arc<()>,
+}
+
+impl Stopping {
+    pub(crate) fn finish(self, timeout: Duration) -> Result<()> {
+        let Running::Process(process) = self.running else { return self.running.stop(timeout) };
+        let status = process.stop(timeout)?;
+        let output = || std::fs::read_to_string(&self.output).unwrap_or_default();
+        ensure!(status.success(), "node {} exited with {status}:\n{}", self.node, output());
+        Ok(())
+    }
+}
+
 /// Starts, stops, kills and freezes a set of nodes. Dropping it kills them all.
 #[derive(Debug)]
 pub struct Supervisor {
@@ -122,6 +141,7 @@ pub struct Supervisor {
     failed: BTreeMap<NodeId, Option<String>>,
     /// Failed nodes on the shared runtime that may still be closing their logs.
     draining: Vec<NodeTask>,
+    stopping: BTreeMap<NodeId, Weak<()>>,
     shared_runtime: Option<Runtime>,
     agent_server: Option<AgentServer>,
 }
@@ -136,8 +156,19 @@ impl Supervisor {
         cluster_id: Option<String>,
         specs: BTreeMap<NodeId, NodeSpec>,
     ) -> Self {
-        let (running, failed, draining, shared_runtime, agent_server) = Default::default();
-        Self { hosting, cluster_id, specs, running, failed, draining, shared_runtime, agent_server }
+        let (running, failed, draining, stopping, shared_runtime, agent_server) =
+            Default::default();
+        Self {
+            hosting,
+            cluster_id,
+            specs,
+            running,
+            failed,
+            draining,
+            stopping,
+            shared_runtime,
+            agent_server,
+        }
     }
 
     /// Gives an agent link to every node that starts from now on.
@@ -291,18 +322,20 @@ impl Supervisor {
     /// # Errors
     /// The node is not running, fails, or does not stop within `timeout`.
     pub fn stop(&mut self, node: NodeId, timeout: Duration) -> Result<()> {
-        match self.take(node)? {
-            Running::Process(process) => {
-                let status = process.stop(timeout)?;
-                ensure!(
-                    status.success(),
-                    "node {node} exited with {status}:\n{}",
-                    self.output(node)
-                );
-                Ok(())
-            }
-            in_process => in_process.stop(timeout),
-        }
+        self.begin_stop(node)?.finish(timeout)
+    }
+
+    /// Hands over a node for a controlled shutdown that does not borrow the supervisor.
+    pub(crate) fn begin_stop(&mut self, node: NodeId) -> Result<Stopping> {
+        let output = self.spec(node)?.folder.join(OUTPUT_FILE);
+        let stopping = Stopping { node, running: self.take(node)?, output, alive: Arc::new(()) };
+        self.stopping.insert(node, Arc::downgrade(&stopping.alive));
+        Ok(stopping)
+    }
+
+    /// Whether a node is shown as down, but has not exited yet.
+    pub(crate) fn is_stopping(&self, node: NodeId) -> bool {
+        self.stopping.get(&node).is_some_and(|alive| alive.strong_count() > 0)
     }
 
     /// Stops all running brokers concurrently, and then the dedicated controllers.

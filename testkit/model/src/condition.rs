@@ -79,7 +79,7 @@ pub struct Condition {
     /// The replica that `role`, the offsets and `values` refer to. The default is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Target>,
-    /// The leader according to the controller.
+    /// The leader according to the controller. A wait also requires it to be serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<Who>,
     /// The partition has a leader other than this node.
@@ -115,7 +115,7 @@ pub struct Condition {
     /// The acknowledged values of `produce` actions that the leader no longer has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<Vec<Text>>,
-    /// The values that the leader has more often than they were produced.
+    /// The values that the leader has more than once, and more often than they were acknowledged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicated: Option<Vec<Text>>,
     /// The active controller.

@@ -3,21 +3,38 @@
 //! An [`Action`] is a fault, a client operation or a wait. The Rust API, the HTTP API, the command
 //! line and scenario files all use this type. A [`Snapshot`] holds what each node believes, next to
 //! what the controller has decided.
+//!
+//! The [`Engine`] performs actions. It implements roles, waits and composite actions once, on top of
+//! the primitives of a [`Driver`], which the simulator, real clusters and Apache Kafka provide.
 
 pub mod action;
+mod backend_kind;
 mod client_fault;
 mod condition;
+pub mod driver;
+mod engine;
+mod error;
+mod ledger;
+pub mod log_files;
+mod message;
 mod outcome;
 mod preset;
 pub mod snapshot;
 mod suggest;
 mod target;
+mod text;
 
 pub use action::Action;
 pub use client_fault::{
     ActiveClientFault, ClientFault, ClientFaultAction, ClientFaultTable, InvalidClientFault, When,
 };
+pub use backend_kind::BackendKind;
 pub use condition::{Condition, Role, Who};
+pub use driver::Driver;
+pub use engine::{Engine, Observer};
+pub use error::{Error, ErrorKind};
+pub use ledger::{Ledger, Tally};
+pub use message::MessageType;
 pub use outcome::{Outcome, Record};
 pub use preset::Preset;
 pub use snapshot::Snapshot;

@@ -26,6 +26,7 @@
 //! | `node`, `roles`, `links` | one node, its roles, and the host traits its broker uses |
 //! | `control`, `query`, `snapshot` | actions on a cluster; queries and waits |
 //! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
+//! | `driver` | the primitives behind [`Simulation::perform`] |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
 //! | `client_faults` | faults in the requests of those clients |
@@ -43,6 +44,7 @@ mod deliver;
 pub mod disk;
 mod disk_actions;
 mod disk_jobs;
+mod driver;
 mod links;
 mod network;
 mod node;

@@ -256,11 +256,12 @@ struct Hold {
     messages: VecDeque<Envelope>,
 }
 
-/// Adds a random latency of up to `by` to matching messages.
+/// Adds a latency of `by`, or a random one up to it, to matching messages.
 #[derive(Debug)]
 struct Delay {
     pattern: Pattern,
     by: Duration,
+    is_random: bool,
 }
 
 /// Records whether a matching message has been sent.
@@ -356,7 +357,10 @@ impl Network {
         let mut latency = Duration::from_micros(self.random.between(min, max.max(min + 1)));
         if between_nodes && !is_local {
             for slow in self.slow.values().filter(|slow| slow.pattern.matches(&envelope)) {
-                latency += Duration::from_micros(self.random.below(slow.by.as_micros() as u64));
+                latency += match slow.is_random {
+                    true => Duration::from_micros(self.random.below(slow.by.as_micros() as u64)),
+                    false => slow.by,
+                };
             }
         }
         let link = (envelope.from, envelope.to, envelope.kind.is_control());
@@ -452,7 +456,14 @@ impl Network {
     /// different RPCs on the same link.
     pub fn slow_down(&mut self, pattern: Pattern, by: Duration) -> HoldId {
         let id = self.next_id();
-        self.slow.insert(id, Delay { pattern, by });
+        self.slow.insert(id, Delay { pattern, by, is_random: true });
+        id
+    }
+
+    /// Delays each matching message between nodes by exactly `by`.
+    pub(super) fn add_latency(&mut self, pattern: Pattern, by: Duration) -> HoldId {
+        let id = self.next_id();
+        self.slow.insert(id, Delay { pattern, by, is_random: false });
         id
     }
 

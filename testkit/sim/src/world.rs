@@ -149,6 +149,7 @@ pub struct Simulation {
     pub(super) observer: Observer,
     pub(super) faults: SimRandom,
     pub(super) client_faults: super::client_faults::SimClientFaults,
+    pub(super) actions: super::driver::ActionState,
     steps: u64,
     /// Steps taken in the current virtual second.
     this_second: usize,
@@ -208,6 +209,7 @@ impl Simulation {
             observer: Observer::default(),
             faults: random.fork(),
             client_faults: Default::default(),
+            actions: Default::default(),
             steps: 0,
             this_second: 0,
             fingerprint: 0xcbf2_9ce4_8422_2325,

@@ -9,6 +9,7 @@
 //! `dyn Backend` also has helpers for individual requests. They fail if no response arrives, and
 //! return Kafka error codes as data unless documented otherwise.
 
+mod actions;
 mod control;
 mod describe;
 mod events;
@@ -27,6 +28,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use protocol::{RequestBody, ResponseBody};
+
+use crate::model::{self, Action, BackendKind, Engine, ErrorKind, Outcome, Snapshot, Tally};
 
 pub use control::{Proposal, QuorumMembers, QuorumView};
 pub use describe::PartitionDescription;
@@ -374,4 +377,35 @@ pub trait Backend {
 
     /// Runs the final invariant check, rereading every log.
     fn check(&mut self) -> Result<()>;
+
+    /// Returns whether this backend can perform an action.
+    fn supports(&self, action: &Action) -> bool {
+        let kind = self.name().parse::<BackendKind>();
+        self.engine().is_some() && kind.is_ok_and(|kind| kind.supports(action))
+    }
+
+    /// Performs an action. Its client operations are recorded in the history.
+    fn perform(&mut self, _action: &Action) -> Result<Outcome, model::Error> {
+        Err(no_actions(self.name()))
+    }
+
+    /// Returns the cluster's state, with or without internal topics.
+    fn snapshot(&mut self, _internal: bool) -> Result<Snapshot> {
+        Err(no_actions(self.name()).into())
+    }
+
+    /// Counts the acknowledged, lost and duplicated records in the engine's ledger.
+    fn tally(&mut self) -> Result<Tally, model::Error> {
+        Err(no_actions(self.name()))
+    }
+
+    /// Returns the engine behind [`Backend::perform`].
+    fn engine(&self) -> Option<&Engine> {
+        None
+    }
+}
+
+fn no_actions(backend: &str) -> model::Error {
+    let message = format!("the {backend} backend does not support actions");
+    model::Error::new(ErrorKind::Unsupported, message)
 }

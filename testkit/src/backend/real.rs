@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use protocol::{ApiKey, RequestBody, ResponseBody};
 
+use super::actions::ActionObserver;
 use super::events::EventFormatter;
 use super::recording::HistoryWriter;
 use super::requests::as_text;
@@ -21,6 +22,7 @@ use super::{
 };
 use crate::client::{Client, batch_of};
 use crate::history::Recorder;
+use crate::model::{self, Action, Engine, Outcome, Snapshot, Tally};
 use crate::online::Watcher;
 use crate::real::Message as ProxyMessage;
 use crate::real::{
@@ -52,6 +54,7 @@ const HEARTBEAT: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct RealBackend<C = Cluster> {
     cluster: C,
+    engine: Engine,
     holds: Vec<FaultId>,
     /// Pending requests. Each has its own connection unless it was pipelined.
     waiting: BTreeMap<u64, Waiting>,
@@ -117,6 +120,7 @@ impl<C: RealCluster> RealBackend<C> {
     /// Wraps a running cluster.
     pub fn on(cluster: C) -> Self {
         Self {
+            engine: cluster.ours().map(|ours| ours.engine().clone()).unwrap_or_default(),
             cluster,
             holds: Vec::new(),
             waiting: BTreeMap::new(),
@@ -233,7 +237,7 @@ impl<C: RealCluster> Backend for RealBackend<C> {
     }
 
     fn read_all(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
-        self.history.begin_read(self.history.elapsed(), topic);
+        self.history.begin_read(self.history.elapsed(), topic, 0);
         let read = self.read_from_leader(topic);
         self.history.end_read(self.history.elapsed(), &read);
         read
@@ -437,4 +441,34 @@ impl<C: RealCluster> Backend for RealBackend<C> {
         self.watcher.reset_cursors();
         self.check_snapshot(&self.watched.clone())
     }
+
+    fn perform(&mut self, action: &Action) -> Result<Outcome, model::Error> {
+        if let Action::CreateTopic(create) = action {
+            self.formatter.on_topic(&create.topic);
+        }
+        let mut observer = ActionObserver::new(&mut self.history, false);
+        let mut driver = driver_of(&mut self.cluster)?;
+        let outcome = self.engine.perform_observed(&mut *driver, &mut observer, action);
+        if observer.loses_data {
+            self.watcher.allow_data_loss();
+        }
+        outcome
+    }
+
+    fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
+        driver_of(&mut self.cluster)?.snapshot(internal)
+    }
+
+    fn tally(&mut self) -> Result<Tally, model::Error> {
+        self.engine.tally(&mut *driver_of(&mut self.cluster)?)
+    }
+
+    fn engine(&self) -> Option<&Engine> {
+        Some(&self.engine)
+    }
+}
+
+fn driver_of(cluster: &mut dyn RealCluster) -> Result<Box<dyn model::Driver + '_>, model::Error> {
+    let kind = cluster.kind();
+    cluster.driver().ok_or_else(|| super::no_actions(kind))
 }

@@ -49,9 +49,9 @@ impl HistoryWriter {
         }
     }
 
-    pub(super) fn begin_read(&self, at: Duration, topic: &str) {
+    pub(super) fn begin_read(&self, at: Duration, topic: &str, index: i32) {
         if let Some(history) = &self.history {
-            let partition = format!("{topic}-0");
+            let partition = format!("{topic}-{index}");
             history.assign(at, READER, &partition, 0);
             history.begin(at, READER, &partition, Action::poll(0));
         }

@@ -7,6 +7,7 @@ use protocol::records::BatchBuilder;
 use protocol::{ApiKey, NodeId, Offset, RequestBody, ResponseBody, Uuid};
 use storage::Disk;
 
+use super::actions::ActionObserver;
 use super::recording::HistoryWriter;
 use super::requests::{as_text, build_batch};
 use super::{
@@ -16,6 +17,7 @@ use super::{
 use crate::client::{fetch_partition, fetch_request, produce_request, read_records, responses};
 use crate::history::Recorder;
 use crate::invariants::FaultModel;
+use crate::model::{self, Action, Engine, Outcome, Snapshot, Tally};
 use crate::sim::disk::CrashKind;
 use crate::sim::{HoldId, Kind, Plane, SimConfig, Simulation, log_dir};
 
@@ -167,7 +169,7 @@ impl Backend for SimBackend {
     }
 
     fn read_all(&mut self, topic: &str) -> Result<Vec<(i64, String)>> {
-        self.history.begin_read(self.simulation.now().0, topic);
+        self.history.begin_read(self.simulation.now().0, topic, 0);
         let read = self.read_from_leader(topic);
         self.history.end_read(self.simulation.now().0, &read);
         read
@@ -356,6 +358,27 @@ impl Backend for SimBackend {
 
     fn check(&mut self) -> Result<()> {
         self.simulation.check_everything()
+    }
+
+    fn perform(&mut self, action: &Action) -> Result<Outcome, model::Error> {
+        if let Action::CreateTopic(create) = action {
+            self.formatter.on_topic(&create.topic);
+        }
+        let engine = self.simulation.engine().clone();
+        let observer = &mut ActionObserver::new(&mut self.history, true);
+        engine.perform_observed(&mut self.simulation.driver(), observer, action)
+    }
+
+    fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
+        Ok(self.simulation.snapshot(internal))
+    }
+
+    fn tally(&mut self) -> Result<Tally, model::Error> {
+        self.simulation.engine().clone().tally(&mut self.simulation.driver())
+    }
+
+    fn engine(&self) -> Option<&Engine> {
+        Some(self.simulation.engine())
     }
 }
 

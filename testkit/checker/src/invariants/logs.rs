@@ -11,7 +11,16 @@ pub(super) fn check_pairs(tracker: &PartitionTracker, found: &mut Vec<Violation>
     for (at, (first, one)) in replicas.iter().enumerate() {
         for (second, other) in &replicas[at + 1..] {
             let start = one.facts.log_start.max(other.facts.log_start);
-            let pair = [(**first, &*one.batches), (**second, &*other.batches)];
+            let mut pair = [(**first, &*one.batches), (**second, &*other.batches)];
+            for base in &tracker.shortened {
+                let at = pair.map(|(_, log)| log.partition_point(|batch| batch.base < *base));
+                if let (Some(a), Some(b)) = (pair[0].1.get(at[0]), pair[1].1.get(at[1]))
+                    && (a.base, b.base) == (*base, *base)
+                    && a.next != b.next
+                {
+                    (pair[0].1, pair[1].1) = (&pair[0].1[..at[0]], &pair[1].1[..at[1]]);
+                }
+            }
             check_pair(pair, start, tracker.compaction(), found);
         }
     }

@@ -232,6 +232,17 @@ impl Checker {
         }
     }
 
+    /// Extends the fault model to unclean elections for the rest of the run.
+    pub fn allow_unclean_elections(&mut self) {
+        self.model.unclean_elections = true;
+    }
+
+    /// Records that a fault removed the tail of one replica's batch at `base`. Other replicas have
+    /// the longer batch, with the same offset and epoch, until they truncate it.
+    pub fn on_shortened_batch(&mut self, partition: &TopicIdPartition, base: Offset) {
+        self.partitions.entry(partition.clone()).or_default().shortened.push(base);
+    }
+
     /// Returns the violations found so far.
     pub fn violations(&self) -> &[Violation] {
         &self.violations

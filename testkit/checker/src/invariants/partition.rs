@@ -49,6 +49,8 @@ pub(super) struct PartitionTracker {
     outcomes: TxnOutcomes,
     /// Transactions decided since the last `take_decided`.
     decided: Vec<Decided>,
+    /// The base offsets of batches that a fault has shortened on one replica.
+    pub(super) shortened: Vec<Offset>,
 }
 
 impl PartitionTracker {

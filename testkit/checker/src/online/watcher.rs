@@ -54,6 +54,7 @@ pub struct Watcher {
     /// The next fetch offset, by partition and broker.
     cursors: BTreeMap<(WatchedPartition, i32), i64>,
     checker: OnlineChecker,
+    allows_data_loss: bool,
 }
 
 impl Watcher {
@@ -70,6 +71,7 @@ impl Watcher {
             policies: BTreeMap::new(),
             cursors: BTreeMap::new(),
             checker: OnlineChecker::default(),
+            allows_data_loss: false,
         }
     }
 
@@ -114,7 +116,8 @@ impl Watcher {
             }
         }
         for (partition, reported) in &watched {
-            let policy = self.policy_of(partition, reported.leader_id);
+            let mut policy = self.policy_of(partition, reported.leader_id);
+            policy.unclean_elections |= self.allows_data_loss;
             self.check_latest(partition, reported, policy, &mut report);
             for replica in &reported.replica_nodes {
                 if views.contains_key(replica) {
@@ -126,6 +129,12 @@ impl Watcher {
         report.partitions = watched.len();
         report.batches_compared = self.checker.batches_compared();
         Ok(report)
+    }
+
+    /// From now on, checks every topic as one that allows unclean elections. Call this when records
+    /// are lost on purpose.
+    pub fn allow_data_loss(&mut self) {
+        self.allows_data_loss = true;
     }
 
     /// Makes the next poll read every replica from its log start offset.

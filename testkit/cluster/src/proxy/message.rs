@@ -6,6 +6,7 @@ use std::str::FromStr;
 use anyhow::{Result, bail};
 use protocol::ApiKey;
 use serde::Serialize;
+use testkit_model::MessageType;
 use utoipa::ToSchema;
 
 /// The kind of traffic between nodes: `data` between brokers, `control` to and between controllers.
@@ -33,21 +34,29 @@ pub enum Message {
 
 const METADATA_STREAM: &str = "metadata-stream";
 const RAFT: &str = "raft";
-const RESPONSE: &str = "response:";
-/// A synonym of [`RESPONSE`]. Output keeps it, because it is a released JSON value.
+/// A synonym of `response:`. Output keeps it, because it is a released JSON value.
 const RELEASED_RESPONSE: &str = "answer:";
 
 impl Message {
     /// The plane on which nodes exchange this message, or `None` if only clients use it.
     pub(super) fn plane(self) -> Option<Plane> {
-        use ApiKey::*;
-        match self {
-            Message::MetadataStream | Message::Raft => Some(Plane::Control),
-            Message::Request(key) | Message::Answer(key) => match key {
-                Fetch | ListOffsets | AddPartitionsToTxn | WriteTxnMarkers => Some(Plane::Data),
-                _ if controller::node::is_handled_by_node(key) => Some(Plane::Control),
-                _ => controller::state::is_served(key).then_some(Plane::Control),
-            },
+        let message = match self {
+            Message::Request(key) => MessageType::Request(key),
+            Message::Answer(key) => MessageType::Response(key),
+            Message::MetadataStream => MessageType::MetadataStream,
+            Message::Raft => MessageType::Raft,
+        };
+        message.plane().map(Plane::from)
+    }
+}
+
+impl From<MessageType> for Message {
+    fn from(message: MessageType) -> Self {
+        match message {
+            MessageType::Request(key) => Message::Request(key),
+            MessageType::Response(key) => Message::Answer(key),
+            MessageType::MetadataStream => Message::MetadataStream,
+            MessageType::Raft => Message::Raft,
         }
     }
 }
@@ -90,28 +99,7 @@ impl FromStr for Message {
     /// Parses a Kafka API name, `response:` and an API name, `metadata-stream` or `raft`, ignoring
     /// case. `heartbeat` means `BrokerHeartbeat`, since group heartbeats never pass between nodes.
     fn from_str(text: &str) -> Result<Self> {
-        match text.to_ascii_lowercase().as_str() {
-            METADATA_STREAM => Ok(Message::MetadataStream),
-            RAFT => Ok(Message::Raft),
-            "heartbeat" => Ok(Message::Request(ApiKey::BrokerHeartbeat)),
-            lower => match lower.strip_prefix(RESPONSE).or(lower.strip_prefix(RELEASED_RESPONSE)) {
-                Some(name) => Ok(Message::Answer(api(name)?)),
-                None => Ok(Message::Request(api(lower)?)),
-            },
-        }
-    }
-}
-
-fn api(name: &str) -> Result<ApiKey> {
-    let predicate = |key: &ApiKey| {
-        key.name().eq_ignore_ascii_case(name) || key.kafka_name().eq_ignore_ascii_case(name)
-    };
-    match ApiKey::ALL.into_iter().find(predicate) {
-        Some(key) => Ok(key),
-        None => bail!(
-            "unknown message type {name:?}; expected a Kafka API (Fetch, AlterPartition, \
-             BrokerHeartbeat, ...), {RESPONSE}<API>, {METADATA_STREAM} or {RAFT}"
-        ),
+        text.parse::<MessageType>().map(Message::from).map_err(anyhow::Error::msg)
     }
 }
 

@@ -3,14 +3,20 @@
 //! An action is written as its name (`heal`), or as a map from its name to its arguments
 //! (`{"kill": 1}`).
 
+mod build;
+mod display;
 mod faults;
+mod names;
 mod topics;
+mod validate;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use faults::*;
 pub use topics::*;
+pub use validate::{MAX_PARTITIONS, MAX_VALUE_BYTES, MAX_VALUES, MAX_WAIT_MS};
+pub(crate) use validate::{error_code, target as validate_target};
 
 use crate::{ClientFault, Condition, Target};
 

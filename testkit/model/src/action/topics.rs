@@ -129,7 +129,10 @@ pub struct Produce {
     /// The Kafka error that is expected instead of an acknowledgement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The request's timeout.
+    /// The offset that the first record is expected to get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<i64>,
+    /// The request's timeout. The default is 10 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }

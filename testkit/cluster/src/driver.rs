@@ -1,0 +1,410 @@
+//! Performs the model's actions on a real Highwater or Apache Kafka cluster.
+
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
+use protocol::{ApiKey, ResponseBody};
+use storage::{DynDisk, RealDisk};
+use testkit_client::Client;
+use testkit_model::action::Plane as ModelPlane;
+use testkit_model::driver::{
+    LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
+};
+use testkit_model::{
+    Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, Outcome, Snapshot,
+};
+
+use crate::plan::FIRST_CONTROLLER_ID;
+use crate::{
+    Cluster, FaultId, FaultKind, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Plane,
+    RealCluster, RunMode, Supervisor,
+};
+
+/// A sleep checks this often whether the cluster is shutting down.
+const SLEEP_SLICE: Duration = Duration::from_millis(50);
+const CONNECT_BACKOFF: Duration = Duration::from_millis(10);
+/// JVMs start slowly on a busy machine.
+const KAFKA_TIMEOUT: Duration = Duration::from_secs(120);
+
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+impl Cluster {
+    /// Performs an action. Network, disk and client faults need
+    /// [`ClusterBuilder::with_faults`](crate::ClusterBuilder::with_faults).
+    ///
+    /// ```
+    /// use testkit_cluster::Cluster;
+    /// use testkit_model::action::CreateTopic;
+    /// use testkit_model::{Action, Condition, Preset, Target};
+    ///
+    /// let builder = Cluster::builder().in_one_process().preset(Preset::Fast);
+    /// let mut cluster = builder.with_faults(true).start()?;
+    /// cluster.perform(&CreateTopic::new("orders").replicas(&[&[1, 2, 3]]).into())?;
+    /// cluster.perform(&Action::produce("orders", &["a"]))?;
+    /// cluster.perform(&Action::isolate(Target::leader("orders", 0)))?;
+    /// cluster.perform(&Action::Wait(Condition::on("orders", 0).not_leader(1).values(&["a"])))?;
+    /// # anyhow::Ok(())
+    /// ```
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub fn perform(&mut self, action: &Action) -> Result<Outcome, Error> {
+        self.engine.clone().perform(&mut ClusterDriver::exclusive(self), action)
+    }
+
+    /// The engine that [`Cluster::perform`] uses.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+}
+
+enum Access<'a> {
+    Exclusive(&'a mut Cluster),
+    /// The lock is held for one primitive at a time, and never while waiting for a node.
+    Shared(&'a Mutex<Cluster>),
+}
+
+/// The primitives of a Highwater cluster.
+pub(crate) struct ClusterDriver<'a> {
+    access: Access<'a>,
+    timeout: Duration,
+}
+
+impl<'a> ClusterDriver<'a> {
+    pub(crate) fn exclusive(cluster: &'a mut Cluster) -> Self {
+        Self { timeout: cluster.plan.spec.timeout, access: Access::Exclusive(cluster) }
+    }
+
+    pub(crate) fn shared(cluster: &'a Mutex<Cluster>) -> Self {
+        let timeout = cluster.lock().plan.spec.timeout;
+        Self { access: Access::Shared(cluster), timeout }
+    }
+
+    fn with<T>(&mut self, call: impl FnOnce(&mut Cluster) -> T) -> T {
+        match &mut self.access {
+            Access::Exclusive(cluster) => call(cluster),
+            Access::Shared(cluster) => call(&mut cluster.lock()),
+        }
+    }
+
+    /// Notices nodes that have exited. The owner of a shared cluster does that, and reports them.
+    fn refresh(&mut self) -> Result<()> {
+        if let Access::Exclusive(cluster) = &mut self.access {
+            cluster.supervisor.reap_exited()?;
+        }
+        self.with(|cluster| check_open(cluster))
+    }
+
+    fn faults(&mut self) -> Result<Faults> {
+        self.with(|cluster| require_faults(cluster).and_then(|()| cluster.faults().cloned()))
+    }
+}
+
+fn rejected(kind: ErrorKind, message: impl Into<String>) -> anyhow::Error {
+    Error::new(kind, message).into()
+}
+
+fn check_open(cluster: &Cluster) -> Result<()> {
+    if cluster.is_closing {
+        return Err(rejected(ErrorKind::WrongState, "the cluster is shutting down"));
+    }
+    Ok(())
+}
+
+fn require_faults(cluster: &Cluster) -> Result<()> {
+    if cluster.mesh.is_none() {
+        let message = "this action needs a cluster built with `with_faults(true)`";
+        return Err(rejected(ErrorKind::Unsupported, message));
+    }
+    Ok(())
+}
+
+/// Rejects an operation that the cluster's configuration or its disks rule out.
+fn check_operation(cluster: &Cluster, node: NodeId, operation: NodeOperation) -> Result<()> {
+    use NodeOperation::*;
+    check_open(cluster)?;
+    let wrong_state = |message: String| Err(rejected(ErrorKind::WrongState, message));
+    if cluster.supervisor.is_stopping(node) {
+        return wrong_state(format!("node {node} is shutting down; wait until it has stopped"));
+    }
+    let has_failed = |dir: &std::path::PathBuf| Supervisor::is_disk_failed(dir);
+    match operation {
+        PowerLoss | SlowDisk(_) | FullDisk => require_faults(cluster),
+        Kill | Freeze | Wipe if cluster.plan.spec.mode == RunMode::SharedRuntime => {
+            let message = format!("node {node} shares its runtime; use another RunMode");
+            Err(rejected(ErrorKind::Unsupported, message))
+        }
+        Start if cluster.supervisor.log_dirs(node)?.iter().all(has_failed) => wrong_state(format!(
+            "cannot start node {node}: all its log directories have failed; run repair-disk first"
+        )),
+        FailDisk(index) => match cluster.log_dir(node, index) {
+            Ok(dir) if dir.is_dir() => Ok(()),
+            Ok(dir) => wrong_state(format!(
+                "{} is not a directory; it may have failed already",
+                dir.display()
+            )),
+            Err(error) => Err(rejected(ErrorKind::NotFound, format!("{error:#}"))),
+        },
+        _ => Ok(()),
+    }
+}
+
+impl Driver for ClusterDriver<'_> {
+    fn kind(&self) -> BackendKind {
+        BackendKind::Real
+    }
+
+    fn now(&self) -> Duration {
+        START.elapsed()
+    }
+
+    fn wall_clock_ms(&self) -> i64 {
+        wall_clock_ms()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    fn sleep(&mut self, duration: Duration) -> Result<()> {
+        let end = Instant::now() + duration;
+        while let Some(left) = end.checked_duration_since(Instant::now()) {
+            std::thread::sleep(left.min(SLEEP_SLICE));
+            self.refresh()?;
+        }
+        Ok(())
+    }
+
+    fn processes(&mut self) -> Vec<Process> {
+        // The next sleep or operation reports the error.
+        let _ = self.refresh();
+        self.with(|cluster| {
+            let processes = cluster.plan.nodes.iter().map(|node| Process {
+                id: node.id,
+                state: cluster.state(node.id).into(),
+                broker: node.is_broker,
+                controller: node.is_controller,
+            });
+            processes.collect()
+        })
+    }
+
+    fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
+        self.refresh()?;
+        Ok(self.with(|cluster| cluster.snapshot_source()).snapshot(internal))
+    }
+
+    fn send(&mut self, request: Request) -> Result<Pending> {
+        let node = request.node;
+        let address = self.with(|cluster| cluster.address(node));
+        send(&address, request, &mut || {
+            self.refresh().is_ok() && self.with(|cluster| cluster.state(node)) == NodeState::Runs
+        })
+    }
+
+    fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
+        receive(pending)
+    }
+
+    fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
+        let dirs = self.with(|cluster| cluster.supervisor.log_dirs(node))?;
+        let log_dirs = dirs.iter().map(|dir| Supervisor::files_of(dir)).collect();
+        Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs })
+    }
+
+    fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
+        let stopping = self.with(|cluster| {
+            check_operation(cluster, node, operation)?;
+            match operation {
+                NodeOperation::Stop => return cluster.supervisor.begin_stop(node).map(Some),
+                NodeOperation::Kill => cluster.kill(node)?,
+                NodeOperation::Start => cluster.start(node)?,
+                NodeOperation::Freeze => cluster.freeze(node)?,
+                NodeOperation::Thaw => cluster.thaw(node)?,
+                NodeOperation::PowerLoss => cluster.power_loss(node)?,
+                NodeOperation::Wipe => cluster.wipe(node)?,
+                NodeOperation::FailDisk(index) => cluster.fail_disk(node, index)?,
+                NodeOperation::SlowDisk(latency) => cluster.slow_disk(node, latency)?,
+                NodeOperation::FullDisk => cluster.full_disk(node)?,
+                NodeOperation::RepairDisk => cluster.repair_disk(node)?,
+            }
+            Ok(None)
+        })?;
+        let stopped = stopping.map_or(Ok(()), |stopping| stopping.finish(self.timeout));
+        stopped.with_context(|| format!("cannot stop node {node}"))
+    }
+
+    fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
+        let kind = match fault.effect {
+            LinkEffect::Cut => FaultKind::Cut,
+            LinkEffect::Slow { latency, bytes_per_second } => {
+                FaultKind::Slow { latency, bytes_per_second }
+            }
+            LinkEffect::Hold(message) => FaultKind::Hold(message.into()),
+            LinkEffect::Drop(message) => FaultKind::Drop(message.into()),
+        };
+        let plane = fault.plane.map(Plane::from);
+        Ok(self.faults()?.add(LinkFilter { from: fault.from, to: fault.to, plane }, kind)?.0)
+    }
+
+    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
+        Err(rejected(ErrorKind::Unsupported, "this cluster does not support client faults"))
+    }
+
+    fn hits(&mut self, id: u64) -> Option<u64> {
+        self.faults().ok()?.get(FaultId(id)).map(|fault| fault.met)
+    }
+
+    fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
+        let id = FaultId(id);
+        self.with(|cluster| if lost { cluster.discard(id) } else { cluster.release(id) })
+    }
+
+    fn heal(&mut self) -> Result<usize> {
+        let count = self.faults().map_or(0, |faults| faults.list().len());
+        self.with(Cluster::heal).map(|()| count)
+    }
+}
+
+impl From<ModelPlane> for Plane {
+    fn from(plane: ModelPlane) -> Self {
+        if plane == ModelPlane::Data { Plane::Data } else { Plane::Control }
+    }
+}
+
+/// The primitives of Apache Kafka: process control and the Kafka protocol.
+pub(crate) struct KafkaDriver<'a>(pub(crate) &'a mut KafkaCluster);
+
+fn unsupported_on_kafka<T>() -> Result<T> {
+    Err(rejected(ErrorKind::Unsupported, "the kafka backend does not support this fault"))
+}
+
+impl Driver for KafkaDriver<'_> {
+    fn kind(&self) -> BackendKind {
+        BackendKind::Kafka
+    }
+
+    fn now(&self) -> Duration {
+        START.elapsed()
+    }
+
+    fn wall_clock_ms(&self) -> i64 {
+        wall_clock_ms()
+    }
+
+    fn timeout(&self) -> Duration {
+        KAFKA_TIMEOUT
+    }
+
+    fn sleep(&mut self, duration: Duration) -> Result<()> {
+        std::thread::sleep(duration);
+        Ok(())
+    }
+
+    fn processes(&mut self) -> Vec<Process> {
+        let ids = self.0.nodes();
+        let is_combined = ids.iter().all(|id| *id < FIRST_CONTROLLER_ID);
+        let processes = ids.into_iter().map(|id| {
+            let broker = id < FIRST_CONTROLLER_ID;
+            Process {
+                id,
+                state: self.0.state(id).into(),
+                broker,
+                controller: is_combined || !broker,
+            }
+        });
+        processes.collect()
+    }
+
+    fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
+        Ok(self.0.snapshot(internal))
+    }
+
+    fn send(&mut self, request: Request) -> Result<Pending> {
+        let is_running = self.0.state(request.node) == NodeState::Runs;
+        send(&self.0.address(request.node), request, &mut || is_running)
+    }
+
+    fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
+        receive(pending)
+    }
+
+    fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
+        Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs: vec![self.0.log_dir(node)] })
+    }
+
+    fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
+        match operation {
+            NodeOperation::Kill => self.0.kill(node),
+            NodeOperation::Stop => self.0.stop(node),
+            NodeOperation::Start => self.0.start(node),
+            NodeOperation::Freeze => self.0.freeze(node),
+            NodeOperation::Thaw => self.0.thaw(node),
+            _ => unsupported_on_kafka(),
+        }
+    }
+
+    fn add_link_fault(&mut self, _fault: LinkFault) -> Result<u64> {
+        unsupported_on_kafka()
+    }
+
+    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
+        unsupported_on_kafka()
+    }
+
+    fn hits(&mut self, _id: u64) -> Option<u64> {
+        None
+    }
+
+    fn remove_fault(&mut self, _id: u64, _lost: bool) -> Result<()> {
+        unsupported_on_kafka()
+    }
+
+    fn heal(&mut self) -> Result<usize> {
+        Ok(0)
+    }
+}
+
+fn wall_clock_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as i64)
+}
+
+/// The state of a request in a [`Pending`].
+struct InFlight {
+    client: Client,
+    key: ApiKey,
+    version: i16,
+    correlation_id: i32,
+    has_response: bool,
+}
+
+/// Sends a request. A node that was just started gets until the request's timeout to listen.
+fn send(address: &str, request: Request, is_running: &mut dyn FnMut() -> bool) -> Result<Pending> {
+    let deadline = Instant::now() + request.timeout;
+    let client = loop {
+        match Client::connect(address, request.timeout) {
+            Ok(client) => break client,
+            Err(error) if Instant::now() > deadline || !is_running() => return Err(error),
+            Err(_) => std::thread::sleep(CONNECT_BACKOFF),
+        }
+    };
+    let mut client = if request.is_client { client } else { client.internal() };
+    let (key, version, has_response) =
+        (request.body.api_key(), request.version, request.has_response());
+    let correlation_id = client.send(version, request.body)?;
+    Ok(Box::new(InFlight { client, key, version, correlation_id, has_response }))
+}
+
+fn receive(pending: Pending) -> Result<Option<ResponseBody>> {
+    let Ok(request) = pending.downcast::<InFlight>() else { bail!("not a request on a socket") };
+    let InFlight { mut client, key, version, correlation_id, has_response } = *request;
+    if has_response {
+        return client.receive_body(key, version, correlation_id).map(Some);
+    }
+    // A broker handles a connection's requests in order, so this returns after the append. If the
+    // append failed, the broker closes the connection, which a producer with acks=0 ignores.
+    let _ = client.internal().call(12, testkit_client::metadata_request(Some(&[])));
+    Ok(None)
+}

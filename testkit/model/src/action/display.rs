@@ -1,0 +1,101 @@
+//! Formats an action on one line, for transcripts.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use super::{Action, Text};
+use crate::Condition;
+use crate::text::{list, quote};
+
+/// Writes the name and the arguments that differ from their defaults, in the scenario file's terms.
+///
+/// ```
+/// use testkit_model::Action;
+///
+/// assert_eq!(Action::kill(1).to_string(), "kill 1");
+/// assert_eq!(Action::lose_records("orders", 0, 2).to_string(), "lose-records orders: count 2");
+/// ```
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.name();
+        let value = serde_json::to_value(self).map_err(|_| fmt::Error)?;
+        match (self, &value[name]) {
+            (Self::Sleep(ms), _) => write!(f, "{name} {ms} ms"),
+            (_, Value::Null) => f.write_str(name),
+            (_, arguments) => write!(f, "{}", format!("{name} {}", describe(arguments)).trim_end()),
+        }
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&describe(&serde_json::to_value(self).map_err(|_| fmt::Error)?))
+    }
+}
+
+impl fmt::Display for Text {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+fn describe(arguments: &Value) -> String {
+    let Value::Object(fields) = arguments else { return format_value(arguments) };
+    let topic = arguments["topic"].as_str().map(quote);
+    let mut parts = Vec::new();
+    for (key, value) in fields {
+        let is_default = match key.as_str() {
+            "topic" => true,
+            "partition" | "skip" | "seed" | "dir" | "latency_ms" => *value == 0,
+            "lost" => *value == false,
+            "config" => value.as_object().is_some_and(|config| config.is_empty()),
+            _ => false,
+        };
+        if !is_default {
+            parts.push(format!("{key} {}", format_value(value)));
+        }
+    }
+    match topic {
+        Some(topic) if parts.is_empty() => topic,
+        Some(topic) => format!("{topic}: {}", parts.join(", ")),
+        None => parts.join(", "),
+    }
+}
+
+fn format_value(value: &Value) -> String {
+    match value {
+        Value::String(text) => quote(text),
+        Value::Array(items) if items.iter().all(Value::is_string) => {
+            list(&items.iter().filter_map(Value::as_str).collect::<Vec<_>>())
+        }
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(format_value).collect::<Vec<_>>().join(", "))
+        }
+        Value::Object(fields) => {
+            let pairs =
+                fields.iter().map(|(key, it)| format!("{}={}", quote(key), format_value(it)));
+            format!("{{{}}}", pairs.collect::<Vec<_>>().join(", "))
+        }
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::action::{CreateTopic, Produce};
+
+    #[test]
+    fn an_action_is_one_line_with_escaped_values() {
+        let produce = Action::from(Produce::new("t", &["a", "b\n\u{1b}[2J"]).node(1));
+        assert_eq!(
+            produce.to_string(),
+            r#"produce t: values [a, "b\n\u{1b}[2J"], acks all, node 1"#
+        );
+        let create = CreateTopic::new("t").replicas(&[&[1, 2]]).config("retention.ms", 5);
+        let expected = "create-topic t: replicas [[1, 2]], config {retention.ms=5}";
+        assert_eq!(Action::from(create).to_string(), expected);
+        assert_eq!(Action::Heal.to_string(), "heal");
+    }
+}

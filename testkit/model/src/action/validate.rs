@@ -1,0 +1,361 @@
+//! Finds the mistakes in an action that need no cluster to detect.
+
+use protocol::ErrorCode;
+
+use super::{Acks, Action, CreateTopic, Intercept, Plane, Produce, Slow};
+use crate::error::{Error, ErrorKind, Result};
+use crate::text::{quote, suggestion};
+use crate::{Condition, MessageType, Target};
+
+/// The longest sleep or timeout.
+pub const MAX_WAIT_MS: u64 = 600_000;
+/// The most records in one `produce` or `lose-records`.
+pub const MAX_VALUES: usize = 100_000;
+/// The most bytes in the values of one `produce`.
+pub const MAX_VALUE_BYTES: usize = 8 << 20;
+/// The most partitions in one `create-topic`.
+pub const MAX_PARTITIONS: usize = 10_000;
+const MAX_LATENCY_MS: u64 = 60_000;
+const MAX_NAME_BYTES: usize = 249;
+
+macro_rules! require {
+    ($condition:expr, $field:expr, $($message:tt)*) => {{
+        let holds: bool = $condition;
+        if !holds {
+            return Err(Error::invalid($field, format!($($message)*)));
+        }
+    }};
+}
+
+impl Action {
+    /// Checks the arguments without a cluster.
+    ///
+    /// ```
+    /// use testkit_model::{Action, Condition};
+    ///
+    /// let error = Action::Wait(Condition::on("orders", 0)).validate().unwrap_err();
+    /// assert!(error.message.contains("nothing to check"));
+    /// ```
+    ///
+    /// # Errors
+    /// [`ErrorKind::Invalid`], with the field at fault where there is one.
+    pub fn validate(&self) -> Result<()> {
+        match self {
+            Self::Kill(node)
+            | Self::Stop(node)
+            | Self::Start(node)
+            | Self::Freeze(node)
+            | Self::Thaw(node)
+            | Self::PowerLoss(node)
+            | Self::Wipe(node)
+            | Self::FullDisk(node)
+            | Self::RepairDisk(node)
+            | Self::Isolate(node) => target("node", Some(node)),
+            Self::FailDisk(fail) => target("node", Some(&fail.node)),
+            Self::SlowDisk(slow) => {
+                within("latency_ms", slow.latency_ms, 1, MAX_LATENCY_MS)?;
+                target("node", Some(&slow.node))
+            }
+            Self::Cut(cut) => link(&cut.name, &cut.from, &cut.to),
+            Self::Slow(slow) => slow.validate(),
+            Self::Hold(intercept) => intercept.message_type(false).map(drop),
+            Self::Drop(intercept) => intercept.message_type(true).map(drop),
+            Self::ClientFault(fault) => {
+                fault_name(&fault.name)?;
+                target("node", fault.node.as_ref())
+            }
+            Self::Release(release) => {
+                let has_one = release.id.is_some() != release.name.is_some();
+                require!(has_one, "name", "release requires either `id` or `name`");
+                Ok(())
+            }
+            Self::MoveLeader(change) => partition(&change.topic, change.partition),
+            Self::LoseRecords(lose) => {
+                within("count", lose.count, 1, MAX_VALUES as u64)?;
+                partition(&lose.topic, lose.partition)
+            }
+            Self::CreateTopic(create) => create.validate(),
+            Self::SetConfig(set) => {
+                require!(
+                    !set.config.is_empty(),
+                    "config",
+                    "`config` is empty; set at least one key"
+                );
+                partition(&set.topic, 0)
+            }
+            Self::Produce(produce) => produce.validate(),
+            Self::ReadReplica(read) => {
+                partition(&read.topic, read.partition)?;
+                target("node", read.node.as_ref())
+            }
+            Self::Wait(condition) | Self::Expect(condition) => condition.validate(),
+            Self::Sleep(ms) => {
+                within("sleep", *ms, 0, MAX_WAIT_MS).map_err(|error| Error { field: None, ..error })
+            }
+            Self::Heal | Self::RollingRestart | Self::Reset => Ok(()),
+        }
+    }
+}
+
+fn within(field: &'static str, value: u64, min: u64, max: u64) -> Result<()> {
+    require!((min..=max).contains(&value), field, "{field} is {value}; expected {min} to {max}");
+    Ok(())
+}
+
+/// Checks a topic name and partition index. A valid name is also safe to use in a path.
+pub(crate) fn partition(topic: &str, partition: i32) -> Result<()> {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    require!(
+        topic.len() <= MAX_NAME_BYTES
+            && topic.chars().all(is_legal)
+            && !matches!(topic, "" | "." | ".."),
+        "topic",
+        "invalid topic name {}; use 1 to {MAX_NAME_BYTES} ASCII letters, digits, '.', '_' and '-'",
+        quote(topic)
+    );
+    require!(partition >= 0, "partition", "partition is {partition}; expected 0 or more");
+    Ok(())
+}
+
+pub(crate) fn target(field: &'static str, target: Option<&Target>) -> Result<()> {
+    match target {
+        Some(Target::Leader { topic, partition: index }) => {
+            partition(topic, *index).map_err(|error| error.at(field))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn fault_name(name: &Option<String>) -> Result<()> {
+    let Some(name) = name else { return Ok(()) };
+    require!(
+        (1..=MAX_NAME_BYTES).contains(&name.len()) && name.parse::<u64>().is_err(),
+        "name",
+        "invalid fault name {}; use 1 to {MAX_NAME_BYTES} bytes that are not a number",
+        quote(name)
+    );
+    Ok(())
+}
+
+fn link(name: &Option<String>, from: &Option<Target>, to: &Option<Target>) -> Result<()> {
+    if let Some(node) = from.as_ref().filter(|_| from == to) {
+        let node = quote(&node.to_string());
+        let message = format!("{node} to {node} is not a link; specify two different nodes");
+        return Err(Error::invalid("to", message));
+    }
+    fault_name(name).and(target("from", from.as_ref())).and(target("to", to.as_ref()))
+}
+
+/// Parses a Kafka error name, ignoring case.
+pub(crate) fn error_code(name: &str) -> Result<ErrorCode> {
+    let mut errors = ErrorCode::ALL.into_iter().filter(|error| !error.is_none());
+    let names = errors.clone().map(ErrorCode::kafka_name);
+    errors.find(|error| error.kafka_name().eq_ignore_ascii_case(name)).ok_or_else(|| {
+        let message = format!("unknown Kafka error {}{}", quote(name), suggestion(name, names));
+        Error::invalid("error", message)
+    })
+}
+
+impl Slow {
+    fn validate(&self) -> Result<()> {
+        let has_effect = self.latency_ms > 0 || self.bytes_per_second.is_some();
+        require!(has_effect, "latency_ms", "slow requires latency_ms, bytes_per_second or both");
+        require!(
+            self.latency_ms <= MAX_LATENCY_MS,
+            "latency_ms",
+            "latency {} ms exceeds {MAX_LATENCY_MS} ms",
+            self.latency_ms
+        );
+        let has_bandwidth = self.bytes_per_second != Some(0);
+        require!(has_bandwidth, "bytes_per_second", "bandwidth cannot be 0; cut the link instead");
+        link(&self.name, &self.from, &self.to)
+    }
+}
+
+impl Intercept {
+    /// Validates the arguments of a hold or drop, and parses the message type.
+    pub(crate) fn message_type(&self, drops: bool) -> Result<MessageType> {
+        fault_name(&self.name)?;
+        target("from", self.from.as_ref()).and(target("to", self.to.as_ref()))?;
+        let name = &self.message;
+        let message: MessageType = name.parse().map_err(|text| Error::invalid("message", text))?;
+        let is_stream = matches!(message, MessageType::Raft | MessageType::MetadataStream);
+        require!(
+            !(drops && is_stream),
+            "message",
+            "{name} is a stream and cannot be dropped; hold it or cut the link"
+        );
+        let plane = message.plane();
+        require!(
+            plane.is_some(),
+            "message",
+            "nodes never send {name} to each other, and clients bypass the proxy; use a client \
+             fault to affect a client's requests"
+        );
+        require!(
+            self.plane.is_none() || self.plane == plane,
+            "plane",
+            "{name} is sent on the {} plane only",
+            if plane == Some(Plane::Data) { "data" } else { "control" }
+        );
+        Ok(message)
+    }
+}
+
+impl CreateTopic {
+    fn validate(&self) -> Result<()> {
+        partition(&self.topic, 0)?;
+        let Some(replicas) = &self.replicas else {
+            let (partitions, factor) = (self.partitions.unwrap_or(1), self.replication_factor);
+            require!(
+                (1..=MAX_PARTITIONS as i32).contains(&partitions),
+                "partitions",
+                "partitions is {partitions}; expected 1 to {MAX_PARTITIONS}"
+            );
+            let factor = factor.unwrap_or(1);
+            let field = "replication_factor";
+            require!(factor > 0, field, "{field} is {factor}; expected 1 or more");
+            return Ok(());
+        };
+        require!(
+            self.partitions.is_none() && self.replication_factor.is_none(),
+            "replicas",
+            "`replicas` determines `partitions` and `replication_factor`; omit them"
+        );
+        require!(
+            (1..=MAX_PARTITIONS).contains(&replicas.len()),
+            "replicas",
+            "`replicas` has {} lists; expected 1 to {MAX_PARTITIONS}, one per partition",
+            replicas.len()
+        );
+        for (index, nodes) in replicas.iter().enumerate() {
+            let distinct: std::collections::BTreeSet<_> = nodes.iter().collect();
+            require!(!nodes.is_empty(), "replicas", "partition {index} has no replica");
+            require!(
+                distinct.len() == nodes.len(),
+                "replicas",
+                "partition {index} repeats a broker"
+            );
+            require!(
+                nodes.len() == replicas[0].len(),
+                "replicas",
+                "partitions 0 and {index} have different numbers of replicas"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Produce {
+    pub(crate) fn validate(&self) -> Result<()> {
+        partition(&self.topic, self.partition)?;
+        target("node", self.node.as_ref())?;
+        let (count, bytes) =
+            (self.values.len(), self.values.iter().map(|value| value.0.len()).sum::<usize>());
+        require!(
+            (1..=MAX_VALUES).contains(&count),
+            "values",
+            "`values` has {count} entries; expected 1 to {MAX_VALUES}"
+        );
+        require!(
+            bytes <= MAX_VALUE_BYTES,
+            "values",
+            "`values` has {bytes} bytes; the limit is {MAX_VALUE_BYTES}"
+        );
+        self.error.as_deref().map(error_code).transpose()?;
+        require!(
+            self.acks != Acks::None || (self.error.is_none() && self.offset.is_none()),
+            "acks",
+            "with acks 0 there is no response; omit `error` and `offset`"
+        );
+        let expects_one = self.error.is_none() || self.offset.is_none();
+        require!(expects_one, "offset", "a produce that fails has no offset; omit `offset`");
+        within("timeout_ms", self.timeout_ms.unwrap_or(0), 0, MAX_WAIT_MS)
+    }
+}
+
+impl Condition {
+    /// Whether a field needs the state of one replica.
+    pub(crate) fn is_on_replica(&self) -> bool {
+        let offsets = [self.log_start, self.log_end, self.high_watermark, self.last_stable_offset];
+        self.role.is_some()
+            || offsets.iter().any(Option::is_some)
+            || self.values.is_some()
+            || (self.leader_epoch.is_some() && self.node.is_some())
+    }
+
+    fn validate(&self) -> Result<()> {
+        let is_on_partition = self.is_on_replica()
+            || self.leader.is_some()
+            || self.not_leader.is_some()
+            || self.leader_epoch.is_some()
+            || self.isr.is_some()
+            || self.elr.is_some()
+            || self.lost.is_some()
+            || self.duplicated.is_some();
+        let has_both = self.fault.is_some() == self.hits.is_some();
+        require!(has_both, "fault", "`fault` and `hits` must be used together");
+        if !is_on_partition
+            && self.controller.is_none()
+            && self.live.is_none()
+            && self.hits.is_none()
+        {
+            let message = "the condition has nothing to check; add a field such as leader, isr, \
+                           high_watermark or values";
+            return Err(Error::new(ErrorKind::Invalid, message));
+        }
+        match &self.topic {
+            Some(topic) => partition(topic, self.partition)?,
+            None => require!(!is_on_partition, "topic", "a condition on a partition needs `topic`"),
+        }
+        require!(
+            self.node.is_none() || self.is_on_replica(),
+            "node",
+            "`node` has no effect here; it selects the replica for role, leader_epoch, the offsets \
+             and values"
+        );
+        target("node", self.node.as_ref())?;
+        within("timeout_ms", self.timeout_ms.unwrap_or(0), 0, MAX_WAIT_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn mistakes_name_their_field_and_remedy() {
+        let produce = |key: &str, value: serde_json::Value| {
+            let mut action = json!({ "produce": { "topic": "t", "values": ["a"] } });
+            action["produce"][key] = value;
+            action
+        };
+        for (action, field, expected) in [
+            (produce("error", json!("NOT_ENOUGH_REPLICA")), "error", "mean NOT_ENOUGH_REPLICAS?"),
+            (produce("values", json!([])), "values", "expected 1 to 100000"),
+            (produce("topic", json!("../etc")), "topic", "invalid topic name"),
+            (produce("timeout_ms", json!(u64::MAX)), "timeout_ms", "expected 0 to 600000"),
+            (json!({ "kill": "leader:t:-1" }), "node", "partition is -1"),
+            (json!({ "hold": { "message": "Fetsh" } }), "message", "did you mean Fetch?"),
+            (json!({ "hold": { "message": "Produce" } }), "message", "client fault"),
+            (json!({ "drop": { "message": "raft" } }), "message", "cannot be dropped"),
+            (json!({ "cut": { "from": 1, "to": 1 } }), "to", "not a link"),
+            (json!({ "release": {} }), "name", "either `id` or `name`"),
+            (json!({ "wait": { "leader": 1 } }), "topic", "needs `topic`"),
+            (json!({ "wait": { "hits": 1 } }), "fault", "together"),
+            (json!({ "expect": { "topic": "t", "node": 1, "isr": [1] } }), "node", "no effect"),
+            (json!({ "lose-records": { "topic": "t", "count": 0 } }), "count", "expected 1 to"),
+            (
+                json!({ "create-topic": { "topic": "t", "replicas": [[1, 1]] } }),
+                "replicas",
+                "repeats",
+            ),
+        ] {
+            let error = Action::from_json(action).unwrap().validate().unwrap_err();
+            assert!(error.field == Some(field) && error.message.contains(expected), "{error:?}");
+        }
+        assert_eq!(Action::produce("t", &["a"]).validate(), Ok(()));
+    }
+}

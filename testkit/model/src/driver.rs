@@ -1,0 +1,191 @@
+//! The primitives that a cluster provides to the [`Engine`](crate::Engine).
+//!
+//! The engine validates arguments, resolves roles and checks node states before it calls a driver.
+//! A driver can return an [`Error`](crate::Error) inside its `anyhow::Error` to choose the kind.
+
+use std::any::Any;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use protocol::{RequestBody, ResponseBody};
+use storage::DynDisk;
+
+use crate::action::Plane;
+use crate::snapshot::State;
+use crate::{BackendKind, ClientFault, MessageType, NodeId, Snapshot};
+
+/// The default timeout of waits.
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A node's roles and the state of its process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Process {
+    /// Node id.
+    pub id: NodeId,
+    /// The state of the process.
+    pub state: State,
+    /// Whether the node is a broker.
+    pub broker: bool,
+    /// Whether the node is a controller.
+    pub controller: bool,
+}
+
+/// An operation on one node's process or disk. Each has the effect of the action of that name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NodeOperation {
+    /// Crash the process.
+    Kill,
+    /// Shut down cleanly, and return once the process has exited.
+    Stop,
+    /// Start the process without waiting for it.
+    Start,
+    /// Suspend the process.
+    Freeze,
+    /// Resume the process.
+    Thaw,
+    /// Crash the process if it is running, and discard its unsynced writes.
+    PowerLoss,
+    /// Crash the process if it is running, and delete the node's data.
+    Wipe,
+    /// Fail the log directory with this index.
+    FailDisk(usize),
+    /// Delay each sync.
+    SlowDisk(Duration),
+    /// Fail writes for lack of space.
+    FullDisk,
+    /// End all disk faults. Succeeds if there is none.
+    RepairDisk,
+}
+
+/// The effect of a [`LinkFault`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LinkEffect {
+    /// Blocks all traffic.
+    Cut,
+    /// Delays all traffic.
+    Slow {
+        /// The added latency.
+        latency: Duration,
+        /// The bandwidth of each connection.
+        bytes_per_second: Option<u64>,
+    },
+    /// Holds messages of one type.
+    Hold(MessageType),
+    /// Drops messages of one type.
+    Drop(MessageType),
+}
+
+/// A fault on the traffic between nodes, in one direction. A filter that is `None` matches all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LinkFault {
+    /// The effect.
+    pub effect: LinkEffect,
+    /// The sending node.
+    pub from: Option<NodeId>,
+    /// The receiving node.
+    pub to: Option<NodeId>,
+    /// The kind of traffic.
+    pub plane: Option<Plane>,
+}
+
+/// A Kafka request to a broker.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The broker.
+    pub node: NodeId,
+    /// Whether client faults apply. They do not apply to the engine's administrative requests.
+    pub is_client: bool,
+    /// The API version.
+    pub version: i16,
+    /// The request body.
+    pub body: RequestBody,
+    /// The longest time to wait for the response.
+    pub timeout: Duration,
+}
+
+impl Request {
+    /// Whether the broker responds. It does not respond to a Produce request with `acks=0`.
+    pub fn has_response(&self) -> bool {
+        !matches!(&self.body, RequestBody::Produce(produce) if produce.acks == 0)
+    }
+}
+
+/// A request whose response has not been read. Its content belongs to the driver.
+pub type Pending = Box<dyn Any + Send>;
+
+/// The files of one node.
+#[derive(Debug)]
+pub struct NodeFiles {
+    /// The file system.
+    pub disk: DynDisk,
+    /// The location of each log directory's files.
+    pub log_dirs: Vec<PathBuf>,
+}
+
+/// A cluster that the engine can perform actions on.
+pub trait Driver {
+    /// The kind of cluster, which determines the supported actions.
+    fn kind(&self) -> BackendKind;
+
+    /// Monotonic time since an arbitrary start.
+    fn now(&self) -> Duration;
+
+    /// Unix time in milliseconds, for record timestamps.
+    fn wall_clock_ms(&self) -> i64;
+
+    /// The default timeout of waits.
+    fn timeout(&self) -> Duration {
+        DEFAULT_TIMEOUT
+    }
+
+    /// Lets the cluster run for `duration`.
+    fn sleep(&mut self, duration: Duration) -> Result<()>;
+
+    /// Lets the cluster run until its state may have changed. The caller has been polling for
+    /// `waited`.
+    fn advance(&mut self, waited: Duration) -> Result<()> {
+        // Backing off leaves CPU time for the nodes.
+        self.sleep((waited / 16).clamp(Duration::from_millis(5), Duration::from_millis(50)))
+    }
+
+    /// All nodes, sorted by id. Unlike a snapshot, this contacts none of them.
+    fn processes(&mut self) -> Vec<Process>;
+
+    /// The cluster's state, with or without internal topics.
+    fn snapshot(&mut self, internal: bool) -> Result<Snapshot>;
+
+    /// Sends a request on a new connection.
+    fn send(&mut self, request: Request) -> Result<Pending>;
+
+    /// Waits for the response to a request, or returns `None` if the broker sends none.
+    fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>>;
+
+    /// Returns a node's files, whether or not it is running.
+    fn files(&mut self, node: NodeId) -> Result<NodeFiles>;
+
+    /// Performs an operation on a node's process or disk.
+    fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()>;
+
+    /// Injects a network fault and returns its id.
+    fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64>;
+
+    /// Injects a client fault, whose `node` is an id, and returns the fault's id.
+    fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64>;
+
+    /// The number of messages that a fault has affected, or `None` if it is not active.
+    fn hits(&mut self, id: u64) -> Option<u64>;
+
+    /// Removes an active fault. Its held messages are delivered, unless `lost` is set.
+    fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()>;
+
+    /// Removes all network and client faults, and returns their number.
+    fn heal(&mut self) -> Result<usize>;
+
+    /// Announces that committed records may be lost from now on, so that an invariant checker does
+    /// not report it.
+    fn expect_data_loss(&mut self) {}
+
+    /// Announces that one replica's copy of the batch at `base_offset` has been shortened.
+    fn expect_shortened_batch(&mut self, _topic: &str, _partition: i32, _base_offset: i64) {}
+}

@@ -1,0 +1,309 @@
+//! Evaluates conditions for `wait` and `expect`.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use super::state::{describe, holder, node_name, partition, role_name, serving, timed_out};
+use super::topics::log_start;
+use super::{Run, outcome};
+use crate::action::Text;
+use crate::error::{Error, ErrorKind, Result};
+use crate::snapshot::{Partition, Replica};
+use crate::text::{list, quote};
+use crate::{BackendKind, Condition, NodeId, Outcome, Record, Snapshot, Target, Who};
+
+/// The result of evaluating a condition once.
+#[derive(Default)]
+struct Evaluation {
+    /// Each field that does not hold, with its expected and actual value.
+    mismatches: Vec<String>,
+    /// The state of the partition.
+    state: Option<String>,
+    /// The replica or leader that the condition is about.
+    node: Option<NodeId>,
+    /// The committed records, if they were read.
+    consumed: Option<Vec<Record>>,
+}
+
+impl Evaluation {
+    fn mismatch(&mut self, field: &str, expected: impl Display, actual: impl Display) {
+        self.mismatches.push(format!("{field}: expected {expected}, actual {actual}"));
+    }
+
+    fn who(&mut self, field: &str, expected: Option<Who>, actual: Option<NodeId>) {
+        let actual = actual.filter(|node| *node >= 0);
+        let expected = match expected {
+            Some(Who::Node(node)) if actual != Some(node) => node.to_string(),
+            Some(Who::Any) if actual.is_none() => "any".to_owned(),
+            Some(Who::None) if actual.is_some() => "none".to_owned(),
+            _ => return,
+        };
+        self.mismatch(field, expected, node_name(actual));
+    }
+
+    fn nodes(&mut self, field: &str, expected: &Option<Vec<NodeId>>, actual: &[NodeId]) {
+        let Some(mut expected) = expected.clone() else { return };
+        expected.sort_unstable();
+        expected.dedup();
+        if expected != actual {
+            self.mismatch(field, list(&expected), list(actual));
+        }
+    }
+
+    fn number(&mut self, field: &str, expected: Option<i64>, actual: Option<i64>) {
+        if let Some(expected) = expected.filter(|_| expected != actual) {
+            self.mismatch(
+                field,
+                expected,
+                actual.map_or("unknown".to_owned(), |it| it.to_string()),
+            );
+        }
+    }
+
+    fn values(&mut self, field: &str, expected: &[Text], mut actual: Vec<String>, is_set: bool) {
+        let mut expected: Vec<String> = expected.iter().map(|value| value.0.clone()).collect();
+        if is_set {
+            for values in [&mut expected, &mut actual] {
+                values.sort_unstable();
+                values.dedup();
+            }
+        }
+        if expected == actual {
+            return;
+        }
+        let (mut shown, same) =
+            (list(&actual), expected.iter().zip(&actual).take_while(|(a, b)| a == b).count());
+        // Long lists and values are shortened, which can hide the difference.
+        if same >= 10 || shown == list(&expected) {
+            let at = |values: &[String]| values.get(same).map_or("nothing".into(), |it| quote(it));
+            shown +=
+                &format!(" (at index {same}: expected {}, actual {})", at(&expected), at(&actual));
+        }
+        self.mismatch(field, list(&expected), shown);
+    }
+
+    fn report(&self) -> String {
+        let state = self.state.as_ref().map_or(String::new(), |state| format!(" ({state})"));
+        format!("{}{state}", self.mismatches.join("; "))
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn wait(&mut self, condition: &Condition) -> Result<Outcome> {
+        let timeout = condition.timeout_ms.map_or(self.driver.timeout(), Duration::from_millis);
+        let start = self.driver.now();
+        let reached = self.poll_condition(condition, timeout, true)?;
+        let node = reached.map_err(|state| timed_out(timeout, &condition.to_string(), &state))?;
+        let waited = self.driver.now().saturating_sub(start).as_millis();
+        Ok(Outcome { node, ..outcome(format!("reached after {waited} ms")) })
+    }
+
+    /// An expectation is about the present, but a replica learns of a change a moment after the
+    /// controller or its leader. It gets that moment, which is too short for a failover.
+    pub(super) fn expect(&mut self, condition: &Condition) -> Result<Outcome> {
+        let has_records = condition.lost.is_some() || condition.duplicated.is_some();
+        let grace = match self.driver.kind() {
+            _ if condition.is_on_replica() || has_records => self.lag(),
+            BackendKind::Simulated => Duration::ZERO,
+            BackendKind::Real => self.lag() / 8,
+            BackendKind::Kafka => self.lag(),
+        };
+        let grace = condition.timeout_ms.map_or(grace, Duration::from_millis);
+        let holds = self.poll_condition(condition, grace, false)?;
+        let node = holds.map_err(|state| Error::new(ErrorKind::ExpectationFailed, state))?;
+        Ok(Outcome { node, ..outcome("as expected".to_owned()) })
+    }
+
+    fn poll_condition(
+        &mut self,
+        condition: &Condition,
+        timeout: Duration,
+        is_wait: bool,
+    ) -> Result<Result<Option<NodeId>, String>> {
+        // A node that does not exist would never satisfy the condition.
+        let lists = [&condition.isr, &condition.elr, &condition.live];
+        let mut named: Vec<NodeId> = lists.into_iter().flatten().flatten().copied().collect();
+        for who in [condition.leader, condition.controller] {
+            named.extend(if let Some(Who::Node(node)) = who { Some(node) } else { None });
+        }
+        named.extend(if let Some(Target::Node(node)) = condition.node { Some(node) } else { None });
+        for node in named.into_iter().chain(condition.not_leader) {
+            self.process(node)?;
+        }
+        let observed = self.poll(timeout, |run| {
+            let evaluation = run.evaluate(condition, is_wait)?;
+            Ok(if evaluation.mismatches.is_empty() {
+                Ok(evaluation)
+            } else {
+                Err(evaluation.report())
+            })
+        })?;
+        Ok(observed.map(|evaluation| {
+            if let Some((topic, records)) = condition.topic.as_ref().zip(evaluation.consumed) {
+                self.observer.on_read(self.driver.now(), topic, condition.partition, &records);
+            }
+            evaluation.node
+        }))
+    }
+
+    fn evaluate(&mut self, condition: &Condition, is_wait: bool) -> Result<Evaluation> {
+        let mut result = Evaluation::default();
+        if let Some((fault, expected)) = condition.fault.as_ref().zip(condition.hits) {
+            let hits = self.hits(fault)?;
+            if hits < expected || (hits > expected && !is_wait) {
+                result.mismatch(&format!("hits of fault {}", quote(fault)), expected, hits);
+            }
+        }
+        if condition.topic.is_none() && condition.controller.is_none() && condition.live.is_none() {
+            return Ok(result);
+        }
+        let snapshot = self.driver.snapshot(true)?;
+        result.who("controller", condition.controller, snapshot.active_controller);
+        result.node = condition.controller.and(snapshot.active_controller);
+        let live: Vec<NodeId> =
+            snapshot.nodes.iter().filter(|it| it.live).map(|it| it.id).collect();
+        result.nodes("live", &condition.live, &live);
+        let Some(topic) = &condition.topic else { return Ok(result) };
+        match partition(&snapshot, topic, condition.partition) {
+            Err(missing) => result.mismatches.push(missing),
+            Ok(seen) => {
+                check_partition(condition, &snapshot, seen, is_wait, &mut result);
+                self.check_replica(condition, topic, &snapshot, seen, &mut result)?;
+                self.check_ledger(condition, topic, &snapshot, seen, &mut result)?;
+                if !result.mismatches.is_empty() {
+                    let state = describe(&snapshot, seen);
+                    result.state = Some(format!("{topic}-{}: {state}", seen.partition));
+                }
+            }
+        }
+        Ok(result)
+    }
+
+    fn check_replica(
+        &mut self,
+        condition: &Condition,
+        topic: &str,
+        snapshot: &Snapshot,
+        seen: &Partition,
+        result: &mut Evaluation,
+    ) -> Result<()> {
+        if !condition.is_on_replica() {
+            return Ok(());
+        }
+        let target = condition.node.clone().unwrap_or(Target::leader(topic, seen.partition));
+        let node = match holder(snapshot, &target) {
+            Ok(node) => node,
+            Err(state) => {
+                result.mismatches.push(state);
+                return Ok(());
+            }
+        };
+        result.node = Some(node);
+        let replica = seen.replica(node).cloned().unwrap_or_default();
+        check_reported(condition, node, &replica, result);
+        let Some(expected) = &condition.values else { return Ok(()) };
+        let field = format!("values of node {node}");
+        let log = self.read_log(node, topic, seen.partition, log_start(seen, node))?;
+        let log = match (&condition.node, replica.high_watermark) {
+            (Some(_), _) => log,
+            (None, Some(end)) if serving(snapshot, seen).is_ok() => log.map(|mut records| {
+                records.retain(|record| record.offset < end);
+                result.consumed = Some(records.clone());
+                records
+            }),
+            (None, _) => Err("the leader is not serving".to_owned()),
+        };
+        match log {
+            Ok(records) => {
+                let values = records.into_iter().map(|record| record.value.unwrap_or_default());
+                result.values(&field, expected, values.collect(), false);
+            }
+            Err(state) => result.mismatch(&field, list(expected), format!("unknown: {state}")),
+        }
+        Ok(())
+    }
+
+    fn check_ledger(
+        &mut self,
+        condition: &Condition,
+        topic: &str,
+        snapshot: &Snapshot,
+        seen: &Partition,
+        result: &mut Evaluation,
+    ) -> Result<()> {
+        if condition.lost.is_none() && condition.duplicated.is_none() {
+            return Ok(());
+        }
+        let (index, from) = (seen.partition, log_start(seen, seen.leader));
+        let log = match serving(snapshot, seen) {
+            Ok(()) => self.read_log(seen.leader, topic, index, from)?,
+            Err(_) => Err("no leader is serving".to_owned()),
+        };
+        let ledger = self.engine.ledger();
+        for (field, expected) in [("lost", &condition.lost), ("duplicated", &condition.duplicated)]
+        {
+            let Some(expected) = expected else { continue };
+            match &log {
+                Ok(log) if field == "lost" => {
+                    result.values(field, expected, ledger.lost(topic, index, from, log), true);
+                }
+                Ok(log) => {
+                    result.values(field, expected, ledger.duplicated(topic, index, log), true)
+                }
+                Err(state) => result.mismatch(field, list(expected), format!("unknown: {state}")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks the fields that the controller decides.
+fn check_partition(
+    condition: &Condition,
+    snapshot: &Snapshot,
+    seen: &Partition,
+    is_wait: bool,
+    result: &mut Evaluation,
+) {
+    let earlier = result.mismatches.len();
+    result.who("leader", condition.leader, Some(seen.leader));
+    if let Some(node) = condition.not_leader.filter(|it| seen.leader < 0 || seen.leader == *it) {
+        result.mismatch("leader", format!("other than {node}"), node_name(Some(seen.leader)));
+    }
+    let needs_leader =
+        condition.leader.is_some_and(|who| who != Who::None) || condition.not_leader.is_some();
+    if is_wait
+        && needs_leader
+        && result.mismatches.len() == earlier
+        && serving(snapshot, seen).is_err()
+    {
+        result.mismatches.push(format!("node {} is elected but not serving", seen.leader));
+    }
+    if condition.node.is_none() {
+        let expected = condition.leader_epoch.map(i64::from);
+        result.number("leader_epoch", expected, Some(seen.leader_epoch.into()));
+    }
+    result.nodes("isr", &condition.isr, &seen.isr);
+    result.nodes("elr", &condition.elr, &seen.elr);
+    result.node = Some(seen.leader).filter(|leader| *leader >= 0);
+}
+
+/// Checks the fields that a replica reports about itself.
+fn check_reported(condition: &Condition, node: NodeId, replica: &Replica, result: &mut Evaluation) {
+    if let Some(role) = condition.role.filter(|_| condition.role != replica.role) {
+        let actual = replica.role.map_or("unknown".to_owned(), role_name);
+        result.mismatch(&format!("role of node {node}"), role_name(role), actual);
+    }
+    let epoch = condition.leader_epoch.filter(|_| condition.node.is_some());
+    for (field, expected, actual) in [
+        ("leader_epoch", epoch.map(i64::from), replica.leader_epoch.map(i64::from)),
+        ("log_start", condition.log_start, replica.log_start),
+        ("log_end", condition.log_end, replica.log_end),
+        ("high_watermark", condition.high_watermark, replica.high_watermark),
+        ("last_stable_offset", condition.last_stable_offset, replica.last_stable_offset),
+    ] {
+        if expected.is_some() {
+            result.number(&format!("{field} of node {node}"), expected, actual);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Injects and removes network and client faults, and remembers their names.
+
+use std::time::Duration;
+
+use super::{Run, outcome};
+use crate::action::{Cut, Intercept, Release, Slow};
+use crate::driver::{LinkEffect, LinkFault};
+use crate::error::{Error, Result};
+use crate::text::{count, quote, suggestion};
+use crate::{ClientFault, Outcome, Target};
+
+impl Run<'_> {
+    pub(super) fn isolate(&mut self, target: &Target) -> Result<Outcome> {
+        let node = self.resolve(target)?;
+        let fault = LinkFault { effect: LinkEffect::Cut, from: Some(node), to: None, plane: None };
+        let fault_ids = self.add_link(&None, fault, true)?.fault_ids;
+        self.engine.injected().isolated.extend(fault_ids.iter().map(|id| (*id, node)));
+        let summary =
+            format!("node {node} is partitioned from the other nodes, but not from clients");
+        Ok(Outcome { node: Some(node), fault_ids, ..outcome(summary) })
+    }
+
+    pub(super) fn cut(&mut self, cut: &Cut) -> Result<Outcome> {
+        let (from, to) = (self.resolve_optional(&cut.from)?, self.resolve_optional(&cut.to)?);
+        let fault = LinkFault { effect: LinkEffect::Cut, from, to, plane: cut.plane };
+        self.add_link(&cut.name, fault, cut.both_ways.unwrap_or(true))
+    }
+
+    pub(super) fn slow(&mut self, slow: &Slow) -> Result<Outcome> {
+        let (from, to) = (self.resolve_optional(&slow.from)?, self.resolve_optional(&slow.to)?);
+        let latency = Duration::from_millis(slow.latency_ms);
+        let effect = LinkEffect::Slow { latency, bytes_per_second: slow.bytes_per_second };
+        self.add_link(&slow.name, LinkFault { effect, from, to, plane: slow.plane }, slow.both_ways)
+    }
+
+    pub(super) fn intercept(&mut self, intercept: &Intercept, drops: bool) -> Result<Outcome> {
+        let Intercept { name, from, to, plane, .. } = intercept;
+        let message = intercept.message_type(drops)?;
+        let effect = if drops { LinkEffect::Drop(message) } else { LinkEffect::Hold(message) };
+        let (from, to) = (self.resolve_optional(from)?, self.resolve_optional(to)?);
+        self.add_link(name, LinkFault { effect, from, to, plane: *plane }, false)
+    }
+
+    fn add_link(
+        &mut self,
+        name: &Option<String>,
+        fault: LinkFault,
+        both_ways: bool,
+    ) -> Result<Outcome> {
+        let is_link = matches!(fault.effect, LinkEffect::Cut | LinkEffect::Slow { .. });
+        if let Some(node) = fault.from.filter(|_| is_link && fault.from == fault.to) {
+            let message = format!("{node} to {node} is not a link; specify two different nodes");
+            return Err(Error::invalid("to", message));
+        }
+        self.check_unused(name)?;
+        let mut ids = vec![self.driver.add_link_fault(fault)?];
+        if both_ways && fault.from != fault.to {
+            let reverse = LinkFault { from: fault.to, to: fault.from, ..fault };
+            ids.push(self.driver.add_link_fault(reverse)?);
+        }
+        Ok(self.injected(name, ids))
+    }
+
+    pub(super) fn client_fault(&mut self, fault: &ClientFault) -> Result<Outcome> {
+        self.check_unused(&fault.name)?;
+        let node = self.resolve_optional(&fault.node)?;
+        node.map(|node| self.broker(node)).transpose()?;
+        let resolved = ClientFault { node: node.map(Target::Node), ..fault.clone() };
+        let id = self.driver.add_client_fault(&resolved)?;
+        Ok(Outcome { node, ..self.injected(&fault.name, vec![id]) })
+    }
+
+    fn check_unused(&mut self, name: &Option<String>) -> Result<()> {
+        let Some(name) = name else { return Ok(()) };
+        let ids = self.engine.injected().names.get(name).cloned().unwrap_or_default();
+        if ids.iter().any(|id| self.driver.hits(*id).is_some()) {
+            let name = quote(name);
+            let message = format!("a fault named {name} is active; release it or use another name");
+            return Err(Error::wrong_state(message).at("name"));
+        }
+        Ok(())
+    }
+
+    fn injected(&mut self, name: &Option<String>, fault_ids: Vec<u64>) -> Outcome {
+        if let Some(name) = name {
+            self.engine.injected().names.insert(name.clone(), fault_ids.clone());
+        }
+        Outcome {
+            summary: format!("injected {}", name_ids(&fault_ids)),
+            fault_ids,
+            ..Outcome::default()
+        }
+    }
+
+    /// The ids of the fault with this name or id.
+    fn fault_ids(&self, name: &str) -> Result<Vec<u64>> {
+        let names = &self.engine.injected().names;
+        name.parse().ok().map(|id| vec![id]).or_else(|| names.get(name).cloned()).ok_or_else(|| {
+            let hint = suggestion(name, names.keys().map(String::as_str));
+            Error::not_found(format!("no fault is named {}{hint}", quote(name)))
+        })
+    }
+
+    /// The number of messages that a fault has affected. A named fault may have been removed.
+    pub(super) fn hits(&mut self, name: &str) -> Result<u64> {
+        let mut total = 0;
+        for id in self.fault_ids(name)? {
+            let hits = self.driver.hits(id);
+            let hits = hits.or_else(|| self.engine.injected().final_hits.get(&id).copied());
+            total += hits.ok_or_else(|| inactive(id))?;
+        }
+        Ok(total)
+    }
+
+    fn keep_final_hits(&mut self) {
+        let ids: Vec<u64> = self.engine.injected().names.values().flatten().copied().collect();
+        for id in ids {
+            if let Some(hits) = self.driver.hits(id) {
+                self.engine.injected().final_hits.insert(id, hits);
+            }
+        }
+    }
+
+    pub(super) fn release(&mut self, release: &Release) -> Result<Outcome> {
+        let mut ids = match &release.name {
+            Some(name) => self.fault_ids(name)?,
+            None => release.id.into_iter().collect(),
+        };
+        let first = ids.first().copied().unwrap_or_default();
+        ids.retain(|id| self.driver.hits(*id).is_some());
+        if ids.is_empty() {
+            return Err(inactive(first));
+        }
+        self.keep_final_hits();
+        for id in &ids {
+            self.driver.remove_fault(*id, release.lost)?;
+        }
+        Ok(outcome(format!("removed {}", name_ids(&ids))))
+    }
+
+    pub(super) fn heal(&mut self) -> Result<Outcome> {
+        self.keep_final_hits();
+        self.engine.injected().isolated.clear();
+        Ok(outcome(format!("removed {}", count(self.driver.heal()?, "fault"))))
+    }
+}
+
+fn inactive(id: u64) -> Error {
+    Error::not_found(format!("no active fault has id {id}"))
+}
+
+fn name_ids(ids: &[u64]) -> String {
+    let numbers: Vec<String> = ids.iter().map(u64::to_string).collect();
+    format!("fault{} {}", if ids.len() == 1 { "" } else { "s" }, numbers.join(" and "))
+}

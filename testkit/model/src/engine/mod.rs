@@ -1,0 +1,180 @@
+//! Performs actions on top of a [`Driver`].
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `state` | roles, polling and administrative requests, which the others build on |
+//! | `nodes` | process and disk actions, `rolling-restart` and `reset` |
+//! | `faults` | network and client faults, and their names |
+//! | `topics` | `create-topic`, `set-config`, `produce` and `read-replica` |
+//! | `leaders` | `move-leader` and `lose-records` |
+//! | `conditions` | `wait` and `expect` |
+
+mod conditions;
+mod faults;
+mod leaders;
+mod nodes;
+mod state;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::{RequestBody, ResponseBody};
+
+use crate::action::validate_target;
+use crate::driver::NodeOperation;
+use crate::error::Result;
+use crate::{Action, Driver, Ledger, NodeId, Outcome, Record, Tally, Target};
+
+/// Receives what a client history or an external checker needs to know about an action.
+pub trait Observer {
+    /// A client request is about to be sent, at the driver's time `at`.
+    fn on_request(&mut self, _at: Duration, _request: &RequestBody) {}
+    /// The request that was sent last has completed.
+    fn on_response(&mut self, _at: Duration, _response: &anyhow::Result<ResponseBody>) {}
+    /// A partition's committed records were read.
+    fn on_read(&mut self, _at: Duration, _topic: &str, _partition: i32, _records: &[Record]) {}
+    /// Committed records may be lost from now on.
+    fn on_data_loss(&mut self) {}
+}
+
+impl Observer for () {}
+
+/// What the engine remembers about the faults that it injected.
+#[derive(Debug, Default)]
+struct Injected {
+    /// The ids of each named fault. A fault in both directions has two.
+    names: BTreeMap<String, Vec<u64>>,
+    /// The final hit counts of named faults that were removed.
+    final_hits: BTreeMap<u64, u64>,
+    /// The node that each `isolate` fault applies to.
+    isolated: BTreeMap<u64, NodeId>,
+    /// Nodes that lost data and have not been seen to rejoin since.
+    damaged: BTreeSet<NodeId>,
+    /// Nodes whose disk has failed or been full since they were started.
+    bad_disks: BTreeSet<NodeId>,
+}
+
+/// Performs actions on one cluster, and remembers its named faults and produced records.
+///
+/// Clones share that state and can perform actions concurrently.
+#[derive(Clone, Debug, Default)]
+pub struct Engine {
+    injected: Arc<Mutex<Injected>>,
+    ledger: Arc<Mutex<Ledger>>,
+}
+
+/// One action in progress.
+pub(crate) struct Run<'a> {
+    engine: &'a Engine,
+    driver: &'a mut dyn Driver,
+    observer: &'a mut dyn Observer,
+}
+
+impl Engine {
+    /// Validates and performs an action.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`](crate::ErrorKind).
+    pub fn perform(&self, driver: &mut dyn Driver, action: &Action) -> Result<Outcome> {
+        self.perform_observed(driver, &mut (), action)
+    }
+
+    /// Like [`Engine::perform`], and reports to `observer`.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`](crate::ErrorKind).
+    pub fn perform_observed(
+        &self,
+        driver: &mut dyn Driver,
+        observer: &mut dyn Observer,
+        action: &Action,
+    ) -> Result<Outcome> {
+        action.validate()?;
+        driver.kind().check(action)?;
+        Run { engine: self, driver, observer }.perform(action)
+    }
+
+    /// Counts the acknowledged, lost and duplicated records in the [`Engine::ledger`].
+    ///
+    /// # Errors
+    /// The cluster's state cannot be read.
+    pub fn tally(&self, driver: &mut dyn Driver) -> Result<Tally> {
+        Run { engine: self, driver, observer: &mut () }.tally()
+    }
+
+    /// Returns the node that has an id or a role now.
+    ///
+    /// # Errors
+    /// The node does not exist, or no node has the role.
+    pub fn resolve(&self, driver: &mut dyn Driver, target: &Target) -> Result<NodeId> {
+        validate_target("node", Some(target))?;
+        Run { engine: self, driver, observer: &mut () }.resolve(target)
+    }
+
+    /// Locks the ledger of produced records.
+    pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn injected(&self) -> MutexGuard<'_, Injected> {
+        self.injected.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Run<'_> {
+    fn perform(&mut self, action: &Action) -> Result<Outcome> {
+        let name = action.name();
+        match action {
+            Action::Kill(node) => self.operate(name, node, NodeOperation::Kill),
+            Action::Stop(node) => self.operate(name, node, NodeOperation::Stop),
+            Action::Start(node) => self.operate(name, node, NodeOperation::Start),
+            Action::Freeze(node) => self.operate(name, node, NodeOperation::Freeze),
+            Action::Thaw(node) => self.operate(name, node, NodeOperation::Thaw),
+            Action::PowerLoss(node) => self.operate(name, node, NodeOperation::PowerLoss),
+            Action::Wipe(node) => self.operate(name, node, NodeOperation::Wipe),
+            Action::FullDisk(node) => self.operate(name, node, NodeOperation::FullDisk),
+            Action::RepairDisk(node) => self.operate(name, node, NodeOperation::RepairDisk),
+            Action::FailDisk(fail) => {
+                self.operate(name, &fail.node, NodeOperation::FailDisk(fail.dir))
+            }
+            Action::SlowDisk(slow) => {
+                let latency = Duration::from_millis(slow.latency_ms);
+                self.operate(name, &slow.node, NodeOperation::SlowDisk(latency))
+            }
+            Action::Isolate(node) => self.isolate(node),
+            Action::Cut(cut) => self.cut(cut),
+            Action::Slow(slow) => self.slow(slow),
+            Action::Hold(intercept) => self.intercept(intercept, false),
+            Action::Drop(intercept) => self.intercept(intercept, true),
+            Action::ClientFault(fault) => self.client_fault(fault),
+            Action::Release(release) => self.release(release),
+            Action::Heal => self.heal(),
+            Action::MoveLeader(change) => self.move_leader(change),
+            Action::RollingRestart => self.rolling_restart(),
+            Action::LoseRecords(lose) => self.lose_records(lose),
+            Action::CreateTopic(create) => self.create_topic(create),
+            Action::SetConfig(set) => self.set_config(set),
+            Action::Produce(produce) => self.produce(produce),
+            Action::ReadReplica(read) => self.read_replica(read),
+            Action::Reset => self.reset(),
+            Action::Wait(condition) => self.wait(condition),
+            Action::Expect(condition) => self.expect(condition),
+            Action::Sleep(ms) => {
+                self.driver.sleep(Duration::from_millis(*ms))?;
+                Ok(outcome(format!("{ms} ms passed")))
+            }
+        }
+    }
+
+    /// Tells the invariant checkers that the action gives up committed records.
+    fn expect_data_loss(&mut self) {
+        self.driver.expect_data_loss();
+        self.observer.on_data_loss();
+    }
+}
+
+fn outcome(summary: String) -> Outcome {
+    Outcome { summary, ..Outcome::default() }
+}

@@ -1,0 +1,198 @@
+//! Actions on processes and disks, and the two that restart several nodes.
+
+use std::collections::BTreeSet;
+
+use protocol::{ErrorCode, ResponseBody};
+use testkit_client::{delete_topics_request, metadata_request};
+
+use super::state::{recovered, state_name};
+use super::{Injected, Run, outcome};
+use crate::driver::NodeOperation;
+use crate::error::{Error, Result};
+use crate::snapshot::State;
+use crate::text::{count, list};
+use crate::{BackendKind, Ledger, NodeId, Outcome, Role, Snapshot, Target};
+
+/// The states in which an operation is possible. An empty list allows all.
+fn required_states(operation: NodeOperation) -> &'static [State] {
+    match operation {
+        NodeOperation::Kill => &[State::Running, State::Frozen],
+        NodeOperation::Stop | NodeOperation::Freeze => &[State::Running],
+        NodeOperation::Start => &[State::Down, State::Failed],
+        NodeOperation::Thaw => &[State::Frozen],
+        _ => &[],
+    }
+}
+
+fn summary(node: NodeId, operation: NodeOperation) -> String {
+    match operation {
+        NodeOperation::Kill | NodeOperation::Stop => format!("node {node} is down"),
+        NodeOperation::Start | NodeOperation::Thaw => format!("node {node} is running"),
+        NodeOperation::Freeze => format!("node {node} is frozen"),
+        NodeOperation::PowerLoss => format!("node {node} is down and lost its unsynced writes"),
+        NodeOperation::Wipe => format!("node {node} is down and has no data"),
+        NodeOperation::FailDisk(dir) => format!("node {node}: log directory {dir} has failed"),
+        NodeOperation::SlowDisk(latency) => format!("node {node}: each sync takes {latency:?}"),
+        NodeOperation::FullDisk => format!("node {node}: the disk is full"),
+        NodeOperation::RepairDisk => format!("node {node}: the disk is repaired"),
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn operate(
+        &mut self,
+        name: &str,
+        target: &Target,
+        operation: NodeOperation,
+    ) -> Result<Outcome> {
+        let node = self.resolve(target)?;
+        let (state, required) = (self.process(node)?.state, required_states(operation));
+        if !required.is_empty() && !required.contains(&state) {
+            let required: Vec<&str> = required.iter().copied().map(state_name).collect();
+            let (state, required) = (state_name(state), required.join(" or "));
+            let message = format!("cannot {name}: node {node} is {state}, but must be {required}");
+            return Err(Error::wrong_state(message));
+        }
+        if matches!(operation, NodeOperation::PowerLoss | NodeOperation::Wipe) {
+            self.before_damage(node)?;
+        }
+        self.driver.operate(node, operation)?;
+        if matches!(operation, NodeOperation::FailDisk(_) | NodeOperation::FullDisk) {
+            self.engine.injected().bad_disks.insert(node);
+        }
+        Ok(Outcome { node: Some(node), ..outcome(summary(node, operation)) })
+    }
+
+    /// Replication tolerates a node's loss of data only while another ISR or ELR member is intact.
+    /// Beyond that, lost records are the action's doing and not a violation.
+    fn before_damage(&mut self, node: NodeId) -> Result<()> {
+        let snapshot = self.driver.snapshot(true)?;
+        let mut injected = self.engine.injected();
+        let damaged = &mut injected.damaged;
+        damaged.retain(|id| {
+            !snapshot.node(*id).is_some_and(|it| it.live && it.state == State::Running)
+        });
+        damaged.insert(node);
+        let is_last_copy = snapshot.topics.iter().flat_map(|topic| &topic.partitions).any(|it| {
+            it.replica(node).is_some()
+                && it.isr.iter().chain(&it.elr).all(|id| damaged.contains(id))
+        });
+        drop(injected);
+        if is_last_copy {
+            self.expect_data_loss();
+        }
+        Ok(())
+    }
+
+    /// Fails unless these nodes are all running.
+    pub(super) fn require_running(&mut self, name: &str, nodes: &[NodeId]) -> Result<()> {
+        for node in nodes {
+            let state = self.process(*node)?.state;
+            if state != State::Running {
+                let remedy = if state == State::Frozen { "thaw" } else { "start" };
+                let state = state_name(state);
+                let message = format!("cannot {name}: node {node} is {state}; {remedy} it first");
+                return Err(Error::wrong_state(message));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn rolling_restart(&mut self) -> Result<Outcome> {
+        let processes = self.driver.processes();
+        let brokers: Vec<NodeId> =
+            processes.iter().filter(|it| it.broker).map(|it| it.id).collect();
+        self.require_running("rolling-restart", &brokers)?;
+        let before = self.wait_for("all brokers to be live", &all_live)?;
+        for node in &brokers {
+            self.driver.operate(*node, NodeOperation::Stop)?;
+            self.driver.operate(*node, NodeOperation::Start)?;
+            self.wait_until_serving(*node)?;
+            let what = format!("node {node} to rejoin its ISRs");
+            self.wait_for(&what, &|now| recovered(&before, now))?;
+        }
+        Ok(outcome(format!("restarted brokers {}", list(&brokers))))
+    }
+
+    /// Waits until a broker that was just started handles requests. Until it has registered, the
+    /// controller may still show its previous incarnation as live.
+    pub(super) fn wait_until_serving(&mut self, node: NodeId) -> Result<()> {
+        let timeout = self.driver.timeout();
+        let observed = self.poll(timeout, |run| {
+            let state = run.process(node)?.state;
+            if state != State::Running {
+                let state = state_name(state);
+                return Err(Error::wrong_state(format!("node {node} is {state} after its start")));
+            }
+            Ok(match run.call(node, 12, metadata_request(Some(&[])).into()) {
+                Ok(ResponseBody::Metadata(it)) if it.brokers.iter().any(|b| b.node_id == node) => {
+                    Ok(())
+                }
+                Ok(_) => Err("it is fenced".to_owned()),
+                Err(error) => Err(format!("{error:#}")),
+            })
+        })?;
+        let what = format!("node {node} to serve requests");
+        observed.map_err(|state| super::state::timed_out(timeout, &what, &state))
+    }
+
+    pub(super) fn reset(&mut self) -> Result<Outcome> {
+        self.driver.heal()?;
+        self.restore_nodes()?;
+        let snapshot = self.wait_for("all brokers to be live", &all_live)?;
+        // Groups and transactions go with their internal topics, even if they still have members.
+        let topics: Vec<&str> = snapshot.topics.iter().map(|topic| topic.name.as_str()).collect();
+        if !topics.is_empty() {
+            let unknown = ErrorCode::UnknownTopicOrPartition.code();
+            self.admin("delete the topics", 5, delete_topics_request(&topics).into(), &|body| {
+                let ResponseBody::DeleteTopics(response) = body else { return None };
+                let mut results = response.responses.iter();
+                let failed = results.find(|it| it.error_code != 0 && it.error_code != unknown);
+                Some(failed.map_or((0, None), |it| (it.error_code, it.error_message.clone())))
+            })?;
+            self.await_brokers(12, metadata_request(Some(&topics)).into(), &|body| {
+                matches!(body, ResponseBody::Metadata(it)
+                    if it.topics.iter().all(|topic| topic.error_code != 0))
+            })?;
+        }
+        *self.engine.injected() = Injected::default();
+        *self.engine.ledger() = Ledger::default();
+        Ok(outcome(format!("all nodes are running; deleted {}", count(topics.len(), "topic"))))
+    }
+
+    /// Repairs all disks and leaves every node running.
+    fn restore_nodes(&mut self) -> Result<()> {
+        for process in self.driver.processes().iter().filter(|it| it.state == State::Frozen) {
+            self.driver.operate(process.id, NodeOperation::Thaw)?;
+        }
+        // A log directory that went offline returns only with a restart.
+        let mut restart: BTreeSet<NodeId> = self.engine.injected().bad_disks.clone();
+        let snapshot = self.driver.snapshot(true)?;
+        let partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
+        let replicas = partitions.flat_map(|partition| &partition.replicas);
+        restart.extend(replicas.filter(|it| it.role == Some(Role::Offline)).map(|it| it.node));
+        let mut started = Vec::new();
+        for process in self.driver.processes() {
+            let node = process.id;
+            if self.driver.kind() != BackendKind::Kafka {
+                self.driver.operate(node, NodeOperation::RepairDisk)?;
+            }
+            if restart.contains(&node) && self.process(node)?.state == State::Running {
+                self.driver.operate(node, NodeOperation::Kill)?;
+            }
+            if self.process(node)?.state != State::Running {
+                self.driver.operate(node, NodeOperation::Start)?;
+                started.extend(process.broker.then_some(node));
+            }
+        }
+        started.into_iter().try_for_each(|node| self.wait_until_serving(node))
+    }
+}
+
+fn all_live(snapshot: &Snapshot) -> Result<(), String> {
+    snapshot.active_controller.ok_or("there is no active controller")?;
+    match snapshot.nodes.iter().find(|node| node.broker && !node.live) {
+        Some(node) => Err(format!("node {} is {} and not live", node.id, state_name(node.state))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,272 @@
+//! Creates and configures topics, produces to them and reads their replicas.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::records::BatchBuilder;
+use protocol::{ErrorCode, Offset, RequestBody, ResponseBody};
+use testkit_client::{
+    create_topic_request, metadata_request, produce_request, responses, set_config_request,
+};
+
+use super::state::{Observed, partition, serving, state_name};
+use super::{Run, outcome};
+use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, error_code};
+use crate::driver::Request;
+use crate::error::{Error, ErrorKind, Result};
+use crate::log_files::ReplicaFiles;
+use crate::snapshot::{Partition, State};
+use crate::text::{count, list, quote};
+use crate::{NodeId, Outcome, Record, Tally, Target};
+
+const TOPIC_RESOURCE: i8 = 2;
+const DEFAULT_REPLICATION_FACTOR: usize = 3;
+const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a broker has to report that a Produce request timed out.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
+/// The longest log that is read as a whole.
+const MAX_RECORDS: usize = 1_000_000;
+
+impl Run<'_> {
+    pub(super) fn create_topic(&mut self, create: &CreateTopic) -> Result<Outcome> {
+        let topic = create.topic.as_str();
+        let replicas: Vec<&[NodeId]> =
+            create.replicas.iter().flatten().map(Vec::as_slice).collect();
+        let config: Vec<(&str, &str)> =
+            create.config.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();
+        let mut request = create_topic_request(topic, &replicas, &config);
+        let partitions = match &create.replicas {
+            Some(replicas) => replicas.len() as i32,
+            None => {
+                let brokers = self.driver.processes().iter().filter(|it| it.broker).count();
+                let default = brokers.min(DEFAULT_REPLICATION_FACTOR) as i16;
+                request.topics[0].replication_factor = create.replication_factor.unwrap_or(default);
+                request.topics[0].num_partitions = create.partitions.unwrap_or(1);
+                request.topics[0].num_partitions
+            }
+        };
+        let what = format!("create topic {topic}");
+        let result = self.admin_result(&what, 5, request.into(), &|body| {
+            let ResponseBody::CreateTopics(response) = body else { return None };
+            response.topics.first().map(|it| (it.error_code, it.error_message.clone()))
+        })?;
+        if !(result.was_retried && result.error == ErrorCode::TopicAlreadyExists) {
+            result.check(&what)?;
+        }
+        self.engine.ledger().forget(topic);
+        self.on_config(&create.config);
+        self.wait_for(&format!("the leaders of {topic}"), &|snapshot| {
+            (0..partitions).try_for_each(|it| serving(snapshot, partition(snapshot, topic, it)?))
+        })?;
+        self.await_brokers(12, metadata_request(Some(&[topic])).into(), &|body| {
+            matches!(body, ResponseBody::Metadata(it)
+                if it.topics.iter().all(|topic| topic.error_code == 0))
+        })?;
+        let partitions = count(partitions as usize, "partition");
+        Ok(outcome(format!("created topic {topic} with {partitions}")))
+    }
+
+    fn on_config(&mut self, config: &BTreeMap<String, Text>) {
+        let unclean = config.get("unclean.leader.election.enable");
+        if unclean.is_some_and(|value| value.0.trim().eq_ignore_ascii_case("true")) {
+            self.expect_data_loss();
+        }
+    }
+
+    pub(super) fn set_config(&mut self, set: &SetConfig) -> Result<Outcome> {
+        let topic = set.topic.as_str();
+        self.existing(topic, 0)?;
+        let mut request = set_config_request(TOPIC_RESOURCE, topic, "", "");
+        request.resources[0].configs.clear();
+        for (key, value) in &set.config {
+            let mut one = set_config_request(TOPIC_RESOURCE, topic, key, &value.0);
+            request.resources[0].configs.append(&mut one.resources[0].configs);
+        }
+        // The change can cause an election before its response arrives.
+        self.on_config(&set.config);
+        self.admin(&format!("configure topic {topic}"), 1, request.into(), &|body| {
+            let ResponseBody::IncrementalAlterConfigs(response) = body else { return None };
+            response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
+        })?;
+        let keys: Vec<String> = set.config.keys().cloned().collect();
+        let resource = DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: topic.into(),
+            configuration_keys: Some(keys.clone()),
+            ..Default::default()
+        };
+        let describe = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        self.await_brokers(4, describe.into(), &|body| {
+            let ResponseBody::DescribeConfigs(response) = body else { return false };
+            response.results.iter().flat_map(|result| &result.configs).all(|config| {
+                let values = config.value.as_ref().zip(set.config.get(&config.name));
+                values.is_none_or(|(actual, wanted)| actual.eq_ignore_ascii_case(&wanted.0))
+            })
+        })?;
+        Ok(outcome(format!("topic {topic}: set {}", list(&keys))))
+    }
+
+    /// Sends the batch exactly once. A retry could duplicate it, and would hide a client fault.
+    pub(super) fn produce(&mut self, produce: &Produce) -> Result<Outcome> {
+        let Produce { topic, partition, .. } = produce;
+        let node = match &produce.node {
+            Some(target) => self.resolve(target)?,
+            None => self.serving_leader(topic, *partition)?.leader,
+        };
+        let state = self.broker(node)?.state;
+        if matches!(state, State::Down | State::Failed) && produce.error.is_none() {
+            let state = state_name(state);
+            return Err(Error::wrong_state(format!("cannot produce: node {node} is {state}")));
+        }
+        let values: Vec<String> = produce.values.iter().map(|value| value.0.clone()).collect();
+        let request = self.produce_request(produce, node)?;
+        let (start, timeout) = (self.driver.now(), request.timeout);
+        self.engine.ledger().sent(topic, *partition, &values, produce.acks == Acks::None);
+        self.observer.on_request(start, &request.body);
+        let response = self.driver.send(request).and_then(|pending| self.driver.receive(pending));
+        let end = self.driver.now();
+        let sent = format!("{} to node {node}", count(values.len(), "record"));
+        let Some(response) = response.transpose() else {
+            self.observer.on_response(end, &Err(anyhow::anyhow!("acks=0 has no response")));
+            return Ok(Outcome { node: Some(node), ..outcome(format!("sent {sent}")) });
+        };
+        self.observer.on_response(end, &response);
+        // Like Kafka's producer, report a missing response as an error code.
+        let result = match response.and_then(responses::of_produce) {
+            Ok(it) if it.error_code == 0 => Ok(it.base_offset),
+            Ok(it) => Err(ErrorCode::from_code(it.error_code)),
+            Err(_) if end.saturating_sub(start) >= timeout => Err(ErrorCode::RequestTimedOut),
+            Err(_) => Err(ErrorCode::NetworkException),
+        };
+        // A simulator reports an invariant violation during the request here.
+        self.driver.sleep(Duration::ZERO)?;
+        if let Ok(base_offset) = result {
+            self.engine.ledger().acknowledged(topic, *partition, base_offset, &values);
+        }
+        check_produced(produce, node, result)
+    }
+
+    fn produce_request(&mut self, produce: &Produce, node: NodeId) -> anyhow::Result<Request> {
+        let (mut builder, now) = (BatchBuilder::new(Offset::ZERO), self.driver.wall_clock_ms());
+        for value in &produce.values {
+            builder.append(now, None, Some(value.0.as_bytes()), [])?;
+        }
+        let acks = match produce.acks {
+            Acks::None => 0,
+            Acks::Leader => 1,
+            Acks::All => -1,
+        };
+        let timeout = produce.timeout_ms.map_or(PRODUCE_TIMEOUT, Duration::from_millis);
+        let body: RequestBody =
+            produce_request(&produce.topic, produce.partition, acks, builder.build()?, timeout)
+                .into();
+        Ok(Request { node, is_client: true, version: 12, body, timeout: timeout + RESPONSE_MARGIN })
+    }
+
+    pub(super) fn read_replica(&mut self, read: &ReadReplica) -> Result<Outcome> {
+        let (topic, index) = (read.topic.as_str(), read.partition);
+        let node = self.resolve(&read.node.clone().unwrap_or(Target::leader(topic, index)))?;
+        // The files can be read while the whole cluster is down.
+        let known = self.driver.snapshot(true)?;
+        let known = partition(&known, topic, index);
+        let from = known.as_ref().map_or(0, |partition| log_start(partition, node));
+        let records = self.poll(self.lag() / 4, |run| run.read_log(node, topic, index, from))?;
+        let records = records.map_err(|state| Error::not_found(known.err().unwrap_or(state)))?;
+        let summary = format!("node {node} has {}", count(records.len(), "record"));
+        Ok(Outcome { node: Some(node), records: Some(records), ..outcome(summary) })
+    }
+
+    pub(super) fn replica_files(
+        &mut self,
+        node: NodeId,
+        topic: &str,
+        index: i32,
+    ) -> anyhow::Result<ReplicaFiles> {
+        let found = ReplicaFiles::find(&self.driver.files(node)?, topic, index)?;
+        let missing = || Error::not_found(format!("node {node} has no log of {topic}-{index}"));
+        Ok(found.ok_or_else(missing)?)
+    }
+
+    /// Reads a replica's records from offset `from`. Unreadable files may be a passing state.
+    pub(super) fn read_log(
+        &mut self,
+        node: NodeId,
+        topic: &str,
+        index: i32,
+        from: i64,
+    ) -> Result<Observed<Vec<Record>>> {
+        let files = self.replica_files(node, topic, index);
+        match files.and_then(|files| files.read_last(from, MAX_RECORDS + 1)) {
+            Ok(records) if records.len() > MAX_RECORDS => Err(Error::wrong_state(format!(
+                "{topic}-{index} has more than {MAX_RECORDS} records; read it with a consumer"
+            ))),
+            records => Ok(records.map_err(|error| format!("{error:#}"))),
+        }
+    }
+
+    pub(super) fn tally(&mut self) -> Result<Tally> {
+        let mut tally = Tally::default();
+        let produced = self.engine.ledger().partitions();
+        let snapshot = self.driver.snapshot(true)?;
+        let brokers: Vec<NodeId> =
+            snapshot.nodes.iter().filter(|node| node.broker).map(|node| node.id).collect();
+        for (topic, index) in produced {
+            let known = snapshot.partition(&topic, index);
+            if known.is_none() && snapshot.active_controller.is_some() {
+                continue;
+            }
+            // Without a leader, a record is not lost as long as the best replica has it.
+            let leader = known.map(|it| it.leader).filter(|leader| *leader >= 0);
+            let mut best: Option<Tally> = None;
+            for node in brokers.iter().filter(|node| leader.is_none_or(|it| it == **node)) {
+                let from = known.map_or(0, |partition| log_start(partition, *node));
+                let log = self.read_log(*node, &topic, index, from)?.unwrap_or_default();
+                let from = log.first().map_or(from, |first| first.offset);
+                let mut candidate = tally;
+                self.engine.ledger().count(&mut candidate, (&topic, index), from, &log);
+                best = best.filter(|best| best.lost <= candidate.lost).or(Some(candidate));
+            }
+            tally = best.unwrap_or(tally);
+        }
+        Ok(tally)
+    }
+}
+
+/// A replica's log start offset, or 0 if it did not report one.
+pub(super) fn log_start(partition: &Partition, node: NodeId) -> i64 {
+    partition.replica(node).and_then(|replica| replica.log_start).unwrap_or(0)
+}
+
+/// Compares the base offset or error of a produce with the expected one.
+fn check_produced(
+    produce: &Produce,
+    node: NodeId,
+    result: Result<i64, ErrorCode>,
+) -> Result<Outcome> {
+    let expected_error = produce.error.as_deref().map(error_code).transpose()?;
+    let actual = match result {
+        Ok(offset) => format!("acknowledged at offset {offset}"),
+        Err(ErrorCode::NetworkException) => "NETWORK_EXCEPTION (the connection closed)".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let is_at_offset = produce.offset.is_none_or(|offset| result == Ok(offset));
+    if result.err() != expected_error || !is_at_offset {
+        let expected = match (expected_error, produce.offset) {
+            (Some(error), _) => error.to_string(),
+            (None, Some(offset)) => format!("acknowledged at offset {offset}"),
+            (None, None) => "acknowledged".to_owned(),
+        };
+        let partition = quote(&format!("{}-{}", produce.topic, produce.partition));
+        let message =
+            format!("produce to {partition} on node {node}: expected {expected}, actual {actual}");
+        return Err(Error::new(ErrorKind::ExpectationFailed, message));
+    }
+    Ok(Outcome {
+        node: Some(node),
+        offset: result.ok(),
+        error: result.err().map(|error| error.to_string()),
+        ..outcome(format!("node {node}: {actual}"))
+    })
+}

@@ -1,0 +1,154 @@
+//! Remembers what was produced and acknowledged, to find lost and duplicated records.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::Record;
+
+/// The number of acknowledged, lost and duplicated records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Tally {
+    /// Records that a broker acknowledged.
+    pub acknowledged: usize,
+    /// Acknowledged records that the leader no longer has.
+    pub lost: usize,
+    /// Surplus copies of produced values in the leader's log.
+    pub duplicated: usize,
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { acknowledged, lost, duplicated } = self;
+        write!(f, "{acknowledged} acknowledged, {lost} lost, {duplicated} duplicated")
+    }
+}
+
+#[derive(Debug, Default)]
+struct Produced {
+    /// The offset and value of each acknowledged record, in order of acknowledgement.
+    acknowledged: Vec<(i64, String)>,
+    /// For each value that was sent, the number of copies that the producer expects in the log.
+    expected: BTreeMap<String, usize>,
+}
+
+/// The records that were produced to each partition.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    partitions: BTreeMap<(String, i32), Produced>,
+}
+
+impl Ledger {
+    fn entry(&mut self, topic: &str, partition: i32) -> &mut Produced {
+        self.partitions.entry((topic.to_owned(), partition)).or_default()
+    }
+
+    fn get(&self, topic: &str, partition: i32) -> Option<&Produced> {
+        self.partitions.get(&(topic.to_owned(), partition))
+    }
+
+    /// Notes values that were sent. With `acks=0`, set `assume_written`: sending such a value again
+    /// is not a retry.
+    pub fn sent(&mut self, topic: &str, partition: i32, values: &[String], assume_written: bool) {
+        let expected = &mut self.entry(topic, partition).expected;
+        for value in values {
+            *expected.entry(value.clone()).or_default() += usize::from(assume_written);
+        }
+    }
+
+    /// Notes a batch that was acknowledged at `base_offset`. A repeated acknowledgement of the same
+    /// records counts once.
+    pub fn acknowledged(&mut self, topic: &str, partition: i32, base: i64, values: &[String]) {
+        let produced = self.entry(topic, partition);
+        let records: Vec<(i64, String)> = (base..).zip(values.iter().cloned()).collect();
+        if records.first().is_some_and(|first| produced.acknowledged.contains(first)) {
+            return;
+        }
+        for value in values {
+            *produced.expected.entry(value.clone()).or_default() += 1;
+        }
+        produced.acknowledged.extend(records);
+    }
+
+    /// Forgets a topic that was deleted.
+    pub fn forget(&mut self, topic: &str) {
+        self.partitions.retain(|(name, _), _| name != topic);
+    }
+
+    /// The partitions that were produced to.
+    pub fn partitions(&self) -> Vec<(String, i32)> {
+        self.partitions.keys().cloned().collect()
+    }
+
+    /// The acknowledged values that `log` lacks. Records below `log_start` were deleted, not lost.
+    pub fn lost(&self, topic: &str, partition: i32, log_start: i64, log: &[Record]) -> Vec<String> {
+        let is_lost = |(offset, value): &&(i64, String)| {
+            let found = log.binary_search_by_key(offset, |record| record.offset);
+            *offset >= log_start && !found.is_ok_and(|at| log[at].value.as_ref() == Some(value))
+        };
+        let acknowledged = self.get(topic, partition).into_iter().flat_map(|it| &it.acknowledged);
+        acknowledged.filter(is_lost).map(|(_, value)| value.clone()).collect()
+    }
+
+    /// The surplus copies in `log`: those of a value beyond the first, and beyond the number of
+    /// its acknowledgements. This includes values from other producers.
+    pub fn duplicated(&self, topic: &str, partition: i32, log: &[Record]) -> Vec<String> {
+        let expected = self.get(topic, partition).map(|produced| &produced.expected);
+        let mut copies: BTreeMap<&String, usize> = BTreeMap::new();
+        let mut surplus = Vec::new();
+        for value in log.iter().filter_map(|record| record.value.as_ref()) {
+            let seen = copies.entry(value).or_default();
+            *seen += 1;
+            if *seen > expected.and_then(|it| it.get(value)).map_or(1, |count| (*count).max(1)) {
+                surplus.push(value.clone());
+            }
+        }
+        surplus
+    }
+
+    /// Adds one partition's counts to `tally`. Values from other producers are not counted.
+    pub fn count(&self, tally: &mut Tally, of: (&str, i32), log_start: i64, log: &[Record]) {
+        let Some(produced) = self.get(of.0, of.1) else { return };
+        let mut duplicated = self.duplicated(of.0, of.1, log);
+        duplicated.retain(|value| produced.expected.contains_key(value));
+        tally.acknowledged += produced.acknowledged.len();
+        tally.lost += self.lost(of.0, of.1, log_start, log).len();
+        tally.duplicated += duplicated.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn strings(values: &[&str]) -> Vec<String> {
+        values.iter().map(ToString::to_string).collect()
+    }
+
+    fn log(values: &[&str]) -> Vec<Record> {
+        let record = |(offset, value)| Record { offset, value: Some(value), ..Record::default() };
+        (0..).zip(strings(values)).map(record).collect()
+    }
+
+    #[test]
+    fn a_record_is_lost_unless_its_offset_has_its_value_or_was_deleted() {
+        let mut ledger = Ledger::default();
+        ledger.acknowledged("t", 0, 0, &strings(&["a", "b", "c"]));
+        assert_eq!(ledger.lost("t", 0, 0, &log(&["a", "c"])), ["b", "c"]);
+        assert_eq!(ledger.lost("t", 0, 2, &[]), ["c"]);
+        ledger.forget("t");
+        assert!(ledger.lost("t", 0, 0, &[]).is_empty());
+    }
+
+    #[test]
+    fn a_retry_duplicates_a_value_but_a_second_acknowledged_write_does_not() {
+        let mut ledger = Ledger::default();
+        ledger.sent("t", 0, &strings(&["retried"]), false);
+        ledger.acknowledged("t", 0, 1, &strings(&["retried", "twice", "twice"]));
+        let log = log(&["retried", "retried", "twice", "twice", "foreign", "foreign"]);
+        assert_eq!(ledger.duplicated("t", 0, &log), ["retried", "foreign"]);
+        let mut tally = Tally::default();
+        ledger.count(&mut tally, ("t", 0), 0, &log);
+        assert_eq!(tally.to_string(), "3 acknowledged, 0 lost, 1 duplicated");
+    }
+}

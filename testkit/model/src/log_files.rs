@@ -1,0 +1,182 @@
+//! Reads and shortens a replica's log through its files, on a real or simulated disk.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use protocol::records::{
+    BatchBuilder, BatchView, BatchViews, ProducerStamp, ReadBuffer, ReadLimits, TimestampType,
+};
+use protocol::{Offset, TopicPartition};
+use storage::{Disk, DiskFile, DynDisk, OpenMode, checkpoint};
+
+use crate::Record;
+use crate::driver::NodeFiles;
+
+/// The files of one replica.
+#[derive(Debug)]
+pub struct ReplicaFiles {
+    disk: DynDisk,
+    log_dir: PathBuf,
+    partition: TopicPartition,
+}
+
+impl ReplicaFiles {
+    /// Finds a partition among a node's log directories.
+    ///
+    /// # Errors
+    /// It is in none of the readable directories, and another cannot be read.
+    pub fn find(files: &NodeFiles, topic: &str, partition: i32) -> Result<Option<Self>> {
+        let partition = TopicPartition::new(topic, partition);
+        let mut result = Ok(None);
+        for log_dir in &files.log_dirs {
+            match files.disk.exists(&log_dir.join(partition.to_string())) {
+                Ok(true) => {
+                    let (disk, log_dir) = (files.disk.clone(), log_dir.clone());
+                    return Ok(Some(Self { disk, log_dir, partition }));
+                }
+                Ok(false) => {}
+                Err(error) => {
+                    result = Err(error).context(format!("cannot read {}", log_dir.display()));
+                }
+            }
+        }
+        result
+    }
+
+    fn dir(&self) -> PathBuf {
+        self.log_dir.join(self.partition.to_string())
+    }
+
+    /// The segments, indexes and producer snapshots, with the offsets in their names, in order.
+    fn numbered_files(&self) -> Result<Vec<(i64, PathBuf)>> {
+        let dir = self.dir();
+        let entries = self.disk.list(&dir).context(format!("cannot list {}", dir.display()))?;
+        let numbered = entries.iter().filter_map(|entry| {
+            Some((entry.name.split_once('.')?.0.parse().ok()?, dir.join(&entry.name)))
+        });
+        Ok(numbered.collect())
+    }
+
+    /// Reads the last `limit` data records at or after offset `from`. Like recovery, it ignores a
+    /// torn tail.
+    ///
+    /// # Errors
+    /// A file cannot be read, which can happen while the broker deletes segments.
+    pub fn read_last(&self, from: i64, limit: usize) -> Result<Vec<Record>> {
+        let mut records = VecDeque::new();
+        let mut buffer = ReadBuffer::default();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        for (_, path) in self.numbered_files()?.iter().filter(|(_, path)| is_segment(path)) {
+            let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all());
+            let bytes = bytes.context(format!("cannot read {}", path.display()))?;
+            let batches = BatchViews::new(&bytes).map_while(Result::ok);
+            let intact = batches.take_while(|batch| batch.check_crc().is_ok());
+            for batch in intact.filter(|batch| !batch.is_control()) {
+                for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
+                    let record = record?;
+                    if record.offset.get() >= from {
+                        records.push_back(Record {
+                            offset: record.offset.get(),
+                            leader_epoch: batch.partition_leader_epoch().get(),
+                            key: record.key.map(text),
+                            value: record.value.map(text),
+                        });
+                    }
+                    if records.len() > limit {
+                        records.pop_front();
+                    }
+                }
+            }
+        }
+        Ok(records.into())
+    }
+
+    /// Removes the records at and after `end` from a stopped broker's replica, and marks its
+    /// shutdown as unclean so that it rebuilds its indexes, epochs and producer state.
+    ///
+    /// If `end` is inside a batch, the batch is rewritten and its base offset is returned.
+    pub(crate) fn shorten(&self, end: i64) -> Result<Option<i64>> {
+        let disk = &self.disk;
+        checkpoint::remove_clean_shutdown(disk, &self.log_dir)?;
+        let (kept, later): (Vec<_>, Vec<_>) =
+            self.numbered_files()?.into_iter().partition(|(offset, _)| *offset <= end);
+        let last = kept.iter().rfind(|(_, path)| is_segment(path));
+        let (base, path) = last.context(format!("no segment contains offset {end}"))?;
+        self.lower_checkpoint(checkpoint::RECOVERY_POINTS, *base)?;
+        self.lower_checkpoint(checkpoint::HIGH_WATERMARKS, end)?;
+        self.lower_checkpoint(checkpoint::CLEANER_OFFSETS, end)?;
+        for (_, path) in later.iter().rev() {
+            disk.remove_file(path)?;
+        }
+        let segment = disk.open(path, OpenMode::ReadWrite)?;
+        let bytes = segment.read_all()?;
+        let (mut position, mut prefix) = (0, None);
+        for batch in BatchViews::new(&bytes).map_while(Result::ok) {
+            if batch.next_offset().get() > end {
+                if batch.base_offset().get() < end {
+                    prefix = Some((batch.base_offset().get(), prefix_of(&batch, end)?));
+                }
+                break;
+            }
+            position += batch.as_bytes().len() as u64;
+        }
+        segment.set_len(position)?;
+        if let Some((_, bytes)) = &prefix {
+            segment.write_at(&[bytes], position)?;
+        }
+        segment.sync_data()?;
+        disk.sync_dir(&self.dir())?;
+        Ok(prefix.map(|(base_offset, _)| base_offset))
+    }
+
+    fn lower_checkpoint(&self, name: &str, limit: i64) -> Result<()> {
+        let mut offsets = checkpoint::read_offsets(&self.disk, &self.log_dir, name)?;
+        if let Some(offset) = offsets.get_mut(&self.partition).filter(|it| it.get() > limit) {
+            *offset = Offset(limit);
+            checkpoint::write_offsets(&self.disk, &self.log_dir, name, &offsets)?;
+        }
+        Ok(())
+    }
+}
+
+fn is_segment(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log")
+}
+
+/// Encodes a batch again with only its records below `end`.
+fn prefix_of(batch: &BatchView<'_>, end: i64) -> Result<Vec<u8>> {
+    let mut builder = BatchBuilder::new(batch.base_offset())
+        .leader_epoch(batch.partition_leader_epoch())
+        .compression(batch.compression()?)
+        .producer(ProducerStamp {
+            id: batch.producer_id(),
+            epoch: batch.producer_epoch(),
+            base_sequence: batch.base_sequence(),
+        });
+    if batch.is_transactional() {
+        builder = builder.transactional();
+    }
+    if batch.timestamp_type() == TimestampType::LogAppendTime {
+        builder = builder.log_append_time(batch.max_timestamp());
+    }
+    if let Some(horizon) = batch.delete_horizon() {
+        builder = builder.delete_horizon(horizon);
+    }
+    let mut buffer = ReadBuffer::default();
+    for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
+        let record = record?;
+        if record.offset.get() < end {
+            let headers = record.headers.map(|header| (header.key, header.value));
+            builder.append_at(
+                record.offset,
+                record.timestamp,
+                record.key,
+                record.value,
+                headers,
+            )?;
+        }
+    }
+    builder.extend_last_offset(Offset(end - 1));
+    Ok(builder.build()?.into())
+}

@@ -1,0 +1,301 @@
+//! Performs the model's actions on a simulation.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use protocol::{NodeId, ResponseBody};
+use storage::DynDisk;
+use testkit_model::action::Plane as ModelPlane;
+use testkit_model::driver::{
+    LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
+};
+use testkit_model::snapshot::State;
+use testkit_model::{
+    Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, MessageType, Outcome,
+    Snapshot,
+};
+
+use super::disk::CrashKind;
+use super::network::{HoldId, Kind, MessageClass, Pattern, Plane, RpcResponse};
+use super::node::log_dir;
+use super::world::Simulation;
+
+/// How far a wait advances when no event is due, as when all nodes are down.
+const IDLE_STEP: Duration = Duration::from_millis(50);
+
+/// A simulation's state between actions.
+#[derive(Debug, Default)]
+pub(super) struct ActionState {
+    engine: Engine,
+    /// The active network faults, with the holds or delays that implement them.
+    links: BTreeMap<u64, (LinkFault, Vec<HoldId>)>,
+    last_id: u64,
+}
+
+impl Simulation {
+    /// Performs an action, running the simulation for as long as that takes.
+    ///
+    /// ```
+    /// use testkit_model::action::CreateTopic;
+    /// use testkit_model::{Action, Condition};
+    /// use testkit_sim::{SimConfig, Simulation};
+    ///
+    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// cluster.wait_until_all_live()?;
+    /// cluster.perform(&CreateTopic::new("orders").into())?;
+    /// cluster.perform(&Action::produce("orders", &["a", "b"]))?;
+    /// cluster.perform(&Action::lose_records("orders", 0, 1))?;
+    /// cluster.perform(&Action::Expect(Condition::on("orders", 0).lost(&["b"])))?;
+    /// # anyhow::Ok(())
+    /// ```
+    ///
+    /// # Errors
+    /// See [`ErrorKind`]. An invariant violation is [`ErrorKind::Failed`].
+    pub fn perform(&mut self, action: &Action) -> Result<Outcome, Error> {
+        self.engine().clone().perform(&mut self.driver(), action)
+    }
+
+    /// The engine that [`Simulation::perform`] uses.
+    pub fn engine(&self) -> &Engine {
+        &self.actions.engine
+    }
+
+    /// The primitives for [`Simulation::engine`].
+    pub fn driver(&mut self) -> impl Driver + '_ {
+        SimDriver(self)
+    }
+}
+
+struct SimDriver<'a>(&'a mut Simulation);
+
+/// The state of a request in a [`Pending`].
+struct InFlight {
+    rpc: u64,
+    timeout: Duration,
+}
+
+impl SimDriver<'_> {
+    /// The links that a fault covers. They are listed so that no fault matches a client.
+    fn links(&self, fault: &LinkFault) -> Vec<(NodeId, NodeId)> {
+        let matching = |wanted: Option<i32>| {
+            self.0.node_ids.iter().copied().filter(move |id| wanted.is_none_or(|it| it == id.get()))
+        };
+        matching(fault.from).flat_map(|from| matching(fault.to).map(move |to| (from, to))).collect()
+    }
+
+    fn block(&mut self, fault: &LinkFault) {
+        for (from, to) in self.links(fault).into_iter().filter(|(from, to)| from != to) {
+            self.0.block_one_way(from, to, plane_of(fault));
+        }
+    }
+
+    /// Removes a partition, except on the links that another fault also blocks.
+    fn unblock(&mut self, fault: &LinkFault) {
+        let others = self.0.actions.links.values().map(|(other, _)| other);
+        let others = others.filter(|it| it.effect == LinkEffect::Cut && it.plane == fault.plane);
+        let blocked: Vec<_> = others.flat_map(|other| self.links(other)).collect();
+        for (from, to) in self.links(fault) {
+            if from != to && !blocked.contains(&(from, to)) {
+                self.0.network.unblock(from, to, plane_of(fault));
+                let up = |why| replication::trace::Event::LinkChanged { from, to, up: true, why };
+                self.0.emit_fault(from, up);
+            }
+        }
+    }
+}
+
+fn plane_of(fault: &LinkFault) -> Plane {
+    match fault.plane {
+        None => Plane::All,
+        Some(ModelPlane::Data) => Plane::Data,
+        Some(_) => Plane::Control,
+    }
+}
+
+fn kind_of(message: MessageType) -> Kind {
+    let is_data = message.plane() == Some(ModelPlane::Data);
+    match message {
+        MessageType::Request(key) if is_data => Kind::Request(key),
+        MessageType::Request(key) => Kind::Call(key),
+        MessageType::Response(key) if is_data => Kind::Response(key),
+        MessageType::Response(key) => Kind::CallAnswer(key),
+        MessageType::MetadataStream => Kind::MetadataAnswer,
+        MessageType::Raft => Kind::Raft,
+    }
+}
+
+impl Driver for SimDriver<'_> {
+    fn kind(&self) -> BackendKind {
+        BackendKind::Simulated
+    }
+
+    fn now(&self) -> Duration {
+        self.0.now().0
+    }
+
+    fn wall_clock_ms(&self) -> i64 {
+        self.0.nodes.values().next().map_or(0, |node| node.clock.read().wall_clock_ms)
+    }
+
+    fn sleep(&mut self, duration: Duration) -> Result<()> {
+        self.0.fail_on_violation()?;
+        if duration.is_zero() { Ok(()) } else { self.0.run_for(duration) }
+    }
+
+    /// Takes a single step, so that a wait sees states that last for only one message.
+    fn advance(&mut self, _waited: Duration) -> Result<()> {
+        self.0.run_to(self.0.after(IDLE_STEP), |_| true).map(drop)
+    }
+
+    fn processes(&mut self) -> Vec<Process> {
+        let processes = self.0.nodes.values().map(|node| Process {
+            id: node.id.get(),
+            state: match node.running() {
+                None => State::Down,
+                Some(_) if node.frozen => State::Frozen,
+                Some(_) => State::Running,
+            },
+            broker: node.is_broker(),
+            controller: node.is_controller(),
+        });
+        processes.collect()
+    }
+
+    fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
+        self.0.fail_on_violation()?;
+        Ok(self.0.snapshot(internal))
+    }
+
+    fn send(&mut self, request: Request) -> Result<Pending> {
+        let rpc = self.0.send(NodeId(request.node), request.version, request.body);
+        Ok(Box::new(InFlight { rpc, timeout: request.timeout }))
+    }
+
+    fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
+        let InFlight { rpc, timeout } =
+            *pending.downcast().ok().context("not a simulated request")?;
+        let has_arrived = |simulation: &Simulation| simulation.raw_responses.contains_key(&rpc);
+        if !has_arrived(self.0) {
+            self.0.run_to(self.0.after(timeout), has_arrived)?;
+        }
+        match self.0.try_response(rpc) {
+            Some(RpcResponse::Kafka(body)) => Ok(Some(body)),
+            Some(RpcResponse::Silent) => Ok(None),
+            Some(_) => bail!("the connection closed"),
+            None => {
+                self.0.hang_up(rpc);
+                bail!("no response within {timeout:?}")
+            }
+        }
+    }
+
+    fn files(&mut self, node: i32) -> Result<NodeFiles> {
+        let log_dirs = (0..self.0.settings().log_dirs).map(log_dir).collect();
+        Ok(NodeFiles { disk: DynDisk::new(self.0.node(NodeId(node)).disk.clone()), log_dirs })
+    }
+
+    fn operate(&mut self, node: i32, operation: NodeOperation) -> Result<()> {
+        let (simulation, id) = (&mut *self.0, NodeId(node));
+        match operation {
+            NodeOperation::Kill => simulation.crash(id, CrashKind::KeepPageCache),
+            NodeOperation::Stop => simulation.stop_and_wait(id),
+            NodeOperation::Start => simulation.start(id),
+            NodeOperation::Freeze => {
+                simulation.freeze(id);
+                Ok(())
+            }
+            NodeOperation::Thaw => simulation.thaw(id),
+            NodeOperation::PowerLoss => simulation.power_loss(id),
+            NodeOperation::Wipe => simulation.wipe(id),
+            NodeOperation::FailDisk(index) => {
+                let count = simulation.settings().log_dirs;
+                if index >= count {
+                    let message = format!(
+                        "index {index} is out of range: node {node} has {count} log directories"
+                    );
+                    bail!(Error::new(ErrorKind::NotFound, message));
+                }
+                simulation.node(id).disk.fail_dir(&log_dir(index));
+                Ok(())
+            }
+            NodeOperation::SlowDisk(latency) => simulation.slow_disk(id, latency),
+            NodeOperation::FullDisk => simulation.full_disk(id),
+            NodeOperation::RepairDisk => simulation.repair_disk(id),
+        }
+    }
+
+    fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
+        let mut handles = Vec::new();
+        for (from, to) in self.links(&fault) {
+            let (from, to) = (Some(from), Some(to));
+            match fault.effect {
+                LinkEffect::Cut => {}
+                LinkEffect::Slow { latency, .. } => {
+                    let pattern = Pattern { sort: MessageClass::On(plane_of(&fault)), from, to };
+                    handles.push(self.0.network.add_latency(pattern, latency));
+                }
+                // Dropped messages are held, and discarded when the fault is removed.
+                LinkEffect::Hold(message) | LinkEffect::Drop(message) => {
+                    handles.push(self.0.hold(kind_of(message), from, to));
+                }
+            }
+        }
+        if fault.effect == LinkEffect::Cut {
+            self.block(&fault);
+        }
+        self.0.actions.last_id += 1;
+        let id = self.0.actions.last_id;
+        self.0.actions.links.insert(id, (fault, handles));
+        Ok(id)
+    }
+
+    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
+        bail!(Error::new(ErrorKind::Unsupported, "this cluster does not support client faults"))
+    }
+
+    fn hits(&mut self, id: u64) -> Option<u64> {
+        let (_, handles) = self.0.actions.links.get(&id)?;
+        Some(handles.iter().map(|hold| self.0.network.held(*hold) as u64).sum())
+    }
+
+    fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
+        let (fault, handles) =
+            self.0.actions.links.remove(&id).context("the fault is not active")?;
+        if fault.effect == LinkEffect::Cut {
+            self.unblock(&fault);
+        }
+        for handle in handles {
+            match fault.effect {
+                LinkEffect::Hold(_) if !lost => self.0.release(handle),
+                LinkEffect::Slow { .. } => self.0.network.speed_up(handle),
+                _ => self.0.network.discard(handle),
+            }
+        }
+        Ok(())
+    }
+
+    fn heal(&mut self) -> Result<usize> {
+        let mut faults: Vec<(bool, u64)> = Vec::new();
+        for (id, (fault, _)) in &self.0.actions.links {
+            faults.push((matches!(fault.effect, LinkEffect::Hold(_)), *id));
+        }
+        // Holds go last, so that their messages do not run into a partition.
+        faults.sort_unstable();
+        for (_, id) in &faults {
+            self.remove_fault(*id, false)?;
+        }
+        self.0.heal_network();
+        Ok(faults.len())
+    }
+
+    fn expect_data_loss(&mut self) {
+        self.0.checker.allow_unclean_elections();
+    }
+
+    fn expect_shortened_batch(&mut self, topic: &str, partition: i32, base_offset: i64) {
+        if let Ok(partition) = self.0.partition_id(topic, partition) {
+            self.0.checker.on_shortened_batch(&partition, protocol::Offset(base_offset));
+        }
+    }
+}
