@@ -3,12 +3,15 @@
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use testkit::model::Target;
 use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 
+use crate::action::PartitionName;
 use crate::describe::fault_line;
 
 /// Options of `fault`.
 #[derive(Debug, Args)]
+#[command(after_help = crate::action::ROLES)]
 pub struct FaultArguments {
     /// Address of the control API, or its port on loopback.
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS, global = true)]
@@ -33,10 +36,10 @@ struct MessageFilter {
     message: String,
     /// Sending node (default: any)
     #[arg(long, value_name = "NODE")]
-    from: Option<i32>,
+    from: Option<Target>,
     /// Receiving node (default: any)
     #[arg(long, value_name = "NODE")]
-    to: Option<i32>,
+    to: Option<Target>,
     #[command(flatten)]
     filter: PlaneFilter,
 }
@@ -44,18 +47,18 @@ struct MessageFilter {
 /// Selects links by their endpoints.
 #[derive(Debug, Args)]
 struct Link {
-    /// Node id, or `any`.
+    /// Node id, role, or `any`.
     #[arg(value_parser = endpoint)]
     from: Endpoint,
-    /// Node id, or `any`.
+    /// Node id, role, or `any`.
     #[arg(value_parser = endpoint)]
     to: Endpoint,
     #[command(flatten)]
     filter: PlaneFilter,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Endpoint(Option<i32>);
+#[derive(Debug, Clone)]
+struct Endpoint(Option<Target>);
 
 fn endpoint(text: &str) -> Result<Endpoint, String> {
     match text {
@@ -63,7 +66,7 @@ fn endpoint(text: &str) -> Result<Endpoint, String> {
         _ => text
             .parse()
             .map(|node| Endpoint(Some(node)))
-            .map_err(|_| "expected a node id or `any`".into()),
+            .map_err(|error| format!("{error}, or `any`")),
     }
 }
 
@@ -73,28 +76,28 @@ enum FaultCommand {
     List,
     /// Crash a node.
     Kill {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
     },
     /// Shut a node down cleanly.
     Stop {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
     },
     /// Start a node that is down.
     Start {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
     },
     /// Freeze a node: its sockets stay open but it does not respond.
     Freeze {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
     },
     /// Resume a frozen node.
     Thaw {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
     },
     /// Partition the network between two nodes.
     Cut {
@@ -139,17 +142,62 @@ enum FaultCommand {
     Heal,
     /// Fail one of a node's log directories.
     FailDisk {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
         /// Index in log.dirs.
         #[arg(default_value_t = 0)]
         dir: usize,
     },
-    /// Repair a node's failed log directories; takes effect at its next start.
+    /// Crash a node and discard the writes that it has not synced.
+    PowerLoss {
+        /// Node id or role.
+        node: Target,
+    },
+    /// Crash a node and delete all its data.
+    Wipe {
+        /// Node id or role.
+        node: Target,
+    },
+    /// Delay each sync of a node's disk.
+    SlowDisk {
+        /// Node id or role.
+        node: Target,
+        /// Delay in milliseconds.
+        #[arg(long, value_name = "N")]
+        latency_ms: u64,
+    },
+    /// Fail a node's writes for lack of space.
+    FullDisk {
+        /// Node id or role.
+        node: Target,
+    },
+    /// Partition a node from all other nodes, but not from clients.
+    Isolate {
+        /// Node id or role.
+        node: Target,
+    },
+    /// Move a partition's leadership to another in-sync replica.
+    MoveLeader {
+        #[command(flatten)]
+        of: PartitionName,
+        /// The new leader (default: the next in-sync replica)
+        #[arg(long, value_name = "ID")]
+        to: Option<i32>,
+    },
+    /// Restart the brokers cleanly, one at a time.
+    RollingRestart,
+    /// Make a partition lose its last records through an unclean election.
+    LoseRecords {
+        #[command(flatten)]
+        of: PartitionName,
+        /// Number of records.
+        count: u64,
+    },
+    /// Repair a node's failed, slow or full disk. Offline log directories return at its next start.
     #[command(alias = "mend-disk")]
     RepairDisk {
-        /// Node id.
-        node: i32,
+        /// Node id or role.
+        node: Target,
     },
 }
 
@@ -178,6 +226,18 @@ fn send(client: &ControlClient, command: &FaultCommand) -> Result<Value> {
         FaultCommand::Freeze { node } => post("freeze", json!({ "node": node })),
         FaultCommand::Thaw { node } => post("thaw", json!({ "node": node })),
         FaultCommand::RepairDisk { node } => post("repair-disk", json!({ "node": node })),
+        FaultCommand::PowerLoss { node } => post("power-loss", json!({ "node": node })),
+        FaultCommand::Wipe { node } => post("wipe", json!({ "node": node })),
+        FaultCommand::FullDisk { node } => post("full-disk", json!({ "node": node })),
+        FaultCommand::Isolate { node } => post("isolate", json!({ "node": node })),
+        FaultCommand::SlowDisk { node, latency_ms } => {
+            post("slow-disk", json!({ "node": node, "latency_ms": latency_ms }))
+        }
+        FaultCommand::MoveLeader { of, to } => post("move-leader", of.with(json!({ "to": to }))),
+        FaultCommand::RollingRestart => post("rolling-restart", json!({})),
+        FaultCommand::LoseRecords { of, count } => {
+            post("lose-records", of.with(json!({ "count": count })))
+        }
         FaultCommand::FailDisk { node, dir } => {
             post("fail-disk", json!({ "node": node, "dir": dir }))
         }
@@ -206,6 +266,9 @@ fn send(client: &ControlClient, command: &FaultCommand) -> Result<Value> {
 
 /// Formats a response for the terminal, or returns `None` if it is not recognized.
 fn format_response(response: &Value) -> Option<String> {
+    if let Some(summary) = response["summary"].as_str() {
+        return Some(format!("{summary}\n"));
+    }
     let faults = response.as_array().or_else(|| response["faults"].as_array());
     if let Some(faults) = faults {
         let lines: Vec<String> = faults.iter().map(|fault| fault_line(fault) + "\n").collect();
@@ -223,8 +286,10 @@ fn format_response(response: &Value) -> Option<String> {
         (Value::String(state), ..) => format!("node {node} is {state}\n"),
         (_, Value::String(dir), _) => format!("node {node}: log directory {dir} has failed\n"),
         (_, _, count) => {
-            let noun = if count == 1 { "directory" } else { "directories" };
-            format!("node {node}: repaired {count} log {noun}; takes effect at its next start\n")
+            let noun = if count == 1 { "fault" } else { "faults" };
+            format!(
+                "node {node}: repaired {count} disk {noun}; offline log directories return at its next start\n"
+            )
         }
     })
 }

@@ -1,5 +1,6 @@
 //! The `highwater` binary: argument parsing and output, with one module per command.
 
+mod action;
 mod bugs;
 mod check;
 mod describe;
@@ -46,6 +47,8 @@ enum Command {
     Describe(describe::DescribeArguments),
     /// Inject or remove faults in a cluster started with `up --control`.
     Fault(fault::FaultArguments),
+    /// Create topics, produce, read replicas, wait or reset in a cluster started with `up --control`.
+    Action(action::ActionArguments),
     /// Convert a trace to an HTML page, a sequence diagram or a client history.
     Trace(trace::TraceArguments),
     /// List and run replication scenarios.
@@ -66,6 +69,7 @@ fn run() -> anyhow::Result<()> {
         Some(Command::Check(arguments)) => check::run(&arguments),
         Some(Command::Describe(arguments)) => describe::run(&arguments),
         Some(Command::Fault(arguments)) => fault::run(&arguments),
+        Some(Command::Action(arguments)) => action::run(&arguments),
         Some(Command::Trace(arguments)) => trace::run(&arguments),
         Some(Command::Scenario(command)) => scenario::run(&command),
         Some(Command::Sim(arguments)) => sim::run(&arguments),

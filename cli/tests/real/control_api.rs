@@ -13,17 +13,14 @@ use crate::support::topics::{connect_to_leader, produce};
 use crate::support::{BINARY, TIMEOUT, permit, retry, wait_for};
 
 /// `highwater up` with the control API enabled.
-struct Up {
-    process: Process,
-    control: String,
+pub(super) struct Up {
+    pub process: Process,
+    pub control: String,
     bootstrap: String,
 }
 
 fn up(more: &[&str]) -> Up {
-    let port = free_port_range(9).expect("ports");
-    let control = format!("127.0.0.1:{}", free_ports(1).expect("a port")[0]);
-    let port_text = port.to_string();
-    let mut arguments = vec!["--port", &port_text, "--control", &control];
+    let mut arguments = Vec::new();
     for setting in [
         "replica.lag.time.max.ms=2000",
         "replica.fetch.wait.max.ms=200",
@@ -33,13 +30,22 @@ fn up(more: &[&str]) -> Up {
         arguments.extend(["--set", setting]);
     }
     arguments.extend(more);
+    up_with(&arguments)
+}
+
+pub(super) fn up_with(more: &[&str]) -> Up {
+    let port = free_port_range(11).expect("ports");
+    let control = format!("127.0.0.1:{}", free_ports(1).expect("a port")[0]);
+    let port_text = port.to_string();
+    let mut arguments = vec!["--port", &port_text, "--control", &control];
+    arguments.extend(more);
     Up { process: Process::up(&arguments), control, bootstrap: format!("127.0.0.1:{port}") }
 }
 
-const JSON: &[(&str, &str)] = &[("Content-Type", "application/json")];
+pub(super) const JSON: &[(&str, &str)] = &[("Content-Type", "application/json")];
 
 /// Sends one HTTP request and returns the status and JSON body of its response.
-fn http(
+pub(super) fn http(
     control: &str,
     method: &str,
     path: &str,
@@ -71,14 +77,14 @@ impl Up {
         http(&self.control, "POST", &path, JSON, body.as_bytes())
     }
 
-    fn run(&self, arguments: &[&str]) -> Output {
+    pub fn run(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(BINARY);
         command.args(arguments).args(["--control", &self.control]);
         command.output().expect("highwater runs")
     }
 
     /// Runs a subcommand that must succeed, and returns its stdout.
-    fn stdout(&self, arguments: &[&str]) -> String {
+    pub fn stdout(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).expect("text")

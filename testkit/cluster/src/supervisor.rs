@@ -17,7 +17,7 @@ use crate::spec::Settings;
 use crate::task::{NodeTask, Phase};
 use crate::{NodeId, NodeProcess, NodeThread};
 
-/// Time allowed for a clean shutdown requested by `highwater up` or the control API.
+/// Time allowed for a clean shutdown of `highwater up`.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Extension of a log directory during an injected failure. It persists in data directories.
 const FAILED_DIR_EXTENSION: &str = "taken-away";

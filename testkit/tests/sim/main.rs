@@ -1,5 +1,6 @@
 //! Tests on simulated clusters: replication rules, coordinators, historical bugs and random runs.
 
+mod actions;
 mod basics;
 mod bugs;
 mod clocks;

@@ -8,8 +8,8 @@ use ureq::http::{Method, Request, StatusCode};
 
 use super::{ControlToken, TokenError};
 
-/// Long enough for a controlled shutdown, which may take 30 seconds.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The server's own limit, which leaves time for the longest wait.
+const TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
 /// A client for the control API. Requests that the server rejects fail with its error message.

@@ -4,6 +4,7 @@
 //! To keep web pages from calling it, it rejects any request with an `Origin` header and any POST
 //! that is not `application/json`. `GET /openapi.json` describes the operations.
 
+mod actions;
 mod client;
 mod error;
 mod openapi;

@@ -13,10 +13,12 @@ const DESCRIPTION: &str = "Inspect a cluster started with `highwater up --contro
     application/json).";
 
 /// Status, component name and description of the shared error responses.
-const ERRORS: [(u16, &str, &str); 3] = [
+const ERRORS: [(u16, &str, &str); 5] = [
     (400, "Bad", "The request is invalid."),
-    (404, "Missing", "The node, fault or log directory does not exist."),
+    (404, "Missing", "The node, partition, fault or log directory does not exist."),
+    (408, "Timeout", "A wait timed out. The message has the last observed state."),
     (409, "Conflict", "The operation is not possible in the current state."),
+    (417, "Unexpected", "An expectation failed. The message has the expected and actual value."),
 ];
 
 pub(super) fn document() -> serde_json::Result<Value> {

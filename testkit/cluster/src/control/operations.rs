@@ -4,32 +4,31 @@
 //! instantiated once instead of once per route, which keeps the build small.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use testkit_model::action::{Cut, Release, Slow};
+use testkit_model::{Action, Engine, Outcome};
 use utoipa::openapi::HttpMethod;
 use utoipa::{OpenApi, Path};
 
+use super::actions::*;
 use super::error::ApiError;
 use super::requests::{
-    ApiRequest, CutRequest, EmptyRequest, LogDirRequest, MessageRequest, NodeRequest,
-    ReleaseRequest, SlowRequest, fault_id,
+    ApiRequest, EmptyRequest, LogDirRequest, MessageRequest, NodeRequest, fault_id,
 };
 use super::responses::{
     ClusterResponse, FailDiskResponse, FaultInfo, FaultList, HealResponse, InjectResponse,
     NodeResponse, ReleaseResponse, RepairDiskResponse,
 };
-use crate::supervisor::STOP_TIMEOUT;
-use crate::{
-    Cluster, FaultId, FaultKind, Faults, LinkFilter, Message, NodeId, NodeState, Supervisor,
-};
+use crate::driver::ClusterDriver;
+use crate::{Cluster, FaultId, Faults};
 
 /// The state shared by all requests.
 pub(super) struct Api {
     pub cluster: Arc<Mutex<Cluster>>,
-    /// Outside the lock, so that faults can be healed while a node is shutting down.
     pub faults: Faults,
+    pub engine: Engine,
 }
 
 /// The JSON body of a successful response, or an error.
@@ -76,14 +75,30 @@ operations! {
     start __path_start [400, 404, 409],
     freeze __path_freeze [400, 404, 409],
     thaw __path_thaw [400, 404, 409],
-    cut __path_cut [400, 404],
-    slow __path_slow [400, 404],
-    hold __path_hold [400, 404],
-    drop_messages __path_drop_messages [400, 404],
+    cut __path_cut [400, 404, 409],
+    slow __path_slow [400, 404, 409],
+    hold __path_hold [400, 404, 409],
+    drop_messages __path_drop_messages [400, 404, 409],
     release __path_release [400, 404],
     heal __path_heal [400],
     fail_disk __path_fail_disk [400, 404, 409],
     repair_disk __path_repair_disk [400, 404, 409],
+    power_loss __path_power_loss [400, 404, 409],
+    wipe __path_wipe [400, 404, 409],
+    slow_disk __path_slow_disk [400, 404, 409],
+    full_disk __path_full_disk [400, 404, 409],
+    isolate __path_isolate [400, 404, 409],
+    move_leader __path_move_leader [400, 404, 408, 409],
+    rolling_restart __path_rolling_restart [400, 408, 409],
+    lose_records __path_lose_records [400, 404, 408, 409],
+    any_action __path_any_action [400, 404, 408, 409, 417],
+    create_topic __path_create_topic [400, 408, 409],
+    set_config __path_set_config [400, 404, 408, 409],
+    produce __path_produce [400, 404, 408, 409, 417],
+    read_replica __path_read_replica [400, 404, 409],
+    reset __path_reset [400, 408, 409],
+    wait __path_wait [400, 404, 408],
+    expect __path_expect [400, 404, 417],
 }
 
 fn method_name(methods: &[HttpMethod]) -> &'static str {
@@ -157,7 +172,7 @@ fn delete_fault(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/kill", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = NodeResponse)))]
 fn kill(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.transition(request, "kill", &[NodeState::Runs, NodeState::IsFrozen], Supervisor::kill)
+    api.transition(request, "kill")
 }
 
 /// Shut a node down cleanly
@@ -166,7 +181,7 @@ fn kill(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/stop", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = NodeResponse)))]
 fn stop(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.transition(request, "stop", &[NodeState::Runs], |nodes, id| nodes.stop(id, STOP_TIMEOUT))
+    api.transition(request, "stop")
 }
 
 /// Start a node that is down
@@ -175,14 +190,7 @@ fn stop(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/start", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = NodeResponse)))]
 fn start(api: &Api, request: &ApiRequest) -> ApiResult {
-    let NodeRequest { node } = request.json()?;
-    let dirs = api.cluster.lock().supervisor.log_dirs(node).map_err(ApiError::not_found)?;
-    if dirs.iter().all(|dir| Supervisor::is_disk_failed(dir)) {
-        return Err(ApiError::conflict(format!(
-            "cannot start node {node}: all its log directories have failed; run repair-disk first"
-        )));
-    }
-    api.transition(request, "start", &[NodeState::IsDown, NodeState::HasFailed], Supervisor::start)
+    api.transition(request, "start")
 }
 
 /// Freeze a node
@@ -192,37 +200,30 @@ fn start(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/freeze", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = NodeResponse)))]
 fn freeze(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.transition(request, "freeze", &[NodeState::Runs], Supervisor::freeze)
+    api.transition(request, "freeze")
 }
 
 /// Resume a frozen node
 #[utoipa::path(post, path = "/faults/thaw", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = NodeResponse)))]
 fn thaw(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.transition(request, "thaw", &[NodeState::IsFrozen], Supervisor::thaw)
+    api.transition(request, "thaw")
 }
 
 /// Partition the network between nodes
 ///
 /// Traffic stops silently. Connections stay open and resume when the fault is removed.
-#[utoipa::path(post, path = "/faults/cut", request_body = CutRequest,
+#[utoipa::path(post, path = "/faults/cut", request_body = Cut,
     responses((status = OK, description = "Success.", body = InjectResponse)))]
 fn cut(api: &Api, request: &ApiRequest) -> ApiResult {
-    let CutRequest { from, to, plane, both_ways } = request.json()?;
-    api.inject(link_filter(from, to, plane)?, both_ways, FaultKind::Cut)
+    api.inject(request, "cut")
 }
 
 /// Add latency or limit bandwidth between nodes
-#[utoipa::path(post, path = "/faults/slow", request_body = SlowRequest,
+#[utoipa::path(post, path = "/faults/slow", request_body = Slow,
     responses((status = OK, description = "Success.", body = InjectResponse)))]
 fn slow(api: &Api, request: &ApiRequest) -> ApiResult {
-    let SlowRequest { from, to, plane, both_ways, latency_ms, bytes_per_second } =
-        request.json()?;
-    if latency_ms == 0 && bytes_per_second.is_none() {
-        return Err(ApiError::bad_request("slow requires latency_ms, bytes_per_second or both"));
-    }
-    let kind = FaultKind::Slow { latency: Duration::from_millis(latency_ms), bytes_per_second };
-    api.inject(link_filter(from, to, plane)?, both_ways, kind)
+    api.inject(request, "slow")
 }
 
 /// Hold messages of one type
@@ -232,7 +233,7 @@ fn slow(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/hold", request_body = MessageRequest,
     responses((status = OK, description = "Success.", body = InjectResponse)))]
 fn hold(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.intercept(request, FaultKind::Hold)
+    api.inject(request, "hold")
 }
 
 /// Drop messages of one type
@@ -242,17 +243,22 @@ fn hold(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/drop", request_body = MessageRequest,
     responses((status = OK, description = "Success.", body = InjectResponse)))]
 fn drop_messages(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.intercept(request, FaultKind::Drop)
+    api.inject(request, "drop")
 }
 
 /// Remove a network fault
 ///
 /// Equivalent to `DELETE /faults/{id}`.
-#[utoipa::path(post, path = "/faults/release", request_body = ReleaseRequest,
+#[utoipa::path(post, path = "/faults/release", request_body = Release,
     responses((status = OK, description = "Success.", body = ReleaseResponse)))]
 fn release(api: &Api, request: &ApiRequest) -> ApiResult {
-    let ReleaseRequest { id, lost } = request.json()?;
-    api.remove(FaultId(id), lost)
+    let release: Release = request.json()?;
+    Action::Release(release.clone()).validate()?;
+    let name = release.name.or(release.id.map(|id| id.to_string())).unwrap_or_default();
+    // A name can stand for both directions of a link. The response is the last one removed.
+    let ids = api.engine.fault_ids(&name)?.into_iter();
+    let removed = ids.map(|id| api.remove(FaultId(id), release.lost));
+    removed.reduce(|earlier, later| later.or(earlier)).unwrap_or_else(|| json(&()))
 }
 
 /// Remove all network faults
@@ -273,98 +279,53 @@ fn heal(api: &Api, request: &ApiRequest) -> ApiResult {
 #[utoipa::path(post, path = "/faults/fail-disk", request_body = LogDirRequest,
     responses((status = OK, description = "Success.", body = FailDiskResponse)))]
 fn fail_disk(api: &Api, request: &ApiRequest) -> ApiResult {
-    let LogDirRequest { node, dir } = request.json()?;
-    let mut cluster = api.cluster.lock();
-    let path = cluster.log_dir(node, dir).map_err(ApiError::not_found)?;
-    let failed = path.display().to_string();
-    if !path.is_dir() {
-        return Err(ApiError::conflict(format!(
-            "{failed} is not a directory; it may have failed already"
-        )));
-    }
-    cluster.fail_disk(node, dir).map_err(ApiError::internal)?;
-    json(&FailDiskResponse { node, failed })
+    let action = request.action("fail-disk")?;
+    let node = api.perform(&action)?.node.unwrap_or_default();
+    let dir = if let Action::FailDisk(fail) = action { fail.dir } else { 0 };
+    let path = api.cluster.lock().log_dir(node, dir).map_err(ApiError::internal)?;
+    json(&FailDiskResponse { node, failed: path.display().to_string() })
 }
 
-/// Repair a node's failed log directories
+/// Repair a node's failed, slow or full disk
 ///
-/// The node uses them again after its next start.
+/// The node uses offline log directories again after its next start.
 #[utoipa::path(post, path = "/faults/repair-disk", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = RepairDiskResponse)))]
 fn repair_disk(api: &Api, request: &ApiRequest) -> ApiResult {
     let NodeRequest { node } = request.json()?;
-    api.check_node(node)?;
+    let node = api.engine.resolve(&mut ClusterDriver::shared(&api.cluster), &node)?;
     let repaired = api.cluster.lock().supervisor.repair_disk(node).map_err(ApiError::internal)?;
     if repaired == 0 {
-        return Err(ApiError::conflict(format!("node {node} has no failed log directory")));
+        return Err(ApiError::conflict(format!(
+            "node {node} has no failed log directory, and its disk is not slow or full"
+        )));
     }
     json(&RepairDiskResponse { node, repaired })
 }
 
 impl Api {
-    fn check_node(&self, node: NodeId) -> Result<(), ApiError> {
-        self.cluster.lock().supervisor.spec(node).map(|_| ()).map_err(ApiError::not_found)
+    pub(super) fn perform(&self, action: &Action) -> Result<Outcome, ApiError> {
+        check_duration(action)?;
+        Ok(self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)?)
     }
 
-    /// Applies `action` to the requested node if it is in one of the `allowed` states.
-    fn transition(
-        &self,
-        request: &ApiRequest,
-        verb: &str,
-        allowed: &[NodeState],
-        action: fn(&mut Supervisor, NodeId) -> anyhow::Result<()>,
-    ) -> ApiResult {
-        let NodeRequest { node } = request.json()?;
-        self.check_node(node)?;
-        let supervisor = &mut self.cluster.lock().supervisor;
-        let state = supervisor.state(node);
-        if !allowed.contains(&state) {
-            let allowed: Vec<&str> = allowed.iter().map(|state| state.as_str()).collect();
-            let (state, allowed) = (state.as_str(), allowed.join(" or "));
-            return Err(ApiError::conflict(format!(
-                "cannot {verb}: node {node} is {state}, but must be {allowed}"
-            )));
-        }
-        action(supervisor, node)
-            .map_err(|error| ApiError::internal(format!("cannot {verb} node {node}: {error:#}")))?;
-        json(&NodeResponse { node, state: supervisor.state(node).into() })
+    /// Performs a node action, and responds with the node's new state.
+    fn transition(&self, request: &ApiRequest, name: &str) -> ApiResult {
+        let node = self.perform(&request.action(name)?)?.node.unwrap_or_default();
+        json(&NodeResponse { node, state: self.cluster.lock().state(node).into() })
     }
 
-    fn intercept(&self, request: &ApiRequest, kind: fn(Message) -> FaultKind) -> ApiResult {
-        let MessageRequest { message, from, to, plane } = request.json()?;
-        let message = message.parse().map_err(ApiError::bad_request)?;
-        self.inject(link_filter(from, to, plane)?, false, kind(message))
-    }
-
-    fn inject(&self, filter: LinkFilter, both_ways: bool, kind: FaultKind) -> ApiResult {
-        for node in [filter.from, filter.to].into_iter().flatten() {
-            self.check_node(node)?;
-        }
-        let mut filters = vec![filter];
-        if both_ways && filter.from != filter.to {
-            filters.push(LinkFilter { from: filter.to, to: filter.from, ..filter });
-        }
-        let mut injected = Vec::new();
-        for filter in filters {
-            let id = self.faults.add(filter, kind).map_err(ApiError::bad_request)?;
-            injected.extend(self.faults.get(id));
-        }
-        json(&InjectResponse { faults: injected.into() })
+    /// Performs a network action, and responds with the faults that it injected.
+    fn inject(&self, request: &ApiRequest, name: &str) -> ApiResult {
+        let ids = self.perform(&request.action(name)?)?.fault_ids;
+        let faults: Vec<_> = ids.iter().filter_map(|id| self.faults.get(FaultId(*id))).collect();
+        json(&InjectResponse { faults: faults.into() })
     }
 
     fn remove(&self, id: FaultId, discard: bool) -> ApiResult {
         let fault = if discard { self.faults.end_and_discard(id) } else { self.faults.end(id) };
         json(&ReleaseResponse { ended: fault.ok_or_else(|| unknown_fault(id))?.into() })
     }
-}
-
-fn link_filter(
-    from: Option<NodeId>,
-    to: Option<NodeId>,
-    plane: Option<String>,
-) -> Result<LinkFilter, ApiError> {
-    let plane = plane.map(|plane| plane.parse()).transpose().map_err(ApiError::bad_request)?;
-    Ok(LinkFilter { from, to, plane })
 }
 
 fn unknown_fault(id: FaultId) -> ApiError {

@@ -8,117 +8,39 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use testkit_model::action::{FailDisk, Intercept};
+use testkit_model::{Action, Target, did_you_mean};
 use utoipa::ToSchema;
 
 use super::error::ApiError;
-use crate::{FaultId, Plane};
+use crate::FaultId;
 
 /// Selects a node.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = OneNode)]
 pub(super) struct NodeRequest {
-    /// Node id.
-    pub node: i32,
+    /// A node id or role.
+    pub node: Target,
 }
 
 /// Selects one log directory of a node.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
+#[derive(ToSchema)]
 #[schema(as = OneDirectory)]
-pub(super) struct LogDirRequest {
-    /// Node id.
-    pub node: i32,
-    /// Index in `log.dirs`.
-    #[serde(default)]
-    #[schema(default = 0)]
-    pub dir: usize,
-}
+#[allow(dead_code, reason = "keeps the released schema name")]
+pub(super) struct LogDirRequest(FailDisk);
+
+/// Selects the messages to hold or drop.
+#[derive(ToSchema)]
+#[schema(as = Named)]
+#[allow(dead_code, reason = "keeps the released schema name")]
+pub(super) struct MessageRequest(Intercept);
 
 /// An empty object.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Nothing)]
 pub(super) struct EmptyRequest {}
-
-/// Selects a fault to remove.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = Release)]
-pub(super) struct ReleaseRequest {
-    /// Fault id.
-    pub id: u64,
-    /// Discard held messages instead of delivering them.
-    #[serde(default)]
-    #[schema(default = false)]
-    pub lost: bool,
-}
-
-/// Selects the links to partition.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = Cut)]
-pub(super) struct CutRequest {
-    /// Id of the sending node. Omit to match any node.
-    pub from: Option<i32>,
-    /// Id of the receiving node. Omit to match any node.
-    pub to: Option<i32>,
-    /// Omit to match both planes.
-    #[schema(value_type = Option<Plane>)]
-    pub plane: Option<String>,
-    /// Also affect the reverse direction.
-    #[serde(default = "default_true")]
-    #[schema(default = true)]
-    pub both_ways: bool,
-}
-
-/// Selects the links to slow down. Needs `latency_ms`, `bytes_per_second` or both.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = Slow)]
-pub(super) struct SlowRequest {
-    /// Id of the sending node. Omit to match any node.
-    pub from: Option<i32>,
-    /// Id of the receiving node. Omit to match any node.
-    pub to: Option<i32>,
-    /// Omit to match both planes.
-    #[schema(value_type = Option<Plane>)]
-    pub plane: Option<String>,
-    /// Also affect the reverse direction.
-    #[serde(default)]
-    #[schema(default = false)]
-    pub both_ways: bool,
-    /// Added latency.
-    #[serde(default)]
-    #[schema(default = 0, maximum = 60000)]
-    pub latency_ms: u64,
-    /// Bandwidth limit per connection.
-    #[schema(minimum = 1)]
-    pub bytes_per_second: Option<u64>,
-}
-
-/// Selects the messages to hold or drop.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = Named)]
-pub(super) struct MessageRequest {
-    /// A Kafka API name for requests, `response:` and an API name for responses, `metadata-stream`
-    /// for committed metadata sent to a node, or `raft` for traffic between controllers. The last
-    /// two can be held but not dropped.
-    #[schema(examples("Fetch", "AlterPartition", "response:Fetch", "heartbeat"))]
-    pub message: String,
-    /// Id of the sending node. Omit to match any node.
-    pub from: Option<i32>,
-    /// Id of the receiving node. Omit to match any node.
-    pub to: Option<i32>,
-    /// Omit to match both planes.
-    #[schema(value_type = Option<Plane>)]
-    pub plane: Option<String>,
-}
-
-fn default_true() -> bool {
-    true
-}
 
 /// A fully received request.
 pub(super) struct ApiRequest {
@@ -127,14 +49,23 @@ pub(super) struct ApiRequest {
 }
 
 impl ApiRequest {
-    /// Parses the body, which must be a JSON object. An empty body counts as `{}`.
-    pub fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+    /// Parses the body. An empty body counts as `{}`.
+    pub fn value(&self) -> Result<Value, ApiError> {
         let body = if self.body.is_empty() { b"{}" } else { &self.body[..] };
-        let invalid = |error| ApiError::bad_request(format!("invalid request body: {error}"));
-        match serde_json::from_slice(body).map_err(invalid)? {
-            object @ Value::Object(_) => serde_json::from_value(object).map_err(invalid),
-            _ => Err(ApiError::bad_request("invalid request body: expected a JSON object")),
+        serde_json::from_slice(body).map_err(invalid_body)
+    }
+
+    /// Parses the body, which must be a JSON object.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        match self.value()? {
+            object @ Value::Object(_) => serde_json::from_value(object).map_err(invalid_body),
+            _ => Err(invalid_body("expected a JSON object")),
         }
+    }
+
+    /// Parses the body as the arguments of the action `name`.
+    pub fn action(&self, name: &str) -> Result<Action, ApiError> {
+        Ok(Action::from_parts(name, self.json()?)?)
     }
 
     /// Parses a query that may contain only the boolean `name`. A bare name means true.
@@ -159,8 +90,19 @@ pub(super) fn fault_id(uri: &Uri) -> Result<FaultId, ApiError> {
     id.map(FaultId).ok_or_else(|| unknown_path(uri))
 }
 
+fn invalid_body(error: impl std::fmt::Display) -> ApiError {
+    ApiError::bad_request(format!("invalid request body: {error}"))
+}
+
 pub(super) fn unknown_path(uri: &Uri) -> ApiError {
-    ApiError::not_found(format!("unknown path {}; see GET /openapi.json", uri.path()))
+    fn name(path: &str) -> &str {
+        path.rsplit('/').next().unwrap_or_default()
+    }
+    let (path, operations) = (uri.path(), super::operations::all());
+    let near = did_you_mean(name(path), operations.iter().map(|operation| name(&operation.path)));
+    let near = operations.iter().find(|operation| near == Some(name(&operation.path)));
+    let hint = near.map_or(String::new(), |near| format!(" (did you mean {}?)", near.path));
+    ApiError::not_found(format!("unknown path {path}{hint}; see GET /openapi.json"))
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ const MAX_BODY_BYTES: usize = 16 << 10;
 /// An oversized body is read this far, so that its sender gets a 413 instead of a connection reset.
 const MAX_DRAINED_BYTES: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Leaves time for a controlled shutdown, which may take 30 seconds.
+/// Leaves time for the longest wait.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(120);
 const JSON: &str = "application/json";
 
@@ -54,7 +54,8 @@ impl ControlServer {
         cluster: &Arc<Mutex<Cluster>>,
     ) -> Result<Self> {
         let faults = cluster.lock().faults()?.clone();
-        let router = router(&Arc::new(Api { cluster: cluster.clone(), faults }));
+        let engine = cluster.lock().engine().clone();
+        let router = router(&Arc::new(Api { cluster: cluster.clone(), faults, engine }));
         let router = match cluster.lock().plan.spec.control_token.clone() {
             Some(token) => router.layer(from_fn_with_state(token, require_token)),
             None => router,

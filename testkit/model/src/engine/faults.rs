@@ -2,12 +2,26 @@
 
 use std::time::Duration;
 
-use super::{Run, outcome};
+use super::{Engine, Run, outcome};
 use crate::action::{Cut, Intercept, Release, Slow};
 use crate::driver::{LinkEffect, LinkFault};
 use crate::error::{Error, Result};
 use crate::text::{count, quote, suggestion};
 use crate::{ClientFault, Outcome, Target};
+
+impl Engine {
+    /// Returns the ids of the fault with this name or id, whether or not it is still active.
+    ///
+    /// # Errors
+    /// No fault has this name.
+    pub fn fault_ids(&self, name: &str) -> Result<Vec<u64>> {
+        let names = &self.injected().names;
+        name.parse().ok().map(|id| vec![id]).or_else(|| names.get(name).cloned()).ok_or_else(|| {
+            let hint = suggestion(name, names.keys().map(String::as_str));
+            Error::not_found(format!("no fault is named {}{hint}", quote(name)))
+        })
+    }
+}
 
 impl Run<'_> {
     pub(super) fn isolate(&mut self, target: &Target) -> Result<Outcome> {
@@ -92,19 +106,10 @@ impl Run<'_> {
         }
     }
 
-    /// The ids of the fault with this name or id.
-    fn fault_ids(&self, name: &str) -> Result<Vec<u64>> {
-        let names = &self.engine.injected().names;
-        name.parse().ok().map(|id| vec![id]).or_else(|| names.get(name).cloned()).ok_or_else(|| {
-            let hint = suggestion(name, names.keys().map(String::as_str));
-            Error::not_found(format!("no fault is named {}{hint}", quote(name)))
-        })
-    }
-
     /// The number of messages that a fault has affected. A named fault may have been removed.
     pub(super) fn hits(&mut self, name: &str) -> Result<u64> {
         let mut total = 0;
-        for id in self.fault_ids(name)? {
+        for id in self.engine.fault_ids(name)? {
             let hits = self.driver.hits(id);
             let hits = hits.or_else(|| self.engine.injected().final_hits.get(&id).copied());
             total += hits.ok_or_else(|| inactive(id))?;
@@ -123,7 +128,7 @@ impl Run<'_> {
 
     pub(super) fn release(&mut self, release: &Release) -> Result<Outcome> {
         let mut ids = match &release.name {
-            Some(name) => self.fault_ids(name)?,
+            Some(name) => self.engine.fault_ids(name)?,
             None => release.id.into_iter().collect(),
         };
         let first = ids.first().copied().unwrap_or_default();

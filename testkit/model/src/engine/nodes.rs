@@ -9,7 +9,7 @@ use super::state::{recovered, state_name};
 use super::{Injected, Run, outcome};
 use crate::driver::NodeOperation;
 use crate::error::{Error, Result};
-use crate::snapshot::State;
+use crate::snapshot::{Node, State};
 use crate::text::{count, list};
 use crate::{BackendKind, Ledger, NodeId, Outcome, Role, Snapshot, Target};
 
@@ -171,6 +171,8 @@ impl Run<'_> {
         let partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
         let replicas = partitions.flat_map(|partition| &partition.replicas);
         restart.extend(replicas.filter(|it| it.role == Some(Role::Offline)).map(|it| it.node));
+        let has_failed_dir = |node: &&Node| node.log_dirs.iter().any(|dir| dir.failed);
+        restart.extend(snapshot.nodes.iter().filter(has_failed_dir).map(|node| node.id));
         let mut started = Vec::new();
         for process in self.driver.processes() {
             let node = process.id;

@@ -1,0 +1,234 @@
+//! The action engine on simulated clusters. Actions are written as JSON, as in scenario files.
+
+use serde_json::{Value, json};
+use testkit::client::{epoch_end_request, responses};
+use testkit::model::snapshot::State;
+use testkit::model::{Action, Error, ErrorKind, Outcome};
+use testkit::sim::{SimConfig, Simulation};
+
+struct Sim(Simulation);
+
+impl Sim {
+    /// Three brokers and the topic `t`, with dedicated controllers or a combined quorum.
+    fn start(seed: u64, controllers: i32, replicas: &[i32], min_isr: i32) -> Self {
+        let mut simulation =
+            Simulation::with_controllers(SimConfig::new(seed), controllers).unwrap();
+        simulation.wait_until_all_live().unwrap();
+        let mut sim = Self(simulation);
+        let config = json!({ "min.insync.replicas": min_isr });
+        sim.ok(
+            json!({ "create-topic": { "topic": "t", "replicas": [replicas], "config": config } }),
+        );
+        sim
+    }
+
+    fn new() -> Self {
+        Self::start(1, 1, &[1, 2, 3], 2)
+    }
+
+    fn perform(&mut self, action: &Value) -> Result<Outcome, Error> {
+        self.0.perform(&Action::from_json(action.clone())?)
+    }
+
+    #[track_caller]
+    fn ok(&mut self, action: Value) -> Outcome {
+        let result = self.perform(&action);
+        assert!(result.is_ok(), "{action}: {}", result.unwrap_err());
+        result.unwrap()
+    }
+
+    #[track_caller]
+    fn fails(&mut self, action: Value, kind: ErrorKind, expected: &str) {
+        let error = self.perform(&action).unwrap_err();
+        assert!(error.kind == kind && error.message.contains(expected), "{error:?}");
+    }
+
+    #[track_caller]
+    fn produce(&mut self, values: &[&str]) {
+        self.ok(json!({ "produce": { "topic": "t", "values": values } }));
+    }
+
+    fn tally(&mut self) -> String {
+        self.0.check_everything().unwrap();
+        self.0.engine().clone().tally(&mut self.0.driver()).unwrap().to_string()
+    }
+}
+
+#[test]
+fn an_isolated_leader_serves_clients_and_loses_what_it_acknowledged_alone() {
+    let mut sim = Sim::new();
+    sim.produce(&["a", "b"]);
+    assert_eq!(sim.ok(json!({ "isolate": "leader:t" })).node, Some(1));
+    sim.ok(json!({ "produce": { "topic": "t", "acks": 1, "node": 1, "values": ["doomed"] } }));
+    sim.ok(json!({ "wait": { "topic": "t", "leader": 2 } }));
+    sim.ok(json!({ "expect": { "topic": "t", "node": 1, "role": "leader", "log_end": 3 } }));
+    sim.produce(&["c"]);
+    sim.ok(json!("heal"));
+    sim.ok(json!({ "wait": { "topic": "t", "isr": [3, 2, 1] } }));
+    sim.ok(json!({ "expect": { "topic": "t", "node": 1, "values": ["a", "b", "c"] } }));
+    sim.ok(json!({ "expect": { "topic": "t", "lost": ["doomed"], "duplicated": [] } }));
+    assert_eq!(sim.tally(), "4 acknowledged, 1 lost, 0 duplicated");
+}
+
+#[test]
+fn lose_records_removes_exactly_the_last_records_from_every_replica() {
+    let values = ["a", "b", "c", "d", "e"];
+    let mut seed = 0;
+    for (controllers, replicas, min_isr) in [
+        (1, &[1, 2, 3][..], 2),
+        (0, &[1, 2, 3], 1),
+        (0, &[3, 1, 2], 3),
+        (1, &[2, 1], 1),
+        (0, &[2], 1),
+    ] {
+        // The cut is inside a batch, between batches, and at the start of the log.
+        for count in [1, 3, 5] {
+            seed += 1;
+            let mut sim = Sim::start(seed, controllers, replicas, min_isr);
+            sim.ok(json!({ "create-topic": { "topic": "other" } }));
+            sim.ok(json!({ "produce": { "topic": "other", "values": ["kept"] } }));
+            sim.produce(&values[..2]);
+            sim.produce(&values[2..]);
+            let old_epoch = sim.0.snapshot(false).partition("t", 0).unwrap().leader_epoch;
+            let lost = sim.ok(json!({ "lose-records": { "topic": "t", "count": count } }));
+            let (kept, gone) = values.split_at(values.len() - count);
+            let reported: Vec<String> =
+                lost.records.unwrap().into_iter().filter_map(|record| record.value).collect();
+            assert_eq!(reported, gone);
+            assert_eq!(lost.offset, Some(kept.len() as i64));
+            for node in replicas {
+                let now = json!({ "topic": "t", "node": node, "values": kept, "timeout_ms": 0 });
+                sim.ok(json!({ "expect": now }));
+            }
+            sim.ok(json!({ "expect": { "topic": "t", "isr": replicas, "live": [1, 2, 3] } }));
+            // This is how a consumer at offset 5 detects the truncation (KIP-320).
+            let leader = protocol::NodeId(lost.node.unwrap());
+            let response = sim.0.call(leader, 4, epoch_end_request("t", 0, -1, old_epoch)).unwrap();
+            assert_eq!(responses::of_epoch_end(response).unwrap().2, kept.len() as i64);
+            let next = json!({ "topic": "t", "values": ["z"], "offset": kept.len() });
+            sim.ok(json!({ "produce": next }));
+            sim.ok(json!({ "expect": { "topic": "t", "lost": gone } }));
+            sim.ok(json!({ "expect": { "topic": "other", "values": ["kept"], "isr": [1, 2, 3] } }));
+            assert_eq!(sim.tally(), format!("7 acknowledged, {count} lost, 0 duplicated"));
+            let trace = sim.0.trace_text();
+            assert!(trace.to_lowercase().contains("unclean"), "seed {seed}");
+            assert_eq!(trace.contains("Truncated"), replicas.len() > 1, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn lose_records_changes_nothing_unless_it_can_succeed() {
+    let mut sim = Sim::new();
+    sim.produce(&["a", "b"]);
+    let lose = |count: u64| json!({ "lose-records": { "topic": "t", "count": count } });
+    sim.fails(lose(3), ErrorKind::WrongState, "cannot lose 3 records: t-0 has only 2");
+    sim.ok(json!({ "expect": { "topic": "t", "leader": 1, "isr": [1, 2, 3], "lost": [] } }));
+    sim.ok(json!({ "kill": 3 }));
+    sim.fails(lose(1), ErrorKind::WrongState, "node 3 is down; start it first");
+}
+
+#[test]
+fn move_leader_keeps_the_replica_order_and_rolling_restart_keeps_the_records() {
+    for controllers in [0, 1] {
+        let mut sim = Sim::start(2, controllers, &[1, 2, 3], 2);
+        sim.produce(&["a"]);
+        for (to, leader) in [(None, 2), (None, 3), (Some(3), 3), (Some(1), 1)] {
+            let moved = sim.ok(json!({ "move-leader": { "topic": "t", "to": to } }));
+            assert_eq!(moved.node, Some(leader));
+            sim.ok(json!({ "produce": { "topic": "t", "node": leader, "values": ["b"] } }));
+            let snapshot = sim.0.snapshot(false);
+            let replicas = &snapshot.partition("t", 0).unwrap().replicas;
+            assert_eq!(replicas.iter().map(|replica| replica.node).collect::<Vec<_>>(), [1, 2, 3]);
+        }
+        sim.ok(json!("rolling-restart"));
+        assert!((1..=3).all(|id| sim.0.node(protocol::NodeId(id)).running().unwrap().life == 2));
+        sim.ok(json!({ "expect": { "topic": "t", "isr": [1, 2, 3] } }));
+        assert_eq!(sim.tally(), "5 acknowledged, 0 lost, 0 duplicated");
+    }
+}
+
+#[test]
+fn failed_waits_and_expectations_report_the_state() {
+    let mut sim = Sim::new();
+    sim.produce(&["a"]);
+    let state =
+        "leader: expected 2, actual 1 (t-0: leader 1, epoch 0, ISR [1, 2, 3]; node 1: leader";
+    let wait = json!({ "wait": { "topic": "t", "leader": 2, "timeout_ms": 100 } });
+    sim.fails(wait, ErrorKind::Timeout, state);
+    let values = json!({ "expect": { "topic": "t", "node": 2, "values": ["b"] } });
+    sim.fails(values, ErrorKind::ExpectationFailed, "values of node 2: expected [b], actual [a]");
+    let follower = json!({ "produce": { "topic": "t", "node": 2, "values": ["b"] } });
+    sim.fails(follower, ErrorKind::ExpectationFailed, "actual NOT_LEADER_OR_FOLLOWER");
+    sim.fails(json!({ "wait": { "topic": "t", "leader": 9 } }), ErrorKind::NotFound, "no node 9");
+    sim.fails(json!({ "kill": "leader:tt" }), ErrorKind::NotFound, "topic tt does not exist");
+    sim.fails(json!({ "thaw": 1 }), ErrorKind::WrongState, "is running, but must be frozen");
+    sim.fails(json!({ "create-topic": { "topic": "t" } }), ErrorKind::WrongState, "ALREADY_EXISTS");
+    // An expectation does not wait for a failover.
+    sim.ok(json!({ "kill": 1 }));
+    let early = json!({ "expect": { "topic": "t", "leader": 2 } });
+    sim.fails(early, ErrorKind::ExpectationFailed, "node 1: down");
+}
+
+#[test]
+fn named_faults_are_counted_and_released_independently() {
+    let mut sim = Sim::new();
+    sim.ok(json!({ "hold": { "name": "fetches", "message": "Fetch", "from": 3 } }));
+    sim.ok(json!({ "wait": { "fault": "fetches", "hits": 1 } }));
+    sim.fails(json!({ "release": { "name": "fetchs" } }), ErrorKind::NotFound, "mean fetches?");
+    sim.ok(json!({ "release": { "name": "fetches" } }));
+    sim.ok(json!({ "expect": { "fault": "fetches", "hits": 1 } }));
+    sim.ok(json!({ "cut": { "name": "one", "from": 3 } }));
+    sim.ok(json!({ "cut": { "name": "two", "from": 3, "to": 3000 } }));
+    sim.ok(json!({ "release": { "name": "one" } }));
+    sim.ok(json!({ "wait": { "live": [1, 2] } }));
+    sim.ok(json!({ "release": { "name": "two" } }));
+    sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
+    sim.ok(json!({ "slow": { "from": 1, "to": 2, "latency_ms": 200 } }));
+    let start = sim.0.now();
+    sim.produce(&["a"]);
+    assert!(sim.0.now().since(start).as_millis() >= 200);
+}
+
+#[test]
+fn roles_resolve_to_the_nodes_that_have_them() {
+    let mut sim = Sim::new();
+    let coordinator = sim.ok(json!({ "freeze": "coordinator:billing" })).node;
+    assert_eq!(coordinator, sim.0.coordinates("billing").map(|node| node.get()));
+    assert_eq!(sim.ok(json!({ "kill": "controller" })).node, Some(3000));
+    sim.ok(json!({ "expect": { "controller": "none" } }));
+    sim.fails(json!({ "kill": "controller" }), ErrorKind::WrongState, "no active controller");
+}
+
+#[test]
+fn losing_the_last_copy_is_reported_as_lost_records_and_not_as_a_violation() {
+    let mut sim = Sim::new();
+    sim.produce(&["a"]);
+    for action in ["power-loss", "start"] {
+        for node in 1..=3 {
+            sim.ok(json!({ action: node }));
+        }
+    }
+    sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3], "leader": "any", "lost": ["a"] } }));
+    assert_eq!(sim.tally(), "1 acknowledged, 1 lost, 0 duplicated");
+}
+
+#[test]
+fn reset_makes_a_broken_cluster_reusable() {
+    let mut sim = Sim::new();
+    sim.produce(&["old"]);
+    sim.ok(json!({ "slow-disk": { "node": "coordinator:g", "latency_ms": 50 } }));
+    for action in [json!({ "isolate": 1 }), json!({ "full-disk": 2 }), json!({ "freeze": 3 })] {
+        sim.ok(action);
+    }
+    sim.ok(json!({ "kill": "controller" }));
+    sim.ok(json!("reset"));
+    let snapshot = sim.0.snapshot(true);
+    assert!(snapshot.nodes.iter().all(|node| node.state == State::Running));
+    assert_eq!(snapshot.topics, []);
+    sim.ok(json!({ "create-topic": { "topic": "t", "config": { "min.insync.replicas": 3 } } }));
+    sim.ok(json!({ "produce": { "topic": "t", "values": ["new"], "offset": 0 } }));
+    sim.ok(json!({ "set-config": { "topic": "t", "config": { "max.message.bytes": 10 } } }));
+    sim.ok(json!({ "produce": { "topic": "t", "values": ["x"], "error": "MESSAGE_TOO_LARGE" } }));
+    assert_eq!(sim.tally(), "1 acknowledged, 0 lost, 0 duplicated");
+}
