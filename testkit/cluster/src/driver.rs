@@ -249,12 +249,15 @@ impl Driver for ClusterDriver<'_> {
         Ok(self.faults()?.add(LinkFilter { from: fault.from, to: fault.to, plane }, kind)?.0)
     }
 
-    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
-        Err(rejected(ErrorKind::Unsupported, "this cluster does not support client faults"))
+    fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {
+        self.with(|cluster| {
+            require_faults(cluster).and_then(|()| cluster.inject_client_fault(fault))
+        })
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
-        self.faults().ok()?.get(FaultId(id)).map(|fault| fault.met)
+        let network = self.faults().ok()?.get(FaultId(id)).map(|fault| fault.met);
+        network.or_else(|| self.with(|cluster| cluster.client_fault(id)).map(|fault| fault.hits))
     }
 
     fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
@@ -264,7 +267,10 @@ impl Driver for ClusterDriver<'_> {
 
     fn heal(&mut self) -> Result<usize> {
         let count = self.faults().map_or(0, |faults| faults.list().len());
-        self.with(Cluster::heal).map(|()| count)
+        self.with(|cluster| {
+            let count = count + cluster.client_faults().len();
+            cluster.heal().map(|()| count)
+        })
     }
 }
 

@@ -25,10 +25,10 @@ mod target;
 mod text;
 
 pub use action::Action;
+pub use backend_kind::BackendKind;
 pub use client_fault::{
     ActiveClientFault, ClientFault, ClientFaultAction, ClientFaultTable, InvalidClientFault, When,
 };
-pub use backend_kind::BackendKind;
 pub use condition::{Condition, Role, Who};
 pub use driver::Driver;
 pub use engine::{Engine, Observer};

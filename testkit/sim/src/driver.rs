@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use protocol::{NodeId, ResponseBody};
 use storage::DynDisk;
+use testkit_client::{CLIENT_ID, INTERNAL_CLIENT_ID};
 use testkit_model::action::Plane as ModelPlane;
 use testkit_model::driver::{
     LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
@@ -30,7 +31,6 @@ pub(super) struct ActionState {
     engine: Engine,
     /// The active network faults, with the holds or delays that implement them.
     links: BTreeMap<u64, (LinkFault, Vec<HoldId>)>,
-    last_id: u64,
 }
 
 impl Simulation {
@@ -168,7 +168,8 @@ impl Driver for SimDriver<'_> {
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
-        let rpc = self.0.send(NodeId(request.node), request.version, request.body);
+        let client_id = if request.is_client { CLIENT_ID } else { INTERNAL_CLIENT_ID };
+        let rpc = self.0.send_as(client_id, NodeId(request.node), request.version, request.body);
         Ok(Box::new(InFlight { rpc, timeout: request.timeout }))
     }
 
@@ -244,24 +245,26 @@ impl Driver for SimDriver<'_> {
         if fault.effect == LinkEffect::Cut {
             self.block(&fault);
         }
-        self.0.actions.last_id += 1;
-        let id = self.0.actions.last_id;
+        let id = self.0.next_fault_id();
         self.0.actions.links.insert(id, (fault, handles));
         Ok(id)
     }
 
-    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
-        bail!(Error::new(ErrorKind::Unsupported, "this cluster does not support client faults"))
+    fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {
+        self.0.inject_client_fault(fault)
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
-        let (_, handles) = self.0.actions.links.get(&id)?;
+        let Some((_, handles)) = self.0.actions.links.get(&id) else {
+            return self.0.client_fault(id).map(|fault| fault.hits);
+        };
         Some(handles.iter().map(|hold| self.0.network.held(*hold) as u64).sum())
     }
 
     fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
-        let (fault, handles) =
-            self.0.actions.links.remove(&id).context("the fault is not active")?;
+        let Some((fault, handles)) = self.0.actions.links.remove(&id) else {
+            return self.0.remove_client_fault(id).map(drop);
+        };
         if fault.effect == LinkEffect::Cut {
             self.unblock(&fault);
         }
@@ -286,7 +289,7 @@ impl Driver for SimDriver<'_> {
             self.remove_fault(*id, false)?;
         }
         self.0.heal_network();
-        Ok(faults.len())
+        Ok(faults.len() + self.0.clear_client_faults()?)
     }
 
     fn expect_data_loss(&mut self) {

@@ -232,3 +232,16 @@ fn reset_makes_a_broken_cluster_reusable() {
     sim.ok(json!({ "produce": { "topic": "t", "values": ["x"], "error": "MESSAGE_TOO_LARGE" } }));
     assert_eq!(sim.tally(), "1 acknowledged, 0 lost, 0 duplicated");
 }
+
+#[test]
+fn client_faults_apply_to_produce_actions_and_a_retry_shows_as_a_duplicate() {
+    let mut sim = Sim::new();
+    let fault = json!({ "name": "ack", "action": "drop-response", "node": "leader:t", "count": 1 });
+    sim.ok(json!({ "client-fault": fault }));
+    // The engine's own requests must not use up the fault.
+    sim.ok(json!({ "create-topic": { "topic": "other" } }));
+    sim.ok(json!({ "produce": { "topic": "t", "values": ["a"], "error": "NETWORK_EXCEPTION" } }));
+    sim.produce(&["a"]);
+    sim.ok(json!({ "expect": { "topic": "t", "duplicated": ["a"], "fault": "ack", "hits": 1 } }));
+    assert_eq!(sim.tally(), "1 acknowledged, 0 lost, 1 duplicated");
+}

@@ -61,6 +61,7 @@ impl Action {
             Self::Hold(intercept) => intercept.message_type(false).map(drop),
             Self::Drop(intercept) => intercept.message_type(true).map(drop),
             Self::ClientFault(fault) => {
+                fault.check().map_err(|error| Error::invalid(error.field, error.message))?;
                 fault_name(&fault.name)?;
                 target("node", fault.node.as_ref())
             }
