@@ -46,7 +46,7 @@ fn describe(arguments: &Value) -> String {
     let mut parts = Vec::new();
     for (key, value) in fields {
         let is_default = match key.as_str() {
-            "topic" => true,
+            "topic" | "timeout_ms" => true,
             "partition" | "skip" | "seed" | "dir" | "latency_ms" => *value == 0,
             "lost" => *value == false,
             "config" => value.as_object().is_some_and(|config| config.is_empty()),
