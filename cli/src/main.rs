@@ -51,7 +51,7 @@ enum Command {
     Action(action::ActionArguments),
     /// Convert a trace to an HTML page, a sequence diagram or a client history.
     Trace(trace::TraceArguments),
-    /// List and run replication scenarios.
+    /// List, create and run failure scenarios.
     #[command(subcommand)]
     Scenario(scenario::ScenarioCommand),
     /// Run the deterministic simulator with random faults.

@@ -21,14 +21,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::Bug;
-use scenarios::{Scenario, find};
-use testkit::backend::SimBackend;
+use scenarios::file::RunOptions;
 use testkit::sim::bugs::switch_on;
 use testkit::sim::{
     Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink, write_trace_lines,
 };
 
 use crate::run_files::RunFiles;
+use crate::scenario::{Runnable, select_one, shell_word};
 use plan::PlanArguments;
 use summary::{Outcome, RunStats, Summary};
 
@@ -58,7 +58,7 @@ pub struct SimArguments {
     /// Maximum runs spent shrinking the first failure; 0 disables shrinking.
     #[arg(long, value_name = "N", default_value_t = 300)]
     shrink_runs: usize,
-    /// Run this scenario with each seed instead of injecting random faults.
+    /// Run this built-in scenario or scenario file with each seed instead of injecting random faults.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["trace", "history", "only_events"])]
     scenario: Option<String>,
     /// Replay only these events, numbered from 1; 0 selects none (requires --seed).
@@ -75,7 +75,7 @@ enum Workload {
     /// A randomized run, restricted to the events in `only` unless that is empty.
     Run { plan: RunPlan, only: BTreeSet<u32>, recording: Option<Recording> },
     /// A scripted scenario.
-    Scenario { scenario: &'static Scenario, bugs: Vec<Bug> },
+    Scenario { scenario: Runnable, bugs: Vec<Bug> },
 }
 
 impl Workload {
@@ -113,11 +113,11 @@ impl Workload {
     }
 }
 
-fn run_scenario(scenario: &Scenario, bugs: &[Bug], seed: u64) -> Result<RunStats, RunFailure> {
+fn run_scenario(scenario: &Runnable, bugs: &[Bug], seed: u64) -> Result<RunStats, RunFailure> {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        let mut backend = SimBackend::start(scenario.needs, seed)?;
+        let mut backend = scenario.start_simulated(seed)?;
         switch_on(bugs)?;
-        scenarios::run(scenario, &mut backend, &mut |_| {})?;
+        scenario.run(&mut backend, &RunOptions::default(), &mut |_| {})?;
         let simulation = backend.simulation();
         let led =
             simulation.cluster().partitions().filter(|(topic, ..)| !topic.name.starts_with("__"));
@@ -131,7 +131,7 @@ fn run_scenario(scenario: &Scenario, bugs: &[Bug], seed: u64) -> Result<RunStats
         |error: anyhow::Error| {
             let whole = error.to_string();
             let what = whole.lines().last().unwrap_or_default().to_owned();
-            RunFailure { by: scenario.name.to_owned(), what, whole }
+            RunFailure { by: scenario.name().to_owned(), what, whole }
         },
     )
 }
@@ -173,7 +173,7 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
                 plan == default,
                 "--scenario defines its own faults and clients; remove those options (--bug is allowed)"
             );
-            Workload::Scenario { scenario: find(name)?, bugs: default.bugs }
+            Workload::Scenario { scenario: select_one(name)?, bugs: default.bugs }
         }
         None => Workload::Run {
             plan: plan.clone(),
@@ -185,7 +185,8 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     let reproduce = |seed| match &arguments.scenario {
         Some(name) => {
             format!(
-                "highwater scenario run {name} --seed {seed}{}",
+                "highwater scenario run {} --seed {seed}{}",
+                shell_word(name),
                 arguments.plan.bug.to_command_line()
             )
         }
@@ -247,12 +248,16 @@ fn run_all(
 
 #[cfg(test)]
 mod tests {
+    use scenarios::{Scenario, find};
+
     use super::*;
 
     #[test]
     fn scenario_runs_report_records_and_failed_assertions() {
-        let workload =
-            Workload::Scenario { scenario: find("H01").expect("H01 exists"), bugs: Vec::new() };
+        let workload = Workload::Scenario {
+            scenario: select_one("H01").expect("H01 exists"),
+            bugs: Vec::new(),
+        };
         let result = workload.run_seed(5).result.map(|stats| stats.records > 0);
         assert!(result.is_ok_and(|passed| passed));
         let broken = Scenario {
@@ -262,8 +267,9 @@ mod tests {
             },
             ..*find("H01").expect("H01 exists")
         };
-        let failure =
-            run_scenario(&broken, &[], 1).map(|_| ()).expect_err("the assertion is false");
+        let failure = run_scenario(&Runnable::BuiltIn(broken), &[], 1)
+            .map(|_| ())
+            .expect_err("the assertion is false");
         assert!(failure.what.contains("assertion failed: always false"), "{}", failure.what);
     }
 }

@@ -16,6 +16,7 @@
 
 mod catalog;
 mod compat;
+pub mod file;
 mod library;
 mod runner;
 mod steps;

@@ -30,6 +30,7 @@ mod moves;
 mod node_failures;
 mod open_files;
 mod quorum_identity;
+mod scenario_files;
 mod scenarios;
 pub mod simulator;
 mod slow_disk;

@@ -1,5 +1,6 @@
 //! The steps that scripts call, as [`crate::Runner`] methods grouped by subject.
 
+mod actions;
 mod controllers;
 mod faults;
 mod producers;

@@ -19,6 +19,7 @@ mod real;
 mod recording;
 mod requests;
 mod sessions;
+mod setup;
 mod sim;
 mod trace_tail;
 mod transactions;
@@ -39,6 +40,8 @@ pub use protocol::{ErrorCode, Uuid};
 pub use real::RealBackend;
 pub use requests::{CONSUMER, FetchParams, FetchResult, ProduceResult, TIMESTAMP_MS, one_fetch};
 pub use sessions::{SessionFetchParams, SessionFetchResult};
+#[doc(hidden)]
+pub use setup::real_settings;
 pub use sim::SimBackend;
 pub use testkit_client::{rack_of, responses};
 pub use transactions::{CommittedRead, TransactionalProducer};

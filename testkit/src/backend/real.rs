@@ -91,13 +91,7 @@ impl RealBackend<Cluster> {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn start_with(needs: ClusterRequirements, builder: ClusterBuilder) -> Result<Self> {
-        let trace = TraceTail::new()?;
-        let mut builder = builder
-            .set("highwater.trace.file", trace.path().display())
-            .brokers(needs.nodes)
-            .timeout(WAIT_TIMEOUT)
-            .log_dirs(needs.log_dirs)
-            .with_faults(true);
+        let mut builder = builder.brokers(needs.nodes).log_dirs(needs.log_dirs);
         let selector = if needs.racks { RACK_AWARE } else { &[] };
         for (key, value) in SHORT_TIMEOUTS.iter().chain(needs.settings).chain(selector) {
             builder = builder.set(key, value);
@@ -107,6 +101,15 @@ impl RealBackend<Cluster> {
                 builder = builder.set_on(node, "broker.rack", rack_of(node));
             }
         }
+        Self::from_builder(builder)
+    }
+
+    pub(super) fn from_builder(builder: ClusterBuilder) -> Result<Self> {
+        let trace = TraceTail::new()?;
+        let builder = builder
+            .set("highwater.trace.file", trace.path().display())
+            .timeout(WAIT_TIMEOUT)
+            .with_faults(true);
         Ok(Self { trace: Some(trace), ..Self::on(builder.start()?) })
     }
 

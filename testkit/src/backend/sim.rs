@@ -55,7 +55,10 @@ impl SimBackend {
                 ..config.model
             };
         }
-        let mut simulation = Simulation::new(config)?;
+        Self::on(Simulation::new(config)?)
+    }
+
+    pub(super) fn on(mut simulation: Simulation) -> Result<Self> {
         simulation.wait_until_all_live()?;
         let events_read = simulation.event_count();
         Ok(Self {

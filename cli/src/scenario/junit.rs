@@ -1,0 +1,119 @@
+//! The results of `scenario run`, and their JUnit XML form.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use quick_xml::Writer;
+use quick_xml::events::{BytesDecl, BytesText, Event};
+use testkit::model::BackendKind;
+
+/// The result of one scenario.
+#[derive(Debug)]
+pub(super) struct Case {
+    pub(super) label: String,
+    pub(super) verdict: Verdict,
+    /// The reason for any verdict but [`Verdict::Passed`].
+    pub(super) reason: String,
+    pub(super) transcript: String,
+    pub(super) time: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Passed,
+    /// A step, the command or an invariant failed.
+    Failed,
+    /// The file is invalid, or the cluster did not start.
+    Error,
+    Skipped,
+}
+
+impl Case {
+    /// A scenario that did not run.
+    pub(super) fn not_run(label: &str, verdict: Verdict, reason: &str) -> Self {
+        let (label, reason) = (label.to_owned(), reason.to_owned());
+        Self { label, verdict, reason, transcript: String::new(), time: Duration::ZERO }
+    }
+}
+
+pub(super) fn count(cases: &[Case], verdict: Verdict) -> usize {
+    cases.iter().filter(|case| case.verdict == verdict).count()
+}
+
+pub(super) fn write(cases: &[Case], backend: BackendKind, out: &mut dyn Write) -> io::Result<()> {
+    let suite = format!("highwater.{backend}");
+    let totals = [
+        ("name", suite.clone()),
+        ("tests", cases.len().to_string()),
+        ("failures", count(cases, Verdict::Failed).to_string()),
+        ("errors", count(cases, Verdict::Error).to_string()),
+        ("skipped", count(cases, Verdict::Skipped).to_string()),
+        ("time", seconds(cases.iter().map(|case| case.time).sum())),
+    ];
+    let totals = totals.iter().map(|(key, value)| (*key, value.as_str()));
+    let mut xml = Writer::new_with_indent(&mut *out, ' ', 2);
+    xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
+    xml.create_element("testsuites").write_inner_content(|xml| {
+        let element = xml.create_element("testsuite").with_attributes(totals);
+        element
+            .write_inner_content(|xml| cases.iter().try_for_each(|it| write_case(xml, &suite, it)))
+            .map(drop)
+    })?;
+    out.write_all(b"\n")?;
+    out.flush()
+}
+
+fn write_case<W: Write>(xml: &mut Writer<W>, suite: &str, case: &Case) -> io::Result<()> {
+    let (name, time, reason) = (legal(&case.label), seconds(case.time), legal(&case.reason));
+    let attributes = [("classname", suite), ("name", name.as_str()), ("time", time.as_str())];
+    let problem = match case.verdict {
+        Verdict::Passed => None,
+        Verdict::Failed => Some("failure"),
+        Verdict::Error => Some("error"),
+        Verdict::Skipped => Some("skipped"),
+    };
+    xml.create_element("testcase").with_attributes(attributes).write_inner_content(|xml| {
+        if let Some(problem) = problem {
+            xml.create_element(problem)
+                .with_attribute(("message", reason.lines().next().unwrap_or_default()))
+                .write_text_content(BytesText::new(&reason))?;
+        }
+        let transcript = legal(&case.transcript);
+        xml.create_element("system-out").write_text_content(BytesText::new(&transcript)).map(drop)
+    })?;
+    Ok(())
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.3}", time.as_secs_f64())
+}
+
+/// Replaces the characters that XML 1.0 forbids even when escaped.
+fn legal(text: &str) -> String {
+    let is_illegal = |c: char| {
+        (c.is_control() && c != '\n' && c != '\t') || matches!(c, '\u{fffe}' | '\u{ffff}')
+    };
+    text.replace(is_illegal, "\u{fffd}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn markup_and_control_characters_stay_text() {
+        let mut case = Case::not_run("a\"<&>.yaml", Verdict::Failed, "</failure>\u{1b}\nmore");
+        case.transcript = "]]>\0\u{ffff}".into();
+        let mut out = Vec::new();
+        write(&[case], BackendKind::Real, &mut out).expect("writing to memory");
+        let xml = String::from_utf8(out).expect("text");
+        for expected in [
+            r#"name="highwater.real" tests="1" failures="1" errors="0" skipped="0""#,
+            r#"name="a&quot;&lt;&amp;&gt;.yaml""#,
+            "<failure message=\"&lt;/failure&gt;\u{fffd}\">&lt;/failure&gt;\u{fffd}\nmore</failure>",
+            "<system-out>]]&gt;\u{fffd}\u{fffd}</system-out>",
+        ] {
+            assert!(xml.contains(expected), "{expected} is not in {xml}");
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! `highwater scenario run`: checks every selected scenario, then runs them one after another.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use replication::bugs::Bug;
+use scenarios::file::{RunOptions, UserCommand};
+use scenarios::{Failure, TRANSCRIPT_SEED};
+use testkit::history::Recorder;
+use testkit::model::BackendKind;
+use testkit::real::RealCluster;
+use testkit::sim::bugs::switch_on;
+use testkit::sim::write_trace_lines;
+
+use super::junit::{self, Case, Verdict, count};
+use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
+use crate::bugs::BugArgument;
+use crate::run_files::RunFiles;
+use crate::signals;
+
+/// After a signal, a run gets this long to stop its command and remove its cluster. If the process
+/// then exits, they end by themselves.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shell's status for a command that Ctrl-C ended.
+const INTERRUPTED_STATUS: i32 = 130;
+
+static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Options of `scenario run`.
+#[derive(Debug, Args)]
+pub struct RunArguments {
+    /// A name or subject from `scenario list`, a scenario file, or a directory of them.
+    #[arg(value_name = "SCENARIO", required = true)]
+    scenarios: Vec<PathBuf>,
+    /// Run on local Highwater processes.
+    #[arg(long, conflicts_with = "seed")]
+    real: bool,
+    /// Run on Apache Kafka (requires Java and tools/reference-kafka/refkafka, or its path in
+    /// REFKAFKA).
+    #[arg(long, conflicts_with_all = ["real", "trace", "seed"])]
+    kafka: bool,
+    #[command(flatten)]
+    files: RunFiles,
+    /// Write the results to FILE as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+    /// With several scenarios, print every transcript instead of only those that fail.
+    #[arg(long)]
+    verbose: bool,
+    /// Random seed; the same seed reproduces the same run.
+    #[arg(long, default_value_t = TRANSCRIPT_SEED)]
+    seed: u64,
+    #[command(flatten)]
+    bug: BugArgument,
+    /// The longest wait for COMMAND to exit.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    command_timeout: u64,
+    /// With --real or --kafka, a program to run while a file's steps execute. It finds the brokers
+    /// in the environment variable HIGHWATER_BOOTSTRAP.
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+/// How each scenario is run.
+struct Plan {
+    backend: BackendKind,
+    seed: u64,
+    bugs: Vec<Bug>,
+    files: RunFiles,
+    command: Option<UserCommand>,
+}
+
+pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
+    let plan = arguments.plan()?;
+    let mut selected = Vec::new();
+    for argument in &arguments.scenarios {
+        selected.extend(select(argument, plan.backend, plan.command.is_some())?);
+    }
+    ensure!(
+        selected.len() == 1 || !plan.files.any_requested(),
+        "--trace and --history apply to a single scenario, but {} are selected",
+        selected.len()
+    );
+    let junit = arguments
+        .junit
+        .as_ref()
+        .map(|path| File::create(path).with_context(|| format!("cannot write {}", path.display())));
+    let junit = junit.transpose()?;
+    let mut cases = Vec::new();
+    let result = check_all(&selected, &mut cases)
+        .and_then(|()| run_all(&plan, &selected, arguments.verbose, &mut cases, out));
+    if let Some(file) = junit {
+        junit::write(&cases, plan.backend, &mut BufWriter::new(file))
+            .context("cannot write the JUnit report")?;
+    }
+    if INTERRUPTED.load(Ordering::SeqCst) {
+        exit_interrupted();
+    }
+    result
+}
+
+impl RunArguments {
+    fn plan(&self) -> Result<Plan> {
+        let backend = match (self.real, self.kafka) {
+            (true, _) => BackendKind::Real,
+            (_, true) => BackendKind::Kafka,
+            _ => BackendKind::Simulated,
+        };
+        ensure!(
+            self.command.is_empty() || backend != BackendKind::Simulated,
+            "a command cannot connect to the simulator; add --real before `--`"
+        );
+        let bugs = self.bug.bugs()?;
+        ensure!(
+            bugs.is_empty() || backend == BackendKind::Simulated,
+            "historical bugs exist only in the simulator; omit --bug or --{backend}"
+        );
+        let (trace, history) = (&self.files.trace, &self.files.history);
+        // In `--junit *.yaml`, the first scenario would be taken for the report and overwritten.
+        let mut outputs = [&self.junit, trace, history].into_iter().flatten();
+        if let Some(path) = outputs.find(|path| has_yaml_extension(path)) {
+            bail!("output file {path:?} looks like a scenario file; choose another extension");
+        }
+        ensure!(
+            self.junit.is_none() || (self.junit != *trace && self.junit != *history),
+            "--junit, --trace and --history must be different files"
+        );
+        let timeout = Duration::from_secs(self.command_timeout);
+        let command = (!self.command.is_empty()).then(|| UserCommand::new(&self.command, timeout));
+        Ok(Plan {
+            backend,
+            seed: self.seed,
+            bugs,
+            files: self.files.clone(),
+            command: command.transpose()?,
+        })
+    }
+}
+
+/// Fails after printing the mistakes of all invalid scenarios, if there are any.
+fn check_all(selected: &[Selected], cases: &mut Vec<Case>) -> Result<()> {
+    let invalid = selected.iter().filter(|it| matches!(it.state, Readiness::Invalid(_))).count();
+    if invalid == 0 {
+        return Ok(());
+    }
+    for Selected { label, state } in selected {
+        cases.push(match state {
+            Readiness::Invalid(reason) => {
+                eprintln!("{reason}");
+                Case::not_run(label, Verdict::Error, reason)
+            }
+            _ => Case::not_run(label, Verdict::Skipped, "another scenario is invalid"),
+        });
+    }
+    match selected.len() {
+        1 => bail!("the scenario was not run"),
+        total => bail!("{invalid} of {total} scenarios cannot run, so none was started"),
+    }
+}
+
+/// Write errors are ignored, so that a closed pipe does not change the exit status.
+fn run_all(
+    plan: &Plan,
+    selected: &[Selected],
+    is_verbose: bool,
+    cases: &mut Vec<Case>,
+    out: &mut dyn Write,
+) -> Result<()> {
+    plan.files.create()?;
+    let has_file =
+        selected.iter().any(|it| matches!(it.state, Readiness::Ready(Runnable::File(_))));
+    if has_file && plan.backend != BackendKind::Simulated {
+        catch_signals()?;
+    }
+    let is_alone = matches!(selected, [Selected { state: Readiness::Ready(_), .. }]);
+    let streams = is_alone || is_verbose;
+    for Selected { label, state } in selected {
+        let case = match state {
+            _ if INTERRUPTED.load(Ordering::SeqCst) => {
+                Case::not_run(label, Verdict::Skipped, "interrupted")
+            }
+            Readiness::Ready(runnable) => run_case(plan, label, runnable, &mut |line| {
+                if streams {
+                    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+                }
+            }),
+            Readiness::Skipped(reason) | Readiness::Invalid(reason) => {
+                Case::not_run(label, Verdict::Skipped, reason)
+            }
+        };
+        if !is_alone {
+            if !streams && case.verdict != Verdict::Passed {
+                let _ = out.write_all(case.transcript.as_bytes());
+            }
+            let _ = writeln!(out, "{}", result_line(&case));
+        }
+        cases.push(case);
+    }
+    if let (true, [case], [Selected { state: Readiness::Ready(runnable), .. }]) =
+        (is_alone, cases.as_slice(), selected)
+    {
+        return match (case.verdict, runnable) {
+            (Verdict::Passed, _) => Ok(()),
+            (Verdict::Failed, Runnable::BuiltIn(scenario)) => {
+                bail!("scenario {} failed", scenario.name)
+            }
+            (Verdict::Failed, _) => bail!("scenario failed: {}", first_line(&case.reason)),
+            _ => bail!("{}", case.reason),
+        };
+    }
+    let (passed, skipped) = (count(cases, Verdict::Passed), count(cases, Verdict::Skipped));
+    let failed = cases.len() - passed - skipped;
+    let _ = writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped");
+    ensure!(failed == 0, "{failed} of {} scenarios failed", cases.len());
+    ensure!(passed > 0, "no scenario runs on the {} backend", plan.backend);
+    Ok(())
+}
+
+fn result_line(case: &Case) -> String {
+    let (label, reason) = (&case.label, first_line(&case.reason));
+    match case.verdict {
+        Verdict::Passed => format!("PASSED  {label} ({:.1} s)", case.time.as_secs_f64()),
+        Verdict::Failed => format!("FAILED  {label}: {reason}"),
+        Verdict::Error => format!("ERROR   {label}: {}", case.reason),
+        Verdict::Skipped => format!("skipped {label}: {reason}"),
+    }
+}
+
+fn first_line(text: &str) -> &str {
+    text.lines().next().unwrap_or_default()
+}
+
+fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
+    let (start, mut transcript) = (Instant::now(), String::new());
+    let result = run_one(plan, runnable, &mut |line| {
+        listener(line);
+        transcript.extend([line, "\n"]);
+    });
+    let (verdict, reason) = match result {
+        Ok(()) => (Verdict::Passed, String::new()),
+        // The outermost context is the transcript.
+        Err(error) if error.is::<Failure>() => {
+            let causes: Vec<String> = error.chain().skip(1).map(ToString::to_string).collect();
+            (Verdict::Failed, causes.join(": "))
+        }
+        Err(error) => (Verdict::Error, testkit::real::error_chain(&*error)),
+    };
+    Case { label: label.to_owned(), verdict, reason, transcript, time: start.elapsed() }
+}
+
+fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Result<()> {
+    let history = Recorder::new();
+    let options = |bootstrap: String| {
+        let mut options = RunOptions::default();
+        options.command = plan.command.clone().map(|command| command.with_bootstrap(bootstrap));
+        options.interrupted = Some(&INTERRUPTED);
+        options
+    };
+    match plan.backend {
+        BackendKind::Real => {
+            let mut backend = runnable.start_real()?;
+            backend.record_history(history.clone());
+            let options = options(backend.cluster().bootstrap());
+            let result = runnable.run(&mut backend, &options, listener);
+            plan.files.write(&history, |file| {
+                let text = backend.trace_file().map(std::fs::read_to_string).transpose()?;
+                // The nodes are still running, so the last line may be incomplete.
+                file.write_all(text.unwrap_or_default().trim_end_matches(|c| c != '\n').as_bytes())
+            })?;
+            result
+        }
+        BackendKind::Kafka => {
+            let mut backend = runnable.start_kafka()?;
+            backend.record_history(history.clone());
+            let cluster = backend.cluster();
+            let brokers = cluster.responsive().into_iter().map(|node| cluster.address(node));
+            let options = options(brokers.collect::<Vec<_>>().join(","));
+            let result = runnable.run(&mut backend, &options, listener);
+            plan.files.write(&history, |_| Ok(()))?;
+            result
+        }
+        _ => {
+            let mut backend = runnable.start_simulated(plan.seed)?;
+            switch_on(&plan.bugs)?;
+            backend.record_history(history.clone());
+            let result = runnable.run(&mut backend, &RunOptions::default(), listener);
+            let simulation = backend.simulation();
+            plan.files
+                .write(&history, |file| write_trace_lines(&simulation.events_since(0), file))?;
+            result
+        }
+    }
+}
+
+/// Turns SIGINT and SIGTERM into a failure of the current step, so that destructors run.
+fn catch_signals() -> Result<()> {
+    let signalled = signals::shutdown_channel(false)?;
+    std::thread::spawn(move || {
+        if signalled.recv().is_ok() {
+            INTERRUPTED.store(true, Ordering::SeqCst);
+            std::thread::sleep(CLEANUP_TIMEOUT);
+            exit_interrupted();
+        }
+    });
+    Ok(())
+}
+
+fn exit_interrupted() -> ! {
+    eprintln!("highwater: interrupted");
+    std::process::exit(INTERRUPTED_STATUS)
+}
+
+#[cfg(test)]
+mod tests {
+    use scenarios::{Scenario, find};
+
+    use super::*;
+
+    #[test]
+    fn failed_scenario_prints_its_result_and_writes_the_trace() {
+        let scenario = Scenario {
+            script: |runner| {
+                runner.until_leader(1)?;
+                runner.assert("always false", false)
+            },
+            ..*find("H01").expect("H01 exists")
+        };
+        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let path = dir.path().join("trace.jsonl");
+        let files = RunFiles { trace: Some(path.clone()), history: None };
+        let backend = BackendKind::Simulated;
+        let plan = Plan { backend, seed: 1, bugs: Vec::new(), files, command: None };
+        let state = Readiness::Ready(Runnable::BuiltIn(scenario));
+        let (selected, mut out) = ([Selected { label: "H01".into(), state }], Vec::new());
+        let error = run_all(&plan, &selected, false, &mut Vec::new(), &mut out)
+            .expect_err("the assertion is false");
+        assert_eq!(error.to_string(), "scenario H01 failed");
+        let text = String::from_utf8(out).expect("text");
+        let end = "result: FAILED: assertion failed: always false\n";
+        assert!(text.ends_with(end), "{text}");
+        assert_eq!(text.matches("result: FAILED").count(), 1, "{text}");
+        let trace = std::fs::read_to_string(&path).expect("read the trace");
+        assert!(trace.contains(r#""event":"BecameLeader""#), "{trace}");
+    }
+}

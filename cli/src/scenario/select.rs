@@ -1,0 +1,179 @@
+//! Resolves names, files and directories to scenarios, and checks them before anything starts.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
+use scenarios::{Scenario, unsupported_on_real};
+use testkit::backend::{Backend, KafkaBackend, RealBackend, SimBackend};
+use testkit::model::BackendKind;
+use testkit::real::Cluster;
+
+/// A built-in scenario or a file.
+#[derive(Debug)]
+pub enum Runnable {
+    BuiltIn(Scenario),
+    File(ScenarioFile),
+}
+
+/// A scenario that an argument selected.
+#[derive(Debug)]
+pub(super) struct Selected {
+    /// The name or path, for reports.
+    pub(super) label: String,
+    pub(super) state: Readiness,
+}
+
+#[derive(Debug)]
+pub(super) enum Readiness {
+    Ready(Runnable),
+    /// It is part of a directory or subject, and is not meant for this backend.
+    Skipped(String),
+    /// It cannot be read, has mistakes, or was named for a backend that cannot run it.
+    Invalid(String),
+}
+
+impl Runnable {
+    pub fn name(&self) -> &str {
+        match self {
+            Self::BuiltIn(scenario) => scenario.name,
+            Self::File(file) => &file.name,
+        }
+    }
+
+    pub fn start_simulated(&self, seed: u64) -> Result<SimBackend> {
+        match self {
+            Self::BuiltIn(scenario) => SimBackend::start(scenario.needs, seed),
+            Self::File(file) => file.start_simulated(seed),
+        }
+    }
+
+    pub(super) fn start_real(&self) -> Result<RealBackend> {
+        let builder = Cluster::builder().binary(std::env::current_exe()?);
+        match self {
+            Self::BuiltIn(scenario) => RealBackend::start_with(scenario.needs, builder),
+            Self::File(file) => file.start_real(builder),
+        }
+    }
+
+    pub(super) fn start_kafka(&self) -> Result<KafkaBackend> {
+        match self {
+            Self::BuiltIn(scenario) => KafkaBackend::start_kafka(scenario.needs),
+            Self::File(file) => file.start_kafka(),
+        }
+    }
+
+    /// Runs the scenario. Only files use `options`.
+    pub fn run(
+        &self,
+        backend: &mut dyn Backend,
+        options: &RunOptions<'_>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Result<()> {
+        match self {
+            Self::BuiltIn(scenario) => scenarios::run(scenario, backend, listener).map(drop),
+            Self::File(file) => file.run_with(backend, options, listener).map(drop),
+        }
+    }
+}
+
+/// Resolves a name or a file for the simulator.
+pub fn select_one(argument: &str) -> Result<Runnable> {
+    let mut selected = select(Path::new(argument), BackendKind::Simulated, false)?;
+    let count = selected.len();
+    ensure!(count == 1, "{argument:?} selects {count} scenarios; name one scenario or one file");
+    match selected.remove(0).state {
+        Readiness::Ready(runnable) => Ok(runnable),
+        Readiness::Skipped(reason) | Readiness::Invalid(reason) => bail!(reason),
+    }
+}
+
+/// Resolves one argument. The name of a built-in scenario takes precedence over a path, and a path
+/// over a subject.
+pub(super) fn select(
+    argument: &Path,
+    backend: BackendKind,
+    has_command: bool,
+) -> Result<Vec<Selected>> {
+    let name = argument.to_string_lossy();
+    let is_path = argument.exists() || has_yaml_extension(argument) || name.starts_with(['.', '/']);
+    if !is_path || scenarios::find(&name).is_ok() {
+        let group = scenarios::select(&name)?;
+        ensure!(!has_command, "a command needs a scenario file, but {name:?} is built in");
+        let is_named = scenarios::find(&name).is_ok();
+        return Ok(group.into_iter().map(|it| built_in(it, backend, is_named)).collect());
+    }
+    if !argument.is_dir() {
+        return Ok(vec![file(argument, backend, has_command, true)]);
+    }
+    let mut paths = Vec::new();
+    find_files(argument, &mut paths)?;
+    ensure!(!paths.is_empty(), "{argument:?} contains no .yaml or .yml files");
+    Ok(paths.iter().map(|path| file(path, backend, has_command, false)).collect())
+}
+
+fn built_in(scenario: &Scenario, backend: BackendKind, is_named: bool) -> Selected {
+    let name = scenario.name;
+    let obstacle = match backend {
+        BackendKind::Real => unsupported_on_real(scenario).map(|capability| {
+            format!("only the simulator can run {name}, which depends on {capability}; omit --real")
+        }),
+        BackendKind::Kafka => scenario.demands.first().map(|capability| {
+            format!(
+                "{name} requires {capability}, which the Kafka backend does not support; omit --kafka"
+            )
+        }),
+        _ => None,
+    };
+    let state = match obstacle {
+        None => Readiness::Ready(Runnable::BuiltIn(*scenario)),
+        Some(reason) if is_named => Readiness::Invalid(reason),
+        Some(reason) => Readiness::Skipped(reason),
+    };
+    Selected { label: scenario.full_name().to_owned(), state }
+}
+
+fn file(path: &Path, backend: BackendKind, has_command: bool, is_named: bool) -> Selected {
+    let label = printable(&path.to_string_lossy());
+    let load = || -> Result<Readiness> {
+        // One byte more than the limit is enough for the parser to reject the file.
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|error| anyhow!("cannot read {label}: {error}"))?;
+        let file = ScenarioFile::parse_for(&label, &bytes, backend, has_command)?;
+        if !is_named && !file.runs_on(backend) {
+            return Ok(Readiness::Skipped(format!("its `only` excludes the {backend} backend")));
+        }
+        file.check_backend(backend, has_command)?;
+        Ok(Readiness::Ready(Runnable::File(file)))
+    };
+    let state = load().unwrap_or_else(|error| Readiness::Invalid(error.to_string()));
+    Selected { label, state }
+}
+
+/// Collects the YAML files below a directory, sorted by path. Hidden entries are skipped, and so are
+/// links to directories, which could form a cycle.
+fn find_files(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let mut entries = entries.with_context(|| format!("cannot read {directory:?}"))?;
+    entries.retain(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    entries.sort_by_key(fs::DirEntry::file_name);
+    for entry in entries {
+        let path = entry.path();
+        if entry.file_type()?.is_dir() {
+            find_files(&path, paths)?;
+        } else if has_yaml_extension(&path) && (path.is_file() || !path.exists()) {
+            // A broken link is kept, so that it is reported instead of silently not running.
+            paths.push(path);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn has_yaml_extension(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    extension.eq_ignore_ascii_case("yaml") || extension.eq_ignore_ascii_case("yml")
+}

@@ -1,0 +1,125 @@
+//! Checks that a backend can run a file, and starts that backend.
+
+use anyhow::Result;
+use testkit::backend::{ClusterRequirements, KafkaBackend, RealBackend, SimBackend};
+use testkit::invariants::FaultModel;
+use testkit::model::{Action, BackendKind};
+use testkit::real::ClusterBuilder;
+
+use super::mistake::{Mistakes, Report};
+use super::{CommandStep, ScenarioFile, StepAction};
+
+impl ScenarioFile {
+    /// Checks that the file can run on `backend`, with or without a user's command.
+    ///
+    /// # Errors
+    /// Returns the steps that cannot run, or the `only` that excludes the backend.
+    pub fn check_backend(&self, backend: BackendKind, has_command: bool) -> Result<(), Mistakes> {
+        let mut report = Report::default();
+        if self.runs_on(backend) {
+            self.check_steps(backend, has_command, &mut report);
+        } else {
+            let message = format!("the scenario does not run on the {backend} backend");
+            let help = "choose another backend: --real, --kafka, or neither for the simulator";
+            report.add(self.only_position, message, help);
+        }
+        report.finish(&self.source)
+    }
+
+    pub(super) fn check_steps(&self, backend: BackendKind, has_command: bool, report: &mut Report) {
+        let mut is_running = !self.starts_command(backend);
+        for step in self.steps.iter().filter(|step| step.runs_on(backend)) {
+            match &step.action {
+                StepAction::Cluster(action) => {
+                    let Err(error) = backend.check(action) else { continue };
+                    let able = BackendKind::ALL.into_iter().filter(|other| other.supports(action));
+                    let able = able.map(BackendKind::name).collect::<Vec<_>>().join(", ");
+                    let help = format!("add `only: [{able}]` to the step or to the file");
+                    report.add(step.position, error.message, help);
+                }
+                StepAction::Command(_) if !has_command => report.add(
+                    step.position,
+                    "this step needs a command",
+                    "run the file with `--real -- COMMAND`, or skip the step with `only: [real]`",
+                ),
+                StepAction::Command(command) => {
+                    let starts = *command == CommandStep::Start;
+                    if starts && is_running {
+                        let help = "add `wait-for-command` or `stop-command` before this step";
+                        report.add(step.position, "the command is already running", help);
+                    } else if !starts && !is_running {
+                        let help = "add `start-command` before this step";
+                        report.add(step.position, "the command is not running", help);
+                    }
+                    is_running = starts;
+                }
+            }
+        }
+    }
+
+    /// Whether a step starts the user's command. Otherwise it starts before the first step.
+    pub(super) fn starts_command(&self, backend: BackendKind) -> bool {
+        let start = StepAction::Command(CommandStep::Start);
+        self.steps.iter().any(|step| step.runs_on(backend) && step.action == start)
+    }
+
+    /// The actions of the steps, on whichever backend they run.
+    pub fn actions(&self) -> impl Iterator<Item = &Action> {
+        self.steps.iter().filter_map(|step| match &step.action {
+            StepAction::Cluster(action) => Some(action),
+            StepAction::Command(_) => None,
+        })
+    }
+
+    /// The faults that the simulator's invariant checker allows for from the start. It allows for
+    /// the data loss that a step causes once that step runs.
+    pub fn fault_model(&self) -> FaultModel {
+        let configs = self.topics.iter().map(|topic| &topic.config).chain([&self.cluster.config]);
+        let mut unclean = configs.filter_map(|config| config.get("unclean.leader.election.enable"));
+        let is_lossy = |action| matches!(action, &Action::PowerLoss(_) | &Action::Wipe(_));
+        FaultModel {
+            unclean_elections: unclean.any(|value| value.0.trim().eq_ignore_ascii_case("true")),
+            lossy_crashes: self.actions().any(is_lossy),
+        }
+    }
+
+    /// The file's cluster for a [`crate::Scenario`], which cannot have dedicated controllers. The
+    /// settings are leaked, so call this once per file.
+    #[doc(hidden)]
+    pub fn requirements(&self) -> ClusterRequirements {
+        let leak = |text: &str| -> &'static str { text.to_owned().leak() };
+        let settings = self.cluster.settings().into_iter();
+        let settings: Vec<_> = settings.map(|(key, value)| (leak(key), leak(value))).collect();
+        ClusterRequirements {
+            settings: settings.leak(),
+            log_dirs: self.cluster.log_dirs,
+            power_fails: self.fault_model().lossy_crashes,
+            racks: self.cluster.racks,
+            ..ClusterRequirements::nodes(self.cluster.brokers)
+        }
+    }
+
+    /// Starts the file's cluster in the simulator.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not start.
+    pub fn start_simulated(&self, seed: u64) -> Result<SimBackend> {
+        SimBackend::from_setup(&self.cluster, self.fault_model(), seed)
+    }
+
+    /// Starts the file's cluster on Highwater nodes. `builder` selects how they are run.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not start.
+    pub fn start_real(&self, builder: ClusterBuilder) -> Result<RealBackend> {
+        RealBackend::from_setup(&self.cluster, builder)
+    }
+
+    /// Starts the file's cluster on Apache Kafka.
+    ///
+    /// # Errors
+    /// Fails if Kafka or Java is not installed, or the cluster does not start.
+    pub fn start_kafka(&self) -> Result<KafkaBackend> {
+        KafkaBackend::kafka_from_setup(&self.cluster)
+    }
+}

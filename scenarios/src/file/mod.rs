@@ -1,0 +1,172 @@
+//! Scenario files: a cluster, its topics and a list of actions, written in YAML.
+//!
+//! ```
+//! use scenarios::file::ScenarioFile;
+//!
+//! let text = "
+//! version: 1
+//! title: A record survives a leader crash
+//! topics:
+//!   orders: {replicas: [[1, 2, 3]]}
+//! steps:
+//!   - produce: {topic: orders, values: [a]}
+//!   - kill: leader:orders
+//!   - wait: {topic: orders, leader: 2, values: [a]}
+//! ";
+//! let file = ScenarioFile::parse("crash.yaml", text.as_bytes())?;
+//! let transcript = file.run(&mut file.start_simulated(1)?, &mut |line| println!("{line}"))?;
+//! assert!(transcript.text.ends_with("result: PASSED\n"));
+//! # Ok::<(), anyhow::Error>(())
+//! ```
+//!
+//! `docs/scenario-files.md` describes the format. A file passes through these modules in order:
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `source` | decodes the bytes |
+//! | `yaml` | builds a tree with positions, and expands aliases |
+//! | `schema`, `convert` | generate the JSON Schema, and check the tree against it |
+//! | `references` | checks topics, nodes, faults and configuration |
+//! | `parse` | assembles the [`ScenarioFile`] |
+//! | `backends` | checks that a backend supports the steps, and starts it |
+//! | `run`, `command` | run the steps and the user's program |
+
+mod backends;
+mod command;
+mod convert;
+mod mistake;
+mod parse;
+mod references;
+mod run;
+mod schema;
+mod source;
+#[cfg(test)]
+mod tests;
+mod yaml;
+
+use std::sync::Arc;
+
+use testkit::model::action::CreateTopic;
+use testkit::model::{Action, BackendKind, ClusterSetup};
+
+pub use command::{BOOTSTRAP_VARIABLE, CommandStep, UserCommand, WaitForCommand};
+pub use mistake::{Mistake, Mistakes, printable};
+pub use run::RunOptions;
+pub use schema::json_schema;
+use source::{Position, Source};
+
+/// The newest version of the format.
+pub const VERSION: u32 = 1;
+/// The size limit of a file, and of the text that its aliases expand to.
+pub const MAX_FILE_BYTES: usize = 1 << 20;
+const MAX_STEPS: usize = 1000;
+const MAX_DEPTH: usize = 16;
+/// The limit on the partitions of all topics together.
+const MAX_PARTITIONS: i64 = 1000;
+/// The limit on all sleeps and explicit timeouts together.
+const MAX_TOTAL_MS: u64 = 60 * 60 * 1000;
+
+/// A starting point for a new file. It passes on every backend.
+pub const TEMPLATE: &str = include_str!("template.yaml");
+/// The name by which [`TEMPLATE`] refers to the JSON Schema in its own directory.
+pub const SCHEMA_FILE_NAME: &str = "scenario.schema.json";
+
+/// A valid scenario file.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ScenarioFile {
+    /// The name in the transcript: the file's name without its extension.
+    pub name: String,
+    /// One-line summary.
+    pub title: String,
+    /// A longer explanation.
+    pub description: Option<String>,
+    /// Ids of the replication rules that it demonstrates.
+    pub rules: Vec<String>,
+    /// Other names of a built-in scenario.
+    pub aliases: Vec<String>,
+    /// The backends that it runs on, or `None` for all.
+    pub only: Option<Vec<BackendKind>>,
+    /// The cluster.
+    pub cluster: ClusterSetup,
+    /// The topics that are created before the first step.
+    pub topics: Vec<CreateTopic>,
+    /// The steps.
+    pub steps: Vec<Step>,
+    source: Arc<Source>,
+    only_position: Position,
+}
+
+/// An entry of `steps`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Step {
+    /// What it does.
+    pub action: StepAction,
+    /// Text for the transcript.
+    pub note: Option<String>,
+    /// The backends that it runs on, or `None` for all. The others skip it.
+    pub only: Option<Vec<BackendKind>>,
+    position: Position,
+}
+
+/// What a step does.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub enum StepAction {
+    /// Acts on the cluster.
+    Cluster(Action),
+    /// Controls the user's program.
+    Command(CommandStep),
+}
+
+impl ScenarioFile {
+    /// Parses and validates a file. `origin` is its path, for messages.
+    ///
+    /// # Errors
+    /// Returns the mistakes that it contains, other than steps that only some backends support.
+    pub fn parse(origin: &str, bytes: &[u8]) -> Result<Self, Mistakes> {
+        let (file, report) = parse::parse(origin, bytes)?;
+        report.finish(&file.source).map(|()| file)
+    }
+
+    /// Like [`ScenarioFile::parse`]. If the file [runs on](ScenarioFile::runs_on) `backend`, also
+    /// reports the steps that cannot run there, with or without a user's command.
+    ///
+    /// # Errors
+    /// Returns all mistakes together.
+    pub fn parse_for(
+        origin: &str,
+        bytes: &[u8],
+        backend: BackendKind,
+        has_command: bool,
+    ) -> Result<Self, Mistakes> {
+        let (file, mut report) = parse::parse(origin, bytes)?;
+        if file.runs_on(backend) {
+            file.check_steps(backend, has_command, &mut report);
+        }
+        report.finish(&file.source).map(|()| file)
+    }
+
+    /// The path that the file was parsed with.
+    pub fn origin(&self) -> &str {
+        &self.source.origin
+    }
+
+    /// Whether the file's `only` allows a backend.
+    pub fn runs_on(&self, backend: BackendKind) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(&backend))
+    }
+}
+
+impl Step {
+    /// The line on which the step starts, counted from 1.
+    pub fn line(&self) -> usize {
+        self.position.line
+    }
+
+    /// Whether the step's `only` allows a backend.
+    pub fn runs_on(&self, backend: BackendKind) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(&backend))
+    }
+}

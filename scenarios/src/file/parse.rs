@@ -1,0 +1,247 @@
+//! Assembles a [`ScenarioFile`], continuing after a mistake so that one run reports them all.
+
+use std::sync::Arc;
+
+use serde_json::{Map, Value, json};
+use testkit::backend::real_settings;
+use testkit::model::action::CreateTopic;
+use testkit::model::config::conflicts;
+use testkit::model::{Action, BackendKind, ClusterSetup};
+
+use super::convert::{check_keys, check_length, convert, unknown_name_help, wrong_type};
+use super::mistake::{Mistakes, Report, quoted};
+use super::references::{ConfigKind, Scope, check_config};
+use super::schema::{self, Header, SCHEMA};
+use super::source::{Position, Source};
+use super::yaml::{self, Kind, Node};
+use super::{CommandStep, ScenarioFile, Step, StepAction, VERSION};
+
+/// The keys that a step can have besides its action.
+const STEP_OPTIONS: [&str; 2] = ["note", "only"];
+const SEE_DOCS: &str = "see docs/scenario-files.md for the arguments";
+
+/// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
+/// YAML map of a supported version.
+pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report), Mistakes> {
+    let source = Source::decode(origin, bytes)?;
+    let mut report = Report::default();
+    let root = yaml::parse(&source, &mut report).filter(|root| is_readable(root, &mut report));
+    let Some(root) = root else {
+        return Err(report.into_mistakes(&source));
+    };
+    check_keys(&root, &SCHEMA, "", &mut report);
+    let header = header(&root, &mut report);
+    let cluster = cluster(&root, &mut report);
+    let mut scope = Scope::new(cluster.clone());
+    let file_name = origin.rsplit('/').next().unwrap_or(origin);
+    let file = ScenarioFile {
+        name: file_name.rsplit_once('.').map_or(file_name, |(stem, _)| stem).to_owned(),
+        title: one_line(&header.title),
+        description: header.description,
+        rules: header.rules,
+        aliases: header.aliases,
+        only: backends(&root, &mut report),
+        cluster: cluster.unwrap_or_default(),
+        topics: topics(&root, &mut scope, &mut report),
+        steps: steps(&root, &mut scope, &mut report),
+        source: Arc::new(source),
+        only_position: root.get("only").map_or(Position::START, |only| only.position),
+    };
+    Ok((file, report))
+}
+
+/// Whether the rest of the document can be interpreted. In a newer version, unknown keys would not
+/// be mistakes.
+fn is_readable(root: &Node, report: &mut Report) -> bool {
+    if !matches!(root.kind, Kind::Map(_)) {
+        let message = format!("expected a map of keys, found {}", root.describe());
+        report.add(root.position, message, "a scenario has `version: 1`, `title` and `steps`");
+        return false;
+    }
+    let Some(version) = root.get("version") else { return true };
+    match version.name().parse::<f64>() {
+        Ok(number) if number == f64::from(VERSION) => {}
+        Ok(number) if number > f64::from(VERSION) => {
+            let message = format!("version {} is newer than this program", version.describe());
+            let help = format!("upgrade Highwater; this release reads version {VERSION}");
+            report.add(version.position, message, help);
+            return false;
+        }
+        _ => {
+            let message = format!("expected a version number, found {}", version.describe());
+            report.add(version.position, message, format!("write `version: {VERSION}`"));
+        }
+    }
+    true
+}
+
+/// Converts a top-level value, if it is present and valid.
+fn top_level(root: &Node, key: &str, report: &mut Report) -> Option<Value> {
+    convert(root.get(key)?, &SCHEMA["properties"][key], key, report)
+}
+
+fn header(root: &Node, report: &mut Report) -> Header {
+    let mut fields = Map::new();
+    for key in ["title", "description", "rules", "aliases"] {
+        fields.extend(top_level(root, key, report).map(|value| (key.to_owned(), value)));
+    }
+    serde_json::from_value(Value::Object(fields)).unwrap_or_default()
+}
+
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Reads the `only` key of the file or of a step.
+fn backends(owner: &Node, report: &mut Report) -> Option<Vec<BackendKind>> {
+    serde_json::from_value(top_level(owner, "only", report)?).ok()
+}
+
+/// Returns `None` if the section is invalid.
+fn cluster(root: &Node, report: &mut Report) -> Option<ClusterSetup> {
+    let Some(node) = root.get("cluster") else { return Some(ClusterSetup::default()) };
+    let before = report.count();
+    let value = top_level(root, "cluster", report);
+    let config = node.get("config");
+    if let Some(config) = config {
+        check_config(config, ConfigKind::Broker, report);
+    }
+    let invalid = |error: serde_json::Error| report.add(node.position, error.to_string(), SEE_DOCS);
+    let cluster: ClusterSetup = serde_json::from_value(value?).map_err(invalid).ok()?;
+    if let Some(config) = config.filter(|_| report.count() == before && !report.is_full()) {
+        for conflict in conflicts(&real_settings(&cluster)) {
+            let mut keys = config.entries().iter().map(|(key, _)| key);
+            let key = keys.find(|key| conflict.contains(key.name())).unwrap_or(config);
+            report.add(key.position, conflict, "set both keys; the default timeouts are short");
+        }
+    }
+    Some(cluster)
+}
+
+fn topics(root: &Node, scope: &mut Scope, report: &mut Report) -> Vec<CreateTopic> {
+    let Some(node) = root.get("topics") else { return Vec::new() };
+    let schema = &SCHEMA["properties"]["topics"];
+    if !matches!(node.kind, Kind::Map(_) | Kind::Null) {
+        let message = format!("expected a map for `topics`, found {}", node.describe());
+        report.add(node.position, message, "write `topics: {orders: {partitions: 1}}`");
+    }
+    let mut topics = Vec::new();
+    for (name, arguments) in node.entries() {
+        let before = report.count();
+        let value = convert(arguments, &schema["additionalProperties"], name.name(), report);
+        scope.declare_topic(name, arguments, report);
+        if let Some(mut value) = value.filter(|_| report.count() == before) {
+            value["topic"] = name.name().into();
+            if let Some(Action::CreateTopic(topic)) =
+                action("create-topic", value, name, arguments, report)
+            {
+                topics.push(topic);
+            }
+        }
+    }
+    topics
+}
+
+fn steps(root: &Node, scope: &mut Scope, report: &mut Report) -> Vec<Step> {
+    let Some(node) = root.get("steps") else { return Vec::new() };
+    let schema = &SCHEMA["properties"]["steps"];
+    if !matches!(node.kind, Kind::List(_)) {
+        wrong_type(node, schema, "steps", report);
+    } else if check_length(node, schema, "steps", report) {
+        return node.items().iter().filter_map(|node| step(node, scope, report)).collect();
+    }
+    Vec::new()
+}
+
+fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
+    if report.is_full() {
+        return None;
+    }
+    let text = json!({ "type": "string" });
+    let note = node.get("note").and_then(|note| convert(note, &text, "note", report));
+    let only = backends(node, report);
+    let (key, arguments, schema) = find_action(node, report)?;
+    let name = key.name();
+    if matches!(arguments.kind, Kind::Null) && !schema::is_bare_step(name) {
+        wrong_type(&arguments, schema::resolve(schema), name, report);
+        return None;
+    }
+    let before = report.count();
+    let value = convert(&arguments, schema, name, report);
+    scope.check_step(name, &arguments, schema, node.get("only").is_some(), report);
+    let value = value.filter(|_| report.count() == before)?;
+    let action = match CommandStep::from_parts(name, &value) {
+        Some(command) => StepAction::Command(command),
+        None => StepAction::Cluster(action(name, value, key, &arguments, report)?),
+    };
+    let note = note.as_ref().and_then(Value::as_str).map(one_line);
+    Some(Step { action, note, only, position: key.position })
+}
+
+/// Returns a step's action name, its arguments and their schema.
+fn find_action<'a>(
+    step: &'a Node,
+    report: &mut Report,
+) -> Option<(&'a Node, Node, &'static Value)> {
+    let no_arguments = Node { position: step.position, kind: Kind::Null };
+    let mut keys: Vec<(&'a Node, &Node)> = step.entries().iter().map(|(k, v)| (k, v)).collect();
+    keys.retain(|(key, _)| !STEP_OPTIONS.contains(&key.name()));
+    if step.text().is_some() {
+        keys.push((step, &no_arguments));
+    }
+    let schema_of = |name: &str| schema::steps().find(|(known, _)| *known == name).map(|it| it.1);
+    let found = keys.iter().position(|(key, _)| schema_of(key.name()).is_some());
+    let Some(index) = found else {
+        let names: Vec<&str> = schema::steps().map(|(name, _)| name).collect();
+        match keys.first() {
+            Some((key, _)) => {
+                let message = format!("unknown action {}", quoted(key.name()));
+                report.add(key.position, message, unknown_name_help(key.name(), &names));
+            }
+            None => {
+                let help = "write one action per step, such as `- kill: 1`";
+                report.add(step.position, "the step has no action", help);
+            }
+        }
+        return None;
+    };
+    let (key, arguments) = keys.remove(index);
+    let (name, schema) = (key.name(), schema_of(key.name())?);
+    let is_argument = |other: &str| schema::resolve(schema)["properties"].get(other).is_some();
+    for (other, _) in &keys {
+        let help = if is_argument(other.name()) {
+            format!("indent it further, so that it is an argument of `{name}`")
+        } else if schema_of(other.name()).is_some() {
+            "a step has one action; start the next step with `- `".into()
+        } else {
+            unknown_name_help(other.name(), &STEP_OPTIONS)
+        };
+        let message = format!("unexpected key {} next to `{name}`", quoted(other.name()));
+        report.add(other.position, message, help);
+    }
+    // Misplaced arguments would be reported again as missing.
+    if keys.iter().any(|(other, _)| is_argument(other.name())) {
+        return None;
+    }
+    Some((key, arguments.clone(), schema))
+}
+
+/// Builds and validates an action. A mistake is placed at the argument that it concerns, or else
+/// at `key`.
+fn action(
+    name: &str,
+    value: Value,
+    key: &Node,
+    arguments: &Node,
+    report: &mut Report,
+) -> Option<Action> {
+    let validated = |action: Action| action.validate().map(|()| action);
+    let error = match Action::from_parts(name, value).and_then(validated) {
+        Ok(action) => return Some(action),
+        Err(error) => error,
+    };
+    let node = error.field.and_then(|field| arguments.get(field)).unwrap_or(key);
+    let (message, help) = error.message.split_once("; ").unwrap_or((&error.message, SEE_DOCS));
+    report.add(node.position, message, help);
+    None
+}

@@ -1,0 +1,311 @@
+//! Runs a file's steps, and the user's command next to them.
+
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use testkit::backend::{Backend, Node};
+use testkit::model::action::CreateTopic;
+use testkit::model::{Action, BackendKind, Condition, ErrorKind};
+
+use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
+use super::mistake::{excerpt, printable};
+use super::{CommandStep, ScenarioFile, Step, StepAction, UserCommand};
+use crate::runner::{Heading, Runner, Transcript};
+
+/// The default timeout of a wait on real nodes.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A wait on real nodes pauses this often to notice an interruption or a failed command.
+const WAIT_SLICE: Duration = Duration::from_millis(250);
+/// The transcript shows the replica states of this many partitions, starting with the first.
+const MAX_WATCHED: usize = 6;
+
+/// What accompanies a run on real nodes.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RunOptions<'a> {
+    /// The program to run against the cluster.
+    pub command: Option<UserCommand>,
+    /// Setting this flag fails the run promptly, so that the caller can clean up.
+    pub interrupted: Option<&'a AtomicBool>,
+}
+
+impl ScenarioFile {
+    /// Creates the topics and runs the steps on a backend that was started for this file, passing
+    /// each transcript line to `listener`.
+    ///
+    /// # Errors
+    /// Fails with [`super::Mistakes`] if the backend cannot run the file. If a step fails, the error
+    /// can be downcast to [`crate::Failure`].
+    pub fn run(
+        &self,
+        backend: &mut dyn Backend,
+        listener: &mut dyn FnMut(&str),
+    ) -> Result<Transcript> {
+        self.run_with(backend, &RunOptions::default(), listener)
+    }
+
+    /// Like [`ScenarioFile::run`], with a user's command or a way to interrupt the run.
+    ///
+    /// # Errors
+    /// As [`ScenarioFile::run`], and if the command fails.
+    pub fn run_with(
+        &self,
+        backend: &mut dyn Backend,
+        options: &RunOptions<'_>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Result<Transcript> {
+        let kind = kind_of(backend)?;
+        ensure!(
+            options.command.is_none() || kind != BackendKind::Simulated,
+            "a command cannot connect to a simulated cluster; use a real backend"
+        );
+        self.check_backend(kind, options.command.is_some())?;
+        let rules: Vec<String> = self.rules.iter().map(|rule| printable(rule)).collect();
+        let heading = Heading {
+            name: &printable(&self.name),
+            title: &printable(&self.title),
+            rules: &rules.iter().map(String::as_str).collect::<Vec<_>>(),
+            columns: &self.columns(),
+        };
+        Runner::run_with(&heading, backend, true, listener, &mut |runner| {
+            self.create_topics(runner)?;
+            self.run_steps(runner, options)
+        })
+    }
+
+    /// The brokers that get a transcript column: those with a replica, or all if any replicas are
+    /// assigned automatically.
+    pub(crate) fn columns(&self) -> Vec<Node> {
+        let created = self.actions().filter_map(|action| match action {
+            Action::CreateTopic(topic) => Some(topic),
+            _ => None,
+        });
+        let mut columns = Vec::new();
+        for topic in self.topics.iter().chain(created) {
+            match &topic.replicas {
+                Some(replicas) => columns.extend(replicas.concat()),
+                None => columns.extend(self.cluster.broker_ids()),
+            }
+        }
+        if columns.is_empty() { self.cluster.broker_ids().collect() } else { columns }
+    }
+
+    fn create_topics(&self, runner: &mut Runner<'_>) -> Result<()> {
+        for topic in &self.topics {
+            runner.perform(&Action::CreateTopic(topic.clone()), None)?;
+        }
+        Ok(())
+    }
+
+    /// Runs the steps, once the topics exist.
+    pub(crate) fn run_steps(
+        &self,
+        runner: &mut Runner<'_>,
+        options: &RunOptions<'_>,
+    ) -> Result<()> {
+        let backend =
+            if runner.is_portable() { BackendKind::Kafka } else { kind_of(runner.backend)? };
+        let steps: Vec<&Step> = self.steps.iter().filter(|step| step.runs_on(backend)).collect();
+        let mut session = Session { runner, options, running: None, ahead: &steps, watched: 0 };
+        for topic in &self.topics {
+            session.watch(topic);
+        }
+        if options.command.is_some() && !self.starts_command(backend) {
+            session.start_command(None)?;
+        }
+        for (index, step) in steps.iter().enumerate() {
+            session.ahead = &steps[index..];
+            if let Err(error) = session.run_step(step) {
+                let place = format!("{}:{}", printable(self.origin()), step.line());
+                let (text, _) = excerpt(&self.source, step.position);
+                session.runner.line(&format!("   at {place}: {}", text.trim_start()));
+                return Err(error.context(place));
+            }
+        }
+        session.ahead = &[];
+        if session.running.is_some() {
+            session.wait_for_command(0, None, None)?;
+        }
+        Ok(())
+    }
+}
+
+fn kind_of(backend: &dyn Backend) -> Result<BackendKind> {
+    backend.name().parse().map_err(|message: String| anyhow!(message))
+}
+
+/// The state of a run between steps.
+struct Session<'s, 'r> {
+    runner: &'s mut Runner<'r>,
+    options: &'s RunOptions<'s>,
+    /// The user's command, until a step has seen it end.
+    running: Option<Running>,
+    /// The current step and those after it.
+    ahead: &'s [&'s Step],
+    watched: usize,
+}
+
+impl Session<'_, '_> {
+    fn run_step(&mut self, step: &Step) -> Result<()> {
+        self.check_health()?;
+        let note = step.note.as_deref().map(printable);
+        let note = note.as_deref();
+        let is_supervised = self.options.interrupted.is_some() || self.running.is_some();
+        match &step.action {
+            StepAction::Cluster(Action::Wait(condition)) if is_supervised => {
+                self.wait(condition, note)
+            }
+            StepAction::Cluster(action @ Action::Sleep(ms)) if is_supervised => {
+                self.runner.step(note.unwrap_or(&action.to_string()))?;
+                self.sleep(Duration::from_millis(*ms))
+            }
+            StepAction::Cluster(action) => {
+                self.runner.perform(action, note)?;
+                if let Action::CreateTopic(topic) = action {
+                    self.watch(topic);
+                }
+                Ok(())
+            }
+            StepAction::Command(CommandStep::Start) => self.start_command(note),
+            StepAction::Command(CommandStep::Wait(wait)) => {
+                self.wait_for_command(wait.status, wait.timeout_ms, note)
+            }
+            StepAction::Command(CommandStep::Stop) => self.stop_command(note),
+        }
+    }
+
+    fn watch(&mut self, topic: &CreateTopic) {
+        let listed = topic.replicas.as_ref().map(|replicas| replicas.len() as i32);
+        let partitions = 0..listed.or(topic.partitions).unwrap_or(1);
+        for partition in partitions.take(MAX_WATCHED - self.watched) {
+            self.runner.watch(&topic.topic, partition);
+            self.watched += 1;
+        }
+    }
+
+    /// Fails if the run was interrupted, or the command has exited with a status that the steps do
+    /// not expect.
+    fn check_health(&mut self) -> Result<()> {
+        self.check_interruption()?;
+        let Some(status) = self.command_status()? else { return Ok(()) };
+        let next = self.ahead.iter().find_map(|step| match &step.action {
+            StepAction::Command(command) => Some(command),
+            _ => None,
+        });
+        expect_status(
+            status,
+            if let Some(CommandStep::Wait(wait)) = next { wait.status } else { 0 },
+        )
+    }
+
+    fn check_interruption(&self) -> Result<()> {
+        let is_set = |flag: &AtomicBool| flag.load(Ordering::SeqCst);
+        ensure!(!self.options.interrupted.is_some_and(is_set), "interrupted");
+        Ok(())
+    }
+
+    fn command_status(&mut self) -> Result<Option<ExitStatus>> {
+        self.running.as_mut().map_or(Ok(None), Running::status)
+    }
+
+    fn sleep(&mut self, time: Duration) -> Result<()> {
+        let end = Instant::now() + time;
+        while let Some(left) = end.checked_duration_since(Instant::now()) {
+            self.runner.backend.pass(left.min(POLL_INTERVAL))?;
+            self.check_health()?;
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, condition: &Condition, note: Option<&str>) -> Result<()> {
+        let timeout = condition.timeout_ms.map_or(WAIT_TIMEOUT, Duration::from_millis);
+        let deadline = Instant::now() + timeout;
+        let slice = WAIT_SLICE.min(timeout);
+        let mut shortened = condition.clone();
+        shortened.timeout_ms = Some(slice.as_millis() as u64);
+        let action = Action::Wait(shortened);
+        loop {
+            match self.runner.backend.perform(&action) {
+                Ok(_) => {
+                    let what = note.map_or_else(|| condition.to_string(), String::from);
+                    return self.runner.report(&format!("now {what}"), ());
+                }
+                Err(error) if error.kind != ErrorKind::Timeout => return Err(error.into()),
+                Err(error) if Instant::now() >= deadline => {
+                    let state = error.message.split_once("; last state: ").map(|(_, state)| state);
+                    let state = state.unwrap_or(&error.message);
+                    bail!(
+                        "timed out after {timeout:?} waiting for {condition}; last state: {state}"
+                    )
+                }
+                Err(_) => self.check_health()?,
+            }
+        }
+    }
+
+    fn command(&self) -> Result<&UserCommand> {
+        self.options.command.as_ref().context("this step needs `--real -- COMMAND`")
+    }
+
+    fn start_command(&mut self, note: Option<&str>) -> Result<()> {
+        self.runner.step(note.unwrap_or("start the command"))?;
+        self.running = Some(self.command()?.spawn()?);
+        Ok(())
+    }
+
+    fn wait_for_command(
+        &mut self,
+        expected: u8,
+        timeout_ms: Option<u64>,
+        note: Option<&str>,
+    ) -> Result<()> {
+        self.runner.step(note.unwrap_or("wait for the command"))?;
+        let timeout = timeout_ms.map_or(self.command()?.timeout, Duration::from_millis);
+        let status = self.wait_for_exit(timeout)?.with_context(|| {
+            format!(
+                "the command is still running after {timeout:?}; raise `timeout_ms` or \
+                 --command-timeout, or end it with a `stop-command` step"
+            )
+        })?;
+        expect_status(status, expected)?;
+        self.runner.report(&format!("the command {}", describe(status)), ())
+    }
+
+    fn stop_command(&mut self, note: Option<&str>) -> Result<()> {
+        self.runner.step(note.unwrap_or("stop the command"))?;
+        self.running.iter().for_each(Running::terminate);
+        let timeout = self.command()?.timeout;
+        let status = self.wait_for_exit(timeout)?;
+        let status =
+            status.with_context(|| format!("the command ignored SIGTERM for {timeout:?}"))?;
+        ensure!(stopped_cleanly(status), "after SIGTERM, the command {}", describe(status));
+        self.runner.report(&format!("the command {}", describe(status)), ())
+    }
+
+    /// Returns `None` on timeout.
+    fn wait_for_exit(&mut self, timeout: Duration) -> Result<Option<ExitStatus>> {
+        let start = Instant::now();
+        loop {
+            if let Some(status) = self.command_status()? {
+                self.running = None;
+                return Ok(Some(status));
+            }
+            if start.elapsed() >= timeout {
+                return Ok(None);
+            }
+            self.check_interruption()?;
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+fn expect_status(status: ExitStatus, expected: u8) -> Result<()> {
+    ensure!(
+        status.code() == Some(expected.into()),
+        "the command {}; expected status {expected}",
+        describe(status)
+    );
+    Ok(())
+}

@@ -1,0 +1,188 @@
+//! Generates the JSON Schema from the types. The parser validates against the same schema, so a new
+//! action or argument needs no change here.
+
+use std::sync::LazyLock;
+
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use testkit::model::{Action, BackendKind, ClusterSetup};
+use utoipa::{PartialSchema, ToSchema};
+
+use super::{CommandStep, MAX_STEPS, VERSION};
+
+/// The top-level keys that describe a scenario.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Header {
+    /// One-line summary.
+    pub(super) title: String,
+    /// A longer explanation.
+    #[serde(default)]
+    pub(super) description: Option<String>,
+    /// Ids of the replication rules that the scenario demonstrates.
+    #[serde(default)]
+    pub(super) rules: Vec<String>,
+    /// Other names of a built-in scenario.
+    #[serde(default)]
+    pub(super) aliases: Vec<String>,
+}
+
+pub(super) static SCHEMA: LazyLock<Value> = LazyLock::new(generate);
+
+/// Returns the JSON Schema of scenario files.
+pub fn json_schema() -> String {
+    format!("{:#}\n", *SCHEMA)
+}
+
+/// Returns the name of the definition that `schema` refers to.
+pub(super) fn reference(schema: &Value) -> Option<&str> {
+    schema["$ref"].as_str()?.strip_prefix("#/$defs/")
+}
+
+/// Follows a reference, if `schema` is one.
+pub(super) fn resolve(schema: &Value) -> &Value {
+    reference(schema).map_or(schema, |name| &SCHEMA["$defs"][name])
+}
+
+/// Returns the name of every step, with the schema of its arguments.
+pub(super) fn steps() -> impl Iterator<Item = (&'static str, &'static Value)> {
+    list(&SCHEMA["$defs"]["Step"]["oneOf"]).iter().filter_map(|form| {
+        let name = form["required"][0].as_str()?;
+        Some((name, &form["properties"][name]))
+    })
+}
+
+/// Whether a step can be written as just its name.
+pub(super) fn is_bare_step(name: &str) -> bool {
+    list(&SCHEMA["$defs"]["Step"]["oneOf"][0]["enum"]).iter().any(|bare| bare == name)
+}
+
+pub(super) fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn generate() -> Value {
+    let mut named = vec![(ClusterSetup::name().into_owned(), ClusterSetup::schema())];
+    ClusterSetup::schemas(&mut named);
+    Action::schemas(&mut named);
+    CommandStep::schemas(&mut named);
+    let mut definitions: Map<String, Value> =
+        named.into_iter().map(|(name, schema)| (name, json!(schema))).collect();
+
+    let mut topic = definitions["CreateTopic"].clone();
+    topic["description"] = "A topic. Without `replicas`, they are assigned automatically.".into();
+    remove(&mut topic, "required");
+    remove(&mut topic["properties"], "topic");
+    definitions.insert("Topic".into(), topic);
+    let backends = json!({
+        "type": "array",
+        "description": "The backends to run on. The default is all.",
+        "items": { "type": "string", "enum": BackendKind::ALL },
+        "minItems": 1,
+    });
+    definitions.insert("Backends".into(), backends);
+    definitions.values_mut().for_each(simplify);
+    definitions.insert("Step".into(), step());
+    definitions["Topic"]["type"] = json!(["object", "null"]);
+    definitions.sort_keys();
+
+    let mut header = json!(Header::schema());
+    simplify(&mut header);
+    let mut properties = header["properties"].take();
+    properties["version"] =
+        json!({ "type": "integer", "description": "The version of the format.", "const": VERSION });
+    properties["only"] = json!({ "$ref": "#/$defs/Backends" });
+    properties["cluster"] = json!({ "$ref": "#/$defs/ClusterSetup" });
+    properties["topics"] = json!({
+        "type": "object",
+        "description": "The topics to create before the first step, by name.",
+        "additionalProperties": { "$ref": "#/$defs/Topic" },
+    });
+    properties["steps"] = json!({
+        "type": "array",
+        "description": "The steps, in order.",
+        "items": { "$ref": "#/$defs/Step" },
+        "minItems": 1,
+        "maxItems": MAX_STEPS,
+    });
+    json!({
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": "Highwater scenario",
+        "type": "object",
+        "required": ["version", "title", "steps"],
+        "properties": properties,
+        "additionalProperties": false,
+        "$defs": definitions,
+    })
+}
+
+/// A step is the name of an action without arguments, or a map with one action, `note` and `only`.
+fn step() -> Value {
+    let (mut bare, mut forms) = (vec![json!(CommandStep::WAIT)], Vec::new());
+    for mut variants in [json!(Action::schema()), json!(CommandStep::schema())] {
+        simplify(&mut variants);
+        for variant in list(&variants["oneOf"]) {
+            let is_unit = variant["enum"].is_array();
+            let name = &variant[if is_unit { "enum" } else { "required" }][0];
+            let key = name.as_str().unwrap_or_default();
+            let mut arguments = variant["properties"][key].clone();
+            if is_unit {
+                bare.push(name.clone());
+                arguments = json!({ "type": ["object", "null"], "additionalProperties": false });
+            }
+            arguments["description"] = variant["description"].as_str().unwrap_or_default().into();
+            forms.push(json!({
+                "type": "object",
+                "required": [name],
+                "properties": {
+                    key: arguments,
+                    "note": { "type": "string", "description": "Text for the transcript." },
+                    "only": { "$ref": "#/$defs/Backends" },
+                },
+                "additionalProperties": false,
+            }));
+        }
+    }
+    forms.insert(0, json!({ "type": "string", "enum": bare }));
+    json!({ "oneOf": forms })
+}
+
+/// Converts an OpenAPI schema to a standalone one in which an optional value cannot be null. A null
+/// in a condition would otherwise check nothing.
+fn simplify(schema: &mut Value) {
+    let Some(fields) = schema.as_object_mut() else { return };
+    fields.retain(|key, value| key != "propertyNames" && !value.is_null());
+    if let Some(Value::String(target)) = fields.get_mut("$ref") {
+        *target = target.replace("components/schemas", "$defs");
+    }
+    if let Some(Value::String(description)) = fields.get_mut("description") {
+        *description = description.replace('\n', " ");
+    }
+    if let Some(Value::Array(types)) = fields.get_mut("type") {
+        types.retain(|name| name != "null");
+        if let [single] = types.clone().as_slice() {
+            fields.insert("type".into(), single.clone());
+        }
+    }
+    for (key, value) in fields.iter_mut() {
+        match (key.as_str(), value) {
+            ("properties", Value::Object(properties)) => properties.values_mut().for_each(simplify),
+            ("items" | "additionalProperties", inner) => simplify(inner),
+            ("oneOf", Value::Array(forms)) => {
+                forms.retain(|form| form["type"] != "null");
+                forms.iter_mut().for_each(simplify);
+            }
+            _ => {}
+        }
+    }
+    if let Some([Value::Object(single)]) = fields.get("oneOf").cloned().as_ref().map(list) {
+        fields.shift_remove("oneOf");
+        fields.extend(single.clone());
+    }
+}
+
+fn remove(object: &mut Value, key: &str) {
+    if let Some(fields) = object.as_object_mut() {
+        fields.shift_remove(key);
+    }
+}

@@ -1,0 +1,249 @@
+//! Tests of the parser: what it accepts, and how it reports each kind of mistake.
+
+use super::*;
+
+const HEAD: &str = "version: 1\ntitle: t\ntopics:\n  orders: {replicas: [[1, 2, 3]]}\n";
+
+fn parse(text: impl AsRef<[u8]>) -> Result<ScenarioFile, Mistakes> {
+    ScenarioFile::parse("dir/test.yaml", text.as_ref())
+}
+
+/// A file whose steps start on line 6.
+fn with_steps(steps: &str) -> String {
+    format!("{HEAD}steps:\n{steps}\n")
+}
+
+/// A file whose `cluster` is on line 3.
+fn with_cluster(cluster: &str) -> String {
+    format!("version: 1\ntitle: t\ncluster: {cluster}\nsteps: [heal]\n")
+}
+
+fn actions(text: impl AsRef<[u8]>) -> Vec<Action> {
+    parse(text).unwrap_or_else(|error| panic!("{error}")).actions().cloned().collect()
+}
+
+/// Checks that each text has one mistake, at `line:column`, whose message or help has the phrase.
+#[track_caller]
+fn assert_mistakes(cases: &[(String, &str, &str)]) {
+    let mut failures = Vec::new();
+    for (text, position, phrase) in cases {
+        let list = parse(text).err().map(|mistakes| mistakes.list).unwrap_or_default();
+        let describe =
+            |it: &Mistake| format!("{}:{} {}; {}", it.line, it.column, it.message, it.help);
+        let found: Vec<String> = list.iter().map(describe).collect();
+        let at = format!("{position} ");
+        if !matches!(&found[..], [only] if only.starts_with(&at) && only.contains(phrase)) {
+            failures.push(format!("expected {position} {phrase:?}, found {found:?}"));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_mistake_shows_its_position_source_line_and_suggestion() {
+    let error = parse(with_steps("  - wait: {topic: orders, leadr: 2}")).unwrap_err();
+    let expected = "dir/test.yaml:6:27: error: unknown key `leadr` in `wait`
+ 6 |   - wait: {topic: orders, leadr: 2}
+   |                           ^
+   = help: did you mean `leader`?";
+    assert_eq!(error.to_string(), expected);
+}
+
+#[test]
+fn mistakes_in_steps() {
+    let cases = [
+        ("- prodce: {topic: orders}", "6:3", "did you mean `produce`?"),
+        ("- hael", "6:3", "did you mean `heal`?"),
+        ("- kill:1", "6:3", "with a colon and a space"),
+        ("- kill", "6:3", "found no value"),
+        ("- kill: 4", "6:9", "there is no node 4; the nodes are 1, 2, 3"),
+        ("- kill: controler", "6:9", "did you mean `controller`?"),
+        ("- kill: leader:ordrs", "6:9", "did you mean `orders`?"),
+        ("- kill: [1, 2]", "6:9", "expected a single value"),
+        ("- heal: {node: 1}", "6:10", "takes no arguments"),
+        ("- sleep: 1s", "6:10", "milliseconds"),
+        ("- kill: 1\n  start: 1", "7:3", "a step has one action"),
+        ("- kill: 1\n  kill: 2", "7:3", "duplicate key `kill`"),
+        ("- kill: 1\n  noet: x", "7:3", "did you mean `note`?"),
+        ("- kill: 1\n  only: [rael]", "7:10", "did you mean `real`?"),
+        ("- note: x", "6:3", "has no action"),
+        ("- produce:\n  topic: orders", "7:3", "indent it further"),
+        ("- produce: {topic: order, values: [a]}", "6:20", "did you mean `orders`?"),
+        ("- produce: {topic: orders}", "6:12", "has no `values`"),
+        ("- produce: {topic: orders, value: [a]}", "6:28", "did you mean `values`?"),
+        ("- produce: {topic: orders, values: a}", "6:36", "expected a list"),
+        ("- produce: {topic: orders, values: [null]}", "6:37", "quote text that is `null`"),
+        ("- produce: {topic: orders, values: [“a”]}", "6:37", "typographic quotes"),
+        ("- produce: {topic: orders, values: [a], acks: 2}", "6:47", "0, 1 or all"),
+        ("- produce: {topic: orders, values: [a], partition: 1}", "6:52", "has no partition 1"),
+        ("- produce: {topic: orders, values: [a], error: NOT_ENUF_REPLICAS}", "6:48", "mean NOT_"),
+        ("- client-fault: {action: disconnect, api: Prodce}", "6:43", "Produce"),
+        ("- expect: {topic: orders, leader: }", "6:27", "found no value"),
+        ("- expect: {topic: orders}", "6:3", "nothing to check"),
+        ("- wait: {topic: orders, isr: [1, 5]}", "6:34", "there is no broker 5"),
+        ("- hold: {name: slow, message: Fetch}\n- release: {name: slwo}", "7:19", "mean `slow`?"),
+        ("- set-config: {topic: orders, config: {retention.sm: 1}}", "6:40", "`retention.ms`?"),
+        ("- create-topic: {topic: orders}", "6:25", "already exists"),
+        ("- reset\n- read-replica: {topic: orders}", "7:25", "unknown topic"),
+        ("- kill:\u{a0}1", "6:3", "non-breaking"),
+        ("- kill: !include x", "6:18", "unsupported tag"),
+    ];
+    assert_mistakes(&cases.map(|(steps, at, phrase)| (with_steps(steps), at, phrase)));
+}
+
+#[test]
+fn mistakes_in_the_cluster() {
+    let cases = [
+        ("{broker: 3}", "3:11", "did you mean `brokers`?"),
+        ("{brokers: 1000000}", "3:20", "the range is 1 to 16"),
+        ("{preset: fats}", "3:19", "did you mean `fast`?"),
+        ("{racks: yes}", "3:18", "true or false"),
+        ("{config: {min.insync.replica: 2}}", "3:20", "`min.insync.replicas`?"),
+        ("{config: {min.insync.replicas: two}}", "3:41", "Not a number"),
+        ("{config: {retention.ms: 1}}", "3:20", "a topic's `config`"),
+        ("{config: {num.partitions: 2000000}}", "3:36", "the limit is 1000"),
+        ("{config: {replica.fetch.wait.max.ms: 9000}}", "3:20", "replica.lag.time.max.ms"),
+        ("{config: {log.dirs: /tmp/x}}", "3:20", "cannot set `log.dirs`"),
+        ("{config: {highwater.trace.file: /tmp/x}}", "3:20", "cannot set"),
+        ("{config: {listeners: 'A://:1'}}", "3:20", "cannot set"),
+        ("{config: {compression.type: \"gzip\\nlog.dirs=/x\"}}", "3:38", "control character"),
+    ];
+    assert_mistakes(&cases.map(|(cluster, at, phrase)| (with_cluster(cluster), at, phrase)));
+}
+
+#[test]
+fn mistakes_in_the_document() {
+    let topic = |entry: &str| format!("version: 1\ntitle: t\nsteps: [heal]\ntopics:\n  {entry}\n");
+    assert_mistakes(&[
+        (String::new(), "1:1", "the file is empty"),
+        ("# nothing\n---\n".into(), "1:1", "the file is empty"),
+        ("- heal\n".into(), "1:1", "expected a map"),
+        ("title: t\nsteps: [heal]\n".into(), "1:1", "has no `version`"),
+        ("version: 2\nnew_key: 1\n".into(), "1:10", "upgrade Highwater"),
+        ("version: 1\ntitle: t\nstep: [heal]\n".into(), "3:1", "did you mean `steps`?"),
+        ("version: 1\ntitle: t\nsteps: []\n".into(), "3:8", "at least 1"),
+        (with_steps("- heal\n---\nversion: 1"), "8:1", "second YAML document"),
+        (with_steps("\t- heal"), "6:2", "indent with spaces"),
+        (with_steps("- kill: 1\0\n- kill: 2"), "6:10", "control character"),
+        (with_steps("- wait: {topic: orders"), "6:23", "missing `,`, `]` or `}`"),
+        (with_steps("- &a [*a]"), "6:7", "contains it"),
+        (topic("../x: {}"), "5:3", "invalid topic name"),
+        (topic("a: {replicas: [[1, 4]]}"), "5:22", "there is no broker 4"),
+        (topic("a: {replicas: [1]}"), "5:18", "[[1, 2, 3]]"),
+        (topic("a: {replication_factor: 4}"), "5:27", "do not fit on 3 brokers"),
+    ]);
+    let error = parse(b"version: 1\ntitle: caf\xe9\n").unwrap_err().to_string();
+    assert!(error.starts_with("dir/test.yaml:2:11: error: invalid text encoding"), "{error}");
+}
+
+#[test]
+fn all_mistakes_are_reported_together() {
+    let text = with_steps("- kil: 1\n- isolate: 1\n- start: 9\n- wait-for-command") + "titel: x";
+    let error = ScenarioFile::parse_for("f", text.as_bytes(), BackendKind::Kafka, false);
+    let list = error.unwrap_err().list;
+    assert_eq!(list.iter().map(|it| it.line).collect::<Vec<_>>(), [6, 7, 8, 9, 10]);
+    assert!(list[1].help.contains("only: [simulated, real]"), "{list:?}");
+    assert!(list[3].help.contains("--real -- COMMAND"), "{list:?}");
+}
+
+#[test]
+fn command_steps_must_be_in_order() {
+    let check = |steps| parse(with_steps(steps)).unwrap().check_backend(BackendKind::Real, true);
+    assert!(check("- start-command\n- stop-command\n- start-command").is_ok());
+    assert_eq!(check("- wait-for-command\n- stop-command").unwrap_err().list[0].line, 7);
+    assert_eq!(check("- start-command\n- start-command").unwrap_err().list[0].line, 7);
+}
+
+#[test]
+fn limits() {
+    let mut bomb = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
+    for level in 1..12 {
+        let aliases = vec![format!("*a{}", level - 1); 10].join(", ");
+        bomb.push_str(&format!("a{level}: &a{level} [{aliases}]\n"));
+    }
+    let many = "version: 1\ntitle: t\nsteps: [heal]\ntopics: {a: {partitions: 1001}}";
+    assert_mistakes(&[
+        ("#".repeat(MAX_FILE_BYTES + 1), "1:1", "larger than the limit"),
+        (with_steps(&"- heal\n".repeat(MAX_STEPS + 1)), "1006:3", "limit of 1000"),
+        ("- ".repeat(100_000), "1:35", "nested deeper"),
+        ("[".repeat(100_000), "1:256", "nested deeper"),
+        (bomb, "6:25", "aliases expand"),
+        (with_steps(&"- sleep: 600000\n".repeat(7)), "12:10", "add up to more"),
+        (many.into(), "4:10", "1000 partitions"),
+    ]);
+    let error = parse(with_steps(&"- nonsense\n".repeat(MAX_STEPS))).unwrap_err();
+    assert!(error.to_string().ends_with("stopped after 50 mistakes"));
+}
+
+#[test]
+fn values_keep_their_text() {
+    let text = with_steps("- produce: {topic: orders, values: [1.10, 007, no, 1e3, TRUE, '', é]}");
+    let expected = Action::produce("orders", &["1.10", "007", "no", "1e3", "TRUE", "", "é"]);
+    assert_eq!(actions(text), [expected]);
+}
+
+#[test]
+fn encodings_and_line_endings_do_not_matter() {
+    let text = with_steps("- produce: {topic: orders, values: [é🦀]} # note\n- kill:\t1\n- heal");
+    let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    };
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    for bytes in [
+        windows.clone().into_bytes(),
+        text.replace('\n', "\r").into_bytes(),
+        format!("%YAML 1.2\n---\n{text}---\n").into_bytes(),
+        utf16(&windows, u16::to_le_bytes),
+        utf16(&windows, u16::to_be_bytes),
+        utf16(&text, u16::to_le_bytes),
+    ] {
+        assert_eq!(actions(bytes), actions(&text));
+    }
+}
+
+#[test]
+fn aliases_and_merge_keys_are_expanded() {
+    let steps = "- produce: &p {topic: orders, values: [a]}\n- produce: {<<: *p, values: [b]}";
+    let expected = [Action::produce("orders", &["a"]), Action::produce("orders", &["b"])];
+    assert_eq!(actions(with_steps(steps)), expected);
+}
+
+#[test]
+fn messages_hide_secrets_and_escape_control_characters() {
+    for config in [
+        "{ssl.key.password: hunter2}",
+        "{ssl.key.pasword: 1, ssl.keystore.passwrd: hunter2}",
+        "{ssl.key.password=hunter2}",
+        "sasl.jaas.config=hunter2",
+    ] {
+        let error = parse(with_cluster(&format!("{{config: {config}}}"))).unwrap_err().to_string();
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+    let long = format!("- {{note: {}, \"\\e[2J\": 1}}", "x".repeat(5000));
+    let error = parse(with_steps(&long)).unwrap_err().to_string();
+    assert!(error.contains(r"`\u{1b}[2J`") && error.len() < 1500, "{error}");
+}
+
+#[test]
+fn fault_model_follows_the_file() {
+    let model = |text: String| parse(text).unwrap().fault_model();
+    let plain = model(with_steps("- isolate: 1"));
+    assert!(!plain.unclean_elections && !plain.lossy_crashes);
+    let lossy = model(with_steps("- power-loss: 1"));
+    assert!(!lossy.unclean_elections && lossy.lossy_crashes);
+    assert!(
+        model(with_cluster("{config: {unclean.leader.election.enable: True}}")).unclean_elections
+    );
+}
+
+#[test]
+fn schema_has_every_action() {
+    for name in Action::NAMES {
+        assert!(schema::steps().any(|(step, _)| step == *name), "{name}");
+    }
+    let text = json_schema();
+    for rest in text.split("\"$ref\": \"#").skip(1) {
+        let pointer = rest.split('"').next().unwrap();
+        assert!(schema::SCHEMA.pointer(pointer).is_some(), "dangling reference {pointer}");
+    }
+}

@@ -1,0 +1,301 @@
+//! Parses YAML into a tree that keeps every position and the text of every scalar.
+//!
+//! Scalars get their types later, from the schema, so `1.10`, `007` and `no` can stay text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag};
+
+use super::mistake::{Report, is_invisible, quoted};
+use super::source::{Position, Source};
+use super::{MAX_DEPTH, MAX_FILE_BYTES};
+
+/// A YAML value. Clones share their contents, so an alias costs no memory.
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    pub(super) position: Position,
+    pub(super) kind: Kind,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Kind {
+    /// A missing value, or an unquoted `null` or `~`.
+    Null,
+    Scalar {
+        text: Rc<str>,
+        is_quoted: bool,
+    },
+    List(Rc<[Node]>),
+    /// The keys are distinct scalars.
+    Map(Rc<[(Node, Node)]>),
+}
+
+impl Node {
+    pub(super) fn text(&self) -> Option<&str> {
+        match &self.kind {
+            Kind::Scalar { text, .. } => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The text of a key.
+    pub(super) fn name(&self) -> &str {
+        self.text().unwrap_or_default()
+    }
+
+    pub(super) fn number(&self) -> Option<i64> {
+        self.text()?.parse().ok()
+    }
+
+    /// The items of a list. Empty for any other value.
+    pub(super) fn items(&self) -> &[Node] {
+        match &self.kind {
+            Kind::List(items) => items,
+            _ => &[],
+        }
+    }
+
+    /// The entries of a map. Empty for any other value.
+    pub(super) fn entries(&self) -> &[(Node, Node)] {
+        match &self.kind {
+            Kind::Map(entries) => entries,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Node> {
+        self.entries().iter().find(|(name, _)| name.name() == key).map(|(_, value)| value)
+    }
+
+    /// Describes the value for a message.
+    pub(super) fn describe(&self) -> String {
+        match &self.kind {
+            Kind::Null => "no value".into(),
+            Kind::Scalar { text, .. } => quoted(text),
+            Kind::List(_) => "a list".into(),
+            Kind::Map(_) => "a map".into(),
+        }
+    }
+}
+
+/// Returns the file's only document, or `None` after reporting why there is none.
+pub(super) fn parse(source: &Source, report: &mut Report) -> Option<Node> {
+    let mut builder = Builder {
+        source,
+        report,
+        parser: Parser::new_from_str(&source.text),
+        anchors: BTreeMap::new(),
+        size: 0,
+        alias_size: 0,
+    };
+    builder.document()
+}
+
+struct Builder<'a> {
+    source: &'a Source,
+    report: &'a mut Report,
+    parser: Parser<'a, StrInput<'a>>,
+    /// Each anchored value, with its expanded size.
+    anchors: BTreeMap<usize, (Node, usize)>,
+    /// The expanded size of all values so far: one per value, plus the bytes of its text.
+    size: usize,
+    /// The part of `size` that comes from aliases.
+    alias_size: usize,
+}
+
+impl<'a> Builder<'a> {
+    fn document(&mut self) -> Option<Node> {
+        let mut root = None;
+        loop {
+            match self.next_event()? {
+                (Event::StreamEnd, _) => break,
+                (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
+                (event, position) => match self.node(event, position, 0)? {
+                    Node { kind: Kind::Null, .. } => {}
+                    _ if root.is_some() => {
+                        let message = "the file contains a second YAML document";
+                        self.report.add(position, message, "put each scenario in its own file");
+                        break;
+                    }
+                    node => root = Some(node),
+                },
+            }
+        }
+        if root.is_none() {
+            let help = "create a scenario with `highwater scenario new FILE`";
+            self.report.add(Position::START, "the file is empty", help);
+        }
+        root
+    }
+
+    fn next_event(&mut self) -> Option<(Event<'a>, Position)> {
+        match self.parser.next() {
+            Some(Ok((event, span))) => Some((event, position_of(&span.start))),
+            None => Some((Event::StreamEnd, Position::START)),
+            Some(Err(error)) => {
+                self.syntax_error(&error);
+                None
+            }
+        }
+    }
+
+    fn node(&mut self, event: Event<'a>, position: Position, depth: usize) -> Option<Node> {
+        if depth > MAX_DEPTH {
+            self.report.add(position, too_deep(), "check the indentation and the brackets");
+            return None;
+        }
+        let size_before = self.size;
+        self.size += 1;
+        let (kind, anchor) = match event {
+            Event::Alias(anchor) => return self.alias(anchor, position),
+            Event::Scalar(text, style, anchor, tag) => {
+                self.check_tag(tag.as_deref(), "str", position);
+                self.size += text.len();
+                let is_quoted = style != ScalarStyle::Plain || tag.is_some();
+                if !is_quoted && matches!(&*text, "" | "~" | "null" | "Null" | "NULL") {
+                    (Kind::Null, anchor)
+                } else {
+                    (Kind::Scalar { text: Rc::from(&*text), is_quoted }, anchor)
+                }
+            }
+            Event::SequenceStart(anchor, tag) => {
+                self.check_tag(tag.as_deref(), "seq", position);
+                (Kind::List(self.children(depth)?.into()), anchor)
+            }
+            Event::MappingStart(anchor, tag) => {
+                self.check_tag(tag.as_deref(), "map", position);
+                let children = self.children(depth)?;
+                (self.map(&children), anchor)
+            }
+            _ => {
+                self.report.add(position, "invalid YAML: expected a value", "check the brackets");
+                return None;
+            }
+        };
+        let node = Node { position, kind };
+        if anchor > 0 {
+            self.anchors.insert(anchor, (node.clone(), self.size - size_before));
+        }
+        Some(node)
+    }
+
+    /// Reads the items of a list, or the alternating keys and values of a map.
+    fn children(&mut self, depth: usize) -> Option<Vec<Node>> {
+        let mut children = Vec::new();
+        loop {
+            match self.next_event()? {
+                (Event::SequenceEnd | Event::MappingEnd, _) => return Some(children),
+                (event, position) => children.push(self.node(event, position, depth + 1)?),
+            }
+        }
+    }
+
+    fn map(&mut self, children: &[Node]) -> Kind {
+        let (mut entries, mut names, mut merged) = (Vec::new(), BTreeSet::new(), Vec::new());
+        for [key, value] in children.as_chunks::<2>().0 {
+            let Some(name) = key.text() else {
+                let message = format!("expected a key, found {}", key.describe());
+                self.report.add(key.position, message, "write `name: value`");
+                continue;
+            };
+            let is_map = |node: &Node| matches!(node.kind, Kind::Map(_));
+            let maps = match &value.kind {
+                Kind::List(items) => &items[..],
+                _ => std::slice::from_ref(value),
+            };
+            if name == "<<" && maps.iter().all(is_map) {
+                merged.extend(maps.iter().flat_map(Node::entries));
+            } else if names.insert(name) {
+                let mut value = value.clone();
+                if matches!(value.kind, Kind::Null) {
+                    // The parser places a missing value at the next token, often on a later line.
+                    value.position = key.position;
+                }
+                entries.push((key.clone(), value));
+            } else {
+                let help = "remove one of them; if these are two steps, start each with `- `";
+                self.report.add(key.position, format!("duplicate key {}", quoted(name)), help);
+            }
+        }
+        entries.extend(merged.into_iter().filter(|(key, _)| names.insert(key.name())).cloned());
+        Kind::Map(entries.into())
+    }
+
+    fn alias(&mut self, anchor: usize, position: Position) -> Option<Node> {
+        let Some((node, size)) = self.anchors.get(&anchor) else {
+            let message = "the alias refers to a value that contains it";
+            self.report.add(position, message, "remove the alias");
+            return None;
+        };
+        self.size += size;
+        self.alias_size += size;
+        if self.alias_size > MAX_FILE_BYTES {
+            let message =
+                format!("aliases expand to more than the limit of {MAX_FILE_BYTES} bytes");
+            self.report.add(position, message, "use fewer or smaller aliases");
+            return None;
+        }
+        Some(Node { position, kind: node.kind.clone() })
+    }
+
+    fn check_tag(&mut self, tag: Option<&Tag>, allowed: &str, position: Position) {
+        if let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema() || tag.suffix != allowed) {
+            let message = format!("unsupported tag {}", quoted(&tag.to_string()));
+            self.report.add(position, message, "remove it, or quote text that starts with `!`");
+        }
+    }
+
+    fn syntax_error(&mut self, error: &ScanError) {
+        let mut position = position_of(error.marker());
+        let last_line = self.source.text.lines().count().max(1);
+        if position.line > last_line {
+            let column = self.source.line(last_line).chars().count() + 1;
+            position = Position { line: last_line, column };
+        }
+        let (info, line) = (error.info(), self.source.line(position.line));
+        let indentation = &line[..line.len() - line.trim_start().len()];
+        let has = |word| info.contains(word);
+        let help = if has("tab") && !has("printable") || indentation.contains('\t') {
+            "indent with spaces, not tabs"
+        } else if let Some(help) = typography_help(line) {
+            help
+        } else if has("recursion") {
+            return self.report.add(position, too_deep(), "check the brackets");
+        } else if has("flow") {
+            "check for a missing `,`, `]` or `}` on this line or an earlier one"
+        } else if has("escape") {
+            "use single quotes around text that contains a backslash"
+        } else if has("quoted") {
+            "check for a missing closing quote"
+        } else if has("anchor") {
+            "define `&name` before `*name`, or quote text that starts with `*` or `&`"
+        } else if has("mapping values") {
+            "check the indentation, and quote text that contains `: `"
+        } else {
+            "check the indentation, and that a space follows each `:` and `-`"
+        };
+        self.report.add(position, format!("invalid YAML: {info}"), help);
+    }
+}
+
+/// Explains the characters that word processors and web pages substitute for YAML's own.
+pub(super) fn typography_help(text: &str) -> Option<&'static str> {
+    if text.contains(is_invisible) {
+        Some("replace the non-breaking or invisible character with a plain space")
+    } else if text.contains(['“', '”', '„', '‘', '’']) {
+        Some("replace the typographic quotes with \" or '")
+    } else if text.trim_start().starts_with(['–', '—', '−', '•']) {
+        Some("replace the typographic dash or bullet with `-`")
+    } else {
+        None
+    }
+}
+
+fn too_deep() -> String {
+    format!("values are nested deeper than the limit of {MAX_DEPTH} levels")
+}
+
+fn position_of(marker: &Marker) -> Position {
+    Position { line: marker.line().max(1), column: marker.col() + 1 }
+}

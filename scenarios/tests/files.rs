@@ -1,0 +1,111 @@
+//! Runs scenario files in the simulator, and checks the published JSON Schema.
+//!
+//! `HIGHWATER_UPDATE_TRANSCRIPTS=1` rewrites the schema.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use scenarios::Failure;
+use scenarios::file::{SCHEMA_FILE_NAME, ScenarioFile, TEMPLATE, json_schema};
+
+fn path(relative: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
+}
+
+fn sample(name: &str) -> Result<String> {
+    Ok(fs::read_to_string(path("../testdata/scenarios").join(name))?)
+}
+
+fn run(text: &str, seed: u64) -> Result<String> {
+    let file = ScenarioFile::parse("test.yaml", text.as_bytes())?;
+    Ok(file.run(&mut file.start_simulated(seed)?, &mut |_| {})?.text)
+}
+
+fn run_seeds(text: &str, seeds: u64) -> Result<()> {
+    (0..seeds).try_for_each(|seed| run(text, seed).map(drop).context(format!("seed {seed}")))
+}
+
+#[test]
+fn losing_an_acks_1_write_violates_no_invariant() -> Result<()> {
+    let text = sample("acks-one-loss.yaml")?;
+    assert_eq!(run(&text, 7)?, run(&text, 7)?);
+    run_seeds(&text, 50)
+}
+
+#[test]
+fn version_1_keeps_working() -> Result<()> {
+    run_seeds(&sample("version-1.yaml")?, 3)
+}
+
+#[test]
+fn template_passes() -> Result<()> {
+    assert!(TEMPLATE.starts_with(&format!("# yaml-language-server: $schema={SCHEMA_FILE_NAME}\n")));
+    run_seeds(TEMPLATE, 10)
+}
+
+#[test]
+fn examples_in_the_manual_pass() -> Result<()> {
+    let page = fs::read_to_string(path("../docs/scenario-files.md"))?;
+    let blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let files: Vec<&str> = blocks.filter(|block| block.starts_with("version")).collect();
+    assert!(!files.is_empty());
+    files.into_iter().try_for_each(|text| match text.contains("-command") {
+        true => Ok(ScenarioFile::parse("manual", text.as_bytes()).map(drop)?),
+        false => run_seeds(text, 1),
+    })
+}
+
+#[test]
+fn wrong_expectation_shows_the_step_and_both_values() -> Result<()> {
+    let text = sample("acks-one-loss.yaml")?.replace("[a, b, c]", "[a, b, doomed]");
+    let error = run(&text, 1).expect_err("the record was truncated");
+    let transcript = &error.downcast_ref::<Failure>().context("no transcript")?.text;
+    let step = "at test.yaml:18: - expect: {topic: orders, node: 1, values: [a, b, doomed]}";
+    assert!(transcript.contains(step), "{transcript}");
+    let result = transcript.lines().last().context("no result")?;
+    assert!(result.starts_with("result: FAILED: test.yaml:18: "), "{transcript}");
+    assert!(result.contains("expected [a, b, doomed], actual [a, b, c]"), "{transcript}");
+    Ok(())
+}
+
+#[test]
+fn fast_preset_keeps_the_quorum_without_brokers() -> Result<()> {
+    let text = "
+version: 1
+title: t
+cluster: {brokers: 2, preset: fast}
+topics: {t: {replicas: [[1, 2], [2, 1]]}}
+steps:
+  - produce: {topic: t, partition: 1, values: [a]}
+  - kill: 1
+  - kill: 2
+  - wait: {topic: t, leader: none, controller: 3000, live: [], timeout_ms: 1200}
+  - start: 1
+  - start: 2
+  - wait: {topic: t, partition: 1, isr: [1, 2], values: [a]}
+";
+    run_seeds(text, 3)
+}
+
+#[test]
+fn invariants_are_checked_while_a_file_runs() -> Result<()> {
+    let text = sample("acks-one-loss.yaml")?;
+    let file = ScenarioFile::parse("test.yaml", text.as_bytes())?;
+    let mut backend = file.start_simulated(1)?;
+    file.run(&mut backend, &mut |_| {})?;
+    let simulation = backend.simulation();
+    let partition = simulation.partition_id("orders", 0)?;
+    assert_eq!(simulation.checker().true_high_watermark(&partition).get(), 3);
+    Ok(())
+}
+
+#[test]
+fn published_schema_is_current() -> Result<()> {
+    if std::env::var_os("HIGHWATER_UPDATE_TRANSCRIPTS").is_some_and(|value| value == "1") {
+        fs::write(path(SCHEMA_FILE_NAME), json_schema())?;
+    }
+    let is_current = fs::read_to_string(path(SCHEMA_FILE_NAME))? == json_schema();
+    assert!(is_current, "run `highwater scenario schema > scenarios/{SCHEMA_FILE_NAME}`");
+    Ok(())
+}
