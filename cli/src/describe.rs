@@ -115,6 +115,9 @@ fn cell(value: &Value) -> String {
 
 /// Formats a fault on one line.
 pub fn fault_line(fault: &Value) -> String {
+    if fault["kind"] == "client" {
+        return cell(&fault["summary"]);
+    }
     let endpoint = |value: &Value| if value.is_null() { "any".to_owned() } else { cell(value) };
     let mut line = format!("{}: {}", cell(&fault["id"]), cell(&fault["kind"]));
     if fault["message"].is_string() {

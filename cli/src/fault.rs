@@ -1,5 +1,7 @@
 //! `highwater fault`: injects and removes faults through the control API.
 
+mod client;
+
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -72,7 +74,7 @@ fn endpoint(text: &str) -> Result<Endpoint, String> {
 
 #[derive(Debug, Subcommand)]
 enum FaultCommand {
-    /// List active network faults.
+    /// List active network and client faults.
     List,
     /// Crash a node.
     Kill {
@@ -130,7 +132,9 @@ enum FaultCommand {
     Hold(MessageFilter),
     /// Drop messages of one type.
     Drop(MessageFilter),
-    /// Remove a network fault and deliver the messages it holds.
+    /// Inject an error, delay or disconnect into the requests of clients.
+    Client(Box<client::ClientArguments>),
+    /// Remove a network or client fault, and deliver the messages it holds.
     Release {
         /// Fault id, as shown by `fault list`.
         id: u64,
@@ -138,7 +142,7 @@ enum FaultCommand {
         #[arg(long, alias = "lost")]
         discard: bool,
     },
-    /// Remove all network faults and deliver held messages.
+    /// Remove all network and client faults, and deliver held messages.
     Heal,
     /// Fail one of a node's log directories.
     FailDisk {
@@ -205,6 +209,11 @@ enum FaultCommand {
 pub fn run(arguments: &FaultArguments) -> Result<()> {
     let response = send(&ControlClient::new(&arguments.control), &arguments.command)?;
     print!("{}", format_response(&response).context("unexpected response from the control API")?);
+    if let FaultCommand::Hold(filter) | FaultCommand::Drop(filter) = &arguments.command
+        && let Some(note) = client::note_on(&filter.message)
+    {
+        eprintln!("{note}");
+    }
     Ok(())
 }
 
@@ -244,6 +253,7 @@ fn send(client: &ControlClient, command: &FaultCommand) -> Result<Value> {
         FaultCommand::Release { id, discard } => {
             post("release", json!({ "id": id, "lost": discard }))
         }
+        FaultCommand::Client(fault) => post("client", json!(fault.fault()?)),
         FaultCommand::Hold(messages) => intercept("hold", messages),
         FaultCommand::Drop(messages) => intercept("drop", messages),
         FaultCommand::Cut { link: Link { from, to, filter }, one_way } => post(

@@ -5,6 +5,7 @@ mod accept_backoff;
 mod actions;
 mod amplification;
 mod check;
+mod client_faults;
 mod clients;
 mod command_line;
 mod configuration;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use broker::core::client_faults::{CLAIM_CALL, METADATA_CALL, RULES_KEY};
 use parking_lot::Mutex;
-use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable};
+use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind};
 
 use crate::agent::Agents;
 use crate::{Cluster, NodeId};
@@ -128,6 +128,8 @@ fn newest_metadata(agents: &Agents, brokers: &[NodeId]) -> Result<Vec<u8>> {
     let snapshots =
         agents.call_all::<(i64, Vec<u8>)>(brokers, METADATA_CALL, &(), METADATA_TIMEOUT);
     let newest = snapshots.into_values().flatten().max_by_key(|(offset, _)| *offset);
-    let (_, snapshot) = newest.context("stale-metadata needs a running broker to copy from")?;
+    let (_, snapshot) = newest.ok_or_else(|| {
+        Error::new(ErrorKind::WrongState, "stale-metadata needs a running broker to copy from")
+    })?;
     Ok(snapshot)
 }

@@ -39,6 +39,18 @@ impl MessageType {
             },
         }
     }
+
+    /// The arguments of the client fault that is closest to holding or dropping this message.
+    pub(crate) fn closest_client_fault(self, drops: bool) -> String {
+        let (action, api) = match (self, drops) {
+            (Self::Request(api), false) => ("black-hole", api),
+            (Self::Request(api), true) => ("disconnect", api),
+            (Self::Response(api), false) => ("delay --when after --delay-ms 5000", api),
+            (Self::Response(api), true) => ("drop-response", api),
+            _ => return "--help".to_owned(),
+        };
+        format!("{action} --api {}", api.name())
+    }
 }
 
 impl FromStr for MessageType {

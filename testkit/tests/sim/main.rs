@@ -3,6 +3,7 @@
 mod actions;
 mod basics;
 mod bugs;
+mod client_faults;
 mod clocks;
 mod compaction;
 mod controllers;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::Serialize;
 use testkit_model::action::{Cut, Release, Slow};
-use testkit_model::{Action, Engine, Outcome};
+use testkit_model::{Action, ClientFault, Engine, Outcome};
 use utoipa::openapi::HttpMethod;
 use utoipa::{OpenApi, Path};
 
@@ -18,8 +18,8 @@ use super::requests::{
     ApiRequest, EmptyRequest, LogDirRequest, MessageRequest, NodeRequest, fault_id,
 };
 use super::responses::{
-    ClusterResponse, FailDiskResponse, FaultInfo, FaultList, HealResponse, InjectResponse,
-    NodeResponse, ReleaseResponse, RepairDiskResponse,
+    AnyFault, ClientFaultInfo, ClusterResponse, FailDiskResponse, FaultList, HealResponse,
+    InjectResponse, NodeResponse, ReleaseResponse, RepairDiskResponse,
 };
 use crate::driver::ClusterDriver;
 use crate::{Cluster, FaultId, Faults};
@@ -79,6 +79,7 @@ operations! {
     slow __path_slow [400, 404, 409],
     hold __path_hold [400, 404, 409],
     drop_messages __path_drop_messages [400, 404, 409],
+    client_fault __path_client_fault [400, 404, 409],
     release __path_release [400, 404],
     heal __path_heal [400],
     fail_disk __path_fail_disk [400, 404, 409],
@@ -128,33 +129,37 @@ fn get_openapi(_: &Api, _: &ApiRequest) -> ApiResult {
     json(&super::openapi::document().map_err(ApiError::internal)?)
 }
 
-/// List active network faults
+/// List active network and client faults
 #[utoipa::path(get, path = "/faults",
     responses((status = OK, description = "Success.", body = FaultList)))]
 fn list_faults(api: &Api, _: &ApiRequest) -> ApiResult {
-    json(&FaultList::from(api.faults.list()))
+    json(&FaultList::all(&api.faults))
 }
 
-/// Remove all network faults
+/// Remove all network and client faults
 ///
 /// Held messages are delivered. Nodes and disks are not affected.
 #[utoipa::path(delete, path = "/faults",
     responses((status = OK, description = "Success.", body = HealResponse)))]
 fn delete_faults(api: &Api, request: &ApiRequest) -> ApiResult {
     let EmptyRequest {} = request.json()?;
-    json(&HealResponse { ended: api.faults.heal(|_| true) })
+    let network = api.faults.heal(|_| true);
+    let client = api.faults.client.clear().map_err(ApiError::internal)?;
+    json(&HealResponse { ended: network + client })
 }
 
-/// Get a network fault
+/// Get a network or client fault
 #[utoipa::path(get, path = "/faults/{id}",
     params(("id" = u64, Path)),
-    responses((status = OK, description = "Success.", body = FaultInfo)))]
+    responses((status = OK, description = "Success.", body = AnyFault)))]
 fn get_fault(api: &Api, request: &ApiRequest) -> ApiResult {
     let id = fault_id(&request.uri)?;
-    json(&FaultInfo::from(api.faults.get(id).ok_or_else(|| unknown_fault(id))?))
+    let network = api.faults.get(id).map(AnyFault::from);
+    let fault = network.or_else(|| api.faults.client.table.get(id.0).map(AnyFault::from));
+    json(&fault.ok_or_else(|| unknown_fault(id))?)
 }
 
-/// Remove a network fault
+/// Remove a network or client fault
 ///
 /// Held messages are delivered in order, unless `lost` is set.
 #[utoipa::path(delete, path = "/faults/{id}",
@@ -246,7 +251,19 @@ fn drop_messages(api: &Api, request: &ApiRequest) -> ApiResult {
     api.inject(request, "drop")
 }
 
-/// Remove a network fault
+/// Inject a fault into client requests
+///
+/// Responds once every running broker applies it. `GET /faults/{id}` reports its hits.
+#[utoipa::path(post, path = "/faults/client", request_body = ClientFault,
+    responses((status = OK, description = "Success.", body = ClientFaultInfo)))]
+fn client_fault(api: &Api, request: &ApiRequest) -> ApiResult {
+    let ids = api.perform(&request.action("client-fault")?)?.fault_ids;
+    let fault = ids.first().and_then(|id| api.faults.client.table.get(*id));
+    let fault = fault.ok_or_else(|| ApiError::conflict("another request has removed the fault"))?;
+    json(&ClientFaultInfo::from(fault))
+}
+
+/// Remove a network or client fault
 ///
 /// Equivalent to `DELETE /faults/{id}`.
 #[utoipa::path(post, path = "/faults/release", request_body = Release,
@@ -261,7 +278,7 @@ fn release(api: &Api, request: &ApiRequest) -> ApiResult {
     removed.reduce(|earlier, later| later.or(earlier)).unwrap_or_else(|| json(&()))
 }
 
-/// Remove all network faults
+/// Remove all network and client faults
 ///
 /// Equivalent to `DELETE /faults`.
 #[utoipa::path(post, path = "/faults/heal", request_body = EmptyRequest,
@@ -323,6 +340,9 @@ impl Api {
     }
 
     fn remove(&self, id: FaultId, discard: bool) -> ApiResult {
+        if let Some(fault) = self.faults.client.remove(id.0).map_err(ApiError::internal)? {
+            return json(&ReleaseResponse { ended: fault.into() });
+        }
         let fault = if discard { self.faults.end_and_discard(id) } else { self.faults.end(id) };
         json(&ReleaseResponse { ended: fault.ok_or_else(|| unknown_fault(id))?.into() })
     }

@@ -5,8 +5,8 @@
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use testkit_model::Snapshot;
 use testkit_model::snapshot::State;
+use testkit_model::{ActiveClientFault, ClientFault, Snapshot};
 use utoipa::ToSchema;
 
 use crate::{Cluster, Fault, FaultKind, Faults, Hosting, Plane};
@@ -30,7 +30,7 @@ pub(super) struct InjectResponse {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Ended)]
 pub(super) struct ReleaseResponse {
-    pub ended: FaultInfo,
+    pub ended: AnyFault,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -58,13 +58,80 @@ pub(super) struct RepairDiskResponse {
     pub repaired: usize,
 }
 
-/// Network faults, oldest first.
+/// Faults, oldest first.
 #[derive(Serialize, ToSchema)]
-pub(super) struct FaultList(Vec<FaultInfo>);
+pub(super) struct FaultList(Vec<AnyFault>);
+
+impl FaultList {
+    /// The active network and client faults.
+    pub fn all(faults: &Faults) -> Self {
+        let mut all = Self::from(faults.list());
+        all.0.extend(faults.client.table.list().into_iter().map(AnyFault::from));
+        all.0.sort_by_key(|fault| match fault {
+            AnyFault::Network(fault) => fault.id,
+            AnyFault::Client(fault) => fault.id,
+        });
+        all
+    }
+}
 
 impl From<Vec<Fault>> for FaultList {
     fn from(faults: Vec<Fault>) -> Self {
-        Self(faults.into_iter().map(FaultInfo::from).collect())
+        Self(faults.into_iter().map(AnyFault::from).collect())
+    }
+}
+
+/// A network or client fault, distinguished by `kind`.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+pub(super) enum AnyFault {
+    Network(FaultInfo),
+    Client(ClientFaultInfo),
+}
+
+impl From<Fault> for AnyFault {
+    fn from(fault: Fault) -> Self {
+        Self::Network(fault.into())
+    }
+}
+
+impl From<ActiveClientFault> for AnyFault {
+    fn from(fault: ActiveClientFault) -> Self {
+        Self::Client(fault.into())
+    }
+}
+
+/// An active client fault: the fields of `ClientFault`, and these.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ClientFaultInfo {
+    id: u64,
+    /// Always `client`.
+    kind: &'static str,
+    /// Number of requests affected, on all brokers.
+    hits: u64,
+    /// Number of matching requests, including those let through, until `count` was reached.
+    matched: u64,
+    /// Whether the fault has reached its `count`.
+    exhausted: bool,
+    /// A one-line description.
+    summary: String,
+    // The schema of `ClientFault` rejects other fields, so it cannot be combined with these.
+    #[serde(flatten)]
+    #[schema(value_type = Object)]
+    fault: ClientFault,
+}
+
+impl From<ActiveClientFault> for ClientFaultInfo {
+    fn from(active: ActiveClientFault) -> Self {
+        Self {
+            id: active.id,
+            kind: "client",
+            hits: active.hits,
+            matched: active.matched,
+            exhausted: active.is_exhausted(),
+            summary: active.to_string(),
+            fault: active.fault,
+        }
     }
 }
 
@@ -182,7 +249,7 @@ impl ClusterResponse {
         };
         let (source, links) = (cluster.snapshot_source(), links(&cluster, faults));
         drop(cluster);
-        Self { mode, snapshot: source.snapshot(internal), links, faults: faults.list().into() }
+        Self { mode, snapshot: source.snapshot(internal), links, faults: FaultList::all(faults) }
     }
 }
 

@@ -194,18 +194,6 @@ async fn serve_connection(
     relay(registry, endpoints, first, reads, writes).await;
 }
 
-/// The command that has the closest effect on clients to a `Hold` or `Drop` fault.
-fn client_fault_hint(kind: FaultKind) -> String {
-    let (action, api) = match kind {
-        FaultKind::Hold(Message::Request(api)) => ("black-hole", api),
-        FaultKind::Hold(Message::Answer(api)) => ("delay --when after --delay-ms 5000", api),
-        FaultKind::Drop(Message::Request(api)) => ("disconnect", api),
-        FaultKind::Drop(Message::Answer(api)) => ("drop-response", api),
-        _ => return "highwater fault client --help".to_owned(),
-    };
-    format!("highwater fault client {action} --api {}", api.name())
-}
-
 impl Faults {
     /// Injects a fault.
     ///
@@ -227,10 +215,9 @@ impl Faults {
             }
             FaultKind::Hold(message) | FaultKind::Drop(message) => {
                 let Some(plane) = message.plane() else {
-                    let hint = client_fault_hint(kind);
                     bail!(
                         "nodes never send {message} to each other, and clients bypass the proxy; \
-                         use a client fault instead: {hint}"
+                         use a client fault to affect a client's requests"
                     );
                 };
                 ensure!(

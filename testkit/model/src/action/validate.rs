@@ -191,7 +191,8 @@ impl Intercept {
             plane.is_some(),
             "message",
             "nodes never send {name} to each other, and clients bypass the proxy; use a client \
-             fault to affect a client's requests"
+             fault instead, such as: highwater fault client {}",
+            message.closest_client_fault(drops)
         );
         require!(
             self.plane.is_none() || self.plane == plane,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::ClientFault;
-use crate::{NodeId, Target};
+use crate::{Error, NodeId, Target};
 
 /// A client fault that has been injected and not yet removed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
@@ -93,12 +93,13 @@ impl ClientFaultTable {
             *snapshot = metadata()?;
         }
         let mut entries = self.entries.lock();
-        ensure!(
-            entries.len() < Self::MAX_FAULTS,
-            "a cluster can have at most {} client faults, including exhausted ones; release some \
-             or heal",
-            Self::MAX_FAULTS
-        );
+        if entries.len() >= Self::MAX_FAULTS {
+            bail!(Error::wrong_state(format!(
+                "a cluster can have at most {} client faults, including exhausted ones; release \
+                 some or heal",
+                Self::MAX_FAULTS
+            )));
+        }
         let id = next_id();
         let active = ActiveClientFault { id, hits: 0, matched: 0, fault: fault.canonical() };
         let random = SplitMix64::seed_from_u64(fault.seed);
