@@ -91,10 +91,12 @@ pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
     let holds_work = HOLDS_WORK_ON_REAL.contains(&scenario.name);
     let mut demands = scenario.demands.iter().copied();
     demands.find(|capability| match capability {
-        Capability::Cut | Capability::FailDisk | Capability::Connections => false,
+        Capability::Cut
+        | Capability::FailDisk
+        | Capability::LosePower
+        | Capability::Connections => false,
         Capability::Hold => !holds_work,
-        Capability::LosePower
-        | Capability::AskController
+        Capability::AskController
         | Capability::Events
         | Capability::ExactMoments
         | Capability::ChangeVoters => true,

@@ -78,6 +78,26 @@ fn power_loss_discards_exactly_the_unsynced_writes() -> Result<()> {
 }
 
 #[test]
+fn a_flushed_segment_survives_a_power_loss_and_the_active_one_does_not() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).in_one_process().with_faults(true).start()?;
+    cluster.create_topic("rolled", &[&[1]], &[("segment.ms", "1")])?;
+    for value in ["sealed", "active"] {
+        std::thread::sleep(Duration::from_millis(5));
+        write(&cluster, "rolled", value);
+    }
+    let checkpoint = cluster.data_dir(1).join("recovery-point-offset-checkpoint");
+    retry("the flush of the sealed segment", || {
+        let text = std::fs::read_to_string(&checkpoint)?;
+        ensure!(text.contains("rolled 0 1\n"), "{text}");
+        Ok(())
+    });
+    cluster.power_loss(1)?;
+    assert_eq!(stored(&cluster, 1, "rolled"), ["sealed"]);
+    Ok(())
+}
+
+#[test]
 fn files_of_an_earlier_run_count_as_synced_and_its_faults_end() -> Result<()> {
     let _permit = permit::shared();
     let dir = tempfile::tempdir()?;

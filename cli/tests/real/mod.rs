@@ -23,6 +23,7 @@ mod follower_fetching;
 mod group_failover;
 mod group_kcat;
 mod groups;
+mod historical_bugs;
 mod log_dirs;
 #[cfg(target_os = "linux")]
 mod memory;

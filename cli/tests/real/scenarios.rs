@@ -30,6 +30,7 @@ scenario_tests! {
     truncation_epoch_mismatch_t09
     truncation_stale_fetch_response_t10
     truncation_behind_log_start_t11
+    truncation_power_loss_t12
     high_watermark_propagation_h01
     high_watermark_monotonic_offsets_h02
     high_watermark_below_min_isr_h06
@@ -47,6 +48,8 @@ scenario_tests! {
     fetch_session_lifecycle_s01
     fetch_session_errors_s04
     fetch_early_completion_f04
+    fetch_leader_dies_under_parked_fetch
+    fetch_truncation_during_sendfile
     fetch_list_offsets_f07
     fetch_rack_aware_k01
     fetch_lagging_follower_k02

@@ -63,6 +63,8 @@ pub(crate) const ENTRIES: &[Entry] = &[
     script("fetch/session-lifecycle", fetch::session_lifecycle::SCENARIO),
     script("fetch/session-errors", fetch::session_errors::SCENARIO),
     script("fetch/early-completion", fetch::early_completion::SCENARIO),
+    script("fetch/leader-dies-under-parked-fetch", fetch::leader_dies::SCENARIO),
+    script("fetch/truncation-during-sendfile", fetch::truncated_during_sendfile::SCENARIO),
     script("fetch/list-offsets", fetch::list_offsets::SCENARIO),
     script("fetch/rack-aware", fetch::rack_aware::SCENARIO),
     script("fetch/lagging-follower", fetch::lagging_follower::SCENARIO),

@@ -55,23 +55,30 @@ impl Simulation {
         self.repair_disk(id)
     }
 
-    /// Delays each sync of a node's log directories, until [`Simulation::repair_disk`].
+    /// Delays each sync of a node's log directories, until [`Simulation::repair_disk`]. A
+    /// dedicated controller is instead blocked for `latency` after each write to its metadata log.
     ///
     /// # Errors
     /// If the node does not exist.
     pub fn slow_disk(&mut self, id: NodeId, latency: Duration) -> Result<()> {
-        self.existing(id)?;
+        let node = self.existing(id)?;
+        if !node.is_broker() {
+            node.quorum_storage.set_latency(latency);
+            return Ok(());
+        }
         self.stall_syncs(id, latency);
         self.reschedule_disk_jobs(id)
     }
 
-    /// Makes every write that grows a file in a node's log directories fail, until
-    /// [`Simulation::repair_disk`]. The node exits when all its log directories are offline.
+    /// Makes every write that grows one of a node's files fail, until [`Simulation::repair_disk`].
+    /// The node exits when all its log directories are offline, or it cannot write its metadata log.
     ///
     /// # Errors
     /// If the node does not exist.
     pub fn full_disk(&mut self, id: NodeId) -> Result<()> {
-        self.existing(id)?.disk.set_full(true);
+        let node = self.existing(id)?;
+        node.disk.set_full(true);
+        node.quorum_storage.set_full(true);
         Ok(())
     }
 
@@ -80,8 +87,20 @@ impl Simulation {
     /// # Errors
     /// If the node does not exist.
     pub fn repair_disk(&mut self, id: NodeId) -> Result<()> {
-        self.existing(id)?.disk.heal();
+        let node = self.existing(id)?;
+        node.disk.heal();
+        node.quorum_storage.set_full(false);
         self.slow_disk(id, Duration::ZERO)
+    }
+
+    /// Blocks a node for the time that its writes to the metadata log have taken.
+    pub(super) fn wait_for_metadata_log(&mut self, id: NodeId) {
+        let now = self.now();
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        let spent = node.quorum_storage.take_spent();
+        if !spent.is_zero() {
+            node.busy_until = node.busy_until.max(now + spent);
+        }
     }
 
     /// Applies a new sync latency to the background jobs at once.

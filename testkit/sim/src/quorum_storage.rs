@@ -2,6 +2,7 @@
 //! loss, along with a random prefix of the unsynced appends.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use controller::quorum::{
     HardState, LogEntry, MemoryQuorumStorage, QuorumError, QuorumSnapshot, QuorumStorage,
@@ -17,6 +18,22 @@ struct State {
     durable: MemoryQuorumStorage,
     /// Appends not yet applied to `durable`, oldest first.
     unsynced: Vec<Vec<LogEntry>>,
+    is_full: bool,
+    /// The latency of each write, accumulated in `spent`.
+    latency: Duration,
+    spent: Duration,
+}
+
+impl State {
+    /// Applies the disk faults to a write of entries, a vote or a snapshot.
+    fn before_write(&mut self) -> Result<(), QuorumError> {
+        self.spent += self.latency;
+        if self.is_full {
+            let source = std::io::ErrorKind::StorageFull.into();
+            return Err(QuorumError::Io { path: "the metadata log".to_owned(), source });
+        }
+        Ok(())
+    }
 }
 
 /// In-memory [`QuorumStorage`]. Clones share state, so it survives controller restarts.
@@ -47,6 +64,23 @@ impl SimQuorumStorage {
         }
         state.seen = state.durable.clone();
         Ok(())
+    }
+
+    pub(super) fn set_full(&self, is_full: bool) {
+        self.state.lock().is_full = is_full;
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.state.lock().is_full
+    }
+
+    pub(super) fn set_latency(&self, latency: Duration) {
+        self.state.lock().latency = latency;
+    }
+
+    /// Returns and resets the time that writes have taken.
+    pub(super) fn take_spent(&self) -> Duration {
+        std::mem::take(&mut self.state.lock().spent)
     }
 
     /// Applies a power loss that keeps none of the unsynced appends.
@@ -88,6 +122,7 @@ impl QuorumStorage for SimQuorumStorage {
 
     fn append(&mut self, entries: &[LogEntry]) -> Result<(), QuorumError> {
         let mut state = self.state.lock();
+        state.before_write()?;
         state.seen.append(entries)?;
         state.unsynced.push(entries.to_vec());
         Ok(())
@@ -95,6 +130,7 @@ impl QuorumStorage for SimQuorumStorage {
 
     fn set_hard_state(&mut self, hard_state: HardState) -> Result<(), QuorumError> {
         let mut state = self.state.lock();
+        state.before_write()?;
         state.seen.set_hard_state(hard_state)?;
         // After a crash, the commit index must not exceed the end of the durable log.
         let commit = hard_state.commit.min(state.durable.last_index());
@@ -103,6 +139,7 @@ impl QuorumStorage for SimQuorumStorage {
 
     fn install_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
         let mut state = self.state.lock();
+        state.before_write()?;
         state.unsynced.clear();
         state.durable.install_snapshot(snapshot)?;
         state.seen.install_snapshot(snapshot)
@@ -110,6 +147,7 @@ impl QuorumStorage for SimQuorumStorage {
 
     fn create_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
         let mut state = self.state.lock();
+        state.before_write()?;
         state.durable.create_snapshot(snapshot)?;
         state.seen.create_snapshot(snapshot)
     }

@@ -110,10 +110,16 @@ impl Simulation {
             return Ok(());
         };
         let mut effects = ControllerEffects::default();
-        process
-            .controller
-            .drain(now, &mut effects)
-            .with_context(|| format!("the controller of node {id} failed"))?;
+        let drained = process.controller.drain(now, &mut effects);
+        if drained.is_err() && self.nodes[&id].quorum_storage.is_full() {
+            // Like the real host, exit if the metadata log cannot be written.
+            return self.crash(id, crate::disk::CrashKind::KeepPageCache);
+        }
+        drained.with_context(|| format!("the controller of node {id} failed"))?;
+        self.wait_for_metadata_log(id);
+        let Some(process) = self.process(id) else {
+            return Ok(());
+        };
         let mut replies = Vec::new();
         for (token, reply) in effects.replies {
             if let Some((_, rpc)) = process.serving.remove(&token.0) {

@@ -345,6 +345,11 @@ pub trait Backend {
         None
     }
 
+    /// Scrapes a node's metrics, if the backend exposes them.
+    fn metrics(&self, _node: Node) -> Option<crate::real::metrics::MetricsPage> {
+        None
+    }
+
     /// Waits for the response to a pending request.
     fn answer(&mut self, sent: PendingRequest) -> Result<ResponseBody>;
 

@@ -109,6 +109,7 @@ impl RealBackend<Cluster> {
         let builder = builder
             .set("highwater.trace.file", trace.path().display())
             .timeout(WAIT_TIMEOUT)
+            .with_metrics(true)
             .with_faults(true);
         Ok(Self { trace: Some(trace), ..Self::on(builder.start()?) })
     }
@@ -198,7 +199,9 @@ impl<C: RealCluster> Backend for RealBackend<C> {
         let is_ours = self.cluster.ours().is_some();
         match capability {
             Capability::Connections => true,
-            Capability::Cut | Capability::Hold | Capability::FailDisk => is_ours,
+            Capability::Cut | Capability::Hold | Capability::FailDisk | Capability::LosePower => {
+                is_ours
+            }
             _ => false,
         }
     }
@@ -253,6 +256,10 @@ impl<C: RealCluster> Backend for RealBackend<C> {
 
     fn kill(&mut self, node: Node) -> Result<()> {
         self.cluster.kill(node)
+    }
+
+    fn lose_power(&mut self, node: Node) -> Result<()> {
+        self.ours()?.power_loss(node)
     }
 
     fn start(&mut self, node: Node) -> Result<()> {
@@ -353,6 +360,15 @@ impl<C: RealCluster> Backend for RealBackend<C> {
     fn hang_up(&mut self, sent: PendingRequest) -> Result<()> {
         self.waiting.remove(&sent.0).context("the request is not pending")?;
         Ok(())
+    }
+
+    fn waiting_fetches(&self, node: Node) -> Option<usize> {
+        let name = "kafka_server_delayedoperationpurgatory_numdelayedoperations";
+        self.metrics(node)?.get(name, &[("delayedOperation", "Fetch")]).map(|count| count as usize)
+    }
+
+    fn metrics(&self, node: Node) -> Option<crate::real::metrics::MetricsPage> {
+        self.cluster.ours()?.metrics(node).ok()
     }
 
     fn answer(&mut self, sent: PendingRequest) -> Result<ResponseBody> {

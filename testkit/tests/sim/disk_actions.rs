@@ -79,3 +79,31 @@ fn a_full_disk_stops_the_node_and_a_wipe_replaces_it() -> Result<()> {
     assert!(simulation.full_disk(NodeId(9)).unwrap_err().to_string().contains("no node 9"));
     Ok(())
 }
+
+#[test]
+fn a_dedicated_controller_is_delayed_by_a_slow_disk_and_stopped_by_a_full_one() -> Result<()> {
+    const CONTROLLER: NodeId = NodeId(3000);
+    let config = SimConfig { nodes: 1, ..SimConfig::new(3) };
+    let mut simulation = Simulation::with_controllers(config, 1)?;
+    simulation.wait_until_all_live()?;
+    let latency = Duration::from_millis(300);
+    let earliest = simulation.after(latency);
+    simulation.slow_disk(CONTROLLER, latency)?;
+    for topic in ["a", "b"] {
+        simulation.create_topic(topic, &[&[1]], &[])?;
+    }
+    assert!(simulation.now() >= earliest);
+
+    simulation.full_disk(CONTROLLER)?;
+    simulation.send_to_controller(5, testkit::client::new_topic_request("c", 1, 1));
+    until(&mut simulation, "an exit", |simulation| {
+        simulation.node(CONTROLLER).running().is_none()
+    })?;
+    simulation.repair_disk(CONTROLLER)?;
+    simulation.start(CONTROLLER)?;
+    simulation.run_for(Duration::from_secs(3))?;
+    simulation.create_topic("d", &[&[1]], &[])?;
+    assert!(simulation.partition_image("b", 0).is_some());
+    assert!(simulation.partition_image("c", 0).is_none());
+    Ok(())
+}

@@ -1,8 +1,6 @@
 //! T12 (KAFKA-16541): after a power loss, the leader epoch checkpoint may list epochs whose records
 //! were never flushed. Recovery drops the epochs that start beyond the log end, and replication
 //! restores them with the records.
-//!
-//! Only the simulator supports power loss.
 
 use anyhow::Result;
 use testkit::backend::{CONSUMER, Capability, ClusterRequirements, FetchParams};

@@ -1,0 +1,127 @@
+//! F08: a consumer stalls in the middle of a response that is far larger than the socket buffers.
+//! Meanwhile an unclean election makes the broker truncate those records and replicate others in
+//! their place. The new batches have the same sizes, so a response that mixed old and new ones would
+//! pass every CRC check. The consumer must receive exactly the old ones.
+//!
+//! The broker's count of sent bytes proves that the response was still being sent. The simulator has
+//! no socket buffers and sends a response at once, so it shows only what the clients observe.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use testkit::backend::{
+    Backend, Between, CONSUMER, Capability, FetchParams, Node, PendingRequest, Uuid, one_fetch,
+};
+
+use crate::runner::{Runner, TOPIC};
+use crate::{DEFAULTS, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "fetch/truncation-during-sendfile",
+    rules: &["F08", "T05", "C05"],
+    title: "a response in flight keeps its records when the log is truncated under it",
+    replicas: &[OLD_LEADER, NEW_LEADER],
+    configs: &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
+    needs: testkit::backend::ClusterRequirements {
+        settings: &[
+            ("unclean.leader.election.enable", "true"),
+            ("socket.send.buffer.bytes", "65536"),
+        ],
+        ..DEFAULTS.needs
+    },
+    demands: &[Capability::Cut],
+    script,
+    ..DEFAULTS
+};
+
+/// Node 1 has no replica and is never isolated, so its metadata stays current.
+const OLD_LEADER: Node = 3;
+const NEW_LEADER: Node = 2;
+/// The offsets that are truncated and rewritten. Offset 0, in the same segment, is kept.
+const REWRITTEN: Range<i64> = 1..9;
+const RECORD_BYTES: usize = 512 * 1024;
+
+fn script(runner: &mut Runner<'_>) -> Result<()> {
+    runner.until_leader(OLD_LEADER)?;
+    runner.produce(-1, &["kept"])?;
+    runner.isolate(OLD_LEADER, Between::Brokers)?;
+    let old = write_large(runner, OLD_LEADER, 'a')?;
+    runner.until_isr(&[OLD_LEADER])?;
+    runner.until_high_watermark(OLD_LEADER, REWRITTEN.end)?;
+    let stalled = start_stalled_fetch(runner)?;
+    let last = FetchParams { offset: REWRITTEN.end - 1, ..CONSUMER };
+    let other = runner.fetch(OLD_LEADER, last)?;
+    runner.assert("other connections are served", other.records[..] == old[old.len() - 1..])?;
+
+    runner.isolate(OLD_LEADER, Between::Controllers)?;
+    runner.until_leader(NEW_LEADER)?;
+    let new = write_large(runner, NEW_LEADER, 'b')?;
+    runner.heal()?;
+    runner.until_isr(&[NEW_LEADER, OLD_LEADER])?;
+    runner.until_high_watermark(OLD_LEADER, REWRITTEN.end)?;
+    let log = runner.read_replica(OLD_LEADER)?;
+    runner.assert("b3 has replaced the records in its log", log.get(1..) == Some(&new[..]))?;
+    let other = runner.fetch(OLD_LEADER, last)?;
+    runner.assert(
+        "other connections get the new records",
+        other.records[..] == new[new.len() - 1..],
+    )?;
+
+    let received = finish_stalled_fetch(runner, stalled)?;
+    runner.assert("the consumer receives exactly the original records", received == old)?;
+    runner.produce(-1, &["after"])?;
+    runner.until_log_end(OLD_LEADER, REWRITTEN.end + 1)?;
+    let isr = runner.partition()?.isr;
+    runner.assert_eq("b3's log directory is still online", &isr, &vec![NEW_LEADER, OLD_LEADER])
+}
+
+/// Produces one batch per offset in [`REWRITTEN`], and returns their records.
+fn write_large(runner: &mut Runner<'_>, node: Node, fill: char) -> Result<Vec<(i64, String)>> {
+    runner
+        .step(&format!("produce large records of '{fill}' at {REWRITTEN:?} to b{node}, acks=1"))?;
+    let padding = if runner.can(Capability::Connections) { RECORD_BYTES } else { 100 };
+    let mut records = Vec::new();
+    for offset in REWRITTEN {
+        let value = [format!("{offset}{}", fill.to_string().repeat(padding))];
+        let written = runner.backend.produce_to(node, TOPIC, 1, &value, Duration::from_secs(10))?;
+        ensure!((written.error_code, written.base_offset) == (0, offset), "{written:?}");
+        records.extend(value.map(|value| (offset, value)));
+    }
+    Ok(records)
+}
+
+fn start_stalled_fetch(runner: &mut Runner<'_>) -> Result<PendingRequest> {
+    runner.step("a consumer fetches all of them from b3, and does not read the response yet")?;
+    let params = FetchParams { offset: REWRITTEN.start, ..CONSUMER };
+    let mut request = one_fetch(TOPIC, Uuid::ZERO, params, Duration::ZERO);
+    request.max_bytes = i32::MAX;
+    request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+    runner.backend.send(OLD_LEADER, params.version, request.into())
+}
+
+/// Reads the response. On real sockets, also asserts that b3 only now finishes sending it.
+fn finish_stalled_fetch(
+    runner: &mut Runner<'_>,
+    stalled: PendingRequest,
+) -> Result<Vec<(i64, String)>> {
+    runner.step("the consumer reads its response")?;
+    if !runner.can(Capability::Connections) {
+        return Ok(runner.backend.fetched(stalled, REWRITTEN.start)?.records);
+    }
+    // A platform without `sendfile` has not used it for the earlier responses either.
+    let way = if sent_bytes(runner.backend, "sendfile")? > 0.0 { "sendfile" } else { "write" };
+    let before = sent_bytes(runner.backend, way)?;
+    let records = runner.backend.fetched(stalled, REWRITTEN.start)?.records;
+    // The transcript's own fetches would add to the count, so nothing is printed until here.
+    let half = (REWRITTEN.count() * RECORD_BYTES / 2) as f64;
+    runner.until(&format!("b3 has finished the {way} calls that were in progress"), |backend| {
+        sent_bytes(backend, way).is_ok_and(|after| after - before > half)
+    })?;
+    Ok(records)
+}
+
+fn sent_bytes(backend: &dyn Backend, way: &str) -> Result<f64> {
+    let metrics = backend.metrics(OLD_LEADER).context("b3 serves no metrics")?;
+    Ok(metrics.sum("highwater_network_sent_bytes_total", &[("way", way)]))
+}
