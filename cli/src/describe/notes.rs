@@ -29,6 +29,15 @@ pub(super) fn node_failures(snapshot: &Snapshot) -> Vec<String> {
         for dir in node.log_dirs.iter().filter(|dir| dir.failed) {
             lines.push(format!("node {}: log directory {} has failed", node.id, dir.path));
         }
+        if node.disk_full {
+            lines.push(format!("node {}: the disk is full", node.id));
+        }
+        if node.disk_latency_ms > 0 {
+            lines.push(format!(
+                "node {}: each sync is delayed by {} ms",
+                node.id, node.disk_latency_ms
+            ));
+        }
     }
     for (node, error) in &snapshot.unresponsive {
         lines.push(format!("node {node} is not responding: {error}"));

@@ -76,6 +76,8 @@ fn a_lost_quorum_failures_and_min_isr_are_explained() {
     (cluster["active_controller"], cluster["stale"]) = (Value::Null, true.into());
     cluster["silent"] = json!({ "2": "timed out" });
     cluster["nodes"][1]["log_dirs"] = json!([{ "path": "/d\x1b[2J", "taken_away": true }]);
+    cluster["nodes"][1]["disk_full"] = true.into();
+    cluster["nodes"][1]["disk_latency_ms"] = 250.into();
     let replica = &mut cluster["topics"][0]["partitions"][0]["replicas"][1];
     (replica["isr"], replica["min_isr"]) = (json!([2]), 2.into());
     replica["waiting_for"] = json!({ "replicas": [], "below_min_isr": true });
@@ -83,6 +85,8 @@ fn a_lost_quorum_failures_and_min_isr_are_explained() {
     for line in [
         "active controller: no quorum (1 of 1 controllers responding)",
         "node 2: log directory /d\\u{1b}[2J has failed",
+        "node 2: the disk is full",
+        "node 2: each sync is delayed by 250 ms",
         "node 2 is not responding: timed out",
         "quorum: node 3000 acts as leader in epoch 1, but no majority has confirmed it",
         "t-0: node 2 has ISR 2, but the controller has 2,3",

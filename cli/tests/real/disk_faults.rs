@@ -131,6 +131,7 @@ fn a_slow_disk_delays_only_synced_writes_and_not_a_power_loss() -> Result<()> {
         cluster.slow_disk(1, latency)?;
         write(&cluster, "synced", "delayed");
         assert!(started.elapsed() >= latency);
+        assert_eq!(cluster.snapshot(false).nodes[0].disk_latency_ms, 200);
 
         cluster.slow_disk(1, MAX_LATENCY)?;
         let mut waiting = cluster.client(1)?;
@@ -157,6 +158,7 @@ fn a_full_disk_stops_the_node_and_loses_nothing() -> Result<()> {
         let result = try_write(&cluster, "cached", "rejected");
         assert!(!matches!(result, Ok(ErrorCode::None)));
         wait_for_exit(&mut cluster, 1)?;
+        assert!(cluster.snapshot(false).nodes[0].disk_full);
         cluster.repair_disk(1)?;
         cluster.start(1)?;
         write(&cluster, "cached", "after");

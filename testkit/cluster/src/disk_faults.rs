@@ -10,6 +10,7 @@ use broker::config::{BrokerConfig, merge};
 use broker::host::FAULT_DIR_KEY;
 use storage::faults::FaultDir;
 use storage::{RealDisk, checkpoint};
+use testkit_model::snapshot::Node;
 
 use crate::{Cluster, MAX_LATENCY, NodeId, NodeSpec, Supervisor};
 
@@ -49,8 +50,16 @@ impl Supervisor {
     }
 
     /// Ends a node's slow and full disk faults, and returns how many of the two were active.
-    pub(crate) fn end_io_faults(&self, node: NodeId) -> Result<usize> {
+    pub(crate) fn end_io_faults(&mut self, node: NodeId) -> Result<usize> {
+        self.slow_disks.remove(&node);
         Ok(self.spec(node)?.fault_dir().map_or(Ok(0), |dir| dir.repair())?)
+    }
+
+    /// Adds a node's slow and full disk faults to its description.
+    pub(crate) fn describe_disk(&self, node: &mut Node) {
+        node.disk_full = self.fault_dir(node.id).is_ok_and(|dir| dir.is_full().unwrap_or(false));
+        let latency = self.slow_disks.get(&node.id).copied().unwrap_or_default();
+        node.disk_latency_ms = latency.as_millis() as u64;
     }
 
     /// Whether an injected disk fault can explain an exit of the node.
@@ -115,7 +124,9 @@ impl Cluster {
             latency <= MAX_LATENCY,
             "a disk latency of {latency:?} is too long; use at most {MAX_LATENCY:?}"
         );
-        Ok(self.supervisor.fault_dir(node)?.set_sync_latency(latency)?)
+        self.supervisor.fault_dir(node)?.set_sync_latency(latency)?;
+        self.supervisor.slow_disks.insert(node, latency);
+        Ok(())
     }
 
     /// Makes every write that grows one of a node's files fail with ENOSPC, across restarts, until

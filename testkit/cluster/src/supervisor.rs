@@ -144,6 +144,8 @@ pub struct Supervisor {
     stopping: BTreeMap<NodeId, Weak<()>>,
     shared_runtime: Option<Runtime>,
     agent_server: Option<AgentServer>,
+    /// The sync latency of each node that has a slow disk.
+    pub(crate) slow_disks: BTreeMap<NodeId, Duration>,
 }
 
 impl Supervisor {
@@ -156,7 +158,7 @@ impl Supervisor {
         cluster_id: Option<String>,
         specs: BTreeMap<NodeId, NodeSpec>,
     ) -> Self {
-        let (running, failed, draining, stopping, shared_runtime, agent_server) =
+        let (running, failed, draining, stopping, shared_runtime, agent_server, slow_disks) =
             Default::default();
         Self {
             hosting,
@@ -168,6 +170,7 @@ impl Supervisor {
             stopping,
             shared_runtime,
             agent_server,
+            slow_disks,
         }
     }
 

@@ -74,6 +74,12 @@ pub struct Node {
     pub pid: Option<u32>,
     /// The log directories of a real Highwater node.
     pub log_dirs: Vec<LogDir>,
+    /// Whether it has an injected full disk.
+    #[serde(default)]
+    pub disk_full: bool,
+    /// The injected delay of each sync, or 0.
+    #[serde(default)]
+    pub disk_latency_ms: u64,
 }
 
 /// A log directory.

@@ -64,7 +64,6 @@ impl Simulation {
         let node = self.existing(id)?;
         if !node.is_broker() {
             node.quorum_storage.set_latency(latency);
-            return Ok(());
         }
         self.stall_syncs(id, latency);
         self.reschedule_disk_jobs(id)

@@ -39,6 +39,8 @@ fn describe(node: &SimNode) -> Node {
     let mut described = Node::default();
     (described.id, described.state) = (node.id.get(), state);
     (described.broker, described.controller) = (node.is_broker(), node.is_controller());
+    described.disk_full = node.quorum_storage.is_full();
+    described.disk_latency_ms = node.sync_latency.as_millis() as u64;
     described
 }
 

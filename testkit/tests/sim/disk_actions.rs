@@ -95,6 +95,8 @@ fn a_dedicated_controller_is_delayed_by_a_slow_disk_and_stopped_by_a_full_one() 
     assert!(simulation.now() >= earliest);
 
     simulation.full_disk(CONTROLLER)?;
+    let node = simulation.snapshot(false).node(3000).cloned().expect("the controller");
+    assert_eq!((node.disk_full, node.disk_latency_ms), (true, 300));
     simulation.send_to_controller(5, testkit::client::new_topic_request("c", 1, 1));
     until(&mut simulation, "an exit", |simulation| {
         simulation.node(CONTROLLER).running().is_none()

@@ -84,6 +84,7 @@ impl Cluster {
                 dir.failed = Supervisor::is_disk_failed(&path);
                 node.log_dirs.push(dir);
             }
+            self.supervisor.describe_disk(&mut node);
             node
         });
         SnapshotSource { nodes: nodes.collect(), agents: self.supervisor.agents().ok().cloned() }
