@@ -86,7 +86,7 @@ fn mistakes_in_steps() {
         ("- create-topic: {topic: orders}", "6:25", "already exists"),
         ("- reset\n- read-replica: {topic: orders}", "7:25", "unknown topic"),
         ("- kill:\u{a0}1", "6:3", "non-breaking"),
-        ("- kill: !include x", "6:18", "unsupported tag"),
+        ("- kill: !include x", "6:9", "unsupported tag"),
     ];
     assert_mistakes(&cases.map(|(steps, at, phrase)| (with_steps(steps), at, phrase)));
 }
