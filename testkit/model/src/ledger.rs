@@ -1,6 +1,6 @@
 //! Remembers what was produced and acknowledged, to find lost and duplicated records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::Record;
@@ -26,8 +26,8 @@ impl fmt::Display for Tally {
 
 #[derive(Debug, Default)]
 struct Produced {
-    /// The offset and value of each acknowledged record, in order of acknowledgement.
-    acknowledged: Vec<(i64, String)>,
+    /// The offset and value of each acknowledged record.
+    acknowledged: BTreeSet<(i64, String)>,
     /// For each value that was sent, the number of copies that the producer expects in the log.
     expected: BTreeMap<String, usize>,
 }
@@ -56,18 +56,14 @@ impl Ledger {
         }
     }
 
-    /// Notes a batch that was acknowledged at `base_offset`. A repeated acknowledgement of the same
+    /// Notes a batch that was acknowledged at offset `base`. A repeated acknowledgement of the same
     /// records counts once.
     pub fn acknowledged(&mut self, topic: &str, partition: i32, base: i64, values: &[String]) {
         let produced = self.entry(topic, partition);
-        let records: Vec<(i64, String)> = (base..).zip(values.iter().cloned()).collect();
-        if records.first().is_some_and(|first| produced.acknowledged.contains(first)) {
-            return;
+        for (offset, value) in (base..).zip(values) {
+            let is_new = produced.acknowledged.insert((offset, value.clone()));
+            *produced.expected.entry(value.clone()).or_default() += usize::from(is_new);
         }
-        for value in values {
-            *produced.expected.entry(value.clone()).or_default() += 1;
-        }
-        produced.acknowledged.extend(records);
     }
 
     /// Forgets a topic that was deleted.

@@ -1,5 +1,8 @@
 //! The action engine on simulated clusters. Actions are written as JSON, as in scenario files.
 
+use std::collections::BTreeSet;
+
+use replication::trace::{Event, Why};
 use serde_json::{Value, json};
 use testkit::client::{epoch_end_request, responses};
 use testkit::model::snapshot::State;
@@ -110,9 +113,12 @@ fn lose_records_removes_exactly_the_last_records_from_every_replica() {
             sim.ok(json!({ "expect": { "topic": "t", "lost": gone } }));
             sim.ok(json!({ "expect": { "topic": "other", "values": ["kept"], "isr": [1, 2, 3] } }));
             assert_eq!(sim.tally(), format!("7 acknowledged, {count} lost, 0 duplicated"));
-            let trace = sim.0.trace_text();
-            assert!(trace.to_lowercase().contains("unclean"), "seed {seed}");
-            assert_eq!(trace.contains("Truncated"), replicas.len() > 1, "seed {seed}");
+            let events = sim.0.events_since(0);
+            let is_unclean = |why| matches!(why, Why::UncleanElection | Why::LastKnownLeader);
+            assert!(events.iter().any(|entry| is_unclean(entry.event.why())), "seed {seed}");
+            let truncated = events.iter().filter(|it| matches!(it.event, Event::Truncated { .. }));
+            let truncated: BTreeSet<_> = truncated.map(|entry| entry.node).collect();
+            assert_eq!(truncated.len(), replicas.len() - 1, "seed {seed}");
         }
     }
 }
