@@ -33,6 +33,12 @@ require() {
 
 pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$@"; }
 
+# Prints the path of the debug binary. Building it with the tests' features reuses their build.
+highwater_binary() {
+    cargo test --workspace --locked --no-run --quiet >&2 &&
+        realpath "${CARGO_TARGET_DIR:-target}/debug/highwater"
+}
+
 # The external programs that ignored tests run, except Java.
 install_clients() {
     require kcat strace ip:iproute2 python3 node:nodejs npm

@@ -1,0 +1,40 @@
+//! An idempotent producer loses an acknowledgement and then its leader, and writes each record
+//! once. This example uses testkit's producer; give your own client `cluster.bootstrap()`.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::json;
+use testkit::model::{Action, Preset, Target};
+use testkit::producer::RetryingProducer;
+use testkit::real::Cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn main() -> Result<()> {
+    let mut cluster =
+        Cluster::builder().preset(Preset::Fast).in_one_process().with_faults(true).start()?;
+    cluster.create_topic("orders", &[&[1, 2, 3]], &[("min.insync.replicas", "2")])?;
+    let mut producer = RetryingProducer::new(&cluster.bootstrap(), "orders", 0)?;
+
+    // An action's arguments are the same as over HTTP and in scenario files.
+    let fault = json!({"name": "ack", "api": "Produce", "action": "drop-response", "count": 1});
+    cluster.perform(&Action::from_parts("client-fault", fault)?)?;
+    producer.send(b"first", TIMEOUT)?;
+    cluster.perform(&Action::from_parts("expect", json!({"fault": "ack", "hits": 1}))?)?;
+
+    cluster.perform(&Action::Kill(Target::leader("orders", 0)))?;
+    producer.send(b"second", TIMEOUT)?;
+
+    let log = cluster.perform(&Action::from_parts("read-replica", json!({"topic": "orders"}))?)?;
+    let records = log.records.context("read-replica returns records")?;
+    let values: Vec<String> = records.into_iter().filter_map(|record| record.value).collect();
+    assert_eq!(values, ["first", "second"]);
+    println!("the new leader has {values:?}");
+    Ok(())
+}
+
+#[test]
+fn the_example_runs() -> Result<()> {
+    main()
+}

@@ -1,0 +1,23 @@
+"""Start a Kafka-compatible Highwater cluster and inject failures into it.
+
+with Cluster() as cluster:
+    cluster.create_topic("orders")
+    cluster.client_fault("error", api="Produce", error="NOT_ENOUGH_REPLICAS", count=3)
+    run_my_producer(cluster.bootstrap)
+    assert cluster.values("orders") == ["first order"]
+"""
+
+from ._cluster import Cluster
+from ._control import ClientFault, ClientFaultAction, Control, Node, Record
+from ._http import ControlError, HighwaterError
+
+__all__ = [
+    "ClientFault",
+    "ClientFaultAction",
+    "Cluster",
+    "Control",
+    "ControlError",
+    "HighwaterError",
+    "Node",
+    "Record",
+]

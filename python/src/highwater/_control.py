@@ -1,0 +1,240 @@
+"""Typed methods for the actions of the control API."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Literal, TypeAlias
+
+from ._http import HighwaterError, HttpClient, resolve_token
+
+Node: TypeAlias = int | str
+"""A node id, or a role: "controller", "leader:TOPIC[:PARTITION]" or "coordinator:GROUP"."""
+
+Config: TypeAlias = Mapping[str, str | int | float | bool]
+
+ClientFaultAction: TypeAlias = Literal[
+    "error", "drop-response", "delay", "throttle", "disconnect", "black-hole", "stale-metadata"
+]
+
+
+@dataclass(frozen=True)
+class Record:
+    """A record in a replica's log. Keys and values are decoded as UTF-8."""
+
+    offset: int
+    leader_epoch: int
+    key: str | None
+    value: str | None
+
+
+class ClientFault:
+    """A fault that was injected into client requests."""
+
+    def __init__(self, control: "Control", fault_id: int) -> None:
+        self._control = control
+        self.id = fault_id
+
+    @property
+    def hits(self) -> int:
+        """The number of requests affected so far."""
+        return int(self._control.request("GET", f"/faults/{self.id}")["hits"])
+
+    def wait(self, hits: int = 1, *, timeout_ms: int | None = None) -> None:
+        """Waits until the fault has affected at least `hits` requests."""
+        self._control.wait(fault=str(self.id), hits=hits, timeout_ms=timeout_ms)
+
+    def remove(self) -> None:
+        """Removes the fault."""
+        self._control.request("DELETE", f"/faults/{self.id}")
+
+
+class Control:
+    """Controls a cluster that was started with `highwater up --control`.
+
+    Methods raise `ControlError` with the server's message. Those that take a `Node` return its id.
+    The default `token` is that of HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
+    """
+
+    def __init__(self, address: str, *, token: str | None = None) -> None:
+        self.control = address
+        """The control API's `host:port`."""
+        self._http = HttpClient(address, resolve_token(token))
+
+    def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
+        """Sends any request and returns the decoded response; see `GET /openapi.json`."""
+        return self._http.request(method, path, body)
+
+    def perform(self, action: str | Mapping[str, object]) -> dict[str, Any]:
+        """Performs any action, written as a step of a scenario file, and returns its outcome."""
+        return dict(self.request("POST", "/actions", action))
+
+    def _perform(self, action: str, /, **arguments: object) -> dict[str, Any]:
+        given = {key: value for key, value in arguments.items() if value is not None}
+        return self.perform({action: given})
+
+    def _on_node(self, action: str, node: Node) -> int:
+        return int(self.perform({action: node})["node"])
+
+    def create_topic(
+        self,
+        topic: str,
+        *,
+        partitions: int | None = None,
+        replication_factor: int | None = None,
+        replicas: Sequence[Sequence[int]] | None = None,
+        config: Config | None = None,
+    ) -> None:
+        """Creates a topic, by default of one partition with up to three replicas.
+
+        `replicas` lists the brokers of each partition, leader first. Waits for the leaders.
+        """
+        self._perform(
+            "create-topic",
+            topic=topic,
+            partitions=partitions,
+            replication_factor=replication_factor,
+            replicas=replicas,
+            config=dict(config or {}),
+        )
+
+    def produce(
+        self,
+        topic: str,
+        values: Sequence[str],
+        *,
+        partition: int = 0,
+        acks: Literal[1, "all"] = "all",
+    ) -> int:
+        """Produces one batch and returns its first offset."""
+        outcome = self._perform(
+            "produce", topic=topic, values=values, partition=partition, acks=acks
+        )
+        return int(outcome["offset"])
+
+    def read_replica(
+        self, topic: str, partition: int = 0, *, node: Node | None = None
+    ) -> list[Record]:
+        """Reads the log of one replica, by default the leader, including uncommitted records."""
+        return _records(self._perform("read-replica", topic=topic, partition=partition, node=node))
+
+    def values(
+        self, topic: str, partition: int = 0, *, node: Node | None = None
+    ) -> list[str | None]:
+        """The values of `read_replica`."""
+        return [record.value for record in self.read_replica(topic, partition, node=node)]
+
+    def snapshot(self, *, internal: bool = False) -> dict[str, Any]:
+        """The nodes, faults, topics and replicas, as in `highwater describe --json`."""
+        return dict(self.request("GET", "/cluster?internal=true" if internal else "/cluster"))
+
+    def leader(self, topic: str, partition: int = 0) -> int | None:
+        """The partition's leader according to the controller, if it has one."""
+        for known in self.snapshot(internal=topic.startswith("__"))["topics"]:
+            if known["name"] == topic and 0 <= partition < len(known["partitions"]):
+                leader = int(known["partitions"][partition]["leader"])
+                return leader if leader >= 0 else None
+        raise HighwaterError(f"the cluster has no partition {topic}-{partition}")
+
+    def wait(self, topic: str | None = None, **condition: object) -> None:
+        """Waits for a condition such as `leader=2`, `isr=[1, 2]` or `high_watermark=5`.
+
+        After `timeout_ms`, the error reports the last observed state.
+        """
+        self._perform("wait", topic=topic, **condition)
+
+    def client_fault(
+        self,
+        action: ClientFaultAction,
+        *,
+        api: str | None = None,
+        topic: str | None = None,
+        partition: int | None = None,
+        client_id: str | None = None,
+        group: str | None = None,
+        node: Node | None = None,
+        error: str | None = None,
+        when: Literal["before", "after"] | None = None,
+        delay_ms: int | None = None,
+        count: int | None = None,
+        skip: int | None = None,
+        probability: float | None = None,
+        seed: int | None = None,
+    ) -> ClientFault:
+        """Injects a fault into the client requests that match every filter that is given."""
+        outcome = self._perform(
+            "client-fault",
+            action=action,
+            api=api,
+            topic=topic,
+            partition=partition,
+            client_id=client_id,
+            group=group,
+            node=node,
+            error=error,
+            when=when,
+            delay_ms=delay_ms,
+            count=count,
+            skip=skip,
+            probability=probability,
+            seed=seed,
+        )
+        return ClientFault(self, outcome["fault_ids"][0])
+
+    def kill(self, node: Node) -> int:
+        """Crashes a node. Written data survives in the page cache."""
+        return self._on_node("kill", node)
+
+    def power_loss(self, node: Node) -> int:
+        """Crashes a node and discards its unsynced writes."""
+        return self._on_node("power-loss", node)
+
+    def wipe(self, node: Node) -> int:
+        """Crashes a node and deletes all its data."""
+        return self._on_node("wipe", node)
+
+    def stop(self, node: Node) -> int:
+        """Shuts a node down cleanly."""
+        return self._on_node("stop", node)
+
+    def start(self, node: Node) -> int:
+        """Starts a node that is down."""
+        return self._on_node("start", node)
+
+    def freeze(self, node: Node) -> int:
+        """Suspends a node. Its connections stay open."""
+        return self._on_node("freeze", node)
+
+    def thaw(self, node: Node) -> int:
+        """Resumes a frozen node."""
+        return self._on_node("thaw", node)
+
+    def isolate(self, node: Node) -> int:
+        """Partitions a node from the other nodes, but not from clients, until `heal`."""
+        return self._on_node("isolate", node)
+
+    def move_leader(self, topic: str, partition: int = 0, *, to: int | None = None) -> int:
+        """Moves leadership, by default to the next in-sync replica. Returns the new leader."""
+        return int(self._perform("move-leader", topic=topic, partition=partition, to=to)["node"])
+
+    def lose_records(self, topic: str, count: int, *, partition: int = 0) -> list[Record]:
+        """Loses a partition's last records through an unclean election, and returns them."""
+        outcome = self._perform("lose-records", topic=topic, partition=partition, count=count)
+        return _records(outcome)
+
+    def rolling_restart(self) -> None:
+        """Restarts the brokers cleanly, one at a time."""
+        self.perform("rolling-restart")
+
+    def heal(self) -> None:
+        """Removes all network and client faults."""
+        self.perform("heal")
+
+    def reset(self) -> None:
+        """Removes all faults, starts all nodes, and deletes all topics and groups."""
+        self.perform("reset")
+
+
+def _records(outcome: Mapping[str, Any]) -> list[Record]:
+    return [
+        Record(record["offset"], record["leader_epoch"], record["key"], record["value"])
+        for record in outcome["records"]
+    ]

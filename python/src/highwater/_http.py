@@ -1,0 +1,71 @@
+"""JSON requests to the control API."""
+
+import http.client
+import json
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+TOKEN_VARIABLE = "HIGHWATER_CONTROL_TOKEN"
+TOKEN_FILE_VARIABLE = "HIGHWATER_CONTROL_TOKEN_FILE"
+# The server has its own timeouts, which report the cluster's state. This one is a last resort.
+_TIMEOUT_SECONDS = 180
+
+
+class HighwaterError(Exception):
+    """The cluster cannot be started or reached, or a request failed."""
+
+
+class ControlError(HighwaterError):
+    """The control API rejected a request, a wait timed out, or an expectation failed."""
+
+    status: int
+    """The HTTP status of the response."""
+
+
+def resolve_token(token: str | None) -> str | None:
+    """Returns `token`, or else the token that the `highwater` command would use."""
+    if token is None:
+        token = os.environ.get(TOKEN_VARIABLE)
+    if token is None and TOKEN_FILE_VARIABLE in os.environ:
+        try:
+            token = Path(os.environ[TOKEN_FILE_VARIABLE]).read_text("utf-8-sig", "replace")
+        except OSError as error:
+            message = f"{TOKEN_FILE_VARIABLE}: cannot read the file: {error.strerror}"
+            raise HighwaterError(message) from None
+    if token is None:
+        return None
+    # http.client would quote an invalid header value in its exception.
+    if not re.fullmatch(r"[!-~]{1,1024}", token.strip()):
+        raise HighwaterError("invalid token; use 1 to 1024 ASCII letters, digits or punctuation")
+    return token.strip()
+
+
+class HttpClient:
+    """Sends each request on its own connection, so threads can share it. Ignores proxies."""
+
+    def __init__(self, address: str, token: str | None) -> None:
+        self._address = address
+        self._headers = {"Content-Type": "application/json"}
+        if token is not None:
+            self._headers["Authorization"] = f"Bearer {token}"
+
+    def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
+        __tracebackhide__ = True
+        data = None if body is None else json.dumps(body).encode()
+        connection = http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
+        try:
+            connection.request(method, path, data, self._headers)
+            response = connection.getresponse()
+            result = json.load(response)
+        except (OSError, ValueError, http.client.HTTPException) as cause:
+            message = f"no control API at {self._address} ({cause}); is the cluster running?"
+            raise HighwaterError(message) from None
+        finally:
+            connection.close()
+        if response.status != 200:
+            error = ControlError(result.get("error") if isinstance(result, dict) else result)
+            error.status = response.status
+            raise error
+        return result

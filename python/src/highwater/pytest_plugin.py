@@ -1,0 +1,26 @@
+"""The `highwater` fixture. pytest loads this module when the package is installed."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from . import Cluster, HighwaterError
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line(
+        "markers", "highwater(**options): arguments of highwater.Cluster for the highwater fixture"
+    )
+
+
+@pytest.fixture
+def highwater(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """A new cluster of three brokers with short timeouts. Its log is shown if the test fails."""
+    marker = request.node.get_closest_marker("highwater")
+    try:
+        cluster = Cluster(*marker.args, **marker.kwargs) if marker else Cluster()
+    except HighwaterError as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
+    with cluster:
+        yield cluster
+        request.node.add_report_section("teardown", "highwater log", cluster.log)

@@ -1,0 +1,126 @@
+"""The package's errors, process lifetime, token, plugin and methods."""
+
+import os
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from highwater import Cluster, Control, ControlError, HighwaterError
+
+pytest_plugins = ["pytester"]
+
+# These tests do not depend on a quick failover, so they tolerate a very busy machine.
+LONG_SESSION = {"broker.session.timeout.ms": 5000}
+
+
+def is_listening(address: str) -> bool:
+    host, port = address.rsplit(":", 1)
+    with socket.socket() as probe:
+        return probe.connect_ex((host, int(port))) == 0
+
+
+def test_a_missing_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("HIGHWATER_BIN", str(tmp_path / "absent"))
+    with pytest.raises(HighwaterError, match="absent' is not an executable file.*HIGHWATER_BIN"):
+        Cluster()
+    monkeypatch.delenv("HIGHWATER_BIN")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(HighwaterError, match="not on PATH.*cargo install"):
+        Cluster()
+
+
+def test_a_failed_start_reports_the_cause() -> None:
+    with pytest.raises(HighwaterError, match=r"(?s)did not start.*many.*num\.partitions"):
+        Cluster(config={"num.partitions": "many"})
+
+
+@pytest.mark.parametrize("args", [[], ["--processes"]])
+def test_a_cluster_does_not_outlive_a_killed_test(args: list[str], tmp_path: Path) -> None:
+    script = f"import highwater; c = highwater.Cluster(1, args={args}); print(c.bootstrap); input()"
+    with subprocess.Popen(
+        [sys.executable, "-u", "-c", script],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        env={**os.environ, "TMPDIR": str(tmp_path)},
+        text=True,
+    ) as test:
+        bootstrap = test.stdout.readline().strip()
+        assert is_listening(bootstrap) and list(tmp_path.iterdir())
+        test.kill()
+    deadline = time.monotonic() + 60
+    while list(tmp_path.iterdir()):
+        assert time.monotonic() < deadline, "the data directory is still there"
+        time.sleep(0.02)
+    assert not is_listening(bootstrap)
+
+
+def test_a_token_is_required_and_never_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(1, token="s3cret") as cluster:
+        cluster.heal()
+        with pytest.raises(ControlError, match="requires a token") as rejection:
+            Control(cluster.control).heal()
+        assert rejection.value.status == 401
+        monkeypatch.setenv("HIGHWATER_CONTROL_TOKEN", "s3cret")
+        Control(cluster.control).heal()
+    with pytest.raises(HighwaterError, match="no control API at"):
+        cluster.heal()
+    with pytest.raises(HighwaterError, match="invalid token") as invalid:
+        Control(cluster.control, token="s3cret\nx: y")
+    assert "s3cret" not in str(invalid.value) + cluster.log
+
+
+def test_a_failed_test_shows_the_clusters_log(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile("""
+        import pytest
+
+        @pytest.mark.highwater(brokers=1, config={"no.such.key": True})
+        def test_fails(highwater):
+            assert "," in highwater.bootstrap
+    """)
+    result = pytester.runpytest("--strict-markers")
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines(["*highwater log*", "*no.such.key*"])
+
+
+@pytest.mark.highwater(config=LONG_SESSION)
+def test_topics_and_waits(highwater: Cluster) -> None:
+    highwater.create_topic("t", replicas=[[1, 2], [2, 3]], config={"retention.ms": -1})
+    assert [highwater.produce("t", [value], partition=1) for value in "ab"] == [0, 1]
+    assert [(r.offset, r.value) for r in highwater.read_replica("t", 1, node=3)] == [
+        (0, "a"),
+        (1, "b"),
+    ]
+    assert highwater.move_leader("t", 1) == highwater.leader("t", 1) == 3
+    with pytest.raises(ControlError, match="leader"):
+        highwater.wait("t", leader=3, timeout_ms=50)
+    with pytest.raises(ControlError, match="Produce"):
+        highwater.client_fault("disconnect", api="Prodcue")
+    fault = highwater.client_fault("disconnect", api="Produce")
+    assert fault.hits == 0
+    fault.remove()
+    assert highwater.produce("t", ["c"]) == 0
+    highwater.reset()
+    with pytest.raises(HighwaterError, match="no partition t-0"):
+        highwater.leader("t")
+
+
+def test_node_faults(highwater: Cluster) -> None:
+    def state(node: int) -> str:
+        return highwater.snapshot()["nodes"][node - 1]["state"]
+
+    highwater.create_topic("t", replicas=[[2, 1, 3]])
+    assert state(highwater.freeze(3)) == "frozen"
+    assert state(highwater.thaw(3)) == "running"
+    for fault in (highwater.stop, highwater.wipe):
+        assert state(fault(3)) == "down"
+        assert state(highwater.start(3)) == "running"
+    highwater.wait("t", isr=[1, 2, 3])
+    isolated = highwater.isolate("leader:t")
+    highwater.wait("t", not_leader=isolated)
+    highwater.heal()
+    highwater.wait("t", isr=[1, 2, 3])
+    highwater.rolling_restart()
+    highwater.wait("t", isr=[1, 2, 3], live=[1, 2, 3])
