@@ -133,11 +133,19 @@ fn every_action_works_over_http_and_on_the_command_line() {
         assert_eq!(run("fault kill controller"), "node 3000 is down\n");
         assert_eq!(waiting.join().expect("a response").0, 200);
     });
+    // Without its metadata log, the controller no longer knows the brokers.
+    run("fault wipe 3000");
     assert_eq!(post(&up, "/actions", json!("reset")).0, 200);
     assert_eq!(post(&up, "/actions", json!({ "create-topic": { "topic": "t" } })).0, 200);
 
     for (path, body, status, expected) in [
         ("/actions", json!({ "isolat": 1 }), 400, "did you mean isolate?"),
+        (
+            "/actions/set-config",
+            json!({ "topic": "t", "config": { "retenion.ms": 1 } }),
+            400,
+            "did you mean retention.ms?",
+        ),
         ("/faults/powerloss", json!({}), 404, "did you mean /faults/power-loss?"),
         ("/actions", json!({ "sleep": 200_000 }), 400, "at most 100000"),
         ("/faults/isolate", json!({ "node": "leader:t:1" }), 404, "no partition 1"),

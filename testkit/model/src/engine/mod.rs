@@ -54,6 +54,8 @@ struct Injected {
     damaged: BTreeSet<NodeId>,
     /// Nodes whose disk has failed or been full since they were started.
     bad_disks: BTreeSet<NodeId>,
+    /// Nodes that were wiped.
+    wiped: BTreeSet<NodeId>,
 }
 
 /// Performs actions on one cluster, and remembers its named faults and produced records.

@@ -60,6 +60,9 @@ impl Run<'_> {
         if matches!(operation, NodeOperation::FailDisk(_) | NodeOperation::FullDisk) {
             self.engine.injected().bad_disks.insert(node);
         }
+        if operation == NodeOperation::Wipe {
+            self.engine.injected().wiped.insert(node);
+        }
         Ok(Outcome { node: Some(node), ..outcome(summary(node, operation)) })
     }
 
@@ -138,6 +141,7 @@ impl Run<'_> {
 
     pub(super) fn reset(&mut self) -> Result<Outcome> {
         self.driver.heal()?;
+        self.wipe_all_if_metadata_lost()?;
         self.restore_nodes()?;
         let snapshot = self.wait_for("all brokers to be live", &all_live)?;
         // Groups and transactions go with their internal topics, even if they still have members.
@@ -158,6 +162,20 @@ impl Run<'_> {
         *self.engine.injected() = Injected::default();
         *self.engine.ledger() = Ledger::default();
         Ok(outcome(format!("all nodes are running; deleted {}", count(topics.len(), "topic"))))
+    }
+
+    /// A wiped majority of the controllers starts a new metadata log, which the other nodes cannot
+    /// follow. The cluster then recovers only by starting over.
+    fn wipe_all_if_metadata_lost(&mut self) -> Result<()> {
+        let (processes, wiped) = (self.driver.processes(), self.engine.injected().wiped.clone());
+        let controllers = processes.iter().filter(|process| process.controller);
+        let lost = controllers.clone().filter(|process| wiped.contains(&process.id)).count();
+        if lost > 0 && lost * 2 >= controllers.count() {
+            for process in &processes {
+                self.driver.operate(process.id, NodeOperation::Wipe)?;
+            }
+        }
+        Ok(())
     }
 
     /// Repairs all disks and leaves every node running.

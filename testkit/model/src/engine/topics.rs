@@ -14,6 +14,7 @@ use testkit_client::{
 use super::state::{Observed, partition, serving, state_name};
 use super::{Run, outcome};
 use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, error_code};
+use crate::config::{Rejection, check_topic_setting};
 use crate::driver::Request;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log_files::ReplicaFiles;
@@ -31,6 +32,7 @@ const MAX_RECORDS: usize = 1_000_000;
 
 impl Run<'_> {
     pub(super) fn create_topic(&mut self, create: &CreateTopic) -> Result<Outcome> {
+        check_keys(&create.config)?;
         let topic = create.topic.as_str();
         let replicas: Vec<&[NodeId]> =
             create.replicas.iter().flatten().map(Vec::as_slice).collect();
@@ -76,6 +78,7 @@ impl Run<'_> {
     }
 
     pub(super) fn set_config(&mut self, set: &SetConfig) -> Result<Outcome> {
+        check_keys(&set.config)?;
         let topic = set.topic.as_str();
         self.existing(topic, 0)?;
         let mut request = set_config_request(TOPIC_RESOURCE, topic, "", "");
@@ -232,6 +235,17 @@ impl Run<'_> {
         }
         Ok(tally)
     }
+}
+
+/// The controller would reject an unknown key too, but without a suggestion.
+fn check_keys(config: &BTreeMap<String, Text>) -> Result<()> {
+    for (key, value) in config {
+        if let Err(Rejection::Unknown(Some(near))) = check_topic_setting(key, &value.0) {
+            let message = format!("unknown topic config {}; did you mean {near}?", quote(key));
+            return Err(Error::invalid("config", message));
+        }
+    }
+    Ok(())
 }
 
 /// A replica's log start offset, or 0 if it did not report one.
