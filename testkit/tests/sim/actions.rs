@@ -220,6 +220,14 @@ fn losing_the_last_copy_is_reported_as_lost_records_and_not_as_a_violation() {
 }
 
 #[test]
+fn produce_waits_for_a_restarted_leader_to_be_replaced() {
+    let mut sim = Sim::new();
+    sim.ok(json!({ "kill": 1 }));
+    sim.ok(json!({ "start": 1 }));
+    assert_eq!(sim.ok(json!({ "produce": { "topic": "t", "values": ["a"] } })).node, Some(2));
+}
+
+#[test]
 fn reset_makes_a_broken_cluster_reusable() {
     let mut sim = Sim::new();
     sim.produce(&["old"]);

@@ -312,12 +312,12 @@ pub(super) fn holder(snapshot: &Snapshot, target: &Target) -> Observed<NodeId> {
     }
 }
 
-/// Checks that the elected leader is running and has assumed its role in the current epoch.
+/// Checks that the elected leader is running and has assumed its role in the current epoch. A
+/// restarted broker reports its offsets before it has a role.
 pub(super) fn serving(snapshot: &Snapshot, partition: &Partition) -> Observed<()> {
     let is_running = snapshot.node(partition.leader).is_some_and(|it| it.state == State::Running);
     let leads = partition.replica(partition.leader).is_some_and(|replica| {
-        replica.role.map_or(replica.log_end.is_some(), |role| role == Role::Leader)
-            && replica.leader_epoch.is_none_or(|epoch| epoch == partition.leader_epoch)
+        replica.role == Some(Role::Leader) && replica.leader_epoch == Some(partition.leader_epoch)
     });
     if is_running && leads { Ok(()) } else { Err(describe(snapshot, partition)) }
 }
@@ -342,7 +342,9 @@ pub(super) fn recovered(before: &Snapshot, now: &Snapshot) -> Observed<()> {
             let is_back = |node: &NodeId| {
                 let was_up = before.node(*node).is_some_and(|it| it.state == State::Running);
                 let replica = new.replica(*node).filter(|_| was_up);
-                replica.is_none_or(|it| it.log_end.is_some() && new.isr.contains(node))
+                replica.is_none_or(|it| {
+                    it.leader_epoch == Some(new.leader_epoch) && new.isr.contains(node)
+                })
             };
             if serving(now, new).is_err() || !old.isr.iter().all(is_back) {
                 return Err(format!("{}-{}: {}", topic.name, new.partition, describe(now, new)));
