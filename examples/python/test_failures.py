@@ -7,9 +7,10 @@ from highwater import Cluster
 
 def test_leader_dies_mid_produce(highwater: Cluster) -> None:
     highwater.create_topic("orders", config={"min.insync.replicas": 2})
-    # The leader takes the first batch but dies before it responds.
+    # The leader dies while the first batch is in flight.
     delay = highwater.client_fault("delay", api="Produce", when="after", delay_ms=30_000, count=1)
-    producer = Producer({"bootstrap.servers": highwater.bootstrap, "enable.idempotence": True})
+    config = {"bootstrap.servers": highwater.bootstrap, "topic.metadata.refresh.interval.ms": 100}
+    producer = Producer({**config, "enable.idempotence": True})
     orders, errors = [f"order {n}" for n in range(100)], []
     for order in orders:
         producer.produce("orders", order, on_delivery=lambda error, _: errors.append(error))
@@ -48,8 +49,8 @@ def test_chosen_error(highwater: Cluster) -> None:
 def test_consumer_meets_truncation(highwater: Cluster) -> None:
     highwater.create_topic("orders")
     highwater.produce("orders", ["a", "b", "c", "d"])
-    config = {"bootstrap.servers": highwater.bootstrap, "group.id": "billing"}
-    with Consumer({**config, "enable.auto.commit": False}) as consumer:
+    config = {"bootstrap.servers": highwater.bootstrap, "topic.metadata.refresh.interval.ms": 100}
+    with Consumer({**config, "group.id": "billing", "enable.auto.commit": False}) as consumer:
         consumer.assign([TopicPartition("orders", 0, 0)])
         assert [m.value() for m in consumer.consume(4, 30)] == [b"a", b"b", b"c", b"d"]
         highwater.lose_records("orders", 2)
