@@ -3,7 +3,7 @@
 use testkit::model::snapshot::{Partition, QuorumRole, Replica};
 use testkit::model::{NodeId, Role, Snapshot};
 
-use super::{ids, leader};
+use super::ids;
 
 /// The active controller, or the lack of one.
 pub(super) fn controller(snapshot: &Snapshot) -> Vec<String> {
@@ -56,6 +56,18 @@ pub(super) fn disagreements(snapshot: &Snapshot) -> Vec<String> {
             ));
         }
     }
+    // A live broker is ahead only for the moment between two nodes' responses.
+    for node in snapshot.nodes.iter().filter(|node| node.broker && !node.live) {
+        if let (Some(own), Some(decided)) = (node.metadata_offset, snapshot.metadata_offset)
+            && own > decided
+        {
+            lines.push(format!(
+                "metadata: node {} has applied offset {own}, but the controller's log ends at \
+                 {decided}; the quorum may have lost its data",
+                node.id
+            ));
+        }
+    }
     lines.extend(per_replica(snapshot, &|partition, replica| {
         disagreement(partition, replica).into_iter().collect()
     }));
@@ -101,7 +113,8 @@ pub(super) fn disagreement(partition: &Partition, replica: &Replica) -> Option<S
     }
     let (own_leader, own_epoch) = (replica.leader?, replica.leader_epoch?);
     let decided = leadership(partition.leader, partition.leader_epoch);
-    if replica.role == Some(Role::Leader) && partition.leader != node {
+    let is_replaced = partition.leader != node && own_epoch < partition.leader_epoch;
+    if replica.role == Some(Role::Leader) && is_replaced {
         return Some(format!(
             "node {node} still acts as leader in epoch {own_epoch}, but the controller has \
              {decided}; its acks=1 writes may be lost"
@@ -125,7 +138,7 @@ pub(super) fn disagreement(partition: &Partition, replica: &Replica) -> Option<S
 fn leadership(node: NodeId, epoch: i32) -> String {
     match node {
         ..0 => format!("no leader in epoch {epoch}"),
-        _ => format!("leader {} in epoch {epoch}", leader(node)),
+        _ => format!("leader {node} in epoch {epoch}"),
     }
 }
 

@@ -98,6 +98,18 @@ fn a_lost_quorum_failures_and_min_isr_are_explained() {
 }
 
 #[test]
+fn a_controller_that_is_behind_its_brokers_is_pointed_out() {
+    let mut cluster = split_brain(0);
+    cluster["metadata_offset"] = 2.into();
+    cluster["topics"][0]["partitions"][0]["leader"] = 1.into();
+    cluster["topics"][0]["partitions"][0]["leader_epoch"] = 0.into();
+    let text = render(&cluster).unwrap();
+    assert!(text.contains("node 1 has applied offset 7, but the controller's log ends at 2"));
+    assert!(text.contains("node 2 has leader 2 in epoch 1, but the controller has leader 1 in"));
+    assert!(!text.contains("still acts") && !text.contains("node 2 has applied"), "{text}");
+}
+
+#[test]
 fn a_response_of_the_released_control_api_claims_nothing_about_the_quorum() {
     let cluster = json!({
         "nodes": [{ "id": 1, "state": "running", "broker": true, "controller": true,

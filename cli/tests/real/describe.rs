@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testkit::client::{Client, batch_of, create_topic_request};
-use testkit::model::{Role, Snapshot};
+use testkit::model::{Preset, Role, Snapshot};
 use testkit::real::control::ControlClient;
 use testkit::real::{Encryption, KafkaCluster, RealCluster};
 
@@ -130,4 +130,23 @@ fn live_kafka_snapshots_come_from_the_kafka_protocol() -> Result<()> {
     let _permit = permit::heavy();
     let mut cluster = KafkaCluster::start(&kafka::launcher(), 3, false, &LONG_SESSIONS)?;
     check_snapshots(&mut cluster, KafkaCluster::snapshot)
+}
+
+#[test]
+fn a_wiped_controller_is_not_credited_with_its_brokers_metadata() -> Result<()> {
+    let _permit = permit::shared();
+    let builder = cluster().brokers(1).preset(Preset::Fast).in_one_process().with_faults(true);
+    let mut cluster = builder.start()?;
+    cluster.create_topic("t", &[&[1]], &[])?;
+    cluster.wipe(3000)?;
+    let snapshot = cluster.snapshot(false);
+    assert!(snapshot.stale && snapshot.partition("t", 0).is_some(), "{snapshot:?}");
+    cluster.start(3000)?;
+    let snapshot = retry("a quorum", || {
+        let snapshot = cluster.snapshot(false);
+        ensure!(snapshot.active_controller == Some(3000), "{snapshot:?}");
+        Ok(snapshot)
+    });
+    assert_eq!(snapshot.topics, []);
+    Ok(())
 }

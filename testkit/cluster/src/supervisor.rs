@@ -176,7 +176,7 @@ impl Supervisor {
 
     /// Gives an agent link to every node that starts from now on.
     pub(crate) fn enable_agents(&mut self) -> Result<()> {
-        self.agent_server = Some(AgentServer::start(&self.nodes())?);
+        self.agent_server = Some(AgentServer::start()?);
         Ok(())
     }
 

@@ -19,7 +19,8 @@ pub struct Snapshot {
     /// decisions, and do not reflect later failures.
     #[serde(default)]
     pub stale: bool,
-    /// The offset of the newest committed metadata, which stands for the controller's view.
+    /// The last metadata offset in the controller's view: the active controller's, or else the
+    /// highest that a responding node has.
     pub metadata_offset: Option<i64>,
     /// All nodes, sorted by id.
     pub nodes: Vec<Node>,

@@ -40,8 +40,6 @@ struct Peer {
     token: Option<String>,
     link: Option<Link>,
     is_frozen: bool,
-    /// Outlives the node's restarts.
-    state: State,
 }
 
 /// The links to a cluster's nodes. Cheap to clone. Its methods block, and work on any thread.
@@ -49,6 +47,8 @@ struct Peer {
 pub(crate) struct Agents {
     address: SocketAddr,
     peers: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
+    /// The published values. Locked only while `peers` is.
+    state: Arc<Mutex<State>>,
     handlers: Arc<Mutex<BTreeMap<&'static str, Handler<NodeId>>>>,
 }
 
@@ -66,14 +66,14 @@ pub(crate) struct AgentServer {
 }
 
 impl AgentServer {
-    pub(crate) fn start(nodes: &[NodeId]) -> Result<AgentServer> {
+    pub(crate) fn start() -> Result<AgentServer> {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .context("cannot listen for agent links on the loopback interface")?;
         listener.set_nonblocking(true)?;
-        let peers = nodes.iter().map(|node| (*node, Peer::default())).collect();
         let agents = Agents {
             address: listener.local_addr()?,
-            peers: Arc::new(Mutex::new(peers)),
+            peers: Arc::default(),
+            state: Arc::default(),
             handlers: Arc::default(),
         };
         let runtime = single_worker_runtime("agent-links")?;
@@ -116,32 +116,16 @@ impl InFlight {
     }
 }
 
-#[allow(dead_code, reason = "client and disk faults use these")]
 impl Agents {
-    /// Replaces the value of `key` on one node, now and after every restart. Returns once the node
-    /// has applied it. A node that is down gets it at startup, and a frozen one when it is thawed.
-    pub(crate) fn publish(&self, node: NodeId, key: &str, value: &impl Serialize) -> Result<()> {
-        self.publish_encoded(Some(node), key, encode(value).map_err(anyhow::Error::msg)?)
-    }
-
-    /// Like [`Agents::publish`], on every node.
+    /// Replaces the value of `key` on every node, now and after every restart. Returns once the
+    /// running nodes have applied it. A node that is down gets it at startup, and a frozen one when
+    /// it is thawed.
     pub(crate) fn publish_all(&self, key: &str, value: &impl Serialize) -> Result<()> {
-        self.publish_encoded(None, key, encode(value).map_err(anyhow::Error::msg)?)
+        self.publish_encoded(key, encode(value).map_err(anyhow::Error::msg)?)
     }
 
-    /// Sends a request to a node. Fails at once if it is frozen, down or not yet connected.
-    pub(crate) fn call<Resp: DeserializeOwned>(
-        &self,
-        node: NodeId,
-        name: &str,
-        request: &impl Serialize,
-        timeout: Duration,
-    ) -> Result<Resp> {
-        let response = self.call_all(&[node], name, request, timeout).remove(&node);
-        response.context("no response")?.with_context(|| format!("node {node}"))
-    }
-
-    /// Like [`Agents::call`], on several nodes concurrently.
+    /// Sends a request to several nodes concurrently. It fails at once for a node that is frozen,
+    /// down or not yet connected.
     pub(crate) fn call_all<Resp: DeserializeOwned>(
         &self,
         nodes: &[NodeId],
@@ -169,9 +153,7 @@ impl Agents {
             Arc::new(move |node, body| encode(&handle(node, decode(body)?)?));
         self.handlers.lock().insert(name, handler);
     }
-}
 
-impl Agents {
     /// Returns the settings with which a node that is about to start can connect. Its previous
     /// token stops working.
     pub(crate) fn admit(&self, node: NodeId) -> Settings {
@@ -198,19 +180,18 @@ impl Agents {
         Err(LinkError::Failed(error.to_owned()))
     }
 
-    fn publish_encoded(&self, only: Option<NodeId>, key: &str, value: String) -> Result<()> {
+    fn publish_encoded(&self, key: &str, value: String) -> Result<()> {
         let change = State::from([(key.to_owned(), value)]);
         let body = encode(&change).map_err(anyhow::Error::msg)?;
         let (mut calls, sent) = (Vec::new(), Instant::now());
         // Sending under the lock keeps each node's changes in the order of the stored state.
-        for (node, peer) in self.peers.lock().iter_mut() {
-            if only.is_some_and(|only| only != *node) {
-                continue;
-            }
-            peer.state.extend(change.clone());
+        let peers = self.peers.lock();
+        self.state.lock().extend(change);
+        for (node, peer) in peers.iter() {
             let call = peer.link.as_ref().map(|link| InFlight::send(link, PUBLISH, &body));
             calls.extend(call.filter(|call| !peer.is_frozen || call.is_err()).map(|c| (*node, c)));
         }
+        drop(peers);
         for (node, call) in calls {
             match call.and_then(|call| call.wait(sent, PUBLISH_TIMEOUT)) {
                 Ok(_) | Err(LinkError::Closed) => {}
@@ -246,7 +227,7 @@ impl Agents {
         let (node, peer) = peers.iter_mut().find(|(_, peer)| is_owner(peer))?;
         let (link, driver) = Link::open();
         peer.link = Some(link);
-        Some((*node, encode(&peer.state).ok()?, driver))
+        Some((*node, encode(&*self.state.lock()).ok()?, driver))
     }
 
     fn on_request(&self, node: NodeId, request: Request) {

@@ -30,25 +30,25 @@ fn subscribe(node: &AgentTask) -> mpsc::Receiver<u32> {
 
 #[test]
 fn state_is_applied_at_startup_on_publish_and_after_a_restart() {
-    let (server, runtime) = (AgentServer::start(&[1, 2]).unwrap(), Runtime::new().unwrap());
+    let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let agents = &server.agents;
     agents.publish_all("faults", &1).unwrap();
     let node = connect(&runtime, &agents.admit(1)).unwrap();
     let values = subscribe(&node);
     assert_eq!(values.try_recv(), Ok(1));
-    agents.publish(2, "faults", &2).unwrap();
-    agents.publish(1, "faults", &3).unwrap();
+    agents.publish_all("other", &2).unwrap();
+    agents.publish_all("faults", &3).unwrap();
     assert_eq!(values.try_iter().collect::<Vec<_>>(), [3]);
 
     drop(node);
-    agents.publish(1, "faults", &4).unwrap();
+    agents.publish_all("faults", &4).unwrap();
     let node = connect(&runtime, &agents.admit(1)).unwrap();
     assert_eq!(subscribe(&node).try_recv(), Ok(4));
 }
 
 #[test]
 fn requests_work_in_both_directions_and_fail_once_the_peer_is_gone() {
-    let (server, runtime) = (AgentServer::start(&[7]).unwrap(), Runtime::new().unwrap());
+    let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let agents = server.agents.clone();
     let node = connect(&runtime, &agents.admit(7)).unwrap();
     agents.serve("add", |node, number: i32| Ok(node + number));
@@ -56,14 +56,15 @@ fn requests_work_in_both_directions_and_fail_once_the_peer_is_gone() {
         "" => Err("empty".to_owned()),
         text => Ok(text.to_uppercase()),
     });
-    let upper = |text: &str| agents.call::<String>(7, "upper", &text, TIMEOUT);
+    let upper =
+        |text: &str| agents.call_all::<String>(&[7], "upper", &text, TIMEOUT).remove(&7).unwrap();
     let add = || runtime.block_on(node.agent().call::<i32>("add", &1));
     assert_eq!(upper("a\nb").unwrap(), "A\nB");
-    assert_eq!(format!("{:#}", upper("").unwrap_err()), "node 7: empty");
+    assert_eq!(format!("{:#}", upper("").unwrap_err()), "empty");
     assert_eq!(add(), Ok(8));
 
     agents.set_frozen(7, true);
-    assert_eq!(format!("{:#}", upper("a").unwrap_err()), "node 7: the node is frozen");
+    assert_eq!(format!("{:#}", upper("a").unwrap_err()), "the node is frozen");
     drop(server);
     // The server's thread may still respond while it shuts down.
     while add().is_err_and(|error| error.contains("cannot handle")) {}
@@ -72,7 +73,7 @@ fn requests_work_in_both_directions_and_fail_once_the_peer_is_gone() {
 
 #[test]
 fn only_the_token_of_the_latest_start_is_accepted() {
-    let (server, runtime) = (AgentServer::start(&[1]).unwrap(), Runtime::new().unwrap());
+    let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let old = server.agents.admit(1);
     let new = server.agents.admit(1);
     assert!(connect(&runtime, &old).is_none());

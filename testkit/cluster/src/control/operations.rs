@@ -113,8 +113,8 @@ fn method_name(methods: &[HttpMethod]) -> &'static str {
 
 /// Describe the cluster
 ///
-/// Returns nodes, links and faults, the active controller, topics from the newest committed
-/// metadata among the responding nodes, and each replica's own view.
+/// Returns nodes, links and faults, the active controller, its view of the topics, and each
+/// replica's own view. Without a quorum, topics come from the newest metadata that a node has.
 #[utoipa::path(get, path = "/cluster",
     params(("internal" = Option<bool>, Query, description = "Include internal topics.")),
     responses((status = OK, description = "Success.", body = ClusterResponse)))]

@@ -14,9 +14,6 @@ type Reported<'a> = BTreeMap<(&'a str, i32), Vec<(NodeId, &'a ReplicaView)>>;
 
 impl Snapshot {
     /// Combines `nodes`, as their host knows them, with the view or error of each running node.
-    ///
-    /// Nodes apply only committed metadata, so the one with the highest offset has the controller's
-    /// latest known decisions.
     #[doc(hidden)]
     pub fn assemble(
         mut nodes: Vec<Node>,
@@ -29,7 +26,12 @@ impl Snapshot {
                 Err(error) => drop(unresponsive.insert(node, error)),
             }
         }
-        let metadata = views.values().map(|view| &view.metadata).max_by_key(|known| known.offset);
+        let active_controller = active_controller(&views);
+        let metadata = match active_controller {
+            Some(active) => views.get(&active).map(|view| &view.metadata),
+            // Nodes apply only committed metadata, so the newest has the last known decisions.
+            None => views.values().map(|view| &view.metadata).max_by_key(|known| known.offset),
+        };
         for node in &mut nodes {
             let view = views.get(&node.id);
             node.live = metadata.is_some_and(|metadata| metadata.live.contains(&node.id));
@@ -50,7 +52,6 @@ impl Snapshot {
             });
             Topic { name: topic.name.clone(), partitions: partitions.collect() }
         });
-        let active_controller = active_controller(&views);
         Snapshot {
             active_controller,
             stale: active_controller.is_none(),
