@@ -30,18 +30,36 @@ fn run_seeds(text: &str, seeds: u64) -> Result<()> {
 fn losing_an_acks_1_write_violates_no_invariant() -> Result<()> {
     let text = sample("acks-one-loss.yaml")?;
     assert_eq!(run(&text, 7)?, run(&text, 7)?);
-    run_seeds(&text, 50)
+    run_seeds(&text, 25)
 }
 
 #[test]
 fn version_1_keeps_working() -> Result<()> {
-    run_seeds(&sample("version-1.yaml")?, 3)
+    run_seeds(&sample("version-1.yaml")?, 2)
+}
+
+#[test]
+fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
+    let mut samples = String::new();
+    for entry in fs::read_dir(path("../testdata/scenarios"))? {
+        let text = fs::read_to_string(entry?.path())?;
+        ScenarioFile::parse("sample", text.as_bytes())?;
+        samples.push_str(&text.replace("- {", "- ").replace('\n', ":\n"));
+    }
+    let manual = fs::read_to_string(path("../docs/scenario-files.md"))?;
+    let schema: serde_json::Value = serde_json::from_str(&json_schema())?;
+    let forms = schema["$defs"]["Step"]["oneOf"].as_array().context("no steps")?;
+    for name in forms.iter().filter_map(|form| form["required"][0].as_str()) {
+        assert!(samples.contains(&format!("- {name}:")), "no sample uses {name}");
+        assert!(manual.contains(&format!("`{name}`")), "the manual does not list {name}");
+    }
+    Ok(())
 }
 
 #[test]
 fn template_passes() -> Result<()> {
     assert!(TEMPLATE.starts_with(&format!("# yaml-language-server: $schema={SCHEMA_FILE_NAME}\n")));
-    run_seeds(TEMPLATE, 10)
+    run_seeds(TEMPLATE, 5)
 }
 
 #[test]

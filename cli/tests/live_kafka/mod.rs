@@ -3,4 +3,5 @@
 
 mod admin_tools;
 mod group_tools;
+mod scenario_files;
 mod scenarios;

@@ -163,8 +163,11 @@ pub(super) fn wrong_type(node: &Node, schema: &Value, name: &str, report: &mut R
         Some("array") => ("a list", format!("write `{name}: [A, B]`, or one `- ` line per entry")),
         Some("integer" | "number") => ("a number", "write a single number".into()),
         Some("boolean") => ("a boolean", "write true or false".into()),
+        Some(_) if !schema["enum"].is_array() && matches!(node.kind, Kind::Null) => {
+            ("text", "write some text, or quote text that is `null` or starts with `#`".into())
+        }
         Some(_) if !schema["enum"].is_array() => {
-            ("text", "quote text that is `null`, starts with `[` or `{`, or contains `: `".into())
+            ("text", "quote text that starts with `[` or `{`, or contains `: `".into())
         }
         Some(_) => ("a name", format!("expected one of: {}", names(schema).join(", "))),
         None => {

@@ -57,10 +57,12 @@ use source::{Position, Source};
 
 /// The newest version of the format.
 pub const VERSION: u32 = 1;
-/// The size limit of a file, and of the text that its aliases expand to.
+/// The size limit of a file, and of its text once aliases are expanded.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 const MAX_STEPS: usize = 1000;
 const MAX_DEPTH: usize = 16;
+/// The limit on keys, scalars, lists and maps, counting each use of an alias in full.
+const MAX_VALUES: usize = 50_000;
 /// The limit on the partitions of all topics together.
 const MAX_PARTITIONS: i64 = 1000;
 /// The limit on all sleeps and explicit timeouts together.

@@ -127,6 +127,9 @@ fn topics(root: &Node, scope: &mut Scope, report: &mut Report) -> Vec<CreateTopi
     }
     let mut topics = Vec::new();
     for (name, arguments) in node.entries() {
+        if report.is_full() || scope.has_too_many_partitions() {
+            break;
+        }
         let before = report.count();
         let value = convert(arguments, &schema["additionalProperties"], name.name(), report);
         scope.declare_topic(name, arguments, report);
@@ -209,6 +212,9 @@ fn find_action<'a>(
     let (name, schema) = (key.name(), schema_of(key.name())?);
     let is_argument = |other: &str| schema::resolve(schema)["properties"].get(other).is_some();
     for (other, _) in &keys {
+        if report.is_full() {
+            return None;
+        }
         let help = if is_argument(other.name()) {
             format!("indent it further, so that it is an argument of `{name}`")
         } else if schema_of(other.name()).is_some() {

@@ -38,6 +38,10 @@ impl Scope {
         Self { cluster, ..Self::default() }
     }
 
+    pub(super) fn has_too_many_partitions(&self) -> bool {
+        self.total_partitions > MAX_PARTITIONS
+    }
+
     /// Checks an entry of `topics`, or the arguments of `create-topic`.
     pub(super) fn declare_topic(&mut self, name: &Node, arguments: &Node, report: &mut Report) {
         let replicas = arguments.get("replicas");
@@ -198,7 +202,7 @@ impl Scope {
 /// Reports a node id outside `ids`.
 fn check_id(node: &Node, role: &str, ids: &[Range<NodeId>], report: &mut Report) {
     let Ok(id) = node.name().parse::<NodeId>() else { return };
-    if ids.iter().any(|range| range.contains(&id)) {
+    if report.is_full() || ids.iter().any(|range| range.contains(&id)) {
         return;
     }
     let known: Vec<String> = ids.iter().cloned().flatten().map(|id| id.to_string()).collect();

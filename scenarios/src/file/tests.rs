@@ -117,6 +117,8 @@ fn mistakes_in_the_document() {
     assert_mistakes(&[
         (String::new(), "1:1", "the file is empty"),
         ("# nothing\n---\n".into(), "1:1", "the file is empty"),
+        ("```yaml\nversion: 1\n```".into(), "1:1", "Markdown fences"),
+        ("version:\u{a0}1\ntitle: t".into(), "1:9", "plain space"),
         ("- heal\n".into(), "1:1", "expected a map"),
         ("title: t\nsteps: [heal]\n".into(), "1:1", "has no `version`"),
         ("version: 2\nnew_key: 1\n".into(), "1:10", "upgrade Highwater"),
@@ -167,7 +169,9 @@ fn limits() {
         (with_steps(&"- heal\n".repeat(MAX_STEPS + 1)), "1006:3", "limit of 1000"),
         ("- ".repeat(100_000), "1:35", "nested deeper"),
         ("[".repeat(100_000), "1:256", "nested deeper"),
-        (bomb, "6:25", "aliases expand"),
+        (bomb, "5:20", "50000 values"),
+        ("- 1\n".repeat(200_000), "50000:3", "50000 values"),
+        (format!("a: &a {}\nb: [*a, *a]", "x".repeat(400_000)), "2:9", "1048576 bytes"),
         (with_steps(&"- sleep: 600000\n".repeat(7)), "12:10", "add up to more"),
         (many.into(), "4:10", "1000 partitions"),
     ]);

@@ -9,7 +9,7 @@ use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag
 
 use super::mistake::{Report, is_invisible, quoted};
 use super::source::{Position, Source};
-use super::{MAX_DEPTH, MAX_FILE_BYTES};
+use super::{MAX_DEPTH, MAX_FILE_BYTES, MAX_VALUES};
 
 /// A YAML value. Clones share their contents, so an alias costs no memory.
 #[derive(Clone, Debug)]
@@ -86,10 +86,16 @@ pub(super) fn parse(source: &Source, report: &mut Report) -> Option<Node> {
         report,
         parser: Parser::new_from_str(&source.text),
         anchors: BTreeMap::new(),
-        size: 0,
-        alias_size: 0,
+        size: Size::default(),
     };
     builder.document()
+}
+
+/// The size of some values once their aliases are expanded.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    values: usize,
+    bytes: usize,
 }
 
 struct Builder<'a> {
@@ -97,11 +103,9 @@ struct Builder<'a> {
     report: &'a mut Report,
     parser: Parser<'a, StrInput<'a>>,
     /// Each anchored value, with its expanded size.
-    anchors: BTreeMap<usize, (Node, usize)>,
-    /// The expanded size of all values so far: one per value, plus the bytes of its text.
-    size: usize,
-    /// The part of `size` that comes from aliases.
-    alias_size: usize,
+    anchors: BTreeMap<usize, (Node, Size)>,
+    /// The size of all values so far.
+    size: Size,
 }
 
 impl<'a> Builder<'a> {
@@ -145,13 +149,13 @@ impl<'a> Builder<'a> {
             self.report.add(position, too_deep(), "check the indentation and the brackets");
             return None;
         }
-        let size_before = self.size;
-        self.size += 1;
+        let before = self.size;
+        self.grow(Size { values: 1, bytes: 0 }, position)?;
         let (kind, anchor) = match event {
             Event::Alias(anchor) => return self.alias(anchor, position),
             Event::Scalar(text, style, anchor, tag) => {
                 self.check_tag(tag.as_deref(), "str", position);
-                self.size += text.len();
+                self.grow(Size { values: 0, bytes: text.len() }, position)?;
                 let is_quoted = style != ScalarStyle::Plain || tag.is_some();
                 if !is_quoted && matches!(&*text, "" | "~" | "null" | "Null" | "NULL") {
                     (Kind::Null, anchor)
@@ -175,7 +179,9 @@ impl<'a> Builder<'a> {
         };
         let node = Node { position, kind };
         if anchor > 0 {
-            self.anchors.insert(anchor, (node.clone(), self.size - size_before));
+            let (values, bytes) =
+                (self.size.values - before.values, self.size.bytes - before.bytes);
+            self.anchors.insert(anchor, (node.clone(), Size { values, bytes }));
         }
         Some(node)
     }
@@ -223,20 +229,29 @@ impl<'a> Builder<'a> {
     }
 
     fn alias(&mut self, anchor: usize, position: Position) -> Option<Node> {
-        let Some((node, size)) = self.anchors.get(&anchor) else {
+        let Some((node, size)) = self.anchors.get(&anchor).cloned() else {
             let message = "the alias refers to a value that contains it";
             self.report.add(position, message, "remove the alias");
             return None;
         };
-        self.size += size;
-        self.alias_size += size;
-        if self.alias_size > MAX_FILE_BYTES {
-            let message =
-                format!("aliases expand to more than the limit of {MAX_FILE_BYTES} bytes");
-            self.report.add(position, message, "use fewer or smaller aliases");
-            return None;
-        }
-        Some(Node { position, kind: node.kind.clone() })
+        self.grow(size, position)?;
+        Some(Node { position, kind: node.kind })
+    }
+
+    /// Returns `None` after reporting that the document has become too large.
+    fn grow(&mut self, added: Size, position: Position) -> Option<()> {
+        self.size.values += added.values;
+        self.size.bytes += added.bytes;
+        let limit = if self.size.values > MAX_VALUES {
+            format!("{MAX_VALUES} values")
+        } else if self.size.bytes > MAX_FILE_BYTES {
+            format!("{MAX_FILE_BYTES} bytes")
+        } else {
+            return Some(());
+        };
+        let message = format!("the file exceeds the limit of {limit}, with aliases expanded");
+        self.report.add(position, message, "split it into several scenarios");
+        None
     }
 
     fn check_tag(&mut self, tag: Option<&Tag>, allowed: &str, position: Position) {
@@ -244,6 +259,14 @@ impl<'a> Builder<'a> {
             let message = format!("unsupported tag {}", quoted(&tag.to_string()));
             self.report.add(position, message, "remove it, or quote text that starts with `!`");
         }
+    }
+
+    /// Finds an invisible character in the previous line. After a `:`, it turns that line into text
+    /// that continues on the next one, where the parser then fails.
+    fn invisible_before(&self, position: Position) -> Option<Position> {
+        let line = position.line.checked_sub(1).filter(|line| *line > 0)?;
+        let (before, _) = self.source.line(line).split_once(is_invisible)?;
+        before.ends_with([':', '-']).then(|| Position { line, column: before.chars().count() + 1 })
     }
 
     fn syntax_error(&mut self, error: &ScanError) {
@@ -258,8 +281,13 @@ impl<'a> Builder<'a> {
         let has = |word| info.contains(word);
         let help = if has("tab") && !has("printable") || indentation.contains('\t') {
             "indent with spaces, not tabs"
+        } else if line.starts_with("```") {
+            "remove the Markdown fences around the YAML"
         } else if let Some(help) = typography_help(line) {
             help
+        } else if let Some(earlier) = self.invisible_before(position) {
+            let message = "a non-breaking or invisible character is not a space in YAML";
+            return self.report.add(earlier, message, "replace it with a plain space");
         } else if has("recursion") {
             return self.report.add(position, too_deep(), "check the brackets");
         } else if has("flow") {
