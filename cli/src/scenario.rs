@@ -27,6 +27,11 @@ pub enum ScenarioCommand {
         #[arg(default_value = "scenario.yaml")]
         file: PathBuf,
     },
+    /// Print a built-in scenario's file, as a starting point for your own.
+    Show {
+        /// A name or id from `scenario list`.
+        name: String,
+    },
     /// Print the JSON Schema of scenario files.
     Schema,
 }
@@ -38,6 +43,7 @@ pub fn run(command: &ScenarioCommand) -> Result<()> {
         ScenarioCommand::List => Ok(out.write_all(scenarios::listing().as_bytes())?),
         ScenarioCommand::Run(arguments) => run::run(arguments, &mut out),
         ScenarioCommand::New { file } => new::create(file, &mut out),
+        ScenarioCommand::Show { name } => Ok(out.write_all(scenarios::source(name)?.as_bytes())?),
         ScenarioCommand::Schema => Ok(out.write_all(scenarios::file::json_schema().as_bytes())?),
     }
 }

@@ -5,19 +5,36 @@ use std::sync::LazyLock;
 use anyhow::{Result, anyhow, bail};
 use testkit::model::did_you_mean;
 
+use crate::embedded::Embedded;
 use crate::library::{ENTRIES, SUBJECTS};
 use crate::{Scenario, unsupported_on_real};
 
-/// A built-in scenario and its name.
+/// A built-in scenario and its names.
 pub(crate) struct Entry {
     /// The subject, a slash, and a name within the subject.
-    name: &'static str,
-    scenario: Scenario,
+    pub(crate) name: &'static str,
+    /// The value of [`Scenario::name`], so that a lookup parses no file.
+    pub(crate) id: &'static str,
+    pub(crate) definition: Definition,
+}
+
+pub(crate) enum Definition {
+    Script(Scenario),
+    File(&'static str, &'static LazyLock<Embedded>),
 }
 
 /// An entry for a scenario that is written in Rust.
 pub(crate) const fn script(name: &'static str, scenario: Scenario) -> Entry {
-    Entry { name, scenario }
+    Entry { name, id: scenario.name, definition: Definition::Script(scenario) }
+}
+
+impl Entry {
+    fn scenario(&self) -> &Scenario {
+        match &self.definition {
+            Definition::Script(scenario) => scenario,
+            Definition::File(_, file) => &file.scenario,
+        }
+    }
 }
 
 impl Scenario {
@@ -29,23 +46,15 @@ impl Scenario {
     /// # Ok::<(), anyhow::Error>(())
     /// ```
     pub fn full_name(&self) -> &'static str {
-        full_name_of(self.name).unwrap_or(self.name)
+        ENTRIES.iter().find(|entry| entry.id == self.name).map_or(self.name, |entry| entry.name)
     }
-}
-
-pub(crate) fn full_name_of(id: &str) -> Option<&'static str> {
-    named().find(|(_, scenario)| scenario.name == id).map(|(name, _)| name)
 }
 
 /// Returns every built-in scenario, grouped by subject.
 pub fn list() -> &'static [Scenario] {
     static SCENARIOS: LazyLock<Vec<Scenario>> =
-        LazyLock::new(|| ENTRIES.iter().map(|entry| entry.scenario).collect());
+        LazyLock::new(|| ENTRIES.iter().map(|entry| *entry.scenario()).collect());
     &SCENARIOS
-}
-
-fn named() -> impl Iterator<Item = (&'static str, &'static Scenario)> {
-    ENTRIES.iter().map(|entry| entry.name).zip(list())
 }
 
 fn split(name: &str) -> (&str, &str) {
@@ -57,8 +66,33 @@ fn split(name: &str) -> (&str, &str) {
 /// # Errors
 /// Fails if there is no match, and suggests a similar name.
 pub fn find(name: &str) -> Result<&'static Scenario> {
+    entry(name).map(Entry::scenario)
+}
+
+/// Returns the YAML text of a built-in scenario.
+///
+/// ```
+/// assert!(scenarios::source("truncation/kip-101-restart")?.contains("steps:"));
+/// # Ok::<(), anyhow::Error>(())
+/// ```
+///
+/// # Errors
+/// As [`find`], and if the scenario is written in Rust.
+pub fn source(name: &str) -> Result<&'static str> {
+    let entry = entry(name)?;
+    match entry.definition {
+        Definition::File(text, _) => Ok(text),
+        Definition::Script(_) => bail!(
+            "{} is written in Rust and has no scenario file; see scenarios/src/library/{}",
+            entry.name,
+            split(entry.name).0.replace('-', "_")
+        ),
+    }
+}
+
+fn entry(name: &str) -> Result<&'static Entry> {
     let is_match = |candidate: &str| candidate.eq_ignore_ascii_case(name);
-    if let Some((_, found)) = named().find(|(full, it)| is_match(full) || is_match(it.name)) {
+    if let Some(found) = ENTRIES.iter().find(|it| is_match(it.name) || is_match(it.id)) {
         return Ok(found);
     }
     if let Some(first) = in_subject(name).first() {
@@ -85,8 +119,8 @@ pub fn select(name: &str) -> Result<Vec<&'static Scenario>> {
 
 fn in_subject(subject: &str) -> Vec<&'static Scenario> {
     let subject = subject.trim_end_matches('/');
-    let members = named().filter(|(name, _)| split(name).0.eq_ignore_ascii_case(subject));
-    members.map(|(_, scenario)| scenario).collect()
+    let members = ENTRIES.iter().filter(|entry| split(entry.name).0.eq_ignore_ascii_case(subject));
+    members.map(Entry::scenario).collect()
 }
 
 /// The subject is compared separately, because a long common prefix makes any two names similar.
@@ -94,7 +128,7 @@ fn suggestion(name: &str) -> Option<&'static str> {
     let (subject, rest) = split(name);
     let subjects = SUBJECTS.iter().copied();
     let within = ENTRIES.iter().map(|entry| split(entry.name).1);
-    let ids = list().iter().map(|scenario| scenario.name);
+    let ids = ENTRIES.iter().map(|entry| entry.id);
     let similar = did_you_mean(rest, within.chain(ids).chain(subjects.clone()))
         .or_else(|| did_you_mean(subject, subjects))?;
     let entry = ENTRIES.iter().find(|entry| split(entry.name).1 == similar);
@@ -126,7 +160,7 @@ mod tests {
 
     #[test]
     fn every_name_and_id_finds_its_own_scenario_in_any_case() {
-        for (name, scenario) in named() {
+        for (name, scenario) in ENTRIES.iter().map(|entry| (entry.name, entry.scenario())) {
             for key in [name, scenario.name, &name.to_uppercase(), &scenario.name.to_lowercase()] {
                 assert!(std::ptr::eq(find(key).unwrap(), scenario), "{key}");
             }

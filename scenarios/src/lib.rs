@@ -11,11 +11,13 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
-//! The built-in scenarios are in `src/library/`, grouped by subject, and their expected transcripts
-//! are in `transcripts/`. See `docs/scenarios.md` for the transcript format.
+//! The built-in scenarios are grouped by subject. Most are [files](mod@file) in `library/`, and the
+//! others are scripts in `src/library/`. Their expected transcripts are in `transcripts/`. See
+//! `docs/scenarios.md` for the transcript format.
 
 mod catalog;
 mod compat;
+mod embedded;
 pub mod file;
 mod library;
 mod runner;
@@ -26,7 +28,7 @@ use testkit::backend::{
     Backend, Capability, ClusterRequirements, KafkaBackend, RealBackend, SimBackend,
 };
 
-pub use catalog::{find, list, listing, select};
+pub use catalog::{find, list, listing, select, source};
 #[doc(hidden)]
 pub use compat::*;
 pub use runner::{Failure, Runner, Transcript};
@@ -73,22 +75,14 @@ const DEFAULTS: Scenario = Scenario {
     script: |_| Ok(()),
 };
 
-/// Unclean leader election on five nodes, so that the quorum survives with two brokers down.
-const UNCLEAN_NODES: ClusterRequirements = ClusterRequirements {
-    settings: &[("unclean.leader.election.enable", "true")],
-    ..ClusterRequirements::nodes(5)
-};
-
 /// The seed of the transcripts in `transcripts/`.
 pub const TRANSCRIPT_SEED: u64 = 1;
 
-/// Scenarios that hold messages and also pass on a real cluster. The others that hold messages
-/// depend on trace events or on states that last for a single message.
-const HOLDS_WORK_ON_REAL: [&str; 4] = ["H02", "H03", "H05", "T10"];
-
 /// Returns the first required capability that prevents `scenario` from running on a real cluster.
 pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
-    let holds_work = HOLDS_WORK_ON_REAL.contains(&scenario.name);
+    // A file states its backends. The scripts that hold messages depend on trace events or on
+    // states that last for a single message.
+    let holds_work = source(scenario.name).is_ok();
     let mut demands = scenario.demands.iter().copied();
     demands.find(|capability| match capability {
         Capability::Cut

@@ -4,27 +4,33 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use testkit::backend::{Backend, BackendEvent, Capability, ErrorCode, Node, Process, ReplicaView};
+use testkit::backend::{
+    Backend, BackendEvent, Capability, ErrorCode, Node, PendingRequest, Process, ReplicaView,
+};
+use testkit::model::{Ledger, Role, Snapshot};
 
 use crate::Scenario;
-use crate::catalog::full_name_of;
+
 use crate::steps::error_name;
 
 /// The topic that every scenario uses.
 pub const TOPIC: &str = "t";
 const WIDTH: usize = 30;
-const LEGEND: [&str; 6] = [
+const LEGEND: [&str; 7] = [
     "legend: -- step, now: awaited condition, ok: or FAILED: assertion, = replica states",
     "        time in seconds, bN broker, eN leader epoch, {..} in-sync replicas (ISR)",
     "        HW high watermark, LEO log end offset, ELR eligible leader replicas, -1 unknown",
     "        [a,b) offsets from a up to but excluding b, a->b change from a to b, vN API version",
     "        append: written as leader, replicate: written as follower, recover: loaded from disk",
-    "        fence: removed from the live brokers, unclean: leader from neither the ISR nor the ELR",
+    "        fence: removed from the live brokers, unclean: the leader may lack committed records",
+    "        lost: acknowledged but no longer in the log, duplicated: surplus copies in the log",
 ];
 
 /// What a transcript starts with.
 pub(crate) struct Heading<'h> {
     pub(crate) name: &'h str,
+    /// The name with its subject, if `name` is a built-in scenario's id.
+    pub(crate) full_name: Option<&'h str>,
     pub(crate) title: &'h str,
     pub(crate) rules: &'h [&'h str],
     /// The brokers that get a column.
@@ -66,6 +72,8 @@ pub struct Runner<'a> {
     uses_capabilities: bool,
     columns: Vec<Node>,
     watched: Vec<Watched>,
+    /// The value of each Produce request whose response the script has not read.
+    pub(crate) unanswered: Vec<(PendingRequest, String)>,
     text: String,
     events: Vec<BackendEvent>,
 }
@@ -94,8 +102,11 @@ impl<'a> Runner<'a> {
     ) -> Result<Transcript> {
         let Scenario { name, title, rules, replicas, .. } = *scenario;
         let columns = [replicas, scenario.also_shown].concat();
-        let heading = Heading { name, title, rules, columns: &columns };
+        let full_name = Some(scenario.full_name()).filter(|full_name| *full_name != name);
+        let heading = Heading { name, full_name, title, rules, columns: &columns };
         Self::run_with(&heading, backend, uses_capabilities, listener, &mut |runner| {
+            // A Kafka cluster is reused for several scenarios.
+            runner.with_ledger(|ledger| *ledger = Ledger::default());
             runner.watch(TOPIC, 0);
             runner.backend.create_topic(TOPIC, replicas, scenario.configs)?;
             runner.step(&format!("create a topic with replicas {replicas:?}"))?;
@@ -120,6 +131,7 @@ impl<'a> Runner<'a> {
             uses_capabilities,
             columns,
             watched: Vec::new(),
+            unanswered: Vec::new(),
             text: String::new(),
             events: Vec::new(),
         };
@@ -127,9 +139,11 @@ impl<'a> Runner<'a> {
         if let Err(error) = script(&mut runner).and_then(|()| runner.final_check()) {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
+            runner.print_count();
             runner.line(&format!("result: FAILED: {error:#}"));
             return Err(error.context(Failure { text: runner.text }));
         }
+        runner.print_count();
         runner.line("result: PASSED");
         Ok(Transcript { text: runner.text, events: runner.events })
     }
@@ -158,7 +172,7 @@ impl<'a> Runner<'a> {
 
     fn heading(&mut self, heading: &Heading<'_>) {
         self.line(&format!("{} ({}): {}", heading.name, self.backend.name(), heading.title));
-        if let Some(name) = full_name_of(heading.name).filter(|name| *name != heading.name) {
+        if let Some(name) = heading.full_name {
             self.line(&format!("name: {name}"));
         }
         if !heading.rules.is_empty() {
@@ -186,9 +200,13 @@ impl<'a> Runner<'a> {
             self.events.push(event);
         }
         let (mut responsive, mut has_changed) = (Vec::new(), false);
+        // `Backend::replica` covers only partition 0.
+        let needs_snapshot = self.watched.iter().any(|watched| watched.partition != 0);
+        let snapshot =
+            if needs_snapshot { self.backend.snapshot(false)? } else { Snapshot::default() };
         for at in 0..self.watched.len() {
             let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);
-            let states = self.replica_states(&topic, &mut responsive);
+            let states = self.replica_states(&topic, partition, &snapshot, &mut responsive);
             if states != self.watched[at].states {
                 let is_alone = self.watched.len() == 1;
                 let label = if is_alone { String::new() } else { format!("{topic}-{partition}") };
@@ -205,10 +223,20 @@ impl<'a> Runner<'a> {
     }
 
     /// Describes the replica of each column, and adds the nodes that responded to `responsive`.
-    fn replica_states(&mut self, topic: &str, responsive: &mut Vec<Node>) -> Vec<(Node, String)> {
+    fn replica_states(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        snapshot: &Snapshot,
+        responsive: &mut Vec<Node>,
+    ) -> Vec<(Node, String)> {
         let mut states = Vec::new();
         for node in self.columns.clone() {
             let state = match self.backend.process(node) {
+                Process::Runs if partition != 0 => {
+                    let view = view_in(snapshot, topic, partition, node);
+                    view.map_or("no replica".into(), |view| state_of(&view))
+                }
                 Process::Runs => {
                     let view = self.backend.replica(node, topic).inspect(|_| responsive.push(node));
                     view.map_or("no replica".into(), |view| state_of(&view))
@@ -224,6 +252,7 @@ impl<'a> Runner<'a> {
     /// Adds a partition to the transcript's replica states.
     pub(crate) fn watch(&mut self, topic: &str, partition: i32) {
         if !self.watched.iter().any(|it| it.topic == topic && it.partition == partition) {
+            self.backend.watch(topic, partition);
             self.watched.push(Watched { topic: topic.to_owned(), partition, states: Vec::new() });
         }
     }
@@ -336,6 +365,17 @@ impl<'a> Runner<'a> {
         self.flush()?;
         Ok(self.events.iter().filter(|event| event.node == node && event.kind == kind).count())
     }
+}
+
+fn view_in(snapshot: &Snapshot, topic: &str, partition: i32, node: Node) -> Option<ReplicaView> {
+    let replica = snapshot.partition(topic, partition)?.replica(node)?;
+    Some(ReplicaView {
+        leads: replica.role == Some(Role::Leader),
+        leader_epoch: replica.leader_epoch.unwrap_or(-1),
+        isr: replica.isr.clone().unwrap_or_default(),
+        high_watermark: replica.high_watermark.unwrap_or(-1),
+        log_end: replica.log_end?,
+    })
 }
 
 fn state_of(view: &ReplicaView) -> String {

@@ -127,3 +127,56 @@ fn published_schema_is_current() -> Result<()> {
     assert!(is_current, "run `highwater scenario schema > scenarios/{SCHEMA_FILE_NAME}`");
     Ok(())
 }
+
+#[test]
+fn deleted_records_are_acknowledged_but_not_lost() -> Result<()> {
+    let text = run(&sample("requests.yaml")?, 1)?;
+    assert!(text.contains("\nrecords: 5 acknowledged, 0 lost, 0 duplicated\n"), "{text}");
+    assert!(text.lines().any(|row| row.contains("= | t-1") && row.contains("leader e0 HW 1")));
+    Ok(())
+}
+
+#[test]
+fn the_count_is_not_guessed_when_no_log_is_readable() -> Result<()> {
+    let text = "
+version: 1
+title: t
+cluster: {preset: fast}
+topics: {t: {replicas: [[1]]}}
+steps: [{produce: {topic: t, values: [a]}}, {wipe: 1}]
+";
+    assert!(run(text, 1)?.contains("records: cannot be counted: no log of t-0 is readable"));
+    Ok(())
+}
+
+#[test]
+fn every_expected_response_is_checked() -> Result<()> {
+    let text = sample("requests.yaml")?;
+    for (right, wrong, message) in [
+        ("offset: 0, pending", "offset: 1, pending", "actual acknowledged at offset 0"),
+        ("  - await-produce", "  - await-produce\n  - await-produce", "no produce is pending"),
+        ("values: [c]}\n  - await", "values: [c], pending: true}\n  - await", "another produce"),
+        ("[\"t-1: append [0,1)\"]", "[]", "expected [], actual [\"t-1: append [0,1)\"]"),
+        ("values: [b, c]", "values: [b]", "values: expected [b], actual [b, c]"),
+        ("high_watermark: 3", "high_watermark: 2", "high_watermark: expected 2, actual 3"),
+        ("log_start: 0", "log_start: 1", "log_start: expected 1, actual 0"),
+        ("log_start: 0", "redirect: 2", "redirect: expected 2, actual none"),
+        (", diverging: {epoch: 0, end_offset: 3}", "", "diverging: expected none, actual epoch 0"),
+        (", error: UNKNOWN_LEADER_EPOCH", "", "expected NONE, actual UNKNOWN_LEADER_EPOCH"),
+        ("latest, offset: 3", "earliest, offset: 3", "offset: expected 3, actual 0"),
+        ("found: {epoch: 0", "found: {epoch: 1", "found: expected epoch 1"),
+        (", error: ELECTION_NOT_NEEDED", "", "expected NONE, actual ELECTION_NOT_NEEDED"),
+        ("log_start: 2", "log_start: 3", "log_start: expected 3, actual 2"),
+        (
+            "node: 2, has_log: false",
+            "has_log: false, timeout_ms: 50",
+            "expected false, actual true",
+        ),
+        ("last_known: []", "last_known: [1]", "last_known: expected [1], actual []"),
+        ("brokers: [1, 2, 3]", "brokers: [1]", "metadata_brokers: expected [1], actual [1, 2, 3]"),
+    ] {
+        let error = run(&text.replace(right, wrong), 1).err().context(wrong)?;
+        assert!(error.root_cause().to_string().contains(message), "{error:?}");
+    }
+    Ok(())
+}

@@ -6,8 +6,15 @@
 use std::fs;
 use std::path::Path;
 
-use scenarios::{Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated, select};
+use replication::bugs::Bug;
+use scenarios::file::ScenarioFile;
+use scenarios::{
+    Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated, select, source,
+    unsupported_on_real,
+};
 use testkit::backend::SimBackend;
+use testkit::model::BackendKind;
+use testkit::sim::bugs::switch_on;
 
 /// The scenarios named in `HIGHWATER_SCENARIOS`, or all of them. An unknown name fails the test.
 fn selected() -> Vec<&'static Scenario> {
@@ -93,10 +100,95 @@ fn failed_assertion_ends_the_transcript() {
     let result = run(&scenario, &mut backend, &mut |line| printed.push_str(&format!("{line}\n")));
     let error = result.expect_err("the assertion is false");
     let end = "   FAILED: the log is empty: got 1, expected 0\n\
+               records: 1 acknowledged, 0 lost, 0 duplicated\n\
                result: FAILED: assertion failed: the log is empty: got 1, expected 0\n";
     assert!(printed.ends_with(end), "{printed}");
     assert_eq!(
         error.downcast_ref::<Failure>().expect("the error carries the transcript").text,
         printed
     );
+}
+
+#[test]
+fn every_library_file_is_built_in_with_its_id_and_backends() {
+    for name in names_in("library") {
+        let scenario = find(&name).unwrap();
+        let file = ScenarioFile::parse(&name, source(&name).unwrap().as_bytes()).unwrap();
+        let id = (scenario.name != name).then_some(scenario.name);
+        assert_eq!(file.aliases, id.as_slice(), "{name}");
+        for (backend, expected) in [
+            (BackendKind::Simulated, true),
+            (BackendKind::Real, unsupported_on_real(scenario).is_none()),
+            (BackendKind::Kafka, scenario.demands.is_empty()),
+        ] {
+            assert_eq!(file.runs_on(backend), expected, "{name} on {backend}");
+            assert_eq!(file.check_backend(backend, false).is_ok(), expected, "{name} on {backend}");
+        }
+    }
+    assert!(source("Q01").unwrap_err().to_string().contains("is written in Rust"));
+}
+
+#[test]
+fn the_rules_and_the_scenarios_cite_each_other() {
+    let page = include_str!("../../docs/replication-rules.md");
+    for scenario in list() {
+        let name = scenario.full_name();
+        assert!(page.contains(&format!("`{name}`")), "no rule cites {name}");
+        for rule in scenario.rules {
+            assert!(page.contains(&format!("\n### {rule}:")), "{name} cites unknown rule {rule}");
+        }
+    }
+    for section in page.split("\n### ").skip(1) {
+        let rule = section.split(':').next().unwrap();
+        let Some((_, cited)) = section.rsplit_once("Scenario") else { continue };
+        for name in cited.split("\n\n").next().unwrap().split('`').skip(1).step_by(2) {
+            assert!(find(name).unwrap().rules.contains(&rule), "{name} does not cite {rule}");
+        }
+    }
+}
+
+#[test]
+fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
+    for (bug, name) in [
+        (Bug::TruncateToHighWatermark, "truncation/kip-101-restart"),
+        (Bug::OneStepEpochLookup, "truncation/kip-279-unknown-epoch"),
+        (Bug::EpochsOutliveTruncation, "truncation/kip-279-several-epochs"),
+        (Bug::WatermarkFromDivergingAnswer, "truncation/diverging-response"),
+        (Bug::SameLeaderNotFollowedAnew, "truncation/stale-fetch-response"),
+        (Bug::LatestOffsetGoesBack, "high-watermark/monotonic-offsets"),
+        (Bug::AckedByAppendAlone, "brokers/zombie-leader"),
+        (Bug::JoinsBelowEpochStart, "isr/join-at-epoch-start"),
+        (Bug::WatermarkUnderMinIsr, "high-watermark/below-min-isr"),
+        (Bug::WatermarkFromCommittedIsr, "isr/ineligible-replica"),
+        (Bug::FencedReplicaJoins, "isr/ineligible-replica"),
+        (Bug::UncleanLeaderUnasked, "elections/unclean-disabled"),
+        (Bug::UncleanReplicaStaysEligible, "elections/last-known-leader"),
+        (Bug::WatermarkWaitsForNextFetch, "fetch/lagging-follower"),
+    ] {
+        let scenario = find(name).unwrap();
+        let mut backend = SimBackend::start(scenario.needs, TRANSCRIPT_SEED).unwrap();
+        switch_on(&[bug]).unwrap();
+        let result = run(scenario, &mut backend, &mut |_| {});
+        assert!(result.is_err_and(|error| error.is::<Failure>()), "{name} misses {bug:?}");
+    }
+}
+
+#[test]
+fn the_closing_count_follows_a_script() {
+    let scenario = Scenario {
+        script: |runner| {
+            runner.produce(-1, &["kept"])?;
+            // A producer without idempotence repeats a write whose response it did not read.
+            runner.send_write(1, 1, "retried")?;
+            runner.until_log_end(1, 2)?;
+            runner.produce(-1, &["retried"])?;
+            runner.perform(&testkit::model::Action::isolate(1), None)?;
+            runner.produce_to(1, 1, &["lost0", "lost1"], std::time::Duration::from_secs(1))?;
+            runner.until_leader(2)
+        },
+        ..*find("H01").unwrap()
+    };
+    let mut backend = SimBackend::start(scenario.needs, 1).unwrap();
+    let text = run(&scenario, &mut backend, &mut |_| {}).unwrap().text;
+    assert!(text.contains("\nrecords: 4 acknowledged, 2 lost, 1 duplicated\n"), "{text}");
 }

@@ -237,3 +237,12 @@ fn malformed_histories_and_invalid_history_options_are_rejected() {
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stderr).contains("cannot be used with --compaction"));
 }
+
+#[test]
+fn scenario_show_prints_a_file_that_runs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("mine.yaml");
+    std::fs::write(&file, highwater(&["scenario", "show", "h09"]).stdout).expect("written");
+    let output = highwater(&["scenario", "run", file.to_str().expect("a path")]);
+    assert!(text(&output.stdout).ends_with("result: PASSED\n"), "{output:?}");
+}

@@ -7,7 +7,7 @@ use testkit::model::{Action, BackendKind};
 use testkit::real::ClusterBuilder;
 
 use super::mistake::{Mistakes, Report};
-use super::{CommandStep, ScenarioFile, StepAction};
+use super::{CommandStep, EventStep, ScenarioFile, StepAction};
 
 impl ScenarioFile {
     /// Checks that the file can run on `backend`, with or without a user's command.
@@ -37,6 +37,11 @@ impl ScenarioFile {
                     let help = format!("add `only: [{able}]` to the step or to the file");
                     report.add(step.position, error.message, help);
                 }
+                StepAction::Events(EventStep::Expect(_)) if backend == BackendKind::Kafka => {
+                    let help = "add `only: [simulated, real]` to the step or to the file";
+                    report.add(step.position, "the kafka backend reports no events", help);
+                }
+                StepAction::Events(_) => {}
                 StepAction::Command(_) if !has_command => report.add(
                     step.position,
                     "this step needs a command",
@@ -67,7 +72,7 @@ impl ScenarioFile {
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
         self.steps.iter().filter_map(|step| match &step.action {
             StepAction::Cluster(action) => Some(action),
-            StepAction::Command(_) => None,
+            _ => None,
         })
     }
 

@@ -29,11 +29,12 @@
 //! | `references` | checks topics, nodes, faults and configuration |
 //! | `parse` | assembles the [`ScenarioFile`] |
 //! | `backends` | checks that a backend supports the steps, and starts it |
-//! | `run`, `command` | run the steps and the user's program |
+//! | `run`, `events`, `command` | run the steps and the user's program |
 
 mod backends;
 mod command;
 mod convert;
+mod events;
 mod mistake;
 mod parse;
 mod references;
@@ -50,6 +51,7 @@ use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 
 pub use command::{BOOTSTRAP_VARIABLE, CommandStep, UserCommand, WaitForCommand};
+pub use events::{EventKind, EventStep, ExpectEvents};
 pub use mistake::{Mistake, Mistakes, printable};
 pub use run::RunOptions;
 pub use schema::json_schema;
@@ -120,6 +122,8 @@ pub enum StepAction {
     Cluster(Action),
     /// Controls the user's program.
     Command(CommandStep),
+    /// Refers to the transcript's events.
+    Events(EventStep),
 }
 
 impl ScenarioFile {

@@ -14,7 +14,7 @@ use super::references::{ConfigKind, Scope, check_config};
 use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
-use super::{CommandStep, ScenarioFile, Step, StepAction, VERSION};
+use super::{CommandStep, EventStep, ScenarioFile, Step, StepAction, VERSION};
 
 /// The keys that a step can have besides its action.
 const STEP_OPTIONS: [&str; 2] = ["note", "only"];
@@ -173,9 +173,11 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     let value = convert(&arguments, schema, name, report);
     scope.check_step(name, &arguments, schema, node.get("only").is_some(), report);
     let value = value.filter(|_| report.count() == before)?;
-    let action = match CommandStep::from_parts(name, &value) {
-        Some(command) => StepAction::Command(command),
-        None => StepAction::Cluster(action(name, value, key, &arguments, report)?),
+    let action = match (CommandStep::from_parts(name, &value), EventStep::from_parts(name, &value))
+    {
+        (Some(command), _) => StepAction::Command(command),
+        (_, Some(step)) => StepAction::Events(step),
+        _ => StepAction::Cluster(action(name, value, key, &arguments, report)?),
     };
     let note = note.as_ref().and_then(Value::as_str).map(one_line);
     Some(Step { action, note, only, position: key.position })

@@ -19,7 +19,8 @@ use super::{MAX_PARTITIONS, MAX_TOTAL_MS};
 /// Topics that the cluster creates when a client needs them.
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 /// The arguments that hold broker ids, possibly in nested lists.
-const BROKER_ARGUMENTS: [&str; 5] = ["replicas", "isr", "elr", "live", "not_leader"];
+const BROKER_ARGUMENTS: [&str; 8] =
+    ["replicas", "isr", "elr", "last_known", "metadata_brokers", "redirect", "live", "not_leader"];
 
 /// What the file has declared so far.
 #[derive(Debug, Default)]
@@ -88,6 +89,10 @@ impl Scope {
                 }
                 return self.declare_topic(topic, arguments, report);
             }
+            ("delete-topic", Some(topic)) if !is_conditional => {
+                self.check_partition(topic.name(), topic, 0, topic, report);
+                self.topics.remove(topic.name());
+            }
             ("reset", _) if !is_conditional => self.topics.clear(),
             ("sleep", _) => self.add_time(arguments, report),
             _ if reference(schema) == Some("Target") => self.check_target(arguments, false, report),
@@ -107,6 +112,7 @@ impl Scope {
                 ("controller", _) => self.check_controller(value, report),
                 (_, Some("Who")) => self.check_brokers(value, report),
                 (key, _) if BROKER_ARGUMENTS.contains(&key) => self.check_brokers(value, report),
+                ("node", _) if action == "expect-events" => self.check_brokers(value, report),
                 ("to", _) if action == "move-leader" => self.check_brokers(value, report),
                 ("config", _) => check_config(value, ConfigKind::Topic, report),
                 ("timeout_ms", _) => self.add_time(value, report),

@@ -11,7 +11,7 @@ use testkit::model::{Action, BackendKind, Condition, ErrorKind};
 
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
 use super::mistake::{excerpt, printable};
-use super::{CommandStep, ScenarioFile, Step, StepAction, UserCommand};
+use super::{CommandStep, EventStep, ScenarioFile, Step, StepAction, UserCommand};
 use crate::runner::{Heading, Runner, Transcript};
 
 /// The default timeout of a wait on real nodes.
@@ -65,6 +65,7 @@ impl ScenarioFile {
         let rules: Vec<String> = self.rules.iter().map(|rule| printable(rule)).collect();
         let heading = Heading {
             name: &printable(&self.name),
+            full_name: None,
             title: &printable(&self.title),
             rules: &rules.iter().map(String::as_str).collect::<Vec<_>>(),
             columns: &self.columns(),
@@ -89,6 +90,11 @@ impl ScenarioFile {
                 None => columns.extend(self.cluster.broker_ids()),
             }
         }
+        for action in self.actions() {
+            if let Action::Reassign(reassign) = action {
+                columns.extend(&reassign.replicas);
+            }
+        }
         if columns.is_empty() { self.cluster.broker_ids().collect() } else { columns }
     }
 
@@ -108,7 +114,8 @@ impl ScenarioFile {
         let backend =
             if runner.is_portable() { BackendKind::Kafka } else { kind_of(runner.backend)? };
         let steps: Vec<&Step> = self.steps.iter().filter(|step| step.runs_on(backend)).collect();
-        let mut session = Session { runner, options, running: None, ahead: &steps, watched: 0 };
+        let mut session =
+            Session { runner, options, running: None, ahead: &steps, watched: 0, mark: 0 };
         for topic in &self.topics {
             session.watch(topic);
         }
@@ -145,6 +152,8 @@ struct Session<'s, 'r> {
     /// The current step and those after it.
     ahead: &'s [&'s Step],
     watched: usize,
+    /// The position in the event stream of the last `mark` step.
+    mark: usize,
 }
 
 impl Session<'_, '_> {
@@ -167,6 +176,10 @@ impl Session<'_, '_> {
                     self.watch(topic);
                 }
                 Ok(())
+            }
+            StepAction::Events(EventStep::Mark) => self.runner.mark().map(|mark| self.mark = mark),
+            StepAction::Events(EventStep::Expect(expected)) => {
+                expected.check(self.runner, self.mark, note)
             }
             StepAction::Command(CommandStep::Start) => self.start_command(note),
             StepAction::Command(CommandStep::Wait(wait)) => {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use testkit::model::{Action, BackendKind, ClusterSetup};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::{CommandStep, MAX_STEPS, VERSION};
+use super::{CommandStep, EventStep, MAX_STEPS, VERSION};
 
 /// The top-level keys that describe a scenario.
 #[derive(Default, Deserialize, ToSchema)]
@@ -66,6 +66,7 @@ fn generate() -> Value {
     ClusterSetup::schemas(&mut named);
     Action::schemas(&mut named);
     CommandStep::schemas(&mut named);
+    EventStep::schemas(&mut named);
     let mut definitions: Map<String, Value> =
         named.into_iter().map(|(name, schema)| (name, json!(schema))).collect();
 
@@ -119,7 +120,9 @@ fn generate() -> Value {
 /// A step is the name of an action without arguments, or a map with one action, `note` and `only`.
 fn step() -> Value {
     let (mut bare, mut forms) = (vec![json!(CommandStep::WAIT)], Vec::new());
-    for mut variants in [json!(Action::schema()), json!(CommandStep::schema())] {
+    for mut variants in
+        [json!(Action::schema()), json!(EventStep::schema()), json!(CommandStep::schema())]
+    {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {
             let is_unit = variant["enum"].is_array();

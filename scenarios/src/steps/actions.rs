@@ -1,37 +1,64 @@
 //! Performs an [`Action`] and prints it with its outcome.
 
 use anyhow::Result;
-use testkit::model::{Action, Outcome};
+use testkit::model::{Action, ErrorKind, Outcome, Target};
 
 use crate::Runner;
 use crate::file::printable;
 
+/// Whether an action compares a response with the expected one, which makes its note an assertion.
+fn checks_response(action: &Action) -> bool {
+    match action {
+        Action::Produce(produce) => !produce.pending,
+        Action::AwaitProduce
+        | Action::Consume(_)
+        | Action::ListOffsets(_)
+        | Action::EpochEnd(_)
+        | Action::Elect(_)
+        | Action::DeleteRecords(_) => true,
+        _ => false,
+    }
+}
+
+/// Whether an action's outcome would only repeat the step.
+fn has_obvious_outcome(action: &Action) -> bool {
+    match action {
+        Action::Kill(node)
+        | Action::Stop(node)
+        | Action::Start(node)
+        | Action::Freeze(node)
+        | Action::Thaw(node) => matches!(node, Target::Node(_)),
+        _ => matches!(action, Action::Sleep(_)),
+    }
+}
+
 impl Runner<'_> {
-    /// Performs an action. `note` replaces its description in the transcript.
+    /// Performs an action. If it checks a condition or a response, `note` says what that shows.
+    /// Otherwise `note` replaces its description in the transcript.
     pub fn perform(&mut self, action: &Action, note: Option<&str>) -> Result<Outcome> {
-        let what = match (note, action) {
-            (Some(note), _) => printable(note),
-            (None, Action::Wait(condition) | Action::Expect(condition)) => condition.to_string(),
-            (None, _) => action.to_string(),
-        };
-        if !matches!(action, Action::Wait(_) | Action::Expect(_)) {
-            self.step(&what)?;
-        }
-        let outcome = match self.backend.perform(action) {
-            Ok(outcome) => outcome,
-            Err(error) => {
-                if let Action::Expect(_) = action {
-                    // The expectation's own error is the more useful one.
-                    let _ = self.report(&format!("FAILED: {what}"), ());
-                }
-                return Err(error.into());
+        let note = note.map(printable);
+        let assertion = match action {
+            Action::Wait(condition) => {
+                let outcome = self.backend.perform(action)?;
+                let what = note.unwrap_or_else(|| condition.to_string());
+                return self.report(&format!("now {what}"), outcome);
             }
+            Action::Expect(condition) => Some(note.unwrap_or_else(|| condition.to_string())),
+            _ if checks_response(action) => self.step(&action.to_string()).map(|()| note)?,
+            _ => self.step(&note.unwrap_or_else(|| action.to_string())).map(|()| None)?,
         };
-        match action {
-            Action::Wait(_) => self.report(&format!("now {what}"), outcome),
-            Action::Expect(_) => self.report(&format!("ok: {what}"), outcome),
-            Action::Sleep(_) => Ok(outcome),
-            _ => self.report(&printable(&outcome.summary), outcome),
+        let outcome = self.backend.perform(action).inspect_err(|error| {
+            if let (Some(what), ErrorKind::ExpectationFailed) = (&assertion, error.kind) {
+                // The expectation's own error is the more useful one.
+                let _ = self.report(&format!("FAILED: {what}"), ());
+            }
+        })?;
+        if !has_obvious_outcome(action) && !matches!(action, Action::Expect(_)) {
+            self.report(&printable(&outcome.summary), ())?;
+        }
+        match assertion {
+            Some(what) => self.report(&format!("ok: {what}"), outcome),
+            None => Ok(outcome),
         }
     }
 }

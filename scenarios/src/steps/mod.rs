@@ -3,6 +3,7 @@
 mod actions;
 mod controllers;
 mod faults;
+mod ledger;
 mod producers;
 mod requests;
 mod sessions;
@@ -15,6 +16,16 @@ use testkit::backend::{ErrorCode, Node};
 pub(crate) fn error_name(code: i16) -> String {
     let error = ErrorCode::from_code(code);
     if error.code() == code { error.to_string() } else { format!("code {code}") }
+}
+
+/// An error code that a failed assertion prints by name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Code(pub(crate) i16);
+
+impl std::fmt::Debug for Code {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&error_name(self.0))
+    }
 }
 
 fn success_or_error(code: i16) -> String {

@@ -45,7 +45,11 @@ impl Runner<'_> {
         };
         self.step(&format!("produce {shown} to b{node} with acks={acks_name}"))?;
         let values: Vec<String> = values.iter().map(ToString::to_string).collect();
+        self.with_ledger(|ledger| ledger.sent(TOPIC, 0, &values, acks == 0));
         let written = self.backend.produce_to(node, TOPIC, acks, &values, timeout)?;
+        if written.error_code == 0 && acks != 0 {
+            self.with_ledger(|ledger| ledger.acknowledged(TOPIC, 0, written.base_offset, &values));
+        }
         self.report(&produce_outcome(written.error_code, written.base_offset), written)
     }
 
@@ -53,12 +57,14 @@ impl Runner<'_> {
     pub fn send_write(&mut self, node: Node, acks: i16, value: &str) -> Result<PendingRequest> {
         let acks_name = if acks == -1 { "all".into() } else { acks.to_string() };
         self.step(&format!("produce {value} to b{node} with acks={acks_name}, without waiting"))?;
-        self.backend.send_write(node, TOPIC, acks, &[value], PRODUCE_TIMEOUT)
+        let sent = self.backend.send_write(node, TOPIC, acks, &[value], PRODUCE_TIMEOUT)?;
+        Ok(self.note_sent(sent, value))
     }
 
     /// Waits for the response to a pending Produce request.
     pub fn written(&mut self, sent: PendingRequest) -> Result<ProduceResult> {
         let response = self.backend.written(sent)?;
+        self.note_response(sent, response.error_code, response.base_offset);
         self.report(&produce_outcome(response.error_code, response.base_offset), response)
     }
 
@@ -66,7 +72,9 @@ impl Runner<'_> {
     pub fn misdirected_write(&mut self, node: Node, value: &str) -> Result<ProduceResult> {
         self.step(&format!("produce {value} to b{node}, which is not the leader"))?;
         let sent = self.backend.send_write(node, TOPIC, -1, &[value], PRODUCE_TIMEOUT)?;
+        self.note_sent(sent, value);
         let response = self.backend.written(sent)?;
+        self.note_response(sent, response.error_code, response.base_offset);
         self.report(
             &format!("error {}{}", error_name(response.error_code), leader_hint(response.leader)),
             response,
@@ -90,7 +98,8 @@ impl Runner<'_> {
         self.step(&format!(
             "produce {value} to b{node}, producer epoch {epoch}, sequence {sequence}"
         ))?;
-        self.backend.send_stamped(node, TOPIC, -1, stamp, &[value], PRODUCE_TIMEOUT)
+        let sent = self.backend.send_stamped(node, TOPIC, -1, stamp, &[value], PRODUCE_TIMEOUT)?;
+        Ok(self.note_sent(sent, value))
     }
 
     /// Produces one idempotent record with acks=all and returns the response.

@@ -143,7 +143,10 @@ impl Runner<'_> {
         self.step("delete the topic")?;
         let node = self.any_running()?;
         match self.backend.delete_topic(node, TOPIC)? {
-            0 => Ok(()),
+            0 => {
+                self.with_ledger(|ledger| ledger.forget(TOPIC));
+                Ok(())
+            }
             code => bail!("cannot delete the topic: error {}", error_name(code)),
         }
     }

@@ -31,6 +31,7 @@ impl Runner<'_> {
             producer.id
         ))?;
         let sent = self.backend.send_in_transaction(node, TOPIC, producer, sequence, value)?;
+        self.note_sent(sent, value);
         self.written(sent)
     }
 

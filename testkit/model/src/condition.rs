@@ -94,6 +94,12 @@ pub struct Condition {
     /// The eligible leader replicas, in any order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub elr: Option<Vec<NodeId>>,
+    /// The last known leader, or `[]`. A broker must report it, and `elr` if that is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_known: Option<Vec<NodeId>>,
+    /// Whether the replica's broker has a log of the partition on its disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_log: Option<bool>,
     /// The replica's own role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
@@ -124,6 +130,9 @@ pub struct Condition {
     /// The unfenced brokers, in any order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<Vec<NodeId>>,
+    /// The brokers in a Metadata response, in any order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata_brokers: Option<Vec<NodeId>>,
     /// The name or id of the fault that `hits` refers to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,

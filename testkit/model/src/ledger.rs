@@ -36,6 +36,8 @@ struct Produced {
 #[derive(Debug, Default)]
 pub struct Ledger {
     partitions: BTreeMap<(String, i32), Produced>,
+    /// The number of acknowledged records in topics that were deleted.
+    deleted: usize,
 }
 
 impl Ledger {
@@ -68,7 +70,14 @@ impl Ledger {
 
     /// Forgets a topic that was deleted.
     pub fn forget(&mut self, topic: &str) {
+        let of_topic = self.partitions.iter().filter(|((name, _), _)| name == topic);
+        self.deleted += of_topic.map(|(_, produced)| produced.acknowledged.len()).sum::<usize>();
         self.partitions.retain(|(name, _), _| name != topic);
+    }
+
+    /// The counts of deleted topics, whose records were acknowledged but are not lost.
+    pub fn deleted(&self) -> Tally {
+        Tally { acknowledged: self.deleted, ..Tally::default() }
     }
 
     /// The partitions that were produced to.

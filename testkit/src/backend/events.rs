@@ -12,11 +12,17 @@ use super::{BackendEvent, Node};
 #[derive(Debug, Default)]
 pub(super) struct EventFormatter {
     partition: Option<TopicPartition>,
-    seen_isr_changes: BTreeSet<PartitionEpoch>,
+    /// Further partitions to show. Their events are labelled.
+    others: Vec<TopicPartition>,
+    seen_isr_changes: BTreeSet<(Option<TopicPartition>, PartitionEpoch)>,
 }
 
 impl EventFormatter {
-    /// Only the first topic that a scenario creates is shown.
+    pub(super) fn watch(&mut self, topic: &str, partition: i32) {
+        self.others.push(TopicPartition::new(topic, partition));
+    }
+
+    /// Partition 0 of the first topic that a scenario creates is always shown.
     pub(super) fn on_topic(&mut self, topic: &str) {
         self.partition.get_or_insert_with(|| TopicPartition::new(topic, 0));
     }
@@ -28,18 +34,21 @@ impl EventFormatter {
         node: Node,
         event: &Event,
     ) -> Option<BackendEvent> {
-        if event.partition().zip(self.partition.as_ref()).is_some_and(|(its, own)| its != own) {
+        let other =
+            event.partition().filter(|its| self.partition.as_ref().is_some_and(|own| *its != own));
+        if other.is_some_and(|its| !self.others.contains(its)) {
             return None;
         }
         let (text, from_controller) = match isr_change(event) {
             // The controller emits each ISR change first, and the leader repeats it.
-            Some((text, epoch)) => (text, self.seen_isr_changes.insert(epoch)),
+            Some((text, epoch)) => (text, self.seen_isr_changes.insert((other.cloned(), epoch))),
             None => summarize(event)?,
         };
+        let label = other.map_or(String::new(), |partition| format!("{partition}: "));
         Some(BackendEvent {
             at,
             node: if from_controller { 0 } else { node },
-            text,
+            text: label + &text,
             kind: event.name(),
         })
     }

@@ -377,6 +377,9 @@ pub trait Backend {
     /// Returns the events since the last call. Always empty on Apache Kafka.
     fn events(&mut self) -> Vec<BackendEvent>;
 
+    /// Adds a partition to [`Backend::events`], which otherwise cover only the first topic's first.
+    fn watch(&mut self, _topic: &str, _partition: i32) {}
+
     /// Checks invariants on the replicas of these responsive nodes. The simulator does not need
     /// this, because it checks after every step.
     fn check_snapshot(&mut self, _nodes: &[Node]) -> Result<()> {

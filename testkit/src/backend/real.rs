@@ -439,6 +439,10 @@ impl<C: RealCluster> Backend for RealBackend<C> {
         Ok(())
     }
 
+    fn watch(&mut self, topic: &str, partition: i32) {
+        self.formatter.watch(topic, partition);
+    }
+
     fn events(&mut self) -> Vec<BackendEvent> {
         let new_events = self.trace.as_mut().map(TraceTail::new_events).unwrap_or_default();
         new_events

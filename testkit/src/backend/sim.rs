@@ -350,6 +350,10 @@ impl Backend for SimBackend {
         Ok(())
     }
 
+    fn watch(&mut self, topic: &str, partition: i32) {
+        self.formatter.watch(topic, partition);
+    }
+
     fn events(&mut self) -> Vec<BackendEvent> {
         let entries = self.simulation.events_since(self.events_read);
         self.events_read += entries.len();

@@ -29,7 +29,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let pending = runner.send_fetch(2, plain)?;
     let pending_with_epoch = runner.send_fetch(2, with_epoch)?;
     let code = runner.elect(false)?;
-    runner.assert_eq("the election moves leadership back to b1", &code, &0)?;
+    runner.assert_error("the election moves leadership back to b1", code, ErrorCode::None)?;
     let actual = runner.fetched(pending, plain)?;
     runner.assert_error(
         "the v10 fetch fails because it requires the leader",

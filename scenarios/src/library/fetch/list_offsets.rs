@@ -5,6 +5,7 @@ use anyhow::Result;
 use testkit::backend::{ErrorCode, TIMESTAMP_MS};
 
 use crate::runner::Runner;
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -20,7 +21,11 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.until_leader(1)?;
     for (time, offset) in [(-1, 0), (-2, 0), (-3, -1), (0, -1)] {
         let actual = runner.list_offset(1, 7, -1, time)?;
-        runner.assert_eq("the offset is correct for an empty log", &actual, &(0, offset))?;
+        runner.assert_eq(
+            "the offset is correct for an empty log",
+            &(Code(actual.0), actual.1),
+            &(Code(0), offset),
+        )?;
     }
     for value in ["a", "b", "c"] {
         let sent = runner.send_write(1, -1, value)?;
@@ -32,18 +37,18 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         let actual = runner.list_offset(1, 7, -1, time)?;
         runner.assert_eq(
             "the offset is correct for three records with the same timestamp",
-            &actual,
-            &(0, offset),
+            &(Code(actual.0), actual.1),
+            &(Code(0), offset),
         )?;
     }
     let actual = runner.list_offset(1, 9, -1, -4)?;
     runner.assert_eq(
         "without tiered storage, the earliest local offset is the log start offset",
-        &actual,
-        &(0, 0),
+        &(Code(actual.0), actual.1),
+        &(Code(0), 0),
     )?;
     let actual = runner.list_offset(1, 9, -1, -5)?;
-    runner.assert_eq("there is no tiered offset", &actual, &(0, -1))?;
+    runner.assert_eq("there is no tiered offset", &(Code(actual.0), actual.1), &(Code(0), -1))?;
     let actual = runner.list_offset(1, 7, -1, -9)?;
     runner.assert_error(
         "an unknown special timestamp is rejected",
@@ -55,7 +60,11 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.until_high_watermark(2, 3)?;
     for (time, offset) in table {
         let actual = runner.list_offset(2, 7, -1, time)?;
-        runner.assert_eq("the new leader returns the same offset", &actual, &(0, offset))?;
+        runner.assert_eq(
+            "the new leader returns the same offset",
+            &(Code(actual.0), actual.1),
+            &(Code(0), offset),
+        )?;
     }
     Ok(())
 }

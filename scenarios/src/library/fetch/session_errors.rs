@@ -6,6 +6,7 @@ use anyhow::Result;
 use testkit::backend::{CONSUMER, ErrorCode, FetchParams, SessionFetchParams};
 
 use crate::runner::Runner;
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -38,26 +39,27 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.session_fetch(2, params(id, 1, None))?;
     runner.assert("an unchanged partition is omitted", actual.partition.is_none())?;
     let code = runner.elect(false)?;
-    runner.assert_eq("the election moves leadership back to b1", &code, &0)?;
+    runner.assert_error("the election moves leadership back to b1", code, ErrorCode::None)?;
     runner.until_leader(1)?;
     runner.until_follower(2)?;
     runner.until_high_watermark(2, 1)?;
     for session_epoch in [2, 3] {
         let actual = runner.session_fetch(2, params(id, session_epoch, None))?;
-        let reported = actual.partition.map(|reported| reported.error_code);
+        let reported = actual.partition.map(|reported| Code(reported.error_code));
         runner.assert_eq(
             "the stale leader epoch is fenced",
             &reported,
-            &Some(ErrorCode::FencedLeaderEpoch.code()),
+            &Some(Code(ErrorCode::FencedLeaderEpoch.code())),
         )?;
     }
     let new = runner.partition()?.leader_epoch;
     let actual = runner.session_fetch(2, params(id, 4, at(new)))?;
-    let reported = actual.partition.map(|reported| (reported.error_code, reported.records.len()));
+    let reported =
+        actual.partition.map(|reported| (Code(reported.error_code), reported.records.len()));
     runner.assert_eq(
         "with the new leader epoch, the partition is returned without an error",
         &reported,
-        &Some((0, 0)),
+        &Some((Code(0), 0)),
     )?;
     let actual = runner.session_fetch(2, params(id, 5, None))?;
     runner

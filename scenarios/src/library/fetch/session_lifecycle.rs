@@ -6,6 +6,7 @@ use anyhow::Result;
 use testkit::backend::{CONSUMER, ErrorCode, FetchParams, SessionFetchParams};
 
 use crate::runner::{Runner, values};
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -42,14 +43,14 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.session_fetch(1, params(id, 5, None))?;
     runner.assert_eq(
         "a wrong session epoch is rejected",
-        &(actual.error_code, actual.id),
-        &(ErrorCode::InvalidFetchSessionEpoch.code(), 0),
+        &(Code(actual.error_code), actual.id),
+        &(Code(ErrorCode::InvalidFetchSessionEpoch.code()), 0),
     )?;
     let actual = runner.session_fetch(1, params(id ^ 1, 2, None))?;
     runner.assert_eq(
         "an unknown session id is rejected",
-        &(actual.error_code, actual.id),
-        &(ErrorCode::FetchSessionIdNotFound.code(), 0),
+        &(Code(actual.error_code), actual.id),
+        &(Code(ErrorCode::FetchSessionIdNotFound.code()), 0),
     )?;
     runner.produce(-1, &["m1"])?;
     let actual = runner.session_fetch(1, params(id, 2, None))?;
@@ -68,17 +69,21 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.session_fetch(1, by_id)?;
     runner.assert_eq(
         "a session created with topic names rejects topic ids",
-        &(actual.error_code, actual.id),
-        &(ErrorCode::FetchSessionTopicIdError.code(), 0),
+        &(Code(actual.error_code), actual.id),
+        &(Code(ErrorCode::FetchSessionTopicIdError.code()), 0),
     )?;
     let actual = runner.session_fetch(1, params(id, 4, None))?;
     runner.assert_eq(
         "the rejected request did not consume the session epoch",
-        &(actual.error_code, actual.id),
-        &(0, id),
+        &(Code(actual.error_code), actual.id),
+        &(Code(0), id),
     )?;
     let actual = runner.session_fetch(1, params(id, -1, at(1)))?;
-    runner.assert_eq("the session is closed", &(actual.error_code, actual.id), &(0, 0))?;
+    runner.assert_eq(
+        "the session is closed",
+        &(Code(actual.error_code), actual.id),
+        &(Code(0), 0),
+    )?;
     let actual = runner.session_fetch(1, params(id, 5, None))?;
     runner.assert_error(
         "the closed session's id is unknown",
@@ -90,8 +95,8 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.session_fetch(1, forgets)?;
     runner.assert_eq(
         "removing the last partition closes the session",
-        &(actual.error_code, actual.id),
-        &(0, 0),
+        &(Code(actual.error_code), actual.id),
+        &(Code(0), 0),
     )?;
     Ok(())
 }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use testkit::backend::{Capability, ErrorCode, Proposal, Uuid};
 
 use crate::runner::Runner;
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -43,7 +44,11 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         is_recovering: false,
     };
     let actual = runner.propose("the current ISR", &good)?;
-    runner.assert_eq("the partition epoch is unchanged", &actual, &(0, good.partition_epoch))?;
+    runner.assert_eq(
+        "the partition epoch is unchanged",
+        &(Code(actual.0), actual.1),
+        &(Code(0), good.partition_epoch),
+    )?;
     let with = |change: &dyn Fn(&mut Proposal)| {
         let mut proposal = good.clone();
         change(&mut proposal);
@@ -119,8 +124,8 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.propose("an ISR of b2 and b3", &with(&|p| p.isr = vec![two, three]))?;
     runner.assert_eq(
         "a valid proposal bumps the partition epoch",
-        &actual,
-        &(0, good.partition_epoch + 1),
+        &(Code(actual.0), actual.1),
+        &(Code(0), good.partition_epoch + 1),
     )?;
     runner.until_isr(&[1, 2, 3])?;
     Ok(())

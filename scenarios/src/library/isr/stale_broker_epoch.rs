@@ -54,6 +54,10 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         &0,
     )?;
     let actual = runner.fetch(1, params(new))?;
-    runner.assert_eq("the fetch with the new broker epoch succeeds", &actual.error_code, &0)?;
+    runner.assert_error(
+        "the fetch with the new broker epoch succeeds",
+        actual.error_code,
+        ErrorCode::None,
+    )?;
     Ok(())
 }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use testkit::backend::{CONSUMER, ErrorCode, FetchParams};
 
 use crate::runner::Runner;
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -43,8 +44,8 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         ];
         runner.assert_eq(
             "the leader accepts only its current epoch, or none",
-            &actual,
-            &[on_leader.code(); 3],
+            &actual.map(Code),
+            &[Code(on_leader.code()); 3],
         )?;
         let actual = [
             runner.fetch(follower, FetchParams { version: 10, ..params })?.error_code,
@@ -53,14 +54,14 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         ];
         runner.assert_eq(
             "the follower checks the epoch first, then leadership",
-            &actual,
-            &[on_follower.code(); 3],
+            &actual.map(Code),
+            &[Code(on_follower.code()); 3],
         )?;
         let actual = runner.fetch(follower, params)?.error_code;
-        runner.assert_eq(
+        runner.assert_error(
             "from Fetch v11, the follower responds as the leader does",
-            &actual,
-            &on_leader.code(),
+            actual,
+            on_leader,
         )?;
     }
     Ok(())

@@ -5,6 +5,7 @@ use anyhow::Result;
 use testkit::backend::{CONSUMER, ErrorCode, FetchParams};
 
 use crate::runner::Runner;
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -26,24 +27,24 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.produce(-1, &["m1"])?;
     let now = runner.partition()?.leader_epoch;
     let reported = runner.misdirected_write(1, "m2")?;
-    let reported = (reported.error_code, reported.leader);
+    let reported = (Code(reported.error_code), reported.leader);
     runner.assert_eq(
         "the Produce response names b3 as the leader",
         &reported,
-        &(ErrorCode::NotLeaderOrFollower.code(), Some((3, now))),
+        &(Code(ErrorCode::NotLeaderOrFollower.code()), Some((3, now))),
     )?;
     let params = FetchParams { version: 16, current_epoch: old, ..CONSUMER };
     let actual = runner.fetch(3, params)?;
     runner.assert_eq(
         "a fetch with a stale epoch gets the leader and its endpoint",
-        &(actual.error_code, actual.leader, actual.endpoints),
-        &(ErrorCode::FencedLeaderEpoch.code(), Some((3, now)), vec![3]),
+        &(Code(actual.error_code), actual.leader, actual.endpoints),
+        &(Code(ErrorCode::FencedLeaderEpoch.code()), Some((3, now)), vec![3]),
     )?;
     let actual = runner.fetch(3, FetchParams { version: 15, ..params })?;
     runner.assert_eq(
         "Fetch v15 gets only the error",
-        &(actual.error_code, actual.leader, actual.endpoints),
-        &(ErrorCode::FencedLeaderEpoch.code(), None, vec![]),
+        &(Code(actual.error_code), actual.leader, actual.endpoints),
+        &(Code(ErrorCode::FencedLeaderEpoch.code()), None, vec![]),
     )?;
     Ok(())
 }

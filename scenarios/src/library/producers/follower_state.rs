@@ -7,6 +7,7 @@ use anyhow::Result;
 use testkit::backend::{ErrorCode, Stamp};
 
 use crate::runner::Runner;
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -30,7 +31,11 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         runner.write_stamped(1, stamp(sequence), value)?;
     }
     let deleted = runner.delete_records(1, 3)?;
-    runner.assert_eq("the first three batches are deleted", &deleted, &(0, 3))?;
+    runner.assert_eq(
+        "the first three batches are deleted",
+        &(Code(deleted.0), deleted.1),
+        &(Code(0), 3),
+    )?;
     runner.start(2)?;
     runner.until_isr(&[1, 2])?;
     runner.until_high_watermark(2, 4)?;
@@ -39,8 +44,8 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.kill(1)?;
     runner.until_leader(2)?;
     let actual = runner.write_stamped(2, stamp(3), "d")?;
-    let actual = (actual.error_code, actual.base_offset);
-    runner.assert_eq("as leader, b2 recognizes the duplicate", &actual, &(0, 3))?;
+    let actual = (Code(actual.error_code), actual.base_offset);
+    runner.assert_eq("as leader, b2 recognizes the duplicate", &actual, &(Code(0), 3))?;
     let actual = runner.write_stamped(2, stamp(5), "f")?;
     runner.assert_error(
         "as leader, b2 rejects a sequence gap",
@@ -50,8 +55,8 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.write_stamped(2, stamp(4), "e")?;
     runner.assert_eq(
         "b2 accepts the next sequence",
-        &(actual.error_code, actual.base_offset),
-        &(0, 4),
+        &(Code(actual.error_code), actual.base_offset),
+        &(Code(0), 4),
     )?;
     Ok(())
 }

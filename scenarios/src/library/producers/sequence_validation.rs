@@ -8,6 +8,7 @@ use anyhow::Result;
 use testkit::backend::{Capability, ErrorCode, Stamp};
 
 use crate::runner::{Runner, values};
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -27,16 +28,16 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         let actual = runner.write_stamped(1, stamp(0, sequence), value)?;
         runner.assert_eq(
             "the batch is appended",
-            &(actual.error_code, actual.base_offset),
-            &(0, sequence.into()),
+            &(Code(actual.error_code), actual.base_offset),
+            &(Code(0), sequence.into()),
         )?;
     }
     for (sequence, value) in [(5, "f"), (1, "b")] {
         let actual = runner.write_stamped(1, stamp(0, sequence), value)?;
         runner.assert_eq(
             "a retry of one of the last five batches returns its original offset",
-            &(actual.error_code, actual.base_offset),
-            &(0, sequence.into()),
+            &(Code(actual.error_code), actual.base_offset),
+            &(Code(0), sequence.into()),
         )?;
     }
     let actual = runner.write_stamped(1, stamp(0, 0), "a")?;
@@ -60,8 +61,8 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let actual = runner.write_stamped(1, stamp(1, 0), "g")?;
     runner.assert_eq(
         "sequence 0 is accepted in the new producer epoch",
-        &(actual.error_code, actual.base_offset),
-        &(0, 6),
+        &(Code(actual.error_code), actual.base_offset),
+        &(Code(0), 6),
     )?;
     let actual = runner.write_stamped(1, stamp(0, 6), "late")?;
     runner.assert_error(
@@ -74,13 +75,17 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         let producer_id = runner.producer_id(1)?;
         let stamp = |sequence| Stamp { producer_id, epoch: 0, sequence };
         let actual = runner.write_stamped(1, stamp(i32::MAX), "last")?;
-        runner.assert_eq(
+        runner.assert_error(
             "an unknown producer may start at any sequence",
-            &actual.error_code,
-            &0,
+            actual.error_code,
+            ErrorCode::None,
         )?;
         let actual = runner.write_stamped(1, stamp(0), "first")?;
-        runner.assert_eq("the sequence wraps around to 0", &actual.error_code, &0)?;
+        runner.assert_error(
+            "the sequence wraps around to 0",
+            actual.error_code,
+            ErrorCode::None,
+        )?;
         written.extend(["last", "first"]);
     }
     let read = runner.read_all()?;

@@ -9,6 +9,7 @@ use anyhow::Result;
 use testkit::backend::{Capability, ErrorCode, Message, Stamp};
 
 use crate::runner::{Runner, values};
+use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -38,8 +39,12 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.drop_held(responses)?;
     runner.until_leader(2)?;
     let actual = runner.write_stamped(2, stamp(1), "b")?;
-    let actual = (actual.error_code, actual.base_offset);
-    runner.assert_eq("b2 recognizes the replicated batch as a duplicate", &actual, &(0, 1))?;
+    let actual = (Code(actual.error_code), actual.base_offset);
+    runner.assert_eq(
+        "b2 recognizes the replicated batch as a duplicate",
+        &actual,
+        &(Code(0), 1),
+    )?;
     let actual = runner.write_stamped(2, stamp(3), "d")?;
     runner.assert_error(
         "b2 rejects d because it never received c",
@@ -58,11 +63,11 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     )?;
     for (sequence, value) in [(2, "c"), (3, "d")] {
         let actual = runner.write_stamped(1, stamp(sequence), value)?;
-        let actual = (actual.error_code, actual.base_offset);
+        let actual = (Code(actual.error_code), actual.base_offset);
         runner.assert_eq(
             "the retried batch is appended in order",
             &actual,
-            &(0, sequence.into()),
+            &(Code(0), sequence.into()),
         )?;
     }
     let read = runner.read_all()?;

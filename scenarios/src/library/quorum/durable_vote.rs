@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use testkit::backend::{Between, Capability, ClusterRequirements, Message};
+use testkit::backend::{Between, Capability, ClusterRequirements, ErrorCode, Message};
 
 use crate::runner::Runner;
 use crate::{DEFAULTS, Scenario};
@@ -56,6 +56,6 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let after = runner.quorum()?;
     runner.assert_eq("the delayed vote changes neither leader nor epoch", &after, &new)?;
     let code = runner.try_create_topic(voter, "made")?;
-    runner.assert_eq("the quorum still commits metadata changes", &code, &0)?;
+    runner.assert_error("the quorum still commits metadata changes", code, ErrorCode::None)?;
     Ok(())
 }

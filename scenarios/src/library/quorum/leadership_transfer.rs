@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use testkit::backend::ErrorCode;
 
 use crate::runner::Runner;
 use crate::{DEFAULTS, Scenario};
@@ -41,7 +42,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     }
     runner.assert_eq("the successor is elected in the next epoch", &new.epoch, &(old.epoch + 1))?;
     let code = runner.try_create_topic(witness, "made")?;
-    runner.assert_eq("the successor commits metadata changes", &code, &0)?;
+    runner.assert_error("the successor commits metadata changes", code, ErrorCode::None)?;
     runner.start(old.leader)?;
     runner.until_topic(old.leader, "made")?;
     runner.until_isr(&[1, 2, 3])?;

@@ -2,7 +2,7 @@
 //! own, because it cannot learn that the others have elected a successor.
 
 use anyhow::{Context, Result};
-use testkit::backend::{Between, Capability};
+use testkit::backend::{Between, Capability, ErrorCode};
 
 use crate::runner::{Runner, records};
 use crate::{DEFAULTS, Scenario};
@@ -30,7 +30,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     let decides = actual.is_ok_and(|view| view.leader == old.leader);
     runner.assert("the isolated controller no longer reports itself as active", !decides)?;
     let code = runner.try_create_topic(witness, "made")?;
-    runner.assert_eq("the majority still commits metadata changes", &code, &0)?;
+    runner.assert_error("the majority still commits metadata changes", code, ErrorCode::None)?;
     runner.heal()?;
     runner.until_isr(&[1, 2, 3])?;
     let after = runner.quorum()?;

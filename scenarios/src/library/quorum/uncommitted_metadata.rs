@@ -5,7 +5,7 @@
 //! Simulator only: a real broker retries the request after the network heals.
 
 use anyhow::{Context, Result};
-use testkit::backend::{Between, Capability};
+use testkit::backend::{Between, Capability, ErrorCode};
 
 use crate::runner::Runner;
 use crate::{DEFAULTS, Scenario};
@@ -30,7 +30,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.assert("the isolated controller does not acknowledge the change", code != 0)?;
     runner.until_other_controller(old, witness)?;
     let code = runner.try_create_topic(witness, "kept")?;
-    runner.assert_eq("the majority commits a different change", &code, &0)?;
+    runner.assert_error("the majority commits a different change", code, ErrorCode::None)?;
     runner.heal()?;
     runner.until_topic(old.leader, "kept")?;
     runner.until_isr(&[1, 2, 3])?;

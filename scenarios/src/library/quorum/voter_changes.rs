@@ -45,15 +45,19 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     )?;
     runner.write(-1, "meanwhile", 3)?;
     let code = runner.try_create_topic(1, "meanwhile")?;
-    runner.assert_eq("metadata changes commit while the new voter catches up", &code, &0)?;
+    runner.assert_error(
+        "metadata changes commit while the new voter catches up",
+        code,
+        ErrorCode::None,
+    )?;
     runner.heal()?;
     let code = runner.voters_changed(adding)?;
-    runner.assert_eq("the voter is added once it has caught up", &code, &0)?;
+    runner.assert_error("the voter is added once it has caught up", code, ErrorCode::None)?;
     runner.until_voters(1, &[1, 2, 3, 4])?;
 
     let leaving = runner.send_remove_voter(1, old.leader)?;
     let code = runner.voters_changed(leaving)?;
-    runner.assert_eq("the leader can remove itself", &code, &0)?;
+    runner.assert_error("the leader can remove itself", code, ErrorCode::None)?;
     let rest: Vec<Node> = [1, 2, 3, 4].into_iter().filter(|node| *node != old.leader).collect();
     let new = runner.until_any_controller(&rest)?;
     runner.assert_eq(
@@ -69,13 +73,17 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.kill(away)?;
     let leaving = runner.send_remove_voter(new.leader, away)?;
     let code = runner.voters_changed(leaving)?;
-    runner.assert_eq("an offline voter can be removed", &code, &0)?;
+    runner.assert_error("an offline voter can be removed", code, ErrorCode::None)?;
     runner.start(away)?;
     runner.until_isr(&[1, 2, 3])?;
     runner.run_for(Duration::from_secs(5))?;
     let actual = runner.quorum_of(new.leader)?;
     runner.assert_eq("the removed voter causes no election when it restarts", &actual, &Ok(new))?;
     let code = runner.try_create_topic(away, "made")?;
-    runner.assert_eq("the removed voter's broker can still create topics", &code, &0)?;
+    runner.assert_error(
+        "the removed voter's broker can still create topics",
+        code,
+        ErrorCode::None,
+    )?;
     Ok(())
 }

@@ -7,6 +7,7 @@ mod build;
 mod display;
 mod faults;
 mod names;
+mod requests;
 mod topics;
 mod validate;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use faults::*;
+pub use requests::*;
 pub use topics::*;
 pub use validate::{MAX_PARTITIONS, MAX_VALUE_BYTES, MAX_VALUES, MAX_WAIT_MS};
 pub(crate) use validate::{error_code, target as validate_target};
@@ -75,6 +77,22 @@ pub enum Action {
     SetConfig(SetConfig),
     /// Produces one batch.
     Produce(Produce),
+    /// Waits for the response to a pending `produce`, and checks it.
+    AwaitProduce,
+    /// Fetches as a consumer, and checks the response.
+    Consume(Consume),
+    /// Looks up an offset, and checks the response.
+    ListOffsets(ListOffsets),
+    /// Looks up where a leader epoch ends, and checks the response.
+    EpochEnd(EpochEnd),
+    /// Requests a preferred or unclean leader election.
+    Elect(Elect),
+    /// Starts to move a partition to other brokers.
+    Reassign(Reassign),
+    /// Advances a partition's log start offset.
+    DeleteRecords(DeleteRecords),
+    /// Deletes a topic.
+    DeleteTopic(DeleteTopic),
     /// Reads one replica's log, including uncommitted records.
     ReadReplica(ReadReplica),
     /// Removes all faults, starts all nodes, and deletes all topics and groups.

@@ -62,6 +62,14 @@ names! {
     CreateTopic "create-topic",
     SetConfig "set-config",
     Produce "produce",
+    AwaitProduce "await-produce",
+    Consume "consume",
+    ListOffsets "list-offsets",
+    EpochEnd "epoch-end",
+    Elect "elect",
+    Reassign "reassign",
+    DeleteRecords "delete-records",
+    DeleteTopic "delete-topic",
     ReadReplica "read-replica",
     Reset "reset",
     Wait "wait",
@@ -87,7 +95,7 @@ impl Action {
             let hint = suggestion(name, Self::NAMES.iter().copied());
             return Err(invalid(format!("unknown action {}{hint}", quote(name))));
         }
-        let takes_none = matches!(name, "heal" | "reset" | "rolling-restart");
+        let takes_none = matches!(name, "await-produce" | "heal" | "reset" | "rolling-restart");
         let arguments = match arguments {
             Value::Object(mut fields) if takes_none || NODE_ACTIONS.contains(&name) => {
                 let node = if takes_none { Some(Value::Null) } else { fields.remove("node") };

@@ -132,6 +132,9 @@ pub struct Produce {
     /// The offset that the first record is expected to get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<i64>,
+    /// Whether to continue without the response. `await-produce` reads and checks it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pending: bool,
     /// The request's timeout. The default is 10 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,

@@ -85,6 +85,13 @@ impl Action {
                 partition(&set.topic, 0)
             }
             Self::Produce(produce) => produce.validate(),
+            Self::Consume(request) => request.validate(),
+            Self::ListOffsets(request) => request.validate(),
+            Self::EpochEnd(request) => request.validate(),
+            Self::Elect(request) => request.validate(),
+            Self::Reassign(request) => request.validate(),
+            Self::DeleteRecords(request) => request.validate(),
+            Self::DeleteTopic(delete) => partition(&delete.topic, 0),
             Self::ReadReplica(read) => {
                 partition(&read.topic, read.partition)?;
                 target("node", read.node.as_ref())
@@ -93,7 +100,7 @@ impl Action {
             Self::Sleep(ms) => {
                 within("sleep", *ms, 0, MAX_WAIT_MS).map_err(|error| Error { field: None, ..error })
             }
-            Self::Heal | Self::RollingRestart | Self::Reset => Ok(()),
+            Self::AwaitProduce | Self::Heal | Self::RollingRestart | Self::Reset => Ok(()),
         }
     }
 }
@@ -270,6 +277,8 @@ impl Produce {
             "acks",
             "with acks 0 there is no response; omit `error` and `offset`"
         );
+        let can_wait = self.acks != Acks::None || !self.pending;
+        require!(can_wait, "pending", "with acks 0 there is no response; omit `pending`");
         let expects_one = self.error.is_none() || self.offset.is_none();
         require!(expects_one, "offset", "a produce that fails has no offset; omit `offset`");
         within("timeout_ms", self.timeout_ms.unwrap_or(0), 0, MAX_WAIT_MS)
@@ -283,6 +292,7 @@ impl Condition {
         self.role.is_some()
             || offsets.iter().any(Option::is_some)
             || self.values.is_some()
+            || self.has_log.is_some()
             || (self.leader_epoch.is_some() && self.node.is_some())
     }
 
@@ -293,6 +303,7 @@ impl Condition {
             || self.leader_epoch.is_some()
             || self.isr.is_some()
             || self.elr.is_some()
+            || self.last_known.is_some()
             || self.lost.is_some()
             || self.duplicated.is_some();
         let has_both = self.fault.is_some() == self.hits.is_some();
@@ -300,6 +311,7 @@ impl Condition {
         if !is_on_partition
             && self.controller.is_none()
             && self.live.is_none()
+            && self.metadata_brokers.is_none()
             && self.hits.is_none()
         {
             let message = "the condition has nothing to check; add a field such as leader, isr, \

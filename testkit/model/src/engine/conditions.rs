@@ -8,6 +8,7 @@ use super::topics::log_start;
 use super::{Run, outcome};
 use crate::action::Text;
 use crate::error::{Error, ErrorKind, Result};
+use crate::log_files::ReplicaFiles;
 use crate::snapshot::{Partition, Replica};
 use crate::text::{list, quote};
 use crate::{BackendKind, Condition, NodeId, Outcome, Record, Snapshot, Target, Who};
@@ -121,7 +122,13 @@ impl Run<'_> {
         is_wait: bool,
     ) -> Result<Result<Option<NodeId>, String>> {
         // A node that does not exist would never satisfy the condition.
-        let lists = [&condition.isr, &condition.elr, &condition.live];
+        let lists = [
+            &condition.isr,
+            &condition.elr,
+            &condition.last_known,
+            &condition.live,
+            &condition.metadata_brokers,
+        ];
         let mut named: Vec<NodeId> = lists.into_iter().flatten().flatten().copied().collect();
         for who in [condition.leader, condition.controller] {
             named.extend(if let Some(Who::Node(node)) = who { Some(node) } else { None });
@@ -154,6 +161,14 @@ impl Run<'_> {
                 result.mismatch(&format!("hits of fault {}", quote(fault)), expected, hits);
             }
         }
+        if condition.metadata_brokers.is_some() {
+            match self.metadata_brokers()? {
+                Ok(listed) => {
+                    result.nodes("metadata_brokers", &condition.metadata_brokers, &listed)
+                }
+                Err(state) => result.mismatches.push(state),
+            }
+        }
         if condition.topic.is_none() && condition.controller.is_none() && condition.live.is_none() {
             return Ok(result);
         }
@@ -170,6 +185,15 @@ impl Run<'_> {
                 check_partition(condition, &snapshot, seen, is_wait, &mut result);
                 self.check_replica(condition, topic, &snapshot, seen, &mut result)?;
                 self.check_ledger(condition, topic, &snapshot, seen, &mut result)?;
+                if condition.last_known.is_some() && result.mismatches.is_empty() {
+                    match self.candidates(topic, seen.partition)? {
+                        Ok(reported) => {
+                            result.nodes("elr", &condition.elr, &reported.elr);
+                            result.nodes("last_known", &condition.last_known, &reported.last_known);
+                        }
+                        Err(state) => result.mismatches.push(state),
+                    }
+                }
                 if !result.mismatches.is_empty() {
                     let state = describe(&snapshot, seen);
                     result.state = Some(format!("{topic}-{}: {state}", seen.partition));
@@ -201,6 +225,14 @@ impl Run<'_> {
         result.node = Some(node);
         let replica = seen.replica(node).cloned().unwrap_or_default();
         check_reported(condition, node, &replica, result);
+        if let Some(expected) = condition.has_log {
+            let field = format!("has_log of node {node}");
+            match ReplicaFiles::find(&self.driver.files(node)?, topic, seen.partition) {
+                Ok(found) if found.is_some() == expected => {}
+                Ok(_) => result.mismatch(&field, expected, !expected),
+                Err(error) => result.mismatch(&field, expected, format!("unknown: {error:#}")),
+            }
+        }
         let Some(expected) = &condition.values else { return Ok(()) };
         let field = format!("values of node {node}");
         let log = self.read_log(node, topic, seen.partition, log_start(seen, node))?;

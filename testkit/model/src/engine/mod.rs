@@ -6,13 +6,17 @@
 //! | `nodes` | process and disk actions, `rolling-restart` and `reset` |
 //! | `faults` | network and client faults, and their names |
 //! | `topics` | `create-topic`, `set-config`, `produce` and `read-replica` |
+//! | `requests` | `consume`, offset lookups, `elect`, `reassign` and deletions |
+//! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
 //! | `conditions` | `wait` and `expect` |
 
 mod conditions;
 mod faults;
 mod leaders;
+mod metadata;
 mod nodes;
+mod requests;
 mod state;
 mod topics;
 
@@ -33,6 +37,10 @@ pub trait Observer {
     fn on_request(&mut self, _at: Duration, _request: &RequestBody) {}
     /// The request that was sent last has completed.
     fn on_response(&mut self, _at: Duration, _response: &anyhow::Result<ResponseBody>) {}
+    /// Like `on_request`, for the one request that stays pending while others are sent.
+    fn on_pending_request(&mut self, _at: Duration, _request: &RequestBody) {}
+    /// The pending request has completed.
+    fn on_pending_response(&mut self, _at: Duration, _response: &anyhow::Result<ResponseBody>) {}
     /// A partition's committed records were read.
     fn on_read(&mut self, _at: Duration, _topic: &str, _partition: i32, _records: &[Record]) {}
     /// Committed records may be lost from now on.
@@ -56,6 +64,8 @@ struct Injected {
     bad_disks: BTreeSet<NodeId>,
     /// Nodes that were wiped.
     wiped: BTreeSet<NodeId>,
+    /// The `produce` that `await-produce` completes.
+    pending: Option<topics::InFlight>,
 }
 
 /// Performs actions on one cluster, and remembers its named faults and produced records.
@@ -159,6 +169,14 @@ impl Run<'_> {
             Action::CreateTopic(create) => self.create_topic(create),
             Action::SetConfig(set) => self.set_config(set),
             Action::Produce(produce) => self.produce(produce),
+            Action::AwaitProduce => self.await_produce(),
+            Action::Consume(request) => self.consume(request),
+            Action::ListOffsets(request) => self.list_offsets(request),
+            Action::EpochEnd(request) => self.epoch_end(request),
+            Action::Elect(request) => self.elect(request),
+            Action::Reassign(request) => self.reassign(request),
+            Action::DeleteRecords(request) => self.delete_records(request),
+            Action::DeleteTopic(request) => self.delete_topic(request),
             Action::ReadReplica(read) => self.read_replica(read),
             Action::Reset => self.reset(),
             Action::Wait(condition) => self.wait(condition),

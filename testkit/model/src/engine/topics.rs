@@ -15,7 +15,7 @@ use super::state::{Observed, partition, serving, state_name};
 use super::{Run, outcome};
 use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, error_code};
 use crate::config::{Rejection, check_topic_setting};
-use crate::driver::Request;
+use crate::driver::{Pending, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log_files::ReplicaFiles;
 use crate::snapshot::{Partition, State};
@@ -29,6 +29,21 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 /// The longest log that is read as a whole.
 const MAX_RECORDS: usize = 1_000_000;
+
+/// A Produce request whose response has not been read.
+pub(super) struct InFlight {
+    produce: Produce,
+    node: NodeId,
+    /// When the response is overdue.
+    deadline: Duration,
+    pending: anyhow::Result<Pending>,
+}
+
+impl std::fmt::Debug for InFlight {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?} to node {}", self.produce, self.node)
+    }
+}
 
 impl Run<'_> {
     pub(super) fn create_topic(&mut self, create: &CreateTopic) -> Result<Outcome> {
@@ -114,6 +129,10 @@ impl Run<'_> {
     /// Sends the batch exactly once. A retry could duplicate it, and would hide a client fault.
     pub(super) fn produce(&mut self, produce: &Produce) -> Result<Outcome> {
         let Produce { topic, partition, .. } = produce;
+        if produce.pending && self.engine.injected().pending.is_some() {
+            let message = "another produce is pending; complete it with await-produce first";
+            return Err(Error::wrong_state(message).at("pending"));
+        }
         let node = match &produce.node {
             Some(target) => self.resolve(target)?,
             None => self.serving_leader(topic, *partition)?.leader,
@@ -127,20 +146,47 @@ impl Run<'_> {
         let request = self.produce_request(produce, node)?;
         let (start, timeout) = (self.driver.now(), request.timeout);
         self.engine.ledger().sent(topic, *partition, &values, produce.acks == Acks::None);
-        self.observer.on_request(start, &request.body);
-        let response = self.driver.send(request).and_then(|pending| self.driver.receive(pending));
+        if produce.pending {
+            self.observer.on_pending_request(start, &request.body);
+        } else {
+            self.observer.on_request(start, &request.body);
+        }
+        let pending = self.driver.send(request);
+        let sent = InFlight { produce: produce.clone(), node, deadline: start + timeout, pending };
+        if !produce.pending {
+            return self.complete_produce(sent);
+        }
+        self.engine.injected().pending = Some(sent);
+        Ok(Outcome { node: Some(node), ..outcome(format!("node {node}: the response is pending")) })
+    }
+
+    pub(super) fn await_produce(&mut self) -> Result<Outcome> {
+        let sent = self.engine.injected().pending.take();
+        let message = "no produce is pending; send one with `pending: true` first";
+        self.complete_produce(sent.ok_or_else(|| Error::wrong_state(message))?)
+    }
+
+    fn complete_produce(&mut self, sent: InFlight) -> Result<Outcome> {
+        let InFlight { produce, node, deadline, pending } = sent;
+        let Produce { topic, partition, .. } = &produce;
+        let values: Vec<String> = produce.values.iter().map(|value| value.0.clone()).collect();
+        let response = pending.and_then(|pending| self.driver.receive(pending));
         let end = self.driver.now();
         let sent = format!("{} to node {node}", count(values.len(), "record"));
         let Some(response) = response.transpose() else {
             self.observer.on_response(end, &Err(anyhow::anyhow!("acks=0 has no response")));
             return Ok(Outcome { node: Some(node), ..outcome(format!("sent {sent}")) });
         };
-        self.observer.on_response(end, &response);
+        if produce.pending {
+            self.observer.on_pending_response(end, &response);
+        } else {
+            self.observer.on_response(end, &response);
+        }
         // Like Kafka's producer, report a missing response as an error code.
         let result = match response.and_then(responses::of_produce) {
             Ok(it) if it.error_code == 0 => Ok(it.base_offset),
             Ok(it) => Err(ErrorCode::from_code(it.error_code)),
-            Err(_) if end.saturating_sub(start) >= timeout => Err(ErrorCode::RequestTimedOut),
+            Err(_) if end >= deadline => Err(ErrorCode::RequestTimedOut),
             Err(_) => Err(ErrorCode::NetworkException),
         };
         // A simulator reports an invariant violation during the request here.
@@ -148,7 +194,7 @@ impl Run<'_> {
         if let Ok(base_offset) = result {
             self.engine.ledger().acknowledged(topic, *partition, base_offset, &values);
         }
-        check_produced(produce, node, result)
+        check_produced(&produce, node, result)
     }
 
     fn produce_request(&mut self, produce: &Produce, node: NodeId) -> anyhow::Result<Request> {
@@ -210,28 +256,33 @@ impl Run<'_> {
     }
 
     pub(super) fn tally(&mut self) -> Result<Tally> {
-        let mut tally = Tally::default();
-        let produced = self.engine.ledger().partitions();
         let snapshot = self.driver.snapshot(true)?;
+        let mut ledger = self.engine.ledger();
+        for (topic, index) in ledger.partitions() {
+            if snapshot.partition(&topic, index).is_none() && snapshot.active_controller.is_some() {
+                ledger.forget(&topic);
+            }
+        }
+        let (mut tally, produced) = (ledger.deleted(), ledger.partitions());
+        drop(ledger);
         let brokers: Vec<NodeId> =
             snapshot.nodes.iter().filter(|node| node.broker).map(|node| node.id).collect();
         for (topic, index) in produced {
             let known = snapshot.partition(&topic, index);
-            if known.is_none() && snapshot.active_controller.is_some() {
-                continue;
-            }
+
             // Without a leader, a record is not lost as long as the best replica has it.
-            let leader = known.map(|it| it.leader).filter(|leader| *leader >= 0);
+            let leader = known.filter(|it| serving(&snapshot, it).is_ok()).map(|it| it.leader);
             let mut best: Option<Tally> = None;
             for node in brokers.iter().filter(|node| leader.is_none_or(|it| it == **node)) {
                 let from = known.map_or(0, |partition| log_start(partition, *node));
-                let log = self.read_log(*node, &topic, index, from)?.unwrap_or_default();
+                let Ok(log) = self.read_log(*node, &topic, index, from)? else { continue };
                 let from = log.first().map_or(from, |first| first.offset);
                 let mut candidate = tally;
                 self.engine.ledger().count(&mut candidate, (&topic, index), from, &log);
                 best = best.filter(|best| best.lost <= candidate.lost).or(Some(candidate));
             }
-            tally = best.unwrap_or(tally);
+            let unknown = || Error::wrong_state(format!("no log of {topic}-{index} is readable"));
+            tally = best.ok_or_else(unknown)?;
         }
         Ok(tally)
     }

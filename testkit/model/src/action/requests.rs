@@ -1,0 +1,336 @@
+//! The arguments of actions that send one kind of Kafka request and check the response.
+
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::validate::{partition, target};
+use super::{Text, error_code};
+use crate::error::{Error, Result};
+use crate::target::{NumberOrText, number_or_text_schema};
+use crate::{NodeId, Target};
+
+/// The Fetch versions that identify a topic by name.
+pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 4..=12;
+pub(crate) const LIST_OFFSETS_VERSIONS: RangeInclusive<i16> = 1..=7;
+
+/// A leader epoch and the offset at which it ends. Both are -1 for an unknown epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EpochOffset {
+    /// The leader epoch.
+    pub epoch: i32,
+    /// The offset after the epoch's last record.
+    pub end_offset: i64,
+}
+
+/// The position that `list-offsets` looks up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum OffsetSpec {
+    /// The log start offset.
+    Earliest,
+    /// The high watermark.
+    #[default]
+    Latest,
+    /// The first record at or after this Unix time in milliseconds.
+    #[serde(untagged)]
+    Timestamp(i64),
+}
+
+const OFFSET_SPECS: &str = "earliest, latest or a timestamp in milliseconds";
+
+impl FromStr for OffsetSpec {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match (text, text.parse::<i64>()) {
+            ("earliest", _) => Ok(Self::Earliest),
+            ("latest", _) => Ok(Self::Latest),
+            (_, Ok(timestamp @ 0..)) => Ok(Self::Timestamp(timestamp)),
+            _ => Err(format!("invalid position {text:?}; expected {OFFSET_SPECS}")),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for OffsetSpec {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(NumberOrText::new(OFFSET_SPECS))
+    }
+}
+
+impl utoipa::PartialSchema for OffsetSpec {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+        number_or_text_schema("^([0-9]+|earliest|latest)$", OFFSET_SPECS)
+    }
+}
+
+impl ToSchema for OffsetSpec {}
+
+/// Fetches as a consumer, up to the broker's high watermark.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Consume {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The broker to send to. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+    /// The first offset. The default is the log start offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<i64>,
+    /// The current leader epoch that the client knows, for the broker to validate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<i32>,
+    /// The epoch of the last record that the consumer has read, to detect truncation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_epoch: Option<i32>,
+    /// The consumer's `client.rack`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rack: Option<String>,
+    /// The Fetch version, from 4 to 12. The default is 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<i16>,
+    /// The Kafka error that is expected. By default, the request must succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The expected values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<Vec<Text>>,
+    /// The expected high watermark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub high_watermark: Option<i64>,
+    /// The expected log start offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_start: Option<i64>,
+    /// The expected diverging epoch. By default, the response must have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diverging: Option<EpochOffset>,
+    /// The expected preferred read replica. By default, the response must have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<NodeId>,
+}
+
+/// Looks up an offset.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ListOffsets {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The position to look up.
+    pub at: OffsetSpec,
+    /// The broker to send to. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+    /// The current leader epoch that the client knows, for the broker to validate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<i32>,
+    /// The ListOffsets version, from 1 to 7. The default is 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<i16>,
+    /// The Kafka error that is expected. By default, the request must succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The expected offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<i64>,
+}
+
+/// Looks up where a leader epoch ends, with OffsetForLeaderEpoch.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EpochEnd {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The epoch to look up.
+    pub epoch: i32,
+    /// The broker to send to. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+    /// The current leader epoch that the client knows, for the broker to validate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<i32>,
+    /// The Kafka error that is expected. By default, the request must succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The expected epoch and end offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<EpochOffset>,
+}
+
+/// Requests a leader election.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Elect {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// Whether a replica outside the ISR may be elected, instead of the preferred replica.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unclean: bool,
+    /// The Kafka error that is expected. By default, the request must succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// Starts to move a partition to other brokers.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Reassign {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The new replicas, preferred leader first.
+    pub replicas: Vec<NodeId>,
+}
+
+/// Advances a partition's log start offset.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeleteRecords {
+    /// Topic name.
+    pub topic: String,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The first offset to keep. The default is the high watermark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<i64>,
+    /// The broker to send to. The default is the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Target>,
+    /// The Kafka error that is expected. By default, the request must succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The expected log start offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_start: Option<i64>,
+}
+
+/// Deletes a topic.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeleteTopic {
+    /// Topic name.
+    pub topic: String,
+}
+
+/// Checks the arguments that all requests share.
+fn common(topic: &str, index: i32, node: Option<&Target>, error: &Option<String>) -> Result<()> {
+    partition(topic, index)?;
+    target("node", node)?;
+    error.as_deref().map(error_code).transpose().map(drop)
+}
+
+fn version(version: Option<i16>, supported: &RangeInclusive<i16>) -> Result<()> {
+    let Some(version) = version.filter(|version| !supported.contains(version)) else {
+        return Ok(());
+    };
+    let (min, max) = (supported.start(), supported.end());
+    Err(Error::invalid("version", format!("version is {version}; expected {min} to {max}")))
+}
+
+/// Rejects an expectation that would never be checked.
+fn error_alone(error: &Option<String>, expects_result: bool) -> Result<()> {
+    if error.is_some() && expects_result {
+        let message = "a request that fails has no other result; expect either `error` or a result";
+        return Err(Error::invalid("error", message));
+    }
+    Ok(())
+}
+
+impl Consume {
+    pub(super) fn validate(&self) -> Result<()> {
+        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
+        version(self.version, &FETCH_VERSIONS)?;
+        let expects_offset = self.high_watermark.or(self.log_start).is_some();
+        let expects_hint = self.diverging.is_some() || self.redirect.is_some();
+        error_alone(&self.error, self.values.is_some() || expects_offset || expects_hint)
+    }
+}
+
+impl ListOffsets {
+    pub(super) fn validate(&self) -> Result<()> {
+        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
+        version(self.version, &LIST_OFFSETS_VERSIONS)?;
+        error_alone(&self.error, self.offset.is_some())
+    }
+}
+
+impl EpochEnd {
+    pub(super) fn validate(&self) -> Result<()> {
+        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
+        error_alone(&self.error, self.found.is_some())
+    }
+}
+
+impl Elect {
+    pub(super) fn validate(&self) -> Result<()> {
+        common(&self.topic, self.partition, None, &self.error)
+    }
+}
+
+impl Reassign {
+    pub(super) fn validate(&self) -> Result<()> {
+        let distinct: std::collections::BTreeSet<_> = self.replicas.iter().collect();
+        if distinct.is_empty() || distinct.len() < self.replicas.len() {
+            return Err(Error::invalid("replicas", "`replicas` must list brokers, each once"));
+        }
+        partition(&self.topic, self.partition)
+    }
+}
+
+impl DeleteRecords {
+    pub(super) fn validate(&self) -> Result<()> {
+        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
+        error_alone(&self.error, self.log_start.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::Action;
+
+    #[test]
+    fn mistakes_name_their_field() {
+        let unchecked = json!({ "topic": "t", "error": "OFFSET_OUT_OF_RANGE", "values": [] });
+        for (name, arguments, field) in [
+            ("consume", json!({ "topic": "t", "version": 13 }), "version"),
+            ("consume", unchecked, "error"),
+            ("list-offsets", json!({ "topic": "t", "at": 5, "version": 0 }), "version"),
+            ("epoch-end", json!({ "topic": "t", "epoch": 0, "partition": -1 }), "partition"),
+            ("elect", json!({ "topic": "t", "error": "NO_SUCH_ERROR" }), "error"),
+            ("reassign", json!({ "topic": "t", "replicas": [1, 1] }), "replicas"),
+            ("delete-topic", json!({ "topic": "../t" }), "topic"),
+        ] {
+            let error = Action::from_parts(name, arguments).unwrap().validate().unwrap_err();
+            assert_eq!(error.field, Some(field), "{error}");
+        }
+        assert!(Action::from_parts("list-offsets", json!({ "topic": "t", "at": -3 })).is_err());
+    }
+}

@@ -1,0 +1,284 @@
+//! Actions that send one kind of Kafka request and compare the response with the expected one.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use anyhow::Context;
+use protocol::messages::fetch_response::PartitionData;
+use protocol::records::BatchViews;
+use protocol::{ErrorCode, RequestBody, ResponseBody};
+use testkit_client::{
+    delete_records_request, delete_topics_request, elect_leaders_request, epoch_end_request,
+    fetch_partition, fetch_request, list_offsets_request, metadata_request, read_records,
+    reassignment_request, responses,
+};
+
+use super::state::{node_name, state_name};
+use super::topics::log_start;
+use super::{Run, outcome};
+use crate::action::{
+    Consume, DeleteRecords, DeleteTopic, Elect, EpochEnd, EpochOffset, FETCH_VERSIONS,
+    LIST_OFFSETS_VERSIONS, ListOffsets, MAX_VALUES, OffsetSpec, Reassign, error_code,
+};
+use crate::driver::Request;
+use crate::error::{Error, ErrorKind, Result};
+use crate::snapshot::State;
+use crate::text::{count, list};
+use crate::{NodeId, Outcome, Record, Target};
+
+/// Longer than the timeout within any of these requests, so that the broker responds first.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Fails if there is an expected value and `actual` differs from it.
+fn expect<T: PartialEq + Display>(field: &str, expected: Option<T>, actual: T) -> Result<()> {
+    match expected {
+        Some(expected) if expected != actual => Err(mismatch(field, &expected, &actual)),
+        _ => Ok(()),
+    }
+}
+
+fn mismatch(field: &str, expected: &dyn Display, actual: &dyn Display) -> Error {
+    let message = format!("{field}: expected {expected}, actual {actual}");
+    Error::new(ErrorKind::ExpectationFailed, message)
+}
+
+/// Checks a response's error code. Returns the outcome if it is an expected error.
+fn expect_error(expected: &Option<String>, code: i16) -> Result<Option<Outcome>> {
+    let expected = expected.as_deref().map(error_code).transpose()?.unwrap_or(ErrorCode::None);
+    let actual = ErrorCode::from_code(code);
+    expect("error", Some(expected), actual)?;
+    let error = Some(actual.to_string());
+    Ok((!actual.is_none()).then(|| Outcome { error, ..outcome(format!("error {actual}")) }))
+}
+
+fn epoch_text(end: Option<EpochOffset>) -> String {
+    end.map_or("none".into(), |it| format!("epoch {}, end offset {}", it.epoch, it.end_offset))
+}
+
+/// Appends the data records at or after `from`, and returns the offset after the last batch.
+fn decode(data: &PartitionData, from: i64, records: &mut Vec<Record>) -> anyhow::Result<i64> {
+    let (read, next) = read_records(data, from)?;
+    let bytes = data.records.clone().unwrap_or_default().read()?;
+    let batches = BatchViews::new(&bytes).map_while(Result::ok);
+    let epochs: Vec<(i64, i32)> =
+        batches.map(|it| (it.base_offset().get(), it.partition_leader_epoch().get())).collect();
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    for record in read {
+        let started = &epochs[..epochs.partition_point(|(base, _)| *base <= record.offset)];
+        records.push(Record {
+            offset: record.offset,
+            leader_epoch: started.last().map_or(-1, |(_, epoch)| *epoch),
+            key: record.key.map(text),
+            value: record.value.map(text),
+        });
+    }
+    Ok(next)
+}
+
+impl Run<'_> {
+    /// The running broker that a request goes to: `node`, or else the leader once it is serving.
+    fn recipient(&mut self, node: &Option<Target>, topic: &str, index: i32) -> Result<NodeId> {
+        let node = match node {
+            Some(target) => self.resolve(target)?,
+            None => self.serving_leader(topic, index)?.leader,
+        };
+        match self.broker(node)?.state {
+            State::Running => Ok(node),
+            state => Err(Error::wrong_state(format!(
+                "cannot send the request: node {node} is {}",
+                state_name(state)
+            ))),
+        }
+    }
+
+    /// Sends a request once, as a client, so that client faults apply to it.
+    fn request(&mut self, node: NodeId, version: i16, body: RequestBody) -> Result<ResponseBody> {
+        let request = Request { node, is_client: true, version, body, timeout: REQUEST_TIMEOUT };
+        let pending = self.driver.send(request)?;
+        Ok(self.driver.receive(pending)?.context("the broker sent no response")?)
+    }
+
+    fn fetch(&mut self, consume: &Consume, node: NodeId, at: (i64, i32)) -> Result<PartitionData> {
+        let version = consume.version.unwrap_or(*FETCH_VERSIONS.end());
+        let mut request = fetch_request(&consume.topic, consume.partition, at.0);
+        request.rack_id = consume.rack.clone().unwrap_or_default();
+        let wanted = &mut request.topics[0].partitions[0];
+        wanted.current_leader_epoch = consume.leader_epoch.unwrap_or(-1);
+        wanted.last_fetched_epoch = at.1;
+        let response = self.request(node, version, request.into())?;
+        Ok(fetch_partition(response.try_into().map_err(anyhow::Error::from)?)?)
+    }
+
+    pub(super) fn consume(&mut self, consume: &Consume) -> Result<Outcome> {
+        let (topic, index) = (consume.topic.as_str(), consume.partition);
+        let node = self.recipient(&consume.node, topic, index)?;
+        let from = match consume.offset {
+            Some(offset) => offset,
+            None => {
+                let snapshot = self.driver.snapshot(true)?;
+                snapshot.partition(topic, index).map_or(0, |known| log_start(known, node))
+            }
+        };
+        let first = self.fetch(consume, node, (from, consume.last_epoch.unwrap_or(-1)))?;
+        if let Some(failed) = expect_error(&consume.error, first.error_code)? {
+            return Ok(Outcome { node: Some(node), ..failed });
+        }
+        let (epoch, end_offset) = (first.diverging_epoch.epoch, first.diverging_epoch.end_offset);
+        let diverging = (epoch >= 0).then_some(EpochOffset { epoch, end_offset });
+        expect("diverging", Some(epoch_text(consume.diverging)), epoch_text(diverging))?;
+        let redirect = Some(first.preferred_read_replica).filter(|replica| *replica >= 0);
+        expect("redirect", Some(node_name(consume.redirect)), node_name(redirect))?;
+        let high_watermark = first.high_watermark;
+        expect("high_watermark", consume.high_watermark, high_watermark)?;
+        expect("log_start", consume.log_start, first.log_start_offset)?;
+        let records = self.read_to_high_watermark(consume, node, from, first)?;
+        let values: Vec<&str> =
+            records.iter().map(|it| it.value.as_deref().unwrap_or("")).collect();
+        if let Some(expected) = &consume.values
+            && !expected.iter().map(|value| value.0.as_str()).eq(values.iter().copied())
+        {
+            return Err(mismatch("values", &list(expected), &list(&values)));
+        }
+        let summary = match (diverging, redirect) {
+            (Some(_), _) => format!("diverging {}", epoch_text(diverging)),
+            (None, Some(replica)) => format!("preferred read replica {replica}"),
+            (None, None) => {
+                if consume.node.is_none() && from == 0 {
+                    self.observer.on_read(self.driver.now(), topic, index, &records);
+                }
+                format!("{}, high watermark {high_watermark}", count(records.len(), "record"))
+            }
+        };
+        Ok(Outcome { node: Some(node), records: Some(records), ..outcome(summary) })
+    }
+
+    /// A response ends at a segment boundary or size limit, so more fetches may be needed.
+    fn read_to_high_watermark(
+        &mut self,
+        consume: &Consume,
+        node: NodeId,
+        mut offset: i64,
+        mut data: PartitionData,
+    ) -> Result<Vec<Record>> {
+        let (end, mut records) = (data.high_watermark, Vec::new());
+        loop {
+            let next = decode(&data, offset, &mut records)?;
+            if records.len() > MAX_VALUES {
+                let message = format!("consume reads at most {MAX_VALUES} records; set `offset`");
+                return Err(Error::wrong_state(message));
+            }
+            if next == offset || next >= end {
+                return Ok(records);
+            }
+            offset = next;
+            data = self.fetch(consume, node, (offset, -1))?;
+        }
+    }
+
+    pub(super) fn list_offsets(&mut self, lookup: &ListOffsets) -> Result<Outcome> {
+        let (topic, index) = (lookup.topic.as_str(), lookup.partition);
+        let node = self.recipient(&lookup.node, topic, index)?;
+        let timestamp = match lookup.at {
+            OffsetSpec::Earliest => -2,
+            OffsetSpec::Latest => -1,
+            OffsetSpec::Timestamp(timestamp) => timestamp,
+        };
+        let body = list_offsets_request(topic, index, lookup.leader_epoch.unwrap_or(-1), timestamp);
+        let version = lookup.version.unwrap_or(*LIST_OFFSETS_VERSIONS.end());
+        let (code, offset) =
+            responses::of_list_offsets(self.request(node, version, body.into())?)?;
+        let failed = expect_error(&lookup.error, code)?;
+        expect("offset", lookup.offset, offset)?;
+        let found = Outcome { offset: Some(offset), ..outcome(format!("offset {offset}")) };
+        Ok(Outcome { node: Some(node), ..failed.unwrap_or(found) })
+    }
+
+    pub(super) fn epoch_end(&mut self, lookup: &EpochEnd) -> Result<Outcome> {
+        let (topic, index) = (lookup.topic.as_str(), lookup.partition);
+        let node = self.recipient(&lookup.node, topic, index)?;
+        let body = epoch_end_request(topic, index, lookup.leader_epoch.unwrap_or(-1), lookup.epoch);
+        let (code, epoch, end_offset) =
+            responses::of_epoch_end(self.request(node, 4, body.into())?)?;
+        let failed = expect_error(&lookup.error, code)?;
+        let actual = epoch_text(Some(EpochOffset { epoch, end_offset }));
+        expect("found", lookup.found.map(|found| epoch_text(Some(found))), actual.clone())?;
+        let found = Outcome { offset: Some(end_offset), ..outcome(actual) };
+        Ok(Outcome { node: Some(node), ..failed.unwrap_or(found) })
+    }
+
+    pub(super) fn delete_records(&mut self, delete: &DeleteRecords) -> Result<Outcome> {
+        let (topic, index) = (delete.topic.as_str(), delete.partition);
+        let node = self.recipient(&delete.node, topic, index)?;
+        let body = delete_records_request(topic, index, delete.before.unwrap_or(-1));
+        let response = self.request(node, 2, body.into())?;
+        let result = match &response {
+            ResponseBody::DeleteRecords(it) => {
+                it.topics.first().and_then(|it| it.partitions.first())
+            }
+            _ => None,
+        };
+        let result = result.context("the response has no partition")?;
+        let (failed, start) =
+            (expect_error(&delete.error, result.error_code)?, result.low_watermark);
+        expect("log_start", delete.log_start, start)?;
+        let done = Outcome { offset: Some(start), ..outcome(format!("log start offset {start}")) };
+        Ok(Outcome { node: Some(node), ..failed.unwrap_or(done) })
+    }
+
+    pub(super) fn elect(&mut self, elect: &Elect) -> Result<Outcome> {
+        let (topic, index) = (elect.topic.as_str(), elect.partition);
+        self.existing(topic, index)?;
+        // An election that is expected to fail must not relax the invariants.
+        if elect.unclean && elect.error.is_none() {
+            self.expect_data_loss();
+        }
+        let request = elect_leaders_request(topic, index, i8::from(elect.unclean));
+        let what = format!("elect a leader of {topic}-{index}");
+        let result = self.admin_result(&what, 2, request.into(), &|body| {
+            let ResponseBody::ElectLeaders(response) = body else { return None };
+            let topic = response.replica_election_results.first();
+            let partition = topic.and_then(|it| it.partition_result.first());
+            Some((partition.map_or(response.error_code, |it| it.error_code), None))
+        })?;
+        let is_repeat = result.was_retried && result.error == ErrorCode::ElectionNotNeeded;
+        let code = if is_repeat && elect.error.is_none() { 0 } else { result.error.code() };
+        let failed = expect_error(&elect.error, code)?;
+        Ok(failed.unwrap_or_else(|| outcome("the election succeeded".to_owned())))
+    }
+
+    pub(super) fn reassign(&mut self, change: &Reassign) -> Result<Outcome> {
+        let (topic, index) = (change.topic.as_str(), change.partition);
+        self.existing(topic, index)?;
+        change.replicas.iter().try_for_each(|node| self.broker(*node).map(drop))?;
+        let request = reassignment_request(topic, index, &change.replicas);
+        self.admin(&format!("reassign {topic}-{index}"), 0, request.into(), &|body| {
+            let ResponseBody::AlterPartitionReassignments(response) = body else { return None };
+            let result = response.responses.first().and_then(|it| it.partitions.first());
+            Some(match result.filter(|_| response.error_code == 0) {
+                Some(result) => (result.error_code, result.error_message.clone()),
+                None => (response.error_code, response.error_message.clone()),
+            })
+        })?;
+        Ok(outcome(format!("{topic}-{index} is moving to {}", list(&change.replicas))))
+    }
+
+    pub(super) fn delete_topic(&mut self, delete: &DeleteTopic) -> Result<Outcome> {
+        let topic = delete.topic.as_str();
+        self.existing(topic, 0)?;
+        let what = format!("delete topic {topic}");
+        let result =
+            self.admin_result(&what, 5, delete_topics_request(&[topic]).into(), &|body| {
+                let ResponseBody::DeleteTopics(response) = body else { return None };
+                response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
+            })?;
+        if !(result.was_retried && result.error == ErrorCode::UnknownTopicOrPartition) {
+            result.check(&what)?;
+        }
+        self.engine.ledger().forget(topic);
+        self.await_brokers(12, metadata_request(Some(&[topic])).into(), &|body| {
+            matches!(body, ResponseBody::Metadata(it)
+                if it.topics.iter().all(|topic| topic.error_code != 0))
+        })?;
+        Ok(outcome(format!("deleted topic {topic}")))
+    }
+}
