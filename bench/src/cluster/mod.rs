@@ -23,6 +23,8 @@ enum Workload {
     Tail,
     Groups,
     Failover,
+    /// One busy partition beside idle ones; runs only if named
+    IdlePartitions,
 }
 
 #[derive(Args)]
@@ -35,6 +37,9 @@ pub struct Options {
     /// Run only these workloads; startup is always measured
     #[arg(long, value_delimiter = ',')]
     only: Vec<Workload>,
+    /// Totals of idle partitions in the idle-partitions workload, in increasing order
+    #[arg(long, value_delimiter = ',', default_value = "1000,4000")]
+    idle_partitions: Vec<i32>,
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -67,6 +72,9 @@ fn measure(options: &Options, system: &mut System, column: &mut Column) -> Resul
     }
     if selected(Workload::Groups) {
         column.extend(groups::groups(system)?);
+    }
+    if options.only.contains(&Workload::IdlePartitions) {
+        column.extend(measure::beside_idle(system, &options.idle_partitions, options.duration)?);
     }
     if selected(Workload::Failover) {
         column.add("gap after SIGKILL of the leader", measure::failover(system)?);
