@@ -126,6 +126,12 @@ pub trait ReplicaAccess {
         false
     }
 
+    /// A counter that increases whenever a local log start offset changes. With `None`, the fetcher
+    /// keeps polling the logs for such changes.
+    fn log_start_moves(&self) -> Option<u64> {
+        None
+    }
+
     /// Emits a fetcher trace event, such as a discarded response or a backoff.
     fn trace(&self, event: Event);
 
@@ -182,6 +188,10 @@ impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
 
     fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
         self.0.is_flushing(partition)
+    }
+
+    fn log_start_moves(&self) -> Option<u64> {
+        self.0.log_start_moves()
     }
 
     fn trace(&self, event: Event) {

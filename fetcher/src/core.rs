@@ -9,19 +9,20 @@
 //! - The session contains exactly the ready partitions, so a request costs only the changes.
 
 use crate::access::{ByRef, PartitionFailure, ReplicaAccess, ReplicaError};
+use crate::log_starts::LogStartSweep;
 use crate::partition::{FetchState, FollowAssignment, Phase, key_of};
 use crate::request::{self, OffsetQuery};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use replication::bugs::{self, Bug};
-use replication::fetch_session::{FetchSessionHandler, PartitionKey};
+use replication::fetch_session::{
+    FetchSessionHandler, PACED_PARTITIONS, PartitionKey, request_pacing,
+};
 use replication::time::Instant;
 use replication::trace::{Event, Why};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The number of partitions checked per request for a log start offset moved by retention.
-const LOG_START_SWEEP: usize = 256;
 /// The initial backoff when the leader's metadata may be stale.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 
@@ -99,7 +100,7 @@ pub struct FetcherCore {
     /// Set while the whole fetcher backs off after a connection failure or a top-level error.
     backoff_until: Option<Instant>,
     pub(crate) consecutive_resets: u32,
-    sweep_from: Option<PartitionKey>,
+    pub(crate) log_start_sweep: LogStartSweep,
 }
 
 impl FetcherCore {
@@ -118,7 +119,7 @@ impl FetcherCore {
             in_flight: None,
             backoff_until: None,
             consecutive_resets: 0,
-            sweep_from: None,
+            log_start_sweep: LogStartSweep::default(),
         }
     }
 
@@ -256,7 +257,12 @@ impl FetcherCore {
         if let Some(at) = self.flush_check_at {
             config.max_wait = config.max_wait.min(at.since(now));
         }
-        Some(FetcherRequest::Fetch(request::fetch_request(&config, broker_epoch, fetch)))
+        let mut request = request::fetch_request(&config, broker_epoch, fetch);
+        // A response is applied as a whole, so a very wide one would stall every other partition.
+        if self.session.len() > PACED_PARTITIONS {
+            request_pacing(&mut request);
+        }
+        Some(FetcherRequest::Fetch(request))
     }
 
     /// The next time to call [`Self::poll`], which is `now` if a request is due. `None` while a
@@ -475,33 +481,5 @@ impl FetcherCore {
         let (request, queries) = request::list_offsets_request(&self.config, queries);
         self.in_flight = Some(InFlight::ListOffsets(queries));
         FetcherRequest::ListOffsets(request)
-    }
-
-    /// Detects log start offsets moved by retention. Each request checks a bounded number of
-    /// partitions in round-robin order, to avoid scanning them all.
-    fn sweep_log_starts(&mut self, access: &dyn ReplicaAccess) {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let from = match self.sweep_from.take() {
-            Some(key) => Excluded(key),
-            None => Unbounded,
-        };
-        let mut moved = Vec::new();
-        let mut last = None;
-        for (key, state) in self.partitions.range((from, Unbounded)).take(LOG_START_SWEEP) {
-            last = Some(key);
-            if state.is_ready_for_fetch()
-                && let Ok(log) = access.log(&state.partition)
-                && log.log_start_offset != state.log_start_offset
-            {
-                moved.push((key.clone(), log.log_start_offset));
-            }
-        }
-        self.sweep_from = last.cloned();
-        for (key, log_start_offset) in moved {
-            if let Some(state) = self.partitions.get_mut(&key) {
-                state.log_start_offset = log_start_offset;
-            }
-            self.sync_session(&key);
-        }
     }
 }

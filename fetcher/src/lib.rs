@@ -31,6 +31,7 @@ pub mod core;
 mod flushing;
 #[cfg(feature = "host")]
 pub mod host;
+mod log_starts;
 pub mod manager;
 mod offsets;
 pub mod partition;

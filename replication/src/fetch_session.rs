@@ -4,24 +4,31 @@
 //!   a [`FetchContext`], which lists the partitions to read and filters the results.
 //! - [`FetchSessionHandler`] builds a follower's next request and validates the response.
 //!
-//! Updating a session costs time proportional to the changes, not to the session's size. An idle
-//! request allocates nothing here.
+//! An incremental fetch costs time proportional to the changes, not to the session's size:
+//! [`FetchContext::read_active`] skips idle partitions, and a [`Subscription`] reports when one
+//! changes.
 //!
 //! Lock order: cache shard, session, then any lock taken by the visitor of
 //! [`FetchContext::for_each`]. No lock is held while a request waits in the purgatory.
 
+mod active;
 mod cache;
 mod context;
 mod handler;
+mod pacing;
 mod partitions;
+mod subscription;
 
+pub use active::{ReadView, Subscriber};
 pub use cache::{FetchSessionCache, SeededSessionIds, SessionCacheConfig, SessionIdSource};
 pub use context::{
     CachedState, FetchContext, PartitionResult, ResultFacts, SessionReply, SessionRequest,
     TopicNames,
 };
 pub use handler::{FetchSessionHandler, ResponseVerdict, SessionFetch, SessionMetadata};
+pub use pacing::{PACED_PARTITIONS, is_paced, request_pacing};
 pub use partitions::{PartitionSet, PartitionSlot, SessionPartition};
+pub use subscription::{SessionWait, Subscription, WatchedRead};
 
 use protocol::messages::fetch_request::FetchPartition;
 use protocol::types::{LeaderEpoch, Offset, Uuid};

@@ -15,7 +15,8 @@
 //!
 //! A [`StandingWatch`] keeps an expired operation's registration so that the next operation on the
 //! same keys can reuse it. State cached in the watch is dropped on the first change under any of
-//! its keys, so it cannot outlive the partitions it describes.
+//! its keys, so it cannot outlive the partitions it describes. The broker does not use these; they
+//! remain because they are released.
 //!
 //! A completed operation leaves empty entries under its other keys until those lists are checked,
 //! grow or are swept. On a single thread, behaviour depends only on the order of calls.

@@ -28,7 +28,7 @@ use protocol::messages::fetch_response::{
 };
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{BrokerEpoch, ErrorCode, Message, NodeId, Records};
-use replication::fetch_session::{FetchContext, SessionRequest, TopicKey};
+use replication::fetch_session::{FetchContext, SessionRequest, TopicKey, is_paced};
 use replication::partition::{FetchIsolation, FetchReader};
 
 use crate::core::metadata_cache::MetadataCache;
@@ -64,7 +64,8 @@ pub(super) fn handle(
     let session_id = request.session_id;
     let session = SessionRequest::from_fetch(&request, version, is_follower);
     let now = core.host.clock.now().monotonic;
-    let fetch_context = core.replicas.sessions().new_context(session, now);
+    let mut fetch_context = core.replicas.sessions().new_context(session, now);
+    fetch_context.set_paced(is_paced(&request));
     if let Some(error) = fetch_context.error_reply() {
         let response = FetchResponse {
             error_code: error.error_code,
@@ -318,9 +319,13 @@ fn endpoints(metadata: &MetadataCache, listener: &str, leaders: &[NodeId]) -> Ve
 }
 
 #[cfg(test)]
+mod cost_tests;
+#[cfg(test)]
 mod delayed_tests;
 #[cfg(test)]
 mod idle_tests;
+#[cfg(test)]
+mod session_model_tests;
 
 #[cfg(test)]
 mod tests {

@@ -21,6 +21,7 @@ use replication::trace::Event;
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
 use replication::{EpochEndOffset, LeaderEpochCache};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 pub const TOPIC: Uuid = Uuid([7; 16]);
@@ -108,6 +109,8 @@ pub struct Replicas {
     pub next_error: Mutex<Option<ReplicaError>>,
     /// The partition whose log is being flushed.
     pub flushing: Mutex<Option<i32>>,
+    pub log_start_moves: Mutex<Option<u64>>,
+    pub log_reads: AtomicUsize,
 }
 
 impl Replicas {
@@ -141,6 +144,7 @@ impl Replicas {
 
 impl ReplicaAccess for Replicas {
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
+        self.log_reads.fetch_add(1, Ordering::Relaxed);
         Ok(self.on(partition, |log| ReplicaLog {
             log_start_offset: Offset(log.start),
             log_end_offset: Offset(log.end),
@@ -222,6 +226,10 @@ impl ReplicaAccess for Replicas {
 
     fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
         *self.flushing.lock().unwrap() == Some(partition.topic_partition.partition)
+    }
+
+    fn log_start_moves(&self) -> Option<u64> {
+        *self.log_start_moves.lock().unwrap()
     }
 
     fn trace(&self, event: Event) {

@@ -5,4 +5,5 @@ mod fetching;
 #[cfg(feature = "host")]
 mod host;
 mod manager;
+mod many_partitions;
 mod truncating;

@@ -12,6 +12,7 @@
 //!
 //! Invariant: `by_last_use` and the eviction indexes refer only to current entries of `sessions`.
 
+use super::active::ActivePartitions;
 use super::context::{
     CachedState, FETCH_SESSION_ID_NOT_FOUND, FETCH_SESSION_TOPIC_ID_ERROR, FetchContext,
     INVALID_FETCH_SESSION_EPOCH, SessionRequest, lock,
@@ -73,9 +74,10 @@ impl Default for SessionCacheConfig {
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) partitions: PartitionSet,
+    pub(super) active: ActivePartitions,
     pub(super) epoch: SessionEpoch,
     uses_topic_ids: bool,
-    /// Host state, valid until a request changes the session's partitions or their parameters.
+    /// Only the released API sets this. It is dropped when a request changes the session.
     pub(super) cached_state: Option<CachedState>,
 }
 
@@ -209,6 +211,7 @@ impl FetchSessionCache {
         let id = self.unused_id(number as i32, &shard);
         let session = Session {
             partitions,
+            active: ActivePartitions::new(SessionId(id)),
             epoch: SessionEpoch::INITIAL.next(),
             uses_topic_ids,
             cached_state: None,
@@ -274,11 +277,20 @@ impl Shard {
             session.cached_state = None;
         }
         for (key, fetch) in &request.partitions {
-            session.partitions.upsert(key.clone(), *fetch);
+            let Session { partitions, active, .. } = &mut *session;
+            let size = partitions.len();
+            let slot = partitions.upsert(key.clone(), *fetch);
+            if partitions.len() > size {
+                active.on_added(partitions, slot);
+            } else {
+                active.on_updated(slot);
+            }
         }
         // Removals run last, so a partition in both lists is removed (S06).
         for key in &request.forgotten {
-            session.partitions.remove(key);
+            if let Some(slot) = session.partitions.remove(key) {
+                session.active.on_removed(slot);
+            }
         }
         let size = session.partitions.len();
         if size == 0 {

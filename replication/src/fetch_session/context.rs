@@ -7,8 +7,10 @@
 //! | incremental | (id, expected epoch) | changed partitions (S04) |
 //! | error | (id, any other epoch) | a top-level error and no partitions |
 
+use super::active::{ReadView, Subscriber};
 use super::cache::{FetchSessionCache, Session};
 use super::partitions::{PartitionSet, PartitionSlot, SessionPartition};
+use super::subscription::SessionWait;
 use super::{FIRST_TOPIC_ID_VERSION, PartitionFetch, PartitionKey, TopicKey};
 use crate::time::Instant;
 use protocol::messages::FetchRequest;
@@ -140,25 +142,28 @@ enum Kind {
 #[derive(Debug)]
 pub struct FetchContext {
     kind: Kind,
+    is_paced: bool,
 }
 
 impl FetchContext {
+    fn of(kind: Kind) -> Self {
+        Self { kind, is_paced: false }
+    }
+
     pub(super) fn error(code: i16) -> Self {
-        Self { kind: Kind::Error(code) }
+        Self::of(Kind::Error(code))
     }
 
     pub(super) fn sessionless(partitions: Vec<(PartitionKey, PartitionFetch)>) -> Self {
-        Self { kind: Kind::Sessionless(collect(partitions)) }
+        Self::of(Kind::Sessionless(collect(partitions)))
     }
 
     pub(super) fn full(request: SessionRequest) -> Self {
-        Self {
-            kind: Kind::Full {
-                uses_topic_ids: request.uses_topic_ids(),
-                is_follower: request.is_follower,
-                partitions: collect(request.partitions),
-            },
-        }
+        Self::of(Kind::Full {
+            uses_topic_ids: request.uses_topic_ids(),
+            is_follower: request.is_follower,
+            partitions: collect(request.partitions),
+        })
     }
 
     pub(super) fn incremental(
@@ -166,7 +171,12 @@ impl FetchContext {
         id: SessionId,
         expected_epoch: SessionEpoch,
     ) -> Self {
-        Self { kind: Kind::Incremental { session, id, expected_epoch } }
+        Self::of(Kind::Incremental { session, id, expected_epoch })
+    }
+
+    /// Limits the partitions that [`Self::read_active`] takes on; see [`super::is_paced`].
+    pub fn set_paced(&mut self, is_paced: bool) {
+        self.is_paced = is_paced;
     }
 
     /// The session error to return immediately, if any. There is nothing to read in that case.
@@ -185,7 +195,7 @@ impl FetchContext {
     }
 
     /// Takes the state cached by the previous fetch, if the session has not changed since.
-    pub fn take_cached_state(&self) -> Option<CachedState> {
+    pub(crate) fn take_cached_state(&self) -> Option<CachedState> {
         match &self.kind {
             Kind::Incremental { session, .. } => lock(session).cached_state.take(),
             _ => None,
@@ -194,7 +204,7 @@ impl FetchContext {
 
     /// Caches host state for the session's next fetch. The state is dropped when the session
     /// changes or ends, and immediately if there is no session or its epoch has advanced.
-    pub fn cache_state(&self, cached_state: CachedState) {
+    pub(crate) fn cache_state(&self, cached_state: CachedState) {
         if let Kind::Incremental { session, expected_epoch, .. } = &self.kind {
             let mut session = lock(session);
             if session.epoch == *expected_epoch {
@@ -209,7 +219,7 @@ impl FetchContext {
         let session = lock(session);
         results.iter().any(|result| {
             let known = session.partitions.get(result.slot());
-            known.is_none_or(|partition| must_include(partition, &result.facts()))
+            known.is_none_or(|partition| partition.must_include(&result.facts()))
         })
     }
 
@@ -220,7 +230,7 @@ impl FetchContext {
         let session = lock(session);
         let known = session.partitions.get(result.slot());
         session.epoch == *expected_epoch
-            && known.is_none_or(|partition| must_include(partition, &result.facts()))
+            && known.is_none_or(|partition| partition.must_include(&result.facts()))
     }
 
     /// The number of partitions to read.
@@ -245,11 +255,7 @@ impl FetchContext {
         mut visit: impl FnMut(PartitionSlot, &SessionPartition),
     ) {
         let resolve_and_visit = |slot: PartitionSlot, partition: &mut SessionPartition| {
-            if partition.topic.is_none()
-                && let TopicKey::Id(id) = partition.key.topic
-            {
-                partition.topic = names.name_of(id);
-            }
+            partition.resolve(names);
             visit(slot, partition);
         };
         match &mut self.kind {
@@ -260,6 +266,37 @@ impl FetchContext {
             Kind::Incremental { session, .. } => {
                 lock(session).partitions.for_each_mut(resolve_and_visit);
             }
+        }
+    }
+
+    /// Like [`Self::for_each`], but skips the idle partitions of an incremental fetch. Call this
+    /// once per request. Returns the condition on which the fetch may wait, or `None`, having
+    /// visited nothing, unless this is the latest request of a session.
+    pub fn read_active(
+        &mut self,
+        view: ReadView,
+        now: Instant,
+        names: &dyn TopicNames,
+        visit: &mut dyn FnMut(PartitionSlot, &SessionPartition, Subscriber<'_>),
+    ) -> Option<SessionWait> {
+        let Kind::Incremental { session, expected_epoch, .. } = &self.kind else { return None };
+        let mut session = lock(session);
+        let Session { partitions, active, epoch, .. } = &mut *session;
+        (epoch == expected_epoch)
+            .then(|| active.read(partitions, view, self.is_paced, now, names, visit))
+    }
+
+    /// Visits the partitions to read when a fetch completes after [`Self::read_active`]. The
+    /// visitor's last argument is whether the fetch was waiting for the partition.
+    pub fn read_active_again(
+        &mut self,
+        names: &dyn TopicNames,
+        visit: &mut dyn FnMut(PartitionSlot, &SessionPartition, bool),
+    ) {
+        if let Kind::Incremental { session, .. } = &self.kind {
+            let mut session = lock(session);
+            let Session { partitions, active, .. } = &mut *session;
+            active.read_again(partitions, self.is_paced, names, visit);
         }
     }
 
@@ -300,7 +337,13 @@ impl FetchContext {
                     };
                 }
                 results.retain(|result| {
-                    select(&mut session.partitions, result.slot(), &result.facts())
+                    let slot = result.slot();
+                    let is_included = select(&mut session.partitions, slot, &result.facts());
+                    // An error that did not come from a read can arrive for an idle partition.
+                    if is_included && session.partitions.get(slot).is_some() {
+                        session.active.on_updated(slot);
+                    }
+                    is_included
                 });
                 SessionReply { error_code: ERROR_NONE, session_id: *id }
             }
@@ -355,17 +398,20 @@ impl ResultFacts {
     }
 }
 
-/// Opaque host state cached in a session between fetches.
+/// Opaque host state cached in a session between fetches, for the released API only.
+#[doc(hidden)]
 pub type CachedState = Box<dyn Any + Send>;
 
-/// Whether an incremental response must include the partition (S04).
-fn must_include(partition: &SessionPartition, facts: &ResultFacts) -> bool {
-    facts.records_bytes > 0
-        || facts.has_preferred_read_replica
-        || facts.has_diverging_epoch
-        || facts.error_code != ERROR_NONE
-        || partition.sent_high_watermark != facts.high_watermark
-        || partition.sent_log_start_offset != facts.log_start_offset
+impl SessionPartition {
+    /// Whether an incremental response must include this result for the partition (S04).
+    pub fn must_include(&self, facts: &ResultFacts) -> bool {
+        facts.records_bytes > 0
+            || facts.has_preferred_read_replica
+            || facts.has_diverging_epoch
+            || facts.error_code != ERROR_NONE
+            || self.sent_high_watermark != facts.high_watermark
+            || self.sent_log_start_offset != facts.log_start_offset
+    }
 }
 
 /// Records the offsets sent and rotates the partition (S05). Returns whether the response must
@@ -374,7 +420,7 @@ fn select(partitions: &mut PartitionSet, slot: PartitionSlot, facts: &ResultFact
     let Some(partition) = partitions.get_mut(slot) else {
         return true;
     };
-    let changed = must_include(partition, facts);
+    let changed = partition.must_include(facts);
     partition.sent_high_watermark = facts.high_watermark;
     partition.sent_log_start_offset = facts.log_start_offset;
     if !facts.reader_adopts_offsets() {

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the list and the index both contain exactly the occupied arena slots.
 
+use super::context::TopicNames;
 use super::{PartitionFetch, PartitionKey, TopicKey};
 use protocol::types::Offset;
 use std::collections::BTreeMap;
@@ -32,9 +33,22 @@ pub struct SessionPartition {
     pub(super) sent_log_start_offset: Offset,
 }
 
+impl SessionPartition {
+    /// Resolves the topic id if it is still unknown (S07).
+    pub(super) fn resolve(&mut self, names: &dyn TopicNames) {
+        if self.topic.is_none()
+            && let TopicKey::Id(id) = self.key.topic
+        {
+            self.topic = names.name_of(id);
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Node {
     partition: Option<SessionPartition>,
+    /// Increases along the list.
+    rank: u64,
     previous: u32,
     next: u32,
 }
@@ -47,11 +61,19 @@ pub struct PartitionSet {
     index: BTreeMap<PartitionKey, u32>,
     head: u32,
     tail: u32,
+    next_rank: u64,
 }
 
 impl Default for PartitionSet {
     fn default() -> Self {
-        Self { nodes: Vec::new(), free: Vec::new(), index: BTreeMap::new(), head: NONE, tail: NONE }
+        Self {
+            nodes: Vec::new(),
+            free: Vec::new(),
+            index: BTreeMap::new(),
+            head: NONE,
+            tail: NONE,
+            next_rank: 0,
+        }
     }
 }
 
@@ -80,13 +102,18 @@ impl PartitionSet {
         self.nodes.get_mut(slot.0 as usize)?.partition.as_mut()
     }
 
+    /// A key that sorts slots into read order.
+    pub(super) fn rank(&self, slot: PartitionSlot) -> u64 {
+        self.nodes[slot.0 as usize].rank
+    }
+
     /// Appends a partition, or updates its parameters if it is already present (S06).
-    pub(super) fn upsert(&mut self, key: PartitionKey, fetch: PartitionFetch) {
+    pub(super) fn upsert(&mut self, key: PartitionKey, fetch: PartitionFetch) -> PartitionSlot {
         if let Some(slot) = self.find(&key)
             && let Some(known) = self.get_mut(slot)
         {
             known.fetch = fetch;
-            return;
+            return slot;
         }
         let topic = match &key.topic {
             TopicKey::Name(name) => Some(name.clone()),
@@ -99,7 +126,7 @@ impl PartitionSet {
             sent_high_watermark: Offset::NONE,
             sent_log_start_offset: Offset::NONE,
         };
-        let node = Node { partition: Some(partition), previous: NONE, next: NONE };
+        let node = Node { partition: Some(partition), rank: 0, previous: NONE, next: NONE };
         let index = match self.free.pop() {
             Some(index) => {
                 self.nodes[index as usize] = node;
@@ -112,15 +139,16 @@ impl PartitionSet {
         };
         self.index.insert(key, index);
         self.link_last(index);
+        PartitionSlot(index)
     }
 
     /// Removes a partition if it is present (S06).
-    pub(super) fn remove(&mut self, key: &PartitionKey) {
-        if let Some(index) = self.index.remove(key) {
-            self.unlink(index);
-            self.nodes[index as usize].partition = None;
-            self.free.push(index);
-        }
+    pub(super) fn remove(&mut self, key: &PartitionKey) -> Option<PartitionSlot> {
+        let index = self.index.remove(key)?;
+        self.unlink(index);
+        self.nodes[index as usize].partition = None;
+        self.free.push(index);
+        Some(PartitionSlot(index))
     }
 
     /// Rotates a partition to the end of the read order (S05).
@@ -162,6 +190,8 @@ impl PartitionSet {
         let node = &mut self.nodes[index as usize];
         node.previous = tail;
         node.next = NONE;
+        node.rank = self.next_rank;
+        self.next_rank += 1;
         match tail {
             NONE => self.head = index,
             tail => self.nodes[tail as usize].next = index,

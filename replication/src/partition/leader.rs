@@ -178,6 +178,25 @@ impl PartitionState {
         Ok(effects.then(proposed).then(moved))
     }
 
+    /// Whether repeating the last fetch of `replica` would only update its fetch times, for as long
+    /// as the log, the ISR and the brokers do not change. That needs an ISR member at the end of a
+    /// fully committed log; otherwise time alone could let a fetch move the high watermark.
+    pub fn is_follower_idle(&self, replica: NodeId, log_end: Offset) -> bool {
+        self.high_watermark.offset == log_end
+            && self.follower(replica).is_some_and(|state| state.log_end.offset == log_end)
+            && self.isr().is_some_and(|isr| isr.effective().contains(&replica))
+    }
+
+    /// Records that `replica` repeated its last fetch at `at`, while [`Self::is_follower_idle`].
+    pub fn on_idle_follower_fetch(&mut self, replica: NodeId, at: Instant) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(state) = leader.followers.get_mut(&replica)
+        {
+            state.last_fetch_time = state.last_fetch_time.max(Some(at));
+            state.last_caught_up_time = state.last_caught_up_time.max(Some(at));
+        }
+    }
+
     /// Advances the high watermark as far as [`crate::high_watermark`] allows; does nothing on a
     /// follower. State transitions call this themselves. The host calls it after a configuration
     /// change.

@@ -9,7 +9,7 @@ use replication::time::Instant;
 use storage::{FlushScope, LogError};
 
 use super::{LogEvent, LogManager, RETRY_BACKOFF};
-use crate::core::partition::{FilesGuard, Partition};
+use crate::core::partition::{FilesGuard, Partition, Task};
 
 /// The partitions whose acknowledgements are waiting for a flush.
 pub(super) type FlushQueue = BTreeMap<TopicIdPartition, Arc<Partition>>;
@@ -22,6 +22,8 @@ impl FilesGuard<'_> {
             ticket.sync()?;
             self.partition().lock().untracked().log.complete_flush(&ticket);
         }
+        // The flush may have met a deadline.
+        self.partition().enqueue(Task::Files);
         Ok(())
     }
 }

@@ -6,17 +6,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use replication::time::{Instant, Now};
-use storage::{Disk, FlushScope, Log, LogError};
+use storage::{Disk, FlushScope, LogError};
 
+use super::file_deadlines::{DueFiles, files_deadline};
 use super::{LogEvent, LogManager, LogManagerConfig, RETRY_BACKOFF};
-use crate::core::partition::{DeferredEffects, FilesGuard, Partition};
+use crate::core::partition::{DeferredEffects, FilesGuard, Task};
 
-/// The interval at which ticks rescan the partitions for newly due flushes and deletions.
+/// The interval at which ticks scan the changed partitions for newly due flushes and deletions.
 const FILE_SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// Bounds one tick, so that deleting a large topic does not hold up checkpoints and flushes.
 const MAX_REMOVALS_PER_TICK: usize = 256;
-/// Recovery does not need these writes, so thousands of new leaders must not saturate the disk.
-const MAX_EPOCH_CHECKPOINTS_PER_SCAN: usize = 16;
 
 /// The timer of a periodic task.
 #[derive(Clone, Copy, Debug)]
@@ -174,7 +173,7 @@ impl LogManager {
         }
     }
 
-    /// Rate-limits the scan of all partitions, because every fetch timeout causes a tick.
+    /// Rate-limits the scan, because every fetch timeout causes a tick.
     fn maintain_files_if_due(&self, now: Now, events: &mut Vec<LogEvent>) {
         {
             let mut schedule = self.schedule.lock();
@@ -190,22 +189,14 @@ impl LogManager {
 
     /// Maintains the files of every partition that needs it. Returns the earliest next deadline.
     fn maintain_files(&self, now: Now, events: &mut Vec<LogEvent>) -> Option<Instant> {
-        let mut deadlines = Vec::new();
-        let mut due = self.online_partitions();
-        let mut epoch_checkpoints = 0;
-        due.retain(|partition| {
-            let deadline = files_deadline(partition, now.monotonic);
-            deadlines.extend(deadline.filter(|at| *at > now.monotonic));
-            let has_new_epochs = partition.lock().log.has_unflushed_epochs();
-            epoch_checkpoints += usize::from(has_new_epochs);
-            deadline.is_some_and(|at| at <= now.monotonic)
-                || (has_new_epochs && epoch_checkpoints <= MAX_EPOCH_CHECKPOINTS_PER_SCAN)
-        });
-        if epoch_checkpoints > MAX_EPOCH_CHECKPOINTS_PER_SCAN {
+        let DueFiles { partitions: due, next, has_more_epochs } = self.due_files(now.monotonic);
+        let mut deadlines = Vec::from_iter(next);
+        if has_more_epochs {
             deadlines.push(now.monotonic + FILE_SCAN_INTERVAL);
         }
         let mut needs_checkpoint = false;
         for (partition, maintained) in self.on_files_of(due, &|files| self.maintain(files, now)) {
+            partition.enqueue(Task::Files);
             if maintained.is_ok() {
                 deadlines.extend(files_deadline(&partition, now.monotonic));
             }
@@ -263,7 +254,8 @@ impl LogManager {
             let before = replica.log.log_start_offset();
             let deleted = replica.log.delete_old_segments(high_watermark, now);
             let start = replica.log.log_start_offset();
-            if start != before || deleted.is_err() {
+            // Deleting the last segment rolls a new one, even if the start offset stays.
+            if start != before || !matches!(deleted, Ok(0)) {
                 locked.note_change();
             }
             drop((locked, files));
@@ -279,15 +271,4 @@ impl LogManager {
             }
         }
     }
-}
-
-/// When a partition's files next need maintenance.
-fn files_deadline(partition: &Partition, now: Instant) -> Option<Instant> {
-    let log: &Log = &partition.lock().log;
-    // The pending sync of a new log belongs to its creation.
-    let needs_sync = log.has_pending_sync() && partition.is_durable();
-    if log.is_interrupted() || log.has_unflushed_segments() || needs_sync {
-        return Some(now);
-    }
-    log.next_flush().into_iter().chain(log.next_file_removal()).min()
 }

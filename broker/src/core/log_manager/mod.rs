@@ -12,6 +12,7 @@ mod checkpoints;
 mod cleaner;
 mod descriptors;
 mod dirs;
+mod file_deadlines;
 mod flusher;
 mod maintenance;
 mod moves;
@@ -30,7 +31,7 @@ use storage::DynDisk;
 
 use crate::core::counts::ReplicaCounts;
 use crate::core::host::Host;
-use crate::core::partition::{DeferredEffects, Partition};
+use crate::core::partition::{ChangeQueues, DeferredEffects, Partition, Task};
 use crate::core::settings::StaticConfigs;
 
 pub(crate) use descriptors::RETRY_BACKOFF;
@@ -92,6 +93,9 @@ pub struct LogManager {
     partitions: RwLock<BTreeMap<TopicPartition, Slot>>,
     /// Logs found at startup whose name is taken by a log with another topic id (I01).
     duplicates: Mutex<Vec<Arc<Partition>>>,
+    changes: Arc<ChangeQueues>,
+    /// Used only by maintenance, and taken before a partition or the partition table.
+    file_deadlines: Mutex<file_deadlines::FileDeadlines>,
     schedule: Mutex<maintenance::Schedule>,
     /// Held while writing checkpoints, and while truncating or creating a log.
     checkpoints: Mutex<()>,
@@ -112,10 +116,34 @@ impl LogManager {
         self.partitions.read().get(name).cloned()
     }
 
+    fn online(&self, name: &TopicPartition) -> Option<Arc<Partition>> {
+        match self.get(name)? {
+            Slot::Online(partition) => Some(partition),
+            Slot::Offline(_) => None,
+        }
+    }
+
+    /// Takes the partitions queued for `task`, sorted by name. `None` means no longer online.
+    pub(crate) fn take_changed(
+        &self,
+        task: Task,
+    ) -> impl Iterator<Item = (TopicPartition, Option<Arc<Partition>>)> {
+        self.changes.take(task).into_iter().map(move |name| {
+            let partition = self.online(&name).inspect(|partition| partition.on_dequeued(task));
+            (name, partition)
+        })
+    }
+
+    /// The number of times that any log start offset has changed.
+    pub(crate) fn log_start_moves(&self) -> u64 {
+        self.changes.log_start_moves()
+    }
+
     /// Adds a partition to the table, replacing any entry of the same name.
     pub(crate) fn insert(&self, partition: Arc<Partition>) {
         let name = partition.id().topic_partition.clone();
-        self.partitions.write().insert(name, Slot::Online(partition));
+        self.partitions.write().insert(name, Slot::Online(partition.clone()));
+        partition.report_changes_to(&self.changes);
     }
 
     /// Records that the log of a partition is in an offline directory.

@@ -105,13 +105,13 @@ impl LogManager {
             counts = vec![*preferred];
         }
         // Skip counting when there is only one candidate; a topic may have thousands of partitions.
-        let is_choice = counts.len() > 1;
-        for slot in self.partitions.read().values().filter(|_| is_choice) {
-            let Slot::Online(partition) = slot else {
-                continue;
-            };
-            if let Some(count) = counts.iter_mut().find(|(at, _)| *at == partition.dir()) {
-                count.1 += 1;
+        if counts.len() > 1 {
+            for slot in self.partitions.read().values() {
+                if let Slot::Online(partition) = slot
+                    && let Some(count) = counts.iter_mut().find(|(at, _)| *at == partition.dir())
+                {
+                    count.1 += 1;
+                }
             }
         }
         let sizes: Vec<usize> = counts.iter().map(|(_, count)| *count).collect();

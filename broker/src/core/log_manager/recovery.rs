@@ -78,6 +78,8 @@ impl LogManager {
             dirs: Mutex::default(),
             partitions: RwLock::default(),
             duplicates: Mutex::default(),
+            changes: Arc::default(),
+            file_deadlines: Mutex::default(),
             exhaustion_logged_at: Mutex::default(),
             cleaner: Mutex::default(),
             uncleanable: Mutex::default(),
@@ -179,7 +181,8 @@ impl LogManager {
     ) -> Result<(), StartupError> {
         let other = match self.partitions.write().entry(name) {
             Entry::Vacant(vacant) => {
-                vacant.insert(Slot::Online(partition));
+                vacant.insert(Slot::Online(partition.clone()));
+                partition.report_changes_to(&self.changes);
                 return Ok(());
             }
             Entry::Occupied(occupied) => match occupied.get() {

@@ -4,17 +4,22 @@
 //! offset, high watermark). It returns the rest (ISR proposals, wakeups, trace events) as
 //! [`DeferredEffects`], to be applied after unlocking.
 //!
-//! That lock is never held across a sync. Operations that sync take a second lock, [`FilesGuard`],
+//! Unlocking after a change notifies the subscribed fetch sessions and queues the partition for the
+//! periodic tasks.
+//!
+//! The lock is never held across a sync. Operations that sync take a second lock, [`FilesGuard`],
 //! for their whole duration, and the partition lock only for their in-memory steps.
 
+mod change_queue;
+mod guard;
+mod subscribers;
 mod verification;
 
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use protocol::{LeaderEpoch, TopicIdPartition};
+use protocol::{LeaderEpoch, SessionId, TopicIdPartition};
 use replication::LogOffsetMetadata;
 use replication::isr::IsrProposal;
 use replication::partition::{Effects, FetchIsolation, LogFacts, PartitionState, Wake};
@@ -23,6 +28,11 @@ use storage::{Disk, DynDisk, Log, LogError};
 
 use crate::core::counts::TopicCounts;
 use crate::core::settings::TopicSettings;
+use change_queue::QueueEntry;
+pub(crate) use change_queue::{ChangeQueues, Task};
+use guard::Locked;
+pub use guard::ReplicaGuard;
+use subscribers::Subscribers;
 pub use verification::{
     PendingVerification, TransactionEnd, VerificationGuards, VerificationRequest,
 };
@@ -43,8 +53,10 @@ pub struct Replica<D: Disk = DynDisk> {
 pub struct Partition {
     id: TopicIdPartition,
     dir: AtomicUsize,
-    /// Always `Some` while unlocked; see [`ReplicaGuard::slot`].
-    replica: Mutex<Option<Replica>>,
+    locked: Mutex<Locked>,
+    /// Taken after the partition lock.
+    subscribers: Mutex<Subscribers>,
+    queue_entry: QueueEntry,
     /// See [`FilesGuard`].
     files: Mutex<()>,
     settings: RwLock<Arc<TopicSettings>>,
@@ -57,6 +69,9 @@ pub struct Partition {
     /// The epoch in which this replica leads, or -1. Published when the lock is released.
     led_epoch: AtomicI32,
     counts: Arc<TopicCounts>,
+    /// The number of times that the partition has been locked.
+    #[cfg(test)]
+    pub(crate) visits: AtomicU64,
 }
 
 /// Effects to apply after the partition lock is released.
@@ -177,7 +192,9 @@ impl Partition {
         Self {
             id,
             dir: AtomicUsize::new(dir),
-            replica: Mutex::new(Some(replica)),
+            locked: Mutex::new(Locked::new(replica)),
+            subscribers: Mutex::default(),
+            queue_entry: QueueEntry::default(),
             files: Mutex::new(()),
             settings: RwLock::new(settings),
             removed: AtomicBool::new(false),
@@ -185,6 +202,8 @@ impl Partition {
             changes: AtomicU64::new(0),
             led_epoch: AtomicI32::new(LeaderEpoch::NONE.get()),
             counts,
+            #[cfg(test)]
+            visits: AtomicU64::new(0),
         }
     }
 
@@ -211,8 +230,25 @@ impl Partition {
     /// Locks the state and log. Never hold this lock while sending a response, checking a purgatory
     /// or calling the controller.
     pub fn lock(&self) -> ReplicaGuard<'_> {
-        let Self { changes, led_epoch, .. } = self;
-        ReplicaGuard { replica: self.replica.lock(), changes, led_epoch, is_changed: false }
+        #[cfg(test)]
+        self.visits.fetch_add(1, Ordering::Relaxed);
+        ReplicaGuard::new(self)
+    }
+
+    /// The fetch sessions whose delayed fetch may be waiting for this partition.
+    pub(crate) fn subscribed_sessions(&self) -> Vec<SessionId> {
+        self.subscribers.lock().sessions()
+    }
+
+    /// Adds the fetches that skipped this partition to the topic's counters.
+    pub(crate) fn count_skipped_fetches(&self) {
+        self.subscribers.lock().count_skipped(&self.counts);
+    }
+
+    fn on_change(&self) {
+        self.changes.fetch_add(1, Ordering::Release);
+        self.subscribers.lock().on_change(&self.counts);
+        self.enqueue_for_all();
     }
 
     /// Whether this replica leads in `epoch` or a later one. Does not wait for the lock.
@@ -252,6 +288,7 @@ impl Partition {
     /// Records that the log directory was synced after the partition directory was created.
     pub(crate) fn mark_durable(&self) {
         self.durable.store(true, Ordering::Release);
+        self.enqueue(Task::Files);
     }
 
     /// Whether the log has been deleted, set aside or taken offline.
@@ -262,7 +299,7 @@ impl Partition {
     /// Marks the partition as no longer usable.
     pub fn mark_removed(&self) {
         self.removed.store(true, Ordering::Release);
-        self.changes.fetch_add(1, Ordering::Release);
+        self.on_change();
     }
 }
 
@@ -276,66 +313,5 @@ pub(crate) struct FilesGuard<'a> {
 impl FilesGuard<'_> {
     pub(crate) fn partition(&self) -> &Partition {
         self.partition
-    }
-}
-
-/// A locked replica. Mutable access increments the partition's change counter, except through
-/// [`ReplicaGuard::untracked`].
-pub struct ReplicaGuard<'a> {
-    replica: MutexGuard<'a, Option<Replica>>,
-    changes: &'a AtomicU64,
-    led_epoch: &'a AtomicI32,
-    is_changed: bool,
-}
-
-const REPLICA_PRESENT: &str = "a replica is put back before its partition is unlocked";
-
-impl ReplicaGuard<'_> {
-    /// Lets the compatibility guard move the replica out, to present it with another disk type.
-    /// The replica must be put back before this guard is dropped.
-    pub(crate) fn slot(&mut self) -> &mut Option<Replica> {
-        &mut self.replica
-    }
-
-    /// Mutable access for changes that cannot affect a fetch response, such as caching a position,
-    /// flushing, or recording follower progress.
-    pub fn untracked(&mut self) -> &mut Replica {
-        self.replica.as_mut().expect(REPLICA_PRESENT)
-    }
-
-    /// Counts a change that was made through untracked access.
-    pub fn note_change(&mut self) {
-        self.is_changed = true;
-    }
-
-    /// The value that the change counter will have after unlocking.
-    pub fn changes(&self) -> u64 {
-        self.changes.load(Ordering::Relaxed) + u64::from(self.is_changed)
-    }
-}
-
-impl Deref for ReplicaGuard<'_> {
-    type Target = Replica;
-
-    fn deref(&self) -> &Replica {
-        self.replica.as_ref().expect(REPLICA_PRESENT)
-    }
-}
-
-impl DerefMut for ReplicaGuard<'_> {
-    fn deref_mut(&mut self) -> &mut Replica {
-        self.is_changed = true;
-        self.replica.as_mut().expect(REPLICA_PRESENT)
-    }
-}
-
-impl Drop for ReplicaGuard<'_> {
-    fn drop(&mut self) {
-        if self.is_changed {
-            self.changes.fetch_add(1, Ordering::Release);
-            let leader = self.replica.as_ref().filter(|replica| replica.state.is_leader());
-            let epoch = leader.map_or(LeaderEpoch::NONE, |replica| replica.state.leader_epoch());
-            self.led_epoch.store(epoch.get(), Ordering::Release);
-        }
     }
 }

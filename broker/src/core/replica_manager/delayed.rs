@@ -1,5 +1,4 @@
-//! Delayed operations and their completion conditions: fetch (F04), produce (H07) and DeleteRecords
-//! (I02).
+//! Delayed operations and their completion conditions: produce (H07) and DeleteRecords (I02).
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,16 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use replication::PartitionError;
-use replication::delayed_fetch::{
-    FetchPartitionFault, FetchPartitionNow, ParkedPartition, ReadableEnd, wake_reason,
-};
 use replication::delayed_produce::{Settlement, settle_delete_records};
-use replication::fetch_session::{FetchContext, PartitionSlot};
 use replication::purgatory::{DelayedOperation, Trigger};
 
 use super::append::{Appended, ProduceOutcome, ProduceReply, ack_status};
 use super::delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
-use super::fetch::{FetchParams, FetchReply};
 use crate::core::partition::Partition;
 
 /// A handle for cancelling a delayed request when its client disconnects.
@@ -152,94 +146,6 @@ impl DelayedOperation for DelayedProduce {
             }
         }
         self.is_complete()
-    }
-}
-
-/// A delayed fetch's state for one partition.
-#[derive(Debug)]
-pub(super) struct DelayedFetchPartition {
-    /// The partition's slot in the fetch session.
-    pub(super) slot: PartitionSlot,
-    pub(super) partition: Arc<Partition>,
-    pub(super) current_leader_epoch: LeaderEpoch,
-    pub(super) parked: ParkedPartition,
-    /// Whether the replication throttle withheld records (KIP-73). If so, new data does not
-    /// complete the fetch.
-    pub(super) is_throttled: bool,
-    /// Bytes returned by the read.
-    pub(super) bytes: usize,
-    /// The partition's change counter at the time of the read.
-    pub(super) changes: u64,
-}
-
-impl DelayedFetchPartition {
-    /// Whether the partition is unchanged since the read.
-    pub(super) fn is_unchanged(&self) -> bool {
-        self.partition.changes() == self.changes
-    }
-}
-
-/// A fetch that is waiting for `min_bytes`.
-pub(super) struct DelayedFetch {
-    pub(super) params: FetchParams,
-    pub(super) partitions: Arc<Vec<DelayedFetchPartition>>,
-    /// Whether the fetch has nothing to return until one of its partitions changes.
-    pub(super) is_idle: bool,
-    pub(super) context: FetchContext,
-    pub(super) reply: FetchReply,
-}
-
-impl fmt::Debug for DelayedFetch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DelayedFetch").field("params", &self.params).finish_non_exhaustive()
-    }
-}
-
-impl DelayedFetch {
-    pub(super) fn keys(&self) -> Vec<TopicPartition> {
-        let ids = self.partitions.iter().map(|parked| parked.partition.id());
-        ids.map(|id| id.topic_partition.clone()).collect()
-    }
-
-    fn partition_status(&self, parked: &DelayedFetchPartition) -> FetchPartitionNow {
-        if parked.partition.is_removed() {
-            return Err(FetchPartitionFault::NotReplica);
-        }
-        let mut locked = parked.partition.lock();
-        let replica = locked.untracked();
-        replica.state.check_fetch(self.params.reader, parked.current_leader_epoch).map_err(
-            |error| match error {
-                PartitionError::StorageOffline => FetchPartitionFault::StorageOffline,
-                PartitionError::FencedLeaderEpoch { .. }
-                | PartitionError::UnknownLeaderEpoch { .. } => FetchPartitionFault::EpochMismatch,
-                _ => FetchPartitionFault::NotLeader,
-            },
-        )?;
-        let end = replica
-            .readable_end(self.params.isolation)
-            .map_err(|_| FetchPartitionFault::StorageOffline)?;
-        let last_epoch = parked.parked.last_fetched_epoch;
-        let epoch_end = (last_epoch > LeaderEpoch::NONE).then(|| {
-            let log_end = replica.log.log_end_offset();
-            let found = replica.log.epochs().end_offset_for(last_epoch, log_end);
-            (found.epoch, found.end_offset)
-        });
-        Ok(ReadableEnd { end, epoch_end, is_throttled: parked.is_throttled })
-    }
-}
-
-impl DelayedOperation for DelayedFetch {
-    type Key = TopicPartition;
-
-    fn is_satisfied(&self, _trigger: Trigger<'_, TopicPartition>) -> bool {
-        // An idle fetch needs to check only the partitions that have changed.
-        let changed = |parked: &&DelayedFetchPartition| !self.is_idle || !parked.is_unchanged();
-        let mut partitions = self.partitions.iter().filter(changed).peekable();
-        if self.is_idle && partitions.peek().is_none() {
-            return false;
-        }
-        let partitions = partitions.map(|parked| (&parked.parked, self.partition_status(parked)));
-        wake_reason(self.params.min_bytes, partitions).is_some()
     }
 }
 

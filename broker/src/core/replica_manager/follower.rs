@@ -258,6 +258,10 @@ impl ReplicaAccess for ReplicaManager {
         self.followed(partition).is_ok_and(|found| found.lock().log.is_flush_owed())
     }
 
+    fn log_start_moves(&self) -> Option<u64> {
+        Some(self.logs.log_start_moves())
+    }
+
     fn trace(&self, event: Event) {
         self.host.trace.emit(self.now(), self.config.node, event);
     }

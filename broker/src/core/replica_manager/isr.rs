@@ -19,6 +19,7 @@ use replication::time::{Instant, Now};
 
 use super::ReplicaManager;
 use crate::core::host::CallError;
+use crate::core::partition::{Replica, Task};
 
 /// The version that carries topic ids and the broker epochs of the proposed members.
 pub(super) const ALTER_PARTITION_VERSION: i16 = 3;
@@ -163,14 +164,16 @@ impl ReplicaManager {
         }
     }
 
-    /// Proposes removing lagging followers from the ISR of every partition led here (H09).
+    /// Proposes removing lagging followers from the ISRs (H09). Only a follower that is behind can
+    /// lag, so a partition leaves the queue once all of them have its log end offset.
     pub(super) fn shrink_isrs(&self, now: Now) {
         let metadata = self.metadata();
-        for partition in self.online_partitions() {
+        for partition in self.logs.take_changed(Task::IsrCheck).filter_map(|(_, online)| online) {
             let mut replica = partition.lock();
-            if !replica.state.is_leader() {
+            if !has_follower_behind(&replica) {
                 continue;
             }
+            partition.enqueue(Task::IsrCheck);
             let facts = replica.facts();
             let effects = replica.state.maybe_shrink_isr(&facts, metadata.as_ref(), now.monotonic);
             let deferred = replica.apply_effects(effects);
@@ -181,6 +184,15 @@ impl ReplicaManager {
             }
         }
     }
+}
+
+/// Whether this replica leads, and another member of its ISR is not at its log end.
+fn has_follower_behind(Replica { state, log, .. }: &Replica) -> bool {
+    let is_behind = |id: &NodeId| {
+        let follower = state.follower(*id);
+        *id != state.node() && follower.is_none_or(|it| it.log_end.offset != log.log_end_offset())
+    };
+    state.isr().is_some_and(|isr| isr.effective().iter().any(is_behind))
 }
 
 type IsrResults = BTreeMap<(protocol::TopicId, i32), IsrResult>;

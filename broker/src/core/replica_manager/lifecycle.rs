@@ -1,6 +1,7 @@
 //! Startup, periodic work and shutdown of the replica manager.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::{Mutex, RwLock};
 use protocol::BrokerEpoch;
@@ -64,6 +65,7 @@ impl ReplicaManager {
             metadata: RwLock::new(Arc::new(metadata)),
             produces: Purgatory::new(),
             fetches: Purgatory::new(),
+            delayed_fetches: AtomicU64::new(0),
             deletions: Purgatory::new(),
             sessions,
             progress: RwLock::default(),
@@ -71,6 +73,8 @@ impl ReplicaManager {
             assignments: Mutex::default(),
             pending_creations: Mutex::default(),
             counts,
+            #[cfg(test)]
+            reads_all_partitions: Default::default(),
         }))
     }
 

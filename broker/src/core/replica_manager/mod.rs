@@ -1,8 +1,8 @@
 //! The replica manager: produce, fetch, role changes and ISR maintenance for local partitions. It
 //! owns the purgatories and fetch sessions, and leaves files to the [`LogManager`].
 //!
-//! Start reading at `append.rs` (produce), `fetch.rs` and `delayed.rs` (fetch), `follower.rs`
-//! (replication) or `metadata.rs` (roles).
+//! Start reading at `append.rs` (produce), `fetch.rs` (fetch), `follower.rs` (replication) or
+//! `metadata.rs` (roles).
 //!
 //! Lock order: fetch session, partition, purgatory shard. The partition table is locked only to
 //! look up or change entries. Response callbacks, the controller and the trace sink are called with
@@ -13,11 +13,11 @@ mod assignments;
 mod coordinator_io;
 mod creation;
 mod delayed;
+mod delayed_fetch;
 mod delete_records;
 mod fetch;
 mod flushes;
 mod follower;
-mod idle_fetch;
 mod isr;
 mod lifecycle;
 mod log_events;
@@ -25,6 +25,7 @@ mod markers;
 mod metadata;
 mod offsets;
 mod outbox;
+mod partition_read;
 mod read_pass;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ mod view;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -63,7 +65,8 @@ pub use offsets::{EpochEndResult, OffsetQuery, OffsetResult, special};
 use outbox::Outbox;
 use throttle::Throttles;
 
-use delayed::{DelayedDeleteRecords, DelayedFetch, DelayedProduce};
+use delayed::{DelayedDeleteRecords, DelayedProduce};
+use delayed_fetch::DelayedFetch;
 
 /// Broker settings for the replica manager and its log manager.
 #[derive(Clone)]
@@ -121,6 +124,8 @@ pub struct ReplicaManager {
     metadata: RwLock<Arc<MetadataCache>>,
     produces: Purgatory<DelayedProduce>,
     fetches: Purgatory<DelayedFetch>,
+    /// The number of fetches that have been delayed.
+    delayed_fetches: AtomicU64,
     deletions: Purgatory<DelayedDeleteRecords>,
     sessions: FetchSessionCache,
     /// Progress watchers, by topic.
@@ -136,6 +141,9 @@ pub struct ReplicaManager {
     pending_creations: Mutex<BTreeSet<(TopicId, i32)>>,
     throttles: Arc<Throttles>,
     counts: Arc<ReplicaCounts>,
+    /// Makes incremental fetches take the path of sessionless ones, as a reference for tests.
+    #[cfg(test)]
+    pub(crate) reads_all_partitions: std::sync::atomic::AtomicBool,
 }
 
 /// A snapshot of a purgatory, for metrics.
@@ -264,8 +272,9 @@ impl ReplicaManager {
         ]
     }
 
-    /// The counters behind the metrics.
+    /// The counters behind the metrics. Visits every partition, to count the fetches that skipped it.
     pub fn counts(&self) -> &ReplicaCounts {
+        self.online_partitions().iter().for_each(|partition| partition.count_skipped_fetches());
         &self.counts
     }
 
@@ -291,23 +300,22 @@ impl ReplicaManager {
         if let Some(proposal) = deferred.propose_again {
             self.enqueue_proposal(partition.id().clone(), proposal, true);
         }
-        self.wake(&partition.id().topic_partition, deferred.wake);
+        self.wake(partition, deferred.wake);
     }
 
-    fn wake(&self, partition: &TopicPartition, wake: Wake) {
+    fn wake(&self, partition: &Partition, wake: Wake) {
+        let name = &partition.id().topic_partition;
         if wake.produce {
-            for produce in self.produces.check(partition) {
+            for produce in self.produces.check(name) {
                 self.complete_produce(produce);
             }
-            self.notify_progress(partition);
+            self.notify_progress(name);
         }
         if wake.fetch {
-            for fetch in self.fetches.check(partition) {
-                self.complete_fetch(fetch);
-            }
+            self.wake_fetches(partition);
         }
         if wake.delete_records {
-            for deletion in self.deletions.check(partition) {
+            for deletion in self.deletions.check(name) {
                 self.complete_delete_records(deletion);
             }
         }
@@ -318,8 +326,8 @@ impl ReplicaManager {
         for produce in self.produces.expire(now.monotonic) {
             self.complete_produce(produce);
         }
-        for expired in self.fetches.expire_standing(now.monotonic) {
-            self.complete_expired_fetch(expired);
+        for fetch in self.fetches.expire(now.monotonic) {
+            self.complete_fetch(fetch);
         }
         for deletion in self.deletions.expire(now.monotonic) {
             self.complete_delete_records(deletion);
@@ -334,21 +342,14 @@ impl ReplicaManager {
 
     /// Adds an operation to a purgatory and schedules its timeout. Returns the operation as `Err`
     /// if it is already satisfied.
-    fn park<O>(
+    fn park<O: DelayedOperation>(
         &self,
         purgatory: &Purgatory<O>,
         operation: O,
-        keys: &[TopicPartition],
+        keys: &[O::Key],
         deadline: Instant,
-    ) -> Result<WatchHandle<O>, O>
-    where
-        O: DelayedOperation<Key = TopicPartition>,
-    {
-        self.parked(purgatory.watch_checked(operation, keys, deadline), deadline)
-    }
-
-    fn parked<O>(&self, watched: Watch<O>, deadline: Instant) -> Result<WatchHandle<O>, O> {
-        match watched {
+    ) -> Result<WatchHandle<O>, O> {
+        match purgatory.watch_checked(operation, keys, deadline) {
             Watch::Satisfied(operation) => Err(operation),
             Watch::Parked(handle) => {
                 (self.host.wake_by)(deadline);

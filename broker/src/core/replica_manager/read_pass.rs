@@ -1,65 +1,209 @@
-//! Accumulates and orders the results of one read pass over a fetch's partitions.
+//! One pass over a fetch's partitions, in session order. The first with data returns at least one
+//! batch, and later ones share the remaining bytes (F01).
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::ErrorCode;
+use protocol::{ErrorCode, Uuid};
+use replication::fetch_session::{
+    FetchContext, PartitionSlot, ReadView, SessionPartition, Subscriber,
+};
 use replication::partition::FetchReader;
+use replication::time::Now;
 use storage::LogError;
 
-use super::LookupError;
-use super::delayed::DelayedFetchPartition;
-use super::fetch::FetchResult;
+use super::delayed_fetch::{FetchWait, WatchedPartition};
+use super::fetch::{FetchParams, FetchResult};
+use super::partition_read::{ReadRequest, error_result};
+use super::{LookupError, ReplicaManager};
+use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
 
-/// The results of reading every partition once.
-pub(super) struct ReadPass {
-    pub(super) results: Vec<FetchResult>,
-    /// Results for partitions absent from the metadata. They come last in the response.
-    unknown: Vec<FetchResult>,
-    pub(super) parked: Vec<DelayedFetchPartition>,
-    pub(super) bytes: u64,
-    pub(super) respond_now: bool,
-    /// Whether every partition is local and has nothing left to read.
-    pub(super) is_idle: bool,
-    pub(super) deferred: Vec<(Arc<Partition>, DeferredEffects)>,
-    pub(super) failures: Vec<(Arc<Partition>, LogError)>,
+/// The partitions that returned records, with their sizes.
+pub(super) type BytesRead = Vec<(Arc<Partition>, usize)>;
+
+/// Why a partition is being read.
+enum Visit<'a> {
+    /// The request has arrived. Only this read updates request metrics and follower state.
+    First(Option<Subscriber<'a>>),
+    /// A delayed fetch is completing. The function returns whether it waited for the partition.
+    Again(&'a dyn Fn() -> bool),
 }
 
-impl ReadPass {
-    pub(super) fn with_capacity(partitions: usize) -> Self {
+pub(super) struct ReadPass<'a> {
+    manager: &'a ReplicaManager,
+    params: &'a FetchParams,
+    metadata: Arc<MetadataCache>,
+    now: Now,
+    results: Vec<FetchResult>,
+    /// Results for partitions absent from the metadata. They come last in the response.
+    unknown: Vec<FetchResult>,
+    watched: Vec<WatchedPartition>,
+    bytes_read: BytesRead,
+    total_bytes: usize,
+    respond_now: bool,
+    deferred: Vec<(Arc<Partition>, DeferredEffects)>,
+    failures: Vec<(Arc<Partition>, LogError)>,
+}
+
+impl<'a> ReadPass<'a> {
+    pub(super) fn new(manager: &'a ReplicaManager, params: &'a FetchParams, now: Now) -> Self {
         Self {
-            results: Vec::with_capacity(partitions),
+            manager,
+            params,
+            metadata: manager.metadata(),
+            now,
+            results: Vec::new(),
             unknown: Vec::new(),
-            parked: Vec::with_capacity(partitions),
-            bytes: 0,
+            watched: Vec::new(),
+            bytes_read: Vec::new(),
+            total_bytes: 0,
             respond_now: false,
-            is_idle: true,
             deferred: Vec::new(),
             failures: Vec::new(),
         }
     }
 
-    pub(super) fn add_missing(
+    /// Reads for a request that has just arrived, and returns what it would wait for.
+    pub(super) fn read(&mut self, context: &mut FetchContext) -> FetchWait {
+        let metadata = self.metadata.clone();
+        let names = |id: Uuid| metadata.image.topic_name(id).cloned();
+        let now = self.now.monotonic;
+        let wait = self.view().and_then(|view| {
+            context.read_active(view, now, &names, &mut |slot, requested, subscriber| {
+                self.visit(slot, requested, Visit::First(Some(subscriber)));
+            })
+        });
+        if let Some(wait) = wait {
+            return FetchWait::Session(wait);
+        }
+        context.for_each(&names, |slot, requested| self.visit(slot, requested, Visit::First(None)));
+        FetchWait::Partitions(std::mem::take(&mut self.watched))
+    }
+
+    /// Reads for a delayed fetch that is completing.
+    pub(super) fn read_again(&mut self, context: &mut FetchContext, wait: &FetchWait) {
+        let metadata = self.metadata.clone();
+        let names = |id: Uuid| metadata.image.topic_name(id).cloned();
+        let FetchWait::Partitions(watched) = wait else {
+            return context.read_active_again(&names, &mut |slot, requested, has_waited| {
+                self.visit(slot, requested, Visit::Again(&|| has_waited));
+            });
+        };
+        let slots: LazyCell<BTreeSet<PartitionSlot>, _> =
+            LazyCell::new(|| watched.iter().map(|watched| watched.slot).collect());
+        context.for_each(&names, |slot, requested| {
+            self.visit(slot, requested, Visit::Again(&|| slots.contains(&slot)));
+        });
+    }
+
+    /// The view under which a session may skip idle partitions.
+    fn view(&self) -> Option<ReadView> {
+        #[cfg(test)]
+        if self.manager.reads_all_partitions.load(std::sync::atomic::Ordering::Relaxed) {
+            return None;
+        }
+        let FetchParams { reader, replica_epoch, isolation, .. } = *self.params;
+        let may_redirect = self.manager.may_redirect(self.params);
+        Some(ReadView { reader, replica_epoch, isolation, may_redirect })
+    }
+
+    /// Whether the fetch responds without waiting (F02).
+    pub(super) fn is_complete(&self, wait: &FetchWait) -> bool {
+        let (has_skipped, has_postponed) = match wait {
+            FetchWait::Session(wait) => (wait.skipped() > 0, wait.has_postponed()),
+            FetchWait::Partitions(_) => (false, false),
+        };
+        self.respond_now
+            || has_postponed
+            || self.params.max_wait.is_zero()
+            || (self.results.is_empty() && !has_skipped)
+            || self.total_bytes >= usize::try_from(self.params.min_bytes).unwrap_or(0)
+    }
+
+    /// Applies the effects of the reads, and returns the results in response order. As in Kafka,
+    /// unknown topic ids precede unknown partitions.
+    pub(super) fn finish(mut self) -> (Vec<FetchResult>, BytesRead) {
+        for (partition, deferred) in self.deferred {
+            self.manager.apply_deferred(&partition, deferred);
+        }
+        for (partition, error) in self.failures {
+            self.manager.on_storage_failure(&partition, &error);
+        }
+        self.unknown.sort_by_key(|result| result.error != ErrorCode::UnknownTopicId);
+        self.results.append(&mut self.unknown);
+        (self.results, self.bytes_read)
+    }
+
+    fn visit(&mut self, slot: PartitionSlot, requested: &SessionPartition, visit: Visit<'_>) {
+        let partition = match self.manager.find(requested) {
+            Ok(partition) => partition,
+            Err(missing) => return self.add_missing(slot, requested, missing, &visit),
+        };
+        let (is_first, subscriber) = match visit {
+            Visit::First(subscriber) => (true, subscriber),
+            Visit::Again(_) => (false, None),
+        };
+        let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
+        let left = size(self.params.max_bytes).saturating_sub(self.total_bytes);
+        let request = ReadRequest {
+            params: self.params,
+            metadata: &self.metadata,
+            slot,
+            requested,
+            limit: left.min(size(requested.fetch.max_bytes)),
+            min_one_batch: self.total_bytes == 0,
+            update_follower: is_first,
+            now: self.now,
+        };
+        let read = self.manager.read_one(&partition, &request, subscriber);
+        let result = read.result;
+        if is_first {
+            partition.counts().on_fetched(result.error);
+        }
+        if !result.records.is_empty() {
+            self.total_bytes += result.records.len();
+            self.bytes_read.push((partition.clone(), result.records.len()));
+        }
+        self.respond_now |= result.error != ErrorCode::None
+            || result.diverging_epoch.is_some()
+            || result.preferred_read_replica.is_some();
+        self.results.push(result);
+        if let Some(read) = read.watched.filter(|_| is_first) {
+            self.watched.push(WatchedPartition { slot, partition: partition.clone(), read });
+        }
+        if let Some(error) = read.failure {
+            self.failures.push((partition.clone(), error));
+        }
+        if !read.deferred.is_empty() {
+            self.deferred.push((partition, read.deferred));
+        }
+    }
+
+    fn add_missing(
         &mut self,
-        result: FetchResult,
+        slot: PartitionSlot,
+        requested: &SessionPartition,
         missing: LookupError,
-        reader: FetchReader,
+        visit: &Visit<'_>,
     ) {
-        self.is_idle = false;
+        match visit {
+            Visit::First(_) => self.manager.counts.unattributed().on_fetched(missing.code()),
+            Visit::Again(has_waited) if missing.is_unknown() && has_waited() => {
+                // Deleted during the wait. This error applies even if the request uses topic ids.
+                let gone = ErrorCode::UnknownTopicOrPartition;
+                return self.results.push(error_result(slot, requested, gone));
+            }
+            Visit::Again(_) => {}
+        }
+        let result = self.manager.missing_result(self.params, slot, requested, missing);
         if missing.is_unknown() {
-            self.respond_now |= matches!(reader, FetchReader::Replica(_));
+            self.respond_now |= matches!(self.params.reader, FetchReader::Replica(_));
             self.unknown.push(result);
         } else {
             self.respond_now = true;
             self.results.push(result);
         }
-    }
-
-    /// Takes the results in response order. As in Kafka, unknown topic ids precede unknown
-    /// partitions.
-    pub(super) fn results(&mut self) -> Vec<FetchResult> {
-        self.unknown.sort_by_key(|result| result.error != ErrorCode::UnknownTopicId);
-        self.results.append(&mut self.unknown);
-        std::mem::take(&mut self.results)
     }
 }

@@ -65,8 +65,6 @@ pub(super) fn handle(
     let (sessions, now) = (core.replicas.sessions(), core.host.clock.now().monotonic);
     let mut session =
         sessions.new_context(SessionRequest::from_fetch(&request, version, false), now);
-    // State that an idle fetch left in the session assumes that the last response had no errors.
-    drop(session.take_cached_state());
     let (mut failed, mut healthy, mut slots) = (Vec::new(), Vec::new(), BTreeMap::new());
     let metadata = core.metadata();
     session.for_each(&|id: Uuid| metadata.image.topic_name(id).cloned(), |slot, partition| {

@@ -1,6 +1,5 @@
-//! Tests that the idle-consumer fast path still reports every change (S04) and wakes delayed
-//! fetches (F04). With debug assertions, the broker also checks each empty response against a full
-//! read.
+//! Tests that a session of idle partitions still reports every change (S04) and wakes its delayed
+//! fetch (F04).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -177,7 +176,7 @@ fn follow(broker: &TestBroker, topic_id: Uuid, partition: i32) {
 }
 
 #[test]
-fn empty_polls_reuse_watchers_and_report_changes() {
+fn empty_polls_watch_only_their_session_and_report_changes() {
     let (broker, topic_id) = broker();
     let mut consumer = Consumer::new(&broker, topic_id);
     assert_eq!(consumer.poll(), 4, "full response");
@@ -185,7 +184,9 @@ fn empty_polls_reuse_watchers_and_report_changes() {
         assert_eq!(consumer.poll(), 0);
     }
     let fetches = broker.core.replicas.purgatories()[1].1;
-    assert_eq!((fetches.delayed, fetches.watched), (0, 8), "watchers from the first two polls");
+    assert_eq!(fetches.delayed, 0);
+    // Four entries are from the full fetch. The session's list is purged at 16.
+    assert!(fetches.watched <= 4 + 16, "{fetches:?}");
     write(&broker, 0);
     assert_eq!(consumer.poll(), 1, "records");
     assert_eq!((consumer.poll(), consumer.poll()), (0, 0));
@@ -304,9 +305,8 @@ fn abandoned_session_does_not_retain_deleted_partition() {
     assert!(partition.upgrade().is_none(), "the partition's files are released");
 }
 
-/// Every follower fetch reports replication progress (H01), so none may be skipped.
 #[test]
-fn follower_fetches_bypass_idle_fast_path() {
+fn h01_a_follower_without_a_session_reports_its_progress() {
     let (broker, topic_id) = broker();
     write(&broker, 2);
     for _ in 0..3 {

@@ -1,0 +1,81 @@
+//! Queues changed partitions for the periodic tasks, so that a tick does not visit idle ones.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use protocol::TopicPartition;
+
+use super::Partition;
+
+/// A periodic task that has a queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Task {
+    /// Flushes, repairs and file deletion.
+    Files,
+    /// The check for lagging followers (H09).
+    IsrCheck,
+}
+
+const TASKS: [Task; 2] = [Task::Files, Task::IsrCheck];
+
+/// The partitions of one broker that each task has yet to visit.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeQueues {
+    names: [Mutex<BTreeSet<TopicPartition>>; TASKS.len()],
+    log_start_moves: AtomicU64,
+}
+
+impl ChangeQueues {
+    /// Empties a queue. Call [`Partition::on_dequeued`] before examining each partition.
+    pub(crate) fn take(&self, task: Task) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut *self.names[task as usize].lock())
+    }
+
+    /// The number of times that any log start offset has changed.
+    pub(crate) fn log_start_moves(&self) -> u64 {
+        self.log_start_moves.load(Ordering::Acquire)
+    }
+}
+
+/// A partition's link to the queues.
+#[derive(Debug, Default)]
+pub(super) struct QueueEntry {
+    queues: OnceLock<Arc<ChangeQueues>>,
+    /// Lets a busy partition skip the queues' locks.
+    is_queued: [AtomicBool; TASKS.len()],
+}
+
+impl Partition {
+    /// Queues the partition for every task, now and after each change. It must already be in the
+    /// partition table, where the tasks look it up.
+    pub(crate) fn report_changes_to(&self, queues: &Arc<ChangeQueues>) {
+        let _ = self.queue_entry.queues.set(queues.clone());
+        self.enqueue_for_all();
+    }
+
+    /// Makes the task's next run visit this partition.
+    pub(crate) fn enqueue(&self, task: Task) {
+        if let Some(queues) = self.queue_entry.queues.get()
+            && !self.queue_entry.is_queued[task as usize].swap(true, Ordering::AcqRel)
+        {
+            queues.names[task as usize].lock().insert(self.id.topic_partition.clone());
+        }
+    }
+
+    /// Records that the task has taken the partition from its queue.
+    pub(crate) fn on_dequeued(&self, task: Task) {
+        self.queue_entry.is_queued[task as usize].swap(false, Ordering::AcqRel);
+    }
+
+    pub(super) fn enqueue_for_all(&self) {
+        TASKS.into_iter().for_each(|task| self.enqueue(task));
+    }
+
+    pub(super) fn on_log_start_moved(&self) {
+        if let Some(queues) = self.queue_entry.queues.get() {
+            queues.log_start_moves.fetch_add(1, Ordering::Release);
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! Reads one partition for a fetch: validates the request, locates the records, records a
+//! follower's progress and subscribes the fetch session.
+
+use std::sync::Arc;
+
+use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, Records, TopicPartition, Uuid};
+use replication::delayed_fetch::{ParkedPartition, partition_bytes};
+use replication::fetch_session::{
+    PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
+};
+use replication::partition::{FetchIsolation, FetchReader, LogFacts};
+use replication::time::Now;
+use replication::trace::{Event, Why};
+use replication::{FollowerFetch, LogOffsetMetadata, PartitionError};
+use storage::LogError;
+
+use super::append::log_error_code;
+use super::delayed_fetch::readable_end;
+use super::fetch::{FetchParams, FetchResult};
+use super::{LookupError, ReplicaManager};
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::partition::{DeferredEffects, Partition, Replica, Task};
+
+/// The inputs for reading one partition.
+pub(super) struct ReadRequest<'a> {
+    pub(super) params: &'a FetchParams,
+    pub(super) metadata: &'a Arc<MetadataCache>,
+    pub(super) slot: PartitionSlot,
+    pub(super) requested: &'a SessionPartition,
+    pub(super) limit: usize,
+    pub(super) min_one_batch: bool,
+    pub(super) update_follower: bool,
+    pub(super) now: Now,
+}
+
+/// The outcome of reading one partition.
+pub(super) struct PartitionRead {
+    pub(super) result: FetchResult,
+    /// What a delayed fetch waits on, unless a subscription has taken it. `None` if the result
+    /// completes the fetch.
+    pub(super) watched: Option<WatchedRead>,
+    /// Whether the fetch offset is at the end of the readable range.
+    at_end: bool,
+    pub(super) deferred: DeferredEffects,
+    pub(super) failure: Option<LogError>,
+}
+
+impl PartitionRead {
+    fn of(result: FetchResult) -> Self {
+        let deferred = DeferredEffects::default();
+        Self { result, watched: None, at_end: false, deferred, failure: None }
+    }
+}
+
+impl ReplicaManager {
+    pub(super) fn find(&self, requested: &SessionPartition) -> Result<Arc<Partition>, LookupError> {
+        let topic_id = match &requested.key.topic {
+            TopicKey::Id(id) => *id,
+            TopicKey::Name(_) => Uuid::ZERO,
+        };
+        let name = requested.topic.clone().ok_or(LookupError::UnknownId)?;
+        let found = self.partition(&TopicPartition::new(name, requested.key.partition), topic_id);
+        // Once a session has resolved the topic name, it reports an unknown name, not an unknown id
+        // (S07).
+        found.map_err(|missing| match missing {
+            LookupError::UnknownId => LookupError::UnknownName,
+            other => other,
+        })
+    }
+
+    pub(super) fn missing_result(
+        &self,
+        params: &FetchParams,
+        slot: PartitionSlot,
+        requested: &SessionPartition,
+        missing: LookupError,
+    ) -> FetchResult {
+        let mut error = missing.code();
+        if missing == LookupError::NotReplica
+            && matches!(params.reader, FetchReader::Replica(_))
+            && requested.fetch.current_leader_epoch != LeaderEpoch::NONE
+        {
+            error = ErrorCode::NotLeaderOrFollower;
+        }
+        let mut result = error_result(slot, requested, error);
+        if missing.is_unknown() {
+            result.aborted_transactions = Some(Vec::new());
+        }
+        self.with_hint(result, requested)
+    }
+
+    fn with_hint(&self, mut result: FetchResult, requested: &SessionPartition) -> FetchResult {
+        if let Some(topic) = &requested.topic {
+            let partition = TopicPartition::new(topic.clone(), requested.key.partition);
+            result.current_leader = self.leader_hint(result.error, &partition);
+        }
+        result
+    }
+
+    pub(super) fn read_one(
+        &self,
+        partition: &Partition,
+        request: &ReadRequest<'_>,
+        subscriber: Option<Subscriber<'_>>,
+    ) -> PartitionRead {
+        let refused = |error: ErrorCode| {
+            let result = error_result(request.slot, request.requested, error);
+            PartitionRead::of(self.with_hint(result, request.requested))
+        };
+        let mut replica = partition.lock();
+        let mut read = match self.read_locked(replica.untracked(), partition, request) {
+            Ok(read) => read,
+            Err(ReadError::Refused(error)) => return refused(error.code()),
+            Err(ReadError::Failed(error)) => return refused(error),
+            Err(ReadError::Log(error)) => {
+                let read = refused(log_error_code(&error));
+                return PartitionRead { failure: error.is_file_error().then_some(error), ..read };
+            }
+        };
+        // Follower progress affects other fetches only if it advances the high watermark.
+        if read.deferred.wake.fetch || read.deferred.wake.produce {
+            replica.note_change();
+        }
+        let follower = match request.params.reader {
+            FetchReader::Replica(id) if request.update_follower && read.watched.is_some() => {
+                Some(id)
+            }
+            _ => None,
+        };
+        if let Some(follower) = follower {
+            replica.on_follower_fetch(follower);
+            if !read.at_end {
+                partition.enqueue(Task::IsrCheck);
+            }
+        }
+        if let Some(subscriber) = subscriber
+            && let Some(watched) = read.watched.take()
+        {
+            let is_idle = self.is_idle(&replica, request, &read);
+            replica.subscribe(subscriber.subscribe(watched, is_idle), follower.filter(|_| is_idle));
+        }
+        read
+    }
+
+    /// Whether the session may skip the partition until it changes. Repeating the read must add
+    /// nothing to a response (S04), and only refresh a follower's fetch times.
+    fn is_idle(&self, replica: &Replica, request: &ReadRequest<'_>, read: &PartitionRead) -> bool {
+        let state = &replica.state;
+        let is_repeatable = match request.params.reader {
+            FetchReader::Replica(id) => state.is_follower_idle(id, replica.log.log_end_offset()),
+            // A redirect depends on follower progress, which is not reported as a change.
+            _ => !(state.is_leader() && self.may_redirect(request.params)),
+        };
+        is_repeatable && read.at_end && !request.requested.must_include(&read.result.facts())
+    }
+
+    fn read_locked(
+        &self,
+        replica: &mut Replica,
+        partition: &Partition,
+        request: &ReadRequest<'_>,
+    ) -> Result<PartitionRead, ReadError> {
+        let (params, fetch) = (request.params, &request.requested.fetch);
+        replica.state.check_fetch(params.reader, fetch.current_leader_epoch)?;
+        let facts = replica.facts();
+        if let Some(preferred) = self.preferred_replica(replica, request, &facts) {
+            let mut result = self.offsets_result(replica, request);
+            result.preferred_read_replica = Some(preferred);
+            return Ok(PartitionRead::of(result));
+        }
+        let last_epoch = Some(fetch.last_fetched_epoch);
+        let diverging = replica.state.check_fetch_offset(
+            replica.log.epochs(),
+            &facts,
+            last_epoch,
+            fetch.fetch_offset,
+        )?;
+        if let Some(end) = diverging {
+            let mut result = self.offsets_result(replica, request);
+            result.diverging_epoch = Some(end);
+            result.aborted_transactions = None;
+            let event = Event::FetchDiverged {
+                partition: partition.id().topic_partition.clone(),
+                reader: params.reader_id(),
+                fetch_offset: fetch.fetch_offset,
+                last_fetched_epoch: fetch.last_fetched_epoch,
+                epoch: end.epoch,
+                end_offset: end.end_offset,
+                why: Why::LogsDiverge,
+            };
+            let deferred = DeferredEffects { events: vec![event], ..DeferredEffects::default() };
+            return Ok(PartitionRead { deferred, ..PartitionRead::of(result) });
+        }
+        let bound = replica.readable_end(params.isolation)?;
+        let mut data =
+            replica.log.read(fetch.fetch_offset, request.limit, bound, request.min_one_batch)?;
+        let is_readable = fetch.fetch_offset < bound.offset;
+        if fetch.max_bytes < 0 && is_readable {
+            // Matches Kafka, whose segment read rejects a negative size.
+            return Err(ReadError::Failed(ErrorCode::UnknownServerError));
+        }
+        if data.first_batch_incomplete {
+            // Omit a batch that does not fit; a later fetch will return it (F01).
+            data.records = Records::empty();
+        }
+        let is_throttled = !data.records.is_empty()
+            && self.withholds(partition, replica, params.reader, request.now);
+        if is_throttled {
+            data.records = Records::empty();
+        }
+        // The response has the high watermark from before this fetch advances it (H01).
+        let mut result = self.offsets_result(replica, request);
+        let deferred = self.update_follower(replica, request, data.start, &facts)?;
+        if params.isolation == FetchIsolation::TransactionCommitted && is_readable {
+            let upper = data.upper_bound_offset;
+            let aborted = replica.log.aborted_transactions(fetch.fetch_offset, upper)?;
+            result.aborted_transactions = Some(aborted);
+        }
+        result.records = data.records;
+        let parked = ParkedPartition {
+            start: Some(data.start),
+            max_bytes: fetch.max_bytes,
+            last_fetched_epoch: fetch.last_fetched_epoch,
+        };
+        let watched = WatchedRead {
+            partition: partition.id().clone(),
+            current_leader_epoch: fetch.current_leader_epoch,
+            parked,
+            is_throttled,
+        };
+        let at_end = data.start.offset == bound.offset
+            && partition_bytes(&parked, &Ok(readable_end(replica, &watched, bound))) == Ok(0);
+        Ok(PartitionRead { watched: Some(watched), at_end, deferred, ..PartitionRead::of(result) })
+    }
+
+    /// Records a follower's position, which may expand the ISR and advance the high watermark.
+    fn update_follower(
+        &self,
+        replica: &mut Replica,
+        request: &ReadRequest<'_>,
+        start: LogOffsetMetadata,
+        facts: &LogFacts,
+    ) -> Result<DeferredEffects, ReadError> {
+        let FetchReader::Replica(id) = request.params.reader else {
+            return Ok(DeferredEffects::default());
+        };
+        if !request.update_follower {
+            return Ok(DeferredEffects::default());
+        }
+        let progress = FollowerFetch {
+            fetch_offset: start,
+            log_start_offset: request.requested.fetch.log_start_offset,
+            leader_log_end: facts.log_end.offset,
+            broker_epoch: request.params.replica_epoch,
+            at: request.now.monotonic,
+        };
+        let effects =
+            replica.state.on_follower_fetch(id, &progress, facts, request.metadata.as_ref())?;
+        let mut deferred = replica.apply_effects(effects)?;
+        // A delayed DeleteRecords may be waiting for this follower's log start offset.
+        deferred.wake.delete_records = true;
+        Ok(deferred)
+    }
+
+    /// A result with the partition's offsets and no records.
+    fn offsets_result(&self, replica: &Replica, request: &ReadRequest<'_>) -> FetchResult {
+        let facts = replica.facts();
+        FetchResult {
+            high_watermark: replica.state.high_watermark().offset,
+            last_stable_offset: replica.state.last_stable_offset(&facts).offset,
+            log_start_offset: facts.log_start,
+            error: ErrorCode::None,
+            aborted_transactions: (request.params.isolation
+                == FetchIsolation::TransactionCommitted)
+                .then(Vec::new),
+            ..error_result(request.slot, request.requested, ErrorCode::None)
+        }
+    }
+
+    /// Whether a leader may redirect this reader to a preferred read replica (K01).
+    pub(super) fn may_redirect(&self, params: &FetchParams) -> bool {
+        self.config.rack_aware_selector
+            && params.reader == FetchReader::Consumer
+            && !params.client_rack.is_empty()
+    }
+
+    fn preferred_replica(
+        &self,
+        replica: &Replica,
+        request: &ReadRequest<'_>,
+        facts: &LogFacts,
+    ) -> Option<NodeId> {
+        let params = request.params;
+        if !self.may_redirect(params) {
+            return None;
+        }
+        let racks = |id: NodeId| {
+            request.metadata.endpoint(id, &params.listener)?;
+            let broker = request.metadata.alive(id)?;
+            broker.rack.as_deref().map(str::to_owned)
+        };
+        replica.state.preferred_read_replica(
+            &params.client_rack,
+            request.requested.fetch.fetch_offset,
+            facts,
+            &racks,
+            request.now.monotonic,
+        )
+    }
+}
+
+enum ReadError {
+    Refused(PartitionError),
+    Failed(ErrorCode),
+    Log(LogError),
+}
+
+impl From<PartitionError> for ReadError {
+    fn from(error: PartitionError) -> Self {
+        ReadError::Refused(error)
+    }
+}
+
+impl From<LogError> for ReadError {
+    fn from(error: LogError) -> Self {
+        ReadError::Log(error)
+    }
+}
+
+/// An error result: all offsets are -1, and records are empty, not null (F06).
+pub(super) fn error_result(
+    slot: PartitionSlot,
+    requested: &SessionPartition,
+    error: ErrorCode,
+) -> FetchResult {
+    FetchResult {
+        slot,
+        key: requested.key.clone(),
+        topic: requested.topic.clone(),
+        error,
+        high_watermark: Offset::NONE,
+        last_stable_offset: Offset::NONE,
+        log_start_offset: Offset::NONE,
+        diverging_epoch: None,
+        aborted_transactions: None,
+        preferred_read_replica: None,
+        records: Records::empty(),
+        current_leader: None,
+    }
+}
