@@ -34,5 +34,5 @@ steps:
   - wait: {topic: t, node: 1, has_log: false}
   - wait: {topic: t, node: 2, has_log: false}
   - produce: {topic: t, acks: all, values: [b]}
-  - expect: {topic: t, node: 5, values: [a0, a1, a2, a3, a4, b], log_end: 6}
+  - expect: {topic: t, node: 5, values: [a0, a1, a2, a3, a4, b], log_end: 6, timeout_ms: 0}
     note: b5 has every record
