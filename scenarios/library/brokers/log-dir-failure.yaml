@@ -6,7 +6,8 @@ description: |
   directory (KAFKA-16234). After the disk is repaired, the replica resumes from its old log. Origin:
   KIP-112, KIP-858.
 
-  On a real cluster, the broker detects the failure at its next checkpoint.
+  On a real cluster, open files stay writable, and the broker detects the failure when it next has a
+  new high watermark to checkpoint. One more record provides that.
 aliases: [C08]
 rules: [C08, C04, H03]
 only: [simulated, real]
@@ -21,8 +22,13 @@ steps:
   - wait: {topic: t, leader: 1}
   - produce: {topic: t, acks: all, values: [before]}
   - wait: {topic: t, node: 3, log_end: 1}
+  - sleep: 1000
+    note: let b1 write its checkpoint
+    only: [real]
   - fail-disk: {node: 1, dir: 0}
     note: fail the log directory that holds b1's replica of t
+  - produce: {topic: t, acks: all, values: [unnoticed]}
+    only: [real]
   - wait: {topic: t, node: 1, role: offline}
     only: [real]
   - produce: {topic: t, acks: all, values: [lost], node: 1, error: KAFKA_STORAGE_ERROR}
@@ -41,3 +47,7 @@ steps:
   - wait: {topic: t, isr: [1, 2, 3]}
   - expect: {topic: t, node: 1, values: [before, after], log_end: 2, timeout_ms: 0}
     note: b1 has every record again
+    only: [simulated]
+  - expect: {topic: t, node: 1, values: [before, unnoticed, after], log_end: 3, timeout_ms: 0}
+    note: b1 has every record again
+    only: [real]
