@@ -136,8 +136,8 @@ enum FaultCommand {
     Client(Box<client::ClientArguments>),
     /// Remove a network or client fault, and deliver the messages it holds.
     Release {
-        /// Fault id, as shown by `fault list`.
-        id: u64,
+        /// Fault id, as shown by `fault list`, or the name that the fault was given.
+        id: String,
         /// Discard held messages instead of delivering them.
         #[arg(long, alias = "lost")]
         discard: bool,
@@ -250,9 +250,10 @@ fn send(client: &ControlClient, command: &FaultCommand) -> Result<Value> {
         FaultCommand::FailDisk { node, dir } => {
             post("fail-disk", json!({ "node": node, "dir": dir }))
         }
-        FaultCommand::Release { id, discard } => {
-            post("release", json!({ "id": id, "lost": discard }))
-        }
+        FaultCommand::Release { id, discard } => match id.parse::<u64>() {
+            Ok(id) => post("release", json!({ "id": id, "lost": discard })),
+            Err(_) => post("release", json!({ "name": id, "lost": discard })),
+        },
         FaultCommand::Client(fault) => post("client", json!(fault.fault()?)),
         FaultCommand::Hold(messages) => intercept("hold", messages),
         FaultCommand::Drop(messages) => intercept("drop", messages),

@@ -101,7 +101,10 @@ def test_topics_and_waits(highwater: Cluster) -> None:
     fault = highwater.client_fault("disconnect", api="Produce")
     assert fault.hits == 0
     fault.remove()
-    assert highwater.produce("t", ["c"]) == 0
+    assert fault.hits == 0
+    assert highwater.produce("t", ["c" * 100_000]) == 0
+    with pytest.raises(ControlError, match="exceeds 1048576 bytes"):
+        highwater.produce("t", ["c" * 1_100_000])
     highwater.reset()
     with pytest.raises(HighwaterError, match="no partition t-0"):
         highwater.leader("t")

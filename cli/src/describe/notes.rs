@@ -1,6 +1,6 @@
 //! The sentences around the tables: the quorum, failures, disagreements and waits.
 
-use testkit::model::snapshot::{Partition, QuorumRole, Replica};
+use testkit::model::snapshot::{Partition, QuorumRole, Replica, State};
 use testkit::model::{NodeId, Role, Snapshot};
 
 use super::ids;
@@ -28,6 +28,9 @@ pub(super) fn node_failures(snapshot: &Snapshot) -> Vec<String> {
     for node in &snapshot.nodes {
         for dir in node.log_dirs.iter().filter(|dir| dir.failed) {
             lines.push(format!("node {}: log directory {} has failed", node.id, dir.path));
+        }
+        if node.live && matches!(node.state, State::Down | State::Failed) {
+            lines.push(format!("node {} is not running, but has not been fenced yet", node.id));
         }
         if node.disk_full {
             lines.push(format!("node {}: the disk is full", node.id));

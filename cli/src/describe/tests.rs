@@ -98,6 +98,15 @@ fn a_lost_quorum_failures_and_min_isr_are_explained() {
 }
 
 #[test]
+fn a_dead_broker_that_is_not_fenced_yet_is_pointed_out() {
+    let mut cluster = split_brain(0);
+    (cluster["nodes"][0]["state"], cluster["nodes"][1]["state"]) = ("down".into(), "down".into());
+    let text = render(&cluster).unwrap();
+    assert!(text.contains("node 2 is not running, but has not been fenced yet"), "{text}");
+    assert!(!text.contains("node 1 is not running"), "{text}");
+}
+
+#[test]
 fn a_controller_that_is_behind_its_brokers_is_pointed_out() {
     let mut cluster = split_brain(0);
     cluster["metadata_offset"] = 2.into();

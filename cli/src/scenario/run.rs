@@ -226,6 +226,8 @@ fn result_line(case: &Case) -> String {
     let (label, reason) = (&case.label, first_line(&case.reason));
     match case.verdict {
         Verdict::Passed => format!("PASSED  {label} ({:.1} s)", case.time.as_secs_f64()),
+        // A file's reason starts with its path and line.
+        Verdict::Failed if reason.starts_with(label.as_str()) => format!("FAILED  {reason}"),
         Verdict::Failed => format!("FAILED  {label}: {reason}"),
         Verdict::Error => format!("ERROR   {label}: {}", case.reason),
         Verdict::Skipped => format!("skipped {label}: {reason}"),

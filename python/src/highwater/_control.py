@@ -31,11 +31,14 @@ class ClientFault:
 
     def __init__(self, control: "Control", fault_id: int) -> None:
         self._control = control
+        self._final_hits: int | None = None
         self.id = fault_id
 
     @property
     def hits(self) -> int:
-        """The number of requests affected so far."""
+        """The number of requests affected so far. `remove` keeps it, but `heal` does not."""
+        if self._final_hits is not None:
+            return self._final_hits
         return int(self._control.request("GET", f"/faults/{self.id}")["hits"])
 
     def wait(self, hits: int = 1, *, timeout_ms: int | None = None) -> None:
@@ -44,7 +47,8 @@ class ClientFault:
 
     def remove(self) -> None:
         """Removes the fault."""
-        self._control.request("DELETE", f"/faults/{self.id}")
+        removed = self._control.request("DELETE", f"/faults/{self.id}")["ended"]
+        self._final_hits = int(removed["hits"])
 
 
 class Control:

@@ -98,8 +98,9 @@ pub(super) fn check_keys(node: &Node, schema: &Value, name: &str, report: &mut R
     }
     if !missing.is_empty() {
         let keys = missing.join("` and `");
+        let help = format!("add `{}`", keys.replace("version", "version: 1"));
         let owner = if name.is_empty() { "the file".into() } else { quoted(name) };
-        report.add(node.position, format!("{owner} has no `{keys}`"), format!("add `{keys}`"));
+        report.add(node.position, format!("{owner} has no `{keys}`"), help);
     }
     is_valid
 }

@@ -58,6 +58,32 @@ impl Sim {
 }
 
 #[test]
+fn a_wait_for_the_isr_does_not_accept_the_membership_from_before_a_crash() {
+    for (seed, crash) in (1..=6).zip(["kill", "wipe", "power-loss"].into_iter().cycle()) {
+        let mut sim = Sim::start(seed, 1, &[1, 2, 3], 2);
+        sim.produce(&["a"]);
+        sim.ok(json!({ crash: 2 }));
+        let wait = json!({ "wait": { "topic": "t", "isr": [1, 2, 3], "timeout_ms": 10 } });
+        sim.fails(wait, ErrorKind::Timeout, "node 2 has not confirmed");
+        sim.ok(json!({ "start": 2 }));
+        sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
+        sim.ok(json!({ "expect": { "topic": "t", "node": 2, "values": ["a"], "timeout_ms": 0 } }));
+        sim.ok(json!({ "move-leader": { "topic": "t", "to": 2 } }));
+    }
+}
+
+#[test]
+fn errors_name_a_pending_election_and_a_lost_quorum() {
+    let mut sim = Sim::new();
+    let kill = json!({ "kill": "leader:t" });
+    sim.ok(kill.clone());
+    sim.fails(kill, ErrorKind::WrongState, "until the controller elects another broker");
+    sim.ok(json!({ "kill": "controller" }));
+    let create = json!({ "create-topic": { "topic": "u" } });
+    sim.fails(create, ErrorKind::Timeout, "there is no active controller");
+}
+
+#[test]
 fn an_isolated_leader_serves_clients_and_loses_what_it_acknowledged_alone() {
     let mut sim = Sim::new();
     sim.produce(&["a", "b"]);

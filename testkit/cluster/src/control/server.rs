@@ -28,8 +28,10 @@ use crate::thread::single_worker_runtime;
 
 const MAX_CONNECTIONS: usize = 32;
 const MAX_BODY_BYTES: usize = 16 << 10;
+/// The limit under `/actions`, whose bodies can carry records.
+const MAX_ACTION_BYTES: usize = 1 << 20;
 /// An oversized body is read this far, so that its sender gets a 413 instead of a connection reset.
-const MAX_DRAINED_BYTES: usize = 1 << 20;
+const MAX_DRAINED_BYTES: usize = 2 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Leaves time for the longest wait.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(120);
@@ -103,7 +105,7 @@ async fn require_token(
     };
     let Some(problem) = problem else { return next.run(request).await };
     // Closing a connection with unread data would reset it before the sender reads the response.
-    let _ = read_body(request.into_body()).await;
+    let _ = read_body(request.into_body(), MAX_BODY_BYTES).await;
     let message = format!(
         "{problem}; send the cluster's token as `Authorization: Bearer TOKEN`, or set \
          {TOKEN_VARIABLE} or {FILE_VARIABLE} for Highwater's own clients"
@@ -131,7 +133,9 @@ async fn dispatch(
     };
     reject_cross_site(&request)?;
     let (head, body) = request.into_parts();
-    let request = ApiRequest { uri: head.uri, body: read_body(body).await? };
+    let limit =
+        if head.uri.path().starts_with("/actions") { MAX_ACTION_BYTES } else { MAX_BODY_BYTES };
+    let request = ApiRequest { uri: head.uri, body: read_body(body, limit).await? };
     let handler = operation.handler;
     let task = tokio::task::spawn_blocking(move || handler(&api, &request));
     let result: ApiResult = task.await.map_err(ApiError::internal)?;
@@ -155,19 +159,19 @@ fn reject_cross_site(request: &Request) -> Result<(), ApiError> {
     Ok(())
 }
 
-async fn read_body(body: Body) -> Result<Bytes, ApiError> {
+async fn read_body(body: Body, limit_bytes: usize) -> Result<Bytes, ApiError> {
     let read = axum::body::to_bytes(body, MAX_DRAINED_BYTES);
     let Ok(result) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
         let message = format!("request body not received within {BODY_TIMEOUT:?}");
         return Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, message));
     };
     match result.map_err(axum::Error::into_inner) {
-        Ok(body) if body.len() <= MAX_BODY_BYTES => Ok(body),
+        Ok(body) if body.len() <= limit_bytes => Ok(body),
         Err(error) if !error.is::<LengthLimitError>() => {
             Err(ApiError::bad_request(format!("cannot read the request body: {error}")))
         }
         _ => {
-            let message = format!("request body exceeds {MAX_BODY_BYTES} bytes");
+            let message = format!("request body exceeds {limit_bytes} bytes");
             Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message))
         }
     }

@@ -109,13 +109,15 @@ impl Action {
             other => other,
         };
         let tagged = Value::Object(Map::from_iter([(name.to_owned(), arguments)]));
-        serde_json::from_value(tagged).map_err(|error| {
-            let message = error.to_string();
+        serde_path_to_error::deserialize(tagged).map_err(|error| {
+            let message = error.inner().to_string();
             // serde quotes the unknown name first, and then the names that it expects.
             let mut names = message.split('`').skip(1).step_by(2);
             let unknown = names.next().filter(|_| message.starts_with("unknown"));
             let hint = unknown.map_or(String::new(), |unknown| suggestion(unknown, names));
-            invalid(format!("invalid {name}: {message}{hint}"))
+            // The path starts with the action's name. An unknown name is in the message already.
+            let place = if unknown.is_some() { name.to_owned() } else { error.path().to_string() };
+            invalid(format!("invalid {}: {message}{hint}", place.escape_debug()))
         })
     }
 
@@ -161,12 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn misspelled_names_get_suggestions() {
+    fn mistakes_name_their_field_or_get_a_suggestion() {
         for (value, expected) in [
             (json!({ "isolat": 1 }), "did you mean isolate?"),
             (json!({ "produce": { "topic": "t", "valeus": [] } }), "did you mean values?"),
             (json!({ "cut": { "plane": "contrl" } }), "did you mean control?"),
             (json!({ "kill": { "node": 1, "hard": true } }), "unknown field `hard`"),
+            (json!({ "create-topic": { "replicas": [1] } }), "create-topic.replicas[0]: invalid"),
             (json!({ "kill": 1, "start": 1 }), "expected one action"),
         ] {
             let error = Action::from_json(value).unwrap_err();

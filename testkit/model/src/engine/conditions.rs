@@ -9,7 +9,7 @@ use super::{Run, outcome};
 use crate::action::Text;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log_files::ReplicaFiles;
-use crate::snapshot::{Partition, Replica};
+use crate::snapshot::{Partition, Replica, State};
 use crate::text::{list, quote};
 use crate::{BackendKind, Condition, NodeId, Outcome, Record, Snapshot, Target, Who};
 
@@ -183,6 +183,9 @@ impl Run<'_> {
             Err(missing) => result.mismatches.push(missing),
             Ok(seen) => {
                 check_partition(condition, &snapshot, seen, is_wait, &mut result);
+                if is_wait && condition.isr.is_some() && result.mismatches.is_empty() {
+                    check_isr_members(self.driver.kind(), &snapshot, seen, &mut result);
+                }
                 self.check_replica(condition, topic, &snapshot, seen, &mut result)?;
                 self.check_ledger(condition, topic, &snapshot, seen, &mut result)?;
                 if condition.last_known.is_some() && result.mismatches.is_empty() {
@@ -318,6 +321,29 @@ fn check_partition(
     result.nodes("isr", &condition.isr, &seen.isr);
     result.nodes("elr", &condition.elr, &seen.elr);
     result.node = Some(seen.leader).filter(|leader| *leader >= 0);
+}
+
+/// The controller keeps a crashed broker in the ISR until its session expires or it registers again.
+/// That membership says nothing about the broker's log, so a wait does not accept it.
+fn check_isr_members(
+    backend: BackendKind,
+    snapshot: &Snapshot,
+    seen: &Partition,
+    result: &mut Evaluation,
+) {
+    for node in &seen.isr {
+        let own_isr = seen.replica(*node).and_then(|replica| replica.isr.as_ref());
+        let has_joined = match snapshot.node(*node).map(|node| node.state) {
+            // Neither reports its own view of the ISR.
+            Some(State::Frozen) => true,
+            Some(State::Running) if backend == BackendKind::Kafka => true,
+            Some(State::Running) => own_isr.is_some_and(|isr| isr.contains(node)),
+            _ => false,
+        };
+        if !has_joined {
+            result.mismatches.push(format!("node {node} has not confirmed that it is in the ISR"));
+        }
+    }
 }
 
 /// Checks the fields that a replica reports about itself.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use broker::core::internal_topics::INTERNAL_TOPICS;
 use protocol::{ErrorCode, ResponseBody};
 use testkit_client::{delete_topics_request, metadata_request};
 
@@ -10,7 +11,7 @@ use super::{Injected, Run, outcome};
 use crate::driver::NodeOperation;
 use crate::error::{Error, Result};
 use crate::snapshot::{Node, State};
-use crate::text::{count, list};
+use crate::text::{count, list, quote};
 use crate::{BackendKind, Ledger, NodeId, Outcome, Role, Snapshot, Target};
 
 /// The states in which an operation is possible. An empty list allows all.
@@ -50,7 +51,12 @@ impl Run<'_> {
         if !required.is_empty() && !required.contains(&state) {
             let required: Vec<&str> = required.iter().copied().map(state_name).collect();
             let (state, required) = (state_name(state), required.join(" or "));
-            let message = format!("cannot {name}: node {node} is {state}, but must be {required}");
+            let mut message =
+                format!("cannot {name}: node {node} is {state}, but must be {required}");
+            if matches!(target, Target::Leader { .. } | Target::Coordinator(_)) {
+                let role = quote(&target.to_string());
+                message += &format!("; it is {role} until the controller elects another broker");
+            }
             return Err(Error::wrong_state(message));
         }
         if matches!(operation, NodeOperation::PowerLoss | NodeOperation::Wipe) {
@@ -161,7 +167,8 @@ impl Run<'_> {
         }
         *self.engine.injected() = Injected::default();
         *self.engine.ledger() = Ledger::default();
-        Ok(outcome(format!("all nodes are running; deleted {}", count(topics.len(), "topic"))))
+        let deleted = topics.iter().filter(|topic| !INTERNAL_TOPICS.contains(topic)).count();
+        Ok(outcome(format!("all nodes are running; deleted {}", count(deleted, "topic"))))
     }
 
     /// A wiped majority of the controllers starts a new metadata log, which the other nodes cannot

@@ -173,7 +173,7 @@ impl Run<'_> {
         let mut attempts = 0;
         loop {
             let brokers = self.reachable_brokers()?;
-            let state = match brokers.get(attempts % brokers.len().max(1)) {
+            let mut state = match brokers.get(attempts % brokers.len().max(1)) {
                 None => "no broker is running and live".to_owned(),
                 Some(node) => {
                     attempts += 1;
@@ -195,6 +195,9 @@ impl Run<'_> {
                 }
             };
             if self.driver.now().saturating_sub(start) >= timeout {
+                if self.driver.snapshot(false)?.active_controller.is_none() {
+                    state += "; there is no active controller";
+                }
                 return Err(timed_out(timeout, &format!("a broker to {what}"), &state));
             }
             self.driver.sleep(RETRY_BACKOFF)?;
