@@ -24,6 +24,9 @@ use tokio::sync::{Notify, watch};
 const MAX_INLINE_APPEND_BYTES: usize = 1024 * 1024;
 /// The most logs that one request or response may access on an async worker.
 pub const MAX_INLINE_PARTITIONS: usize = 256;
+/// The number of partitions that are added under one hold of the lock.
+const PARTITIONS_PER_STEP: usize = 128;
+const STEP_PAUSE: Duration = Duration::from_millis(2);
 
 /// The broker services that the fetch loop depends on.
 pub trait FetcherEnvironment: Send + Sync {
@@ -111,10 +114,22 @@ where
         })
     }
 
-    /// See [`FetcherCore::add_partitions`]. May write to disk.
+    /// See [`FetcherCore::add_partitions`]. May write to disk. Thousands of partitions are added in
+    /// steps, between which the fetcher serves those that it already has.
     pub fn add_partitions(&self, assignments: impl IntoIterator<Item = FollowAssignment>) {
         let now = self.environment.now();
-        self.core().add_partitions(&*self.access, assignments, now);
+        let mut assignments = assignments.into_iter().peekable();
+        loop {
+            let mut core = self.core();
+            let count = if core.is_empty() { usize::MAX } else { PARTITIONS_PER_STEP };
+            core.add_partitions(&*self.access, assignments.by_ref().take(count), now);
+            drop(core);
+            if assignments.peek().is_none() {
+                break;
+            }
+            // The lock is not fair, so taking it again at once would starve the fetch loop.
+            std::thread::sleep(STEP_PAUSE);
+        }
         self.changed.notify_one();
     }
 

@@ -91,6 +91,7 @@ impl ActivePartitions {
     pub(super) fn on_removed(&mut self, slot: PartitionSlot) {
         self.subscriptions.remove(&slot);
         self.slots.remove(&slot);
+        self.waiting.forget(slot);
     }
 
     /// Begins a fetch, and visits the active partitions in read order.
@@ -145,7 +146,7 @@ impl ActivePartitions {
         is_paced: bool,
     ) -> Vec<PartitionSlot> {
         for slot in woken {
-            self.waiting.add(partitions.rank(slot), slot);
+            self.waiting.wake(partitions.rank(slot), slot);
         }
         let activated = self.waiting.take(is_paced);
         self.slots.extend(activated.filter(|slot| partitions.get(*slot).is_some()));
