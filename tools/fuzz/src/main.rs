@@ -9,7 +9,6 @@ mod checkpoints;
 mod messages;
 mod metadata;
 mod properties;
-mod scenario_files;
 mod traces;
 
 use std::path::{Path, PathBuf};
@@ -30,7 +29,6 @@ fn target() -> Target {
         "metadata" => (metadata::run, metadata::seeds),
         "properties" => (properties::run, properties::seeds),
         "checkpoints" => (checkpoints::run, checkpoints::seeds),
-        "scenario-files" => (scenario_files::run, scenario_files::seeds),
         "traces" => (traces::run, traces::seeds),
         other => panic!("FUZZ_TARGET is {other:?}; tools/fuzz/src/main.rs lists the targets"),
     }
