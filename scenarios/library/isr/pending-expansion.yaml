@@ -5,12 +5,14 @@ description: |
   follower at any time. The high watermark therefore waits for it from the moment of the proposal
   (the maximal ISR). Origin: KIP-497.
 
-  The scenario holds the AlterPartition request to observe the pending state.
+  The scenario holds the AlterPartition request to observe the pending state. The long lag time
+  keeps b3 in the ISR while its fetches are held, even on a busy machine.
 aliases: [H03]
 rules: [H03, H13]
 only: [simulated, real]
 cluster:
   brokers: 3
+  config: {replica.lag.time.max.ms: 8000}
 topics:
   t:
     replicas: [[1, 2, 3]]
