@@ -6,12 +6,12 @@
 use std::fs;
 use std::path::Path;
 
-use replication::bugs::Bug;
 use scenarios::file::ScenarioFile;
 use scenarios::{
     Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated, select, source,
     unsupported_on_real,
 };
+use testkit::Bug;
 use testkit::backend::SimBackend;
 use testkit::model::BackendKind;
 use testkit::sim::bugs::switch_on;

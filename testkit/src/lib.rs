@@ -49,6 +49,8 @@ mod compat;
 pub use compat::stage;
 
 #[doc(inline)]
+pub use replication::bugs::Bug;
+#[doc(inline)]
 pub use testkit_checker::{history, invariants, online, trace};
 #[doc(inline)]
 pub use testkit_client::{self as client, group, producer};

@@ -32,11 +32,7 @@ impl SimBackend {
         config.settings.racks = setup.racks;
         config.model = model;
         for (key, value) in setup.settings() {
-            if let Some(timeout) = timeout_of(&mut config.settings, key) {
-                let millis = value.parse().with_context(|| format!("invalid {key} {value:?}"))?;
-                *timeout = Duration::from_millis(millis);
-            }
-            config = config.set(key, value);
+            config = configure(config, key, value)?;
         }
         Self::on(Simulation::with_controllers(config, setup.dedicated_controllers())?)
     }
@@ -78,6 +74,15 @@ impl RealBackend<KafkaCluster> {
             &settings,
         )?))
     }
+}
+
+/// Applies one configuration key to every simulated node.
+pub(super) fn configure(mut config: SimConfig, key: &str, value: &str) -> Result<SimConfig> {
+    if let Some(timeout) = timeout_of(&mut config.settings, key) {
+        let millis = value.parse().with_context(|| format!("invalid {key} {value:?}"))?;
+        *timeout = Duration::from_millis(millis);
+    }
+    Ok(config.set(key, value))
 }
 
 /// The field through which the simulator applies a timeout, instead of reading its key.

@@ -48,7 +48,7 @@ impl SimBackend {
         config.settings.first_voters = needs.first_voters;
         config.model.lossy_crashes = needs.power_fails;
         for (key, value) in needs.settings {
-            config = config.set(key, value);
+            config = super::setup::configure(config, key, value)?;
             let is_unclean = *key == "unclean.leader.election.enable" && *value == "true";
             config.model = FaultModel {
                 unclean_elections: config.model.unclean_elections || is_unclean,
