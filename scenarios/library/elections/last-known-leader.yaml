@@ -4,7 +4,8 @@ description: |
   Both brokers crash. An unclean shutdown may lose data, so b5 is removed from the eligible leader
   replicas when it restarts, and the partition stays offline. When b4, the last known leader, also
   returns from an unclean shutdown, no replica has a longer log (C09): it is elected and marked as
-  recovering. Origin: KIP-966.
+  recovering. A real b4 may report its log before it is unfenced, and b5, whose log is the same, is
+  then elected instead. Origin: KIP-966.
 aliases: [C06-unclean]
 rules: [C06, C04, C05]
 cluster:
@@ -34,7 +35,10 @@ steps:
   - produce: {topic: t, acks: all, values: [refused], node: 5, error: NOT_LEADER_OR_FOLLOWER}
     note: produce requests are rejected
   - start: 4
-  - wait: {topic: t, leader: 4}
+  - wait: {topic: t, leader: any}
+  - expect: {topic: t, leader: 4}
+    note: the last known leader is elected
+    only: [simulated]
   - wait: {topic: t, isr: [4, 5]}
   - wait: {topic: t, elr: [], last_known: []}
   - consume: {topic: t, values: [m0, m1]}
