@@ -15,6 +15,7 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["testkit/sim", "testkit/cluster"],
     &["testkit"],
     &["scenarios"],
+    &["lab"],
     &["cli", "bench"],
 ];
 

@@ -1,0 +1,572 @@
+// The JSON contract between the lab page and its sources.
+//
+// The simulator and a live cluster answer `POST /api`, and the WebAssembly simulator answers in a
+// Web Worker. Each takes one `Request` and returns one `Response`. An offline file embeds an
+// `Archive` instead. All replication logic is behind this contract: the page only draws frames.
+//
+// A position in a run is a time in microseconds (`_us`). The page owns the cursor, and a source
+// never pushes. Every string is plain text, and may come from a user's record or file.
+
+// Requests
+
+/** The arguments and the result of each operation. */
+export interface Operations {
+  /** Describes the source. */
+  hello: { request: {}; response: Hello };
+  /** Starts a run. A live source returns its only run. */
+  open: { request: Open & { view?: View }; response: Shown };
+  /** Frees a run. A source keeps `Limits.runs` runs, and drops the least recently used. */
+  close: { request: { run: RunId }; response: {} };
+  /**
+   * Returns the frame at a time, or the newest one if `at_us` is omitted. A simulator runs on if the
+   * time is beyond `RunInfo.end_us`. One request does a bounded amount of work, so the frame may be
+   * earlier than requested: repeat while `Shown.busy` is set.
+   */
+  frame: { request: { run: RunId; at_us?: number; view?: View }; response: Shown };
+  /**
+   * Moves the cursor by `elapsed_ms` of real time, times `speed` (default 1). Messages take about a
+   * millisecond, so with `slow_motion` (default true) time slows while a major one is in flight.
+   */
+  play: {
+    request: Cursor & { elapsed_ms: number; speed?: number; slow_motion?: boolean };
+    response: Shown;
+  };
+  /**
+   * Moves to the next or previous meaningful moment of the viewed partition. Going forward, a
+   * simulator runs for up to 30 s to find one, and otherwise sets `Shown.notice`.
+   */
+  step: { request: Cursor & { direction: 1 | -1 }; response: Shown };
+  /**
+   * Starts actions at the cursor and returns at once. Their effects, such as a produce error, appear
+   * in later frames. A rejected action is an error and changes nothing. Acting in the past or in a
+   * lesson forks: the result then has another run id, and the original run is kept.
+   *
+   * `produce` and `consume` go to the current leader, and `consume` continues from its position.
+   */
+  act: { request: Cursor & { actions: Action[] }; response: Shown };
+  /** Copies a run up to the cursor. */
+  fork: { request: Cursor; response: Shown };
+  /**
+   * Replays a run's actions with one change, as a new run. Show both at the same `at_us`. Actions
+   * sent to the new run get the same change.
+   */
+  vary: { request: Cursor & { change: Change }; response: Shown };
+  /** Opens both runs of an entry in `Hello.comparisons`, at their start. */
+  compare: { request: { id: string; view?: View }; response: { left: Shown; right: Shown } };
+  /** Returns a URL-safe string for `open`, which restores the run and the cursor. */
+  share: { request: Cursor; response: { link: string } };
+  /** Returns the run up to the cursor as a scenario file that passes `highwater scenario run`. */
+  export: { request: Cursor; response: { file_name: string; text: string } };
+  /**
+   * Returns up to `count` (at most 500) events of the viewed partition and the cluster. `from` is a
+   * position in that list. Without it, the page ends with the last event at or before `at_us`.
+   */
+  events: {
+    request: {
+      run: RunId;
+      view?: View;
+      level?: Level;
+      from?: number;
+      at_us?: number;
+      count?: number;
+    };
+    response: EventPage;
+  };
+  /** Returns one event with its rule, and the event that led to it. */
+  event: { request: { run: RunId; id: number }; response: EventDetail };
+  /** Returns up to 200 notable events, for the scrubber. */
+  marks: { request: { run: RunId; view?: View }; response: { marks: Mark[] } };
+  /** Returns up to `count` (at most 200) partitions whose name contains `query`. */
+  partitions: {
+    request: { run: RunId; at_us?: number; query?: string; from?: number; count?: number };
+    response: { total: number; from: number; partitions: PartitionSummary[] };
+  };
+  /** Returns a rule or invariant, such as `H03` or `INV-I2`. */
+  rule: { request: { id: string }; response: Rule };
+  /** Answers the lesson's current question. Call `continue` to run the steps and reveal. */
+  answer: { request: Cursor & { choice: number }; response: Shown };
+  /**
+   * Runs the lesson to its next page. The frame stays at the cursor: play to `RunInfo.end_us`, where
+   * `LessonView.ready` is set. If the lesson's next variant starts, the run id changes.
+   */
+  continue: { request: Cursor; response: Shown };
+  /** Runs a random fault plan and returns a digest of its trace, to compare builds. */
+  digest: { request: { seed: number }; response: { events: number; digest: string } };
+}
+
+export type Op = keyof Operations;
+export type Request<O extends Op = Op> = { [K in O]: { op: K } & Operations[K]["request"] }[O];
+export type Result<O extends Op> = Operations[O]["response"];
+export type Response<O extends Op = Op> = Result<O> | Failure;
+
+export interface Failure {
+  error: {
+    /** `gone`: the run was closed or dropped. `limit`: the input or the run is too large. */
+    kind: "invalid" | "rejected" | "unsupported" | "gone" | "limit" | "failed";
+    /** The cause and the remedy. Mistakes in a file take several lines of monospaced text. */
+    message: string;
+  };
+}
+
+export type RunId = number;
+export type NodeId = number;
+
+export interface Cursor {
+  run: RunId;
+  at_us: number;
+  view?: View;
+}
+
+/** The part of a run that a frame shows. */
+export interface View {
+  /** A partition as `topic-index`. The default is the first one. */
+  partition?: string;
+  /** The first offset. By default the window follows the log end. */
+  from_offset?: number;
+  /** The width of the window in offsets, from 1 to 200. The default is 16. */
+  columns?: number;
+  /** Whether to fill `Frame.panels`. */
+  panels?: boolean;
+}
+
+/** At most one of `lesson`, `link` and `text`. With none, the default cluster starts. */
+export interface Open {
+  /** The id of a built-in lesson. */
+  lesson?: string;
+  /** The result of `share`. */
+  link?: string;
+  /** A scenario file. One with narration or questions opens as a lesson. */
+  text?: string;
+  /** The file's name, for messages. */
+  name?: string;
+  seed?: number;
+}
+
+export type Change = { acks: Acks } | { bug: string; on: boolean };
+export type Acks = "0" | "1" | "all";
+
+/**
+ * An action as in a scenario file (docs/scenario-files.md), for example `"heal"`, `{kill: 1}`,
+ * `{cut: {from: 1, to: 3}}`, `{consume: {topic, partition}}`,
+ * `{produce: {topic, partition, acks: "all", values: ["a"]}}` or
+ * `{"set-config": {topic, config: {"min.insync.replicas": 2}}}`.
+ */
+export type Action = string | { [name: string]: unknown };
+
+/** A button: send `actions` to `act`. */
+export interface Choice {
+  label: string;
+  /** One sentence on what it does. */
+  hint: string;
+  actions: Action[];
+}
+
+// Sources and runs
+
+export interface Hello {
+  source: "simulator" | "live" | "trace";
+  capabilities: {
+    /** `act`. */
+    act: boolean;
+    /** `open` with arguments, `fork`, `vary`, `compare`, `share`, `export`, lessons and `digest`. */
+    simulate: boolean;
+    /** Time passes by itself: poll `frame` without `at_us`. */
+    follow: boolean;
+  };
+  lessons: { id: string; title: string; summary: string }[];
+  comparisons: { id: string; title: string; summary: string }[];
+  bugs: { name: string; origin: string; summary: string }[];
+  limits: Limits;
+}
+
+export interface Limits {
+  runs: number;
+  /** The size of a scenario file. */
+  file_bytes: number;
+  /** The length of a link. */
+  link_bytes: number;
+  /** The simulated time of a run. */
+  run_us: number;
+  /** The events that a run keeps. Older history is dropped, and `RunInfo.start_us` advances. */
+  events: number;
+}
+
+/** A frame, and the run that it belongs to. */
+export interface Shown {
+  run: RunInfo;
+  frame: Frame;
+  /** The requested time has not been reached yet. Send `frame` with this time. */
+  busy: { target_us: number } | null;
+  /** A short message about this request, such as "Nothing happens in the next 30 s." */
+  notice: string | null;
+  lesson: LessonView | null;
+}
+
+export interface RunInfo {
+  id: RunId;
+  title: string;
+  description: string | null;
+  /** What sets this run apart in a comparison, such as "acks=1". */
+  variant: string | null;
+  seed: number | null;
+  bugs: string[];
+  /** The earliest time that can be shown. Booting the cluster comes before it. */
+  start_us: number;
+  /** The latest recorded time. */
+  end_us: number;
+  /** Whether time can pass beyond `end_us`. If not, pause there. */
+  open_ended: boolean;
+  /** Whether steps of an opened file or comparison have yet to run. */
+  scripted: boolean;
+  /** Why the run cannot continue, such as a failed step or a limit. It can still be forked. */
+  halted: string | null;
+  /** Grows with every event. Reload `events` and `marks` when it changes. */
+  event_count: number;
+}
+
+export interface LessonView {
+  title: string;
+  page: LessonPage;
+  /** Whether the cursor has reached the page's moment. Until then, play and hide its text. */
+  ready: boolean;
+  /** The choice that was sent to `answer`. */
+  chosen: number | null;
+  /** Whether the lesson is over. `page` is then its last page. */
+  done: boolean;
+  score: { right: number; asked: number };
+  /** The run of the previous variant, to show side by side. */
+  previous_run: RunId | null;
+}
+
+export interface LessonPage {
+  kind: "narration" | "question" | "reveal";
+  /** Counted from 1, up to `count`. */
+  number: number;
+  count: number;
+  variant: string | null;
+  restarted: boolean;
+  /** The steps that ran since the previous page. */
+  steps: string[];
+  /** Paragraphs are separated by blank lines. */
+  text: string;
+  terms: { term: string; definition: string }[];
+  choices: string[];
+  /** The panel that the text refers to. */
+  panel: PanelId | null;
+  reveal: {
+    chosen: number | null;
+    answer: number;
+    correct: boolean;
+    /** What the run showed. */
+    observed: string;
+    feedback: string | null;
+  } | null;
+}
+
+// Frames
+
+export type Tone = "ok" | "info" | "waiting" | "danger";
+
+/** Everything that the page draws at one moment. */
+export interface Frame {
+  at_us: number;
+  explanation: Explanation;
+  /** The counts of the viewed partition. */
+  counters: { acknowledged: number; committed: number; lost: number; duplicated: number };
+  /** The invariants violated so far, oldest first. */
+  violations: Violation[];
+  /** Null until a topic exists. */
+  partition: PartitionView | null;
+  partition_count: number;
+  /** All nodes, sorted by id. */
+  nodes: NodeView[];
+  quorum: { leader: NodeId | null; epoch: number | null; text: string; tone: Tone };
+  clients: ClientView[];
+  /** Messages in flight, parked or held, and the last request and response of each pair. */
+  arrows: Arrow[];
+  faults: FaultView[];
+  /** The last few major events of this partition and the cluster, oldest first. */
+  recent: EventView[];
+  /** What to try next, best first. Empty if the source cannot act, and during a lesson. */
+  suggestions: Choice[];
+  panels: Panel[] | null;
+}
+
+export interface Explanation {
+  /** One sentence. */
+  text: string;
+  /** A second sentence with background, or null. */
+  detail: string | null;
+  tone: Tone;
+  /** The nodes that the sentence blames or waits for. */
+  nodes: NodeId[];
+  rule: string | null;
+}
+
+export interface Violation {
+  at_us: number;
+  /** For `rule`, such as `INV-I2`. */
+  id: string;
+  title: string;
+  text: string;
+}
+
+/** A partition. The leader, ISR and ELR are the controller's. */
+export interface PartitionView {
+  /** `topic-index`. */
+  name: string;
+  topic: string;
+  index: number;
+  leader: NodeId | null;
+  leader_epoch: number;
+  isr: NodeId[];
+  elr: NodeId[];
+  /** The ISR that the leader has proposed and the controller has not confirmed. */
+  pending_isr: NodeId[] | null;
+  min_isr: number | null;
+  unclean_election: boolean;
+  /** Cells cover `from <= offset < to`. Records and ghosts exist in `first <= offset < last`. */
+  window: { from: number; to: number; first: number; last: number };
+  /** In assignment order, which does not change with the leader. */
+  replicas: ReplicaView[];
+}
+
+export interface ReplicaView {
+  node: NodeId;
+  /** The role that the replica believes it has, or had when its node stopped. */
+  role: "leader" | "follower" | "offline" | "unknown";
+  leader_epoch: number | null;
+  /** Whether the node is down or frozen, so that this is its last known state. */
+  stale: boolean;
+  in_isr: boolean;
+  in_elr: boolean;
+  /** The time until the leader proposes to remove it from the ISR. */
+  lag: Countdown | null;
+  /** Its fetch is waiting in the leader's purgatory. */
+  parked: Countdown | null;
+  log_start: number;
+  last_stable: number;
+  high_watermark: number;
+  log_end: number;
+  /** Its log end as the leader knows it, from its last fetch. */
+  leader_knows: number | null;
+  /** The records in the window, by offset. */
+  cells: Cell[];
+  /** The truncated records in the window. A ghost can share its offset with a cell. */
+  ghosts: Cell[];
+  /** How its view differs from the controller's, as a sentence. */
+  disagreement: string | null;
+}
+
+export interface Countdown {
+  remaining_ms: number;
+  total_ms: number;
+}
+
+export interface Cell {
+  offset: number;
+  /** The leader epoch, or null if the source does not know it. */
+  epoch: number | null;
+  /** At most 64 characters, or null if unknown. A trace file has no values. */
+  value: string | null;
+  /** Whether it is below this replica's high watermark. For a ghost, whether it was. */
+  committed: boolean;
+  /** Whether a producer was told that the write succeeded. */
+  acknowledged: boolean;
+  /** Whether it was acknowledged and the partition no longer has it. */
+  lost: boolean;
+  /** `commit` and `abort` are markers. The others are the state of the record's transaction. */
+  transaction: "open" | "committed" | "aborted" | "commit" | "abort" | null;
+}
+
+export interface NodeView {
+  id: NodeId;
+  /** "Broker 1" or "Controller 3000". */
+  label: string;
+  broker: boolean;
+  controller: boolean;
+  state: "running" | "frozen" | "down";
+  /** Whether the controller has fenced the broker. */
+  fenced: boolean;
+  /** Whether it is cut off from all other nodes. */
+  isolated: boolean;
+  quorum_role: "leader" | "follower" | "prospective" | "candidate" | "observer" | null;
+  quorum_epoch: number | null;
+  /** Short remarks, such as "disk full". */
+  notes: string[];
+  /** How its view of the quorum or of itself differs from the controller's, as a sentence. */
+  disagreement: string | null;
+  /** The faults and repairs that apply in its state. Empty if the source cannot act. */
+  menu: Choice[];
+}
+
+export interface ClientView {
+  /** Unique in the frame, and used by arrows. */
+  id: string;
+  kind: "producer" | "consumer";
+  label: string;
+  /** The broker that it last used. */
+  node: NodeId | null;
+  /** The next offset that a consumer reads. */
+  position: number | null;
+  read_committed: boolean;
+  /** Such as "Waiting for offset 3 to be committed (acks=all)". */
+  text: string;
+  tone: Tone;
+  /** Its request is waiting in a purgatory. */
+  parked: Countdown | null;
+}
+
+/** A node id, or the id of a client. */
+export type Endpoint = NodeId | string;
+
+export interface Arrow {
+  /** The same in every frame. */
+  id: number;
+  from: Endpoint;
+  to: Endpoint;
+  kind: "request" | "response";
+  /** The API, such as "Fetch". */
+  api: string;
+  /** A few words, such as "Fetch from 3". */
+  label: string;
+  /** `parked`: delivered, and the broker delays its response. `held`: stopped by a fault. */
+  state: "flying" | "delivered" | "parked" | "held" | "dropped";
+  sent_us: number;
+  /** Equal to `sent_us` if the source does not know the latency, and null if it never arrives. */
+  arrives_us: number | null;
+  /** From 0 to 1. */
+  progress: number;
+  parked: Countdown | null;
+  /** False for idle traffic, such as an empty fetch. */
+  major: boolean;
+  tone: Tone;
+  /** The decoded message. */
+  fields: [name: string, value: string][];
+}
+
+/** A network or client fault. Process and disk faults are in `NodeView`. */
+export interface FaultView {
+  kind: "cut" | "slow" | "hold" | "drop" | "client";
+  /** Null matches every node. */
+  from: NodeId | null;
+  to: NodeId | null;
+  both_ways: boolean;
+  label: string;
+  /** The actions that remove it. Empty if the source cannot act. */
+  remove: Action[];
+}
+
+export type PanelId = "messages" | "epochs" | "purgatory" | "sessions";
+
+export interface Panel {
+  id: PanelId;
+  title: string;
+  /** One sentence on what the table shows. */
+  caption: string;
+  columns: string[];
+  rows: string[][];
+  /** Shown if there are no rows. */
+  empty: string;
+}
+
+// Events
+
+/** `major` omits idle traffic and bookkeeping. */
+export type Level = "major" | "all";
+
+export interface EventView {
+  id: number;
+  at_us: number;
+  /** The node that emitted it, or null for a user's action. */
+  node: NodeId | null;
+  /** The trace event's name, or `Action`. */
+  kind: string;
+  partition: string | null;
+  /** One sentence. */
+  text: string;
+  /** Why it happened. */
+  cause: string;
+  rule: string | null;
+  tone: Tone;
+  major: boolean;
+}
+
+export interface EventPage {
+  total: number;
+  /** The position of the first event in `events`. */
+  from: number;
+  /** The number of events at or before `at_us`. */
+  reached: number;
+  events: EventView[];
+}
+
+export interface EventDetail {
+  event: EventView;
+  rule: Rule | null;
+  caused_by: EventView | null;
+}
+
+export interface Rule {
+  id: string;
+  title: string;
+  text: string;
+  /** Such as "KIP-101". */
+  origin: string | null;
+}
+
+export interface Mark {
+  id: number;
+  at_us: number;
+  text: string;
+  tone: Tone;
+}
+
+export interface PartitionSummary {
+  name: string;
+  leader: NodeId | null;
+  isr: NodeId[];
+  replicas: NodeId[];
+  /** "healthy", "under-replicated", "below min ISR" or "no leader". */
+  health: string;
+  tone: Tone;
+}
+
+// Offline files
+
+/** A JSON array, compressed with gzip and encoded in base64. */
+export type Chunk = string;
+
+/**
+ * The recorded responses of a trace. The page answers its own requests by looking them up. Frames
+ * have panels and the default window. A long trace keeps a sample of its frames, and says so in
+ * `run.description`.
+ */
+export interface Archive {
+  version: 1;
+  hello: Hello;
+  run: RunInfo;
+  /** The number of items in each chunk but the last. */
+  chunk_size: number;
+  /** The first one is the default. */
+  partitions: {
+    summary: PartitionSummary;
+    /** The time of each frame, ascending. Show the last one at or before the cursor. */
+    at_us: number[];
+    /** Chunks of `Frame`. */
+    frames: Chunk[];
+    marks: Mark[];
+  }[];
+  /** Parallel arrays, in order of time. An event's id is its index. */
+  events: {
+    at_us: number[];
+    /** An index into `partitions`, or -1 for an event of the cluster. */
+    partition: number[];
+    major: (0 | 1)[];
+    /** Chunks of `EventView`, each with the id of the event that led to it. */
+    chunks: Chunk[];
+  };
+  rules: Record<string, Rule>;
+}
+
+export type ArchivedEvent = EventView & { caused_by: number | null };
