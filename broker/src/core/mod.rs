@@ -48,6 +48,7 @@ use parking_lot::Mutex;
 use protocol::{NodeId, Offset, ResponseBody};
 use replication::quota::QuotaWindow;
 use replication::time::Instant;
+use security::Principal;
 
 use client_faults::ClientFaults;
 use coordinators::groups::{GroupConfig, GroupCoordinator};
@@ -110,10 +111,16 @@ pub enum Outcome {
 /// Receives the outcome of a request. Called once, from any thread.
 pub type Responder = Box<dyn FnOnce(Outcome) + Send>;
 
-/// Notifies a delayed request that its client has disconnected.
+/// The connection of a request: who is on the other end, and when they disconnect.
 pub trait ClientGone: Send + Sync {
     /// Calls `callback` on disconnect, or immediately if the client has already disconnected.
     fn on_gone(&self, callback: Box<dyn FnOnce() + Send>);
+
+    /// The authenticated client. The default is the anonymous user.
+    fn principal(&self) -> &Principal {
+        static ANONYMOUS: Principal = Principal::ANONYMOUS;
+        &ANONYMOUS
+    }
 }
 
 /// The header and connection details of a request.
@@ -135,6 +142,11 @@ pub struct CallContext {
 }
 
 impl CallContext {
+    /// The authenticated client.
+    pub fn principal(&self) -> &Principal {
+        self.gone.principal()
+    }
+
     /// Cancels the delayed request if the client disconnects.
     pub fn cancel_with_client(&self, parked: Option<DelayedRequest>) {
         if let Some(parked) = parked {

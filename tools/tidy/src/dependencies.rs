@@ -7,7 +7,7 @@ use crate::{assert_none, files, read};
 /// Crate directories by layer. A crate may depend only on crates of earlier layers.
 const CRATE_LAYERS: &[&[&str]] = &[
     &["protocol"],
-    &["replication"],
+    &["replication", "security"],
     &["storage", "controller", "fetcher", "coordinator"],
     &["broker"],
     &["testkit/client"],
