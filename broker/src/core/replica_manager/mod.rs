@@ -61,6 +61,7 @@ pub use delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
 pub use fetch::{FetchParams, FetchReply, FetchResult};
 pub use markers::{MarkerEntry, MarkersWritten};
 pub use offsets::{EpochEndResult, OffsetQuery, OffsetResult, special};
+pub(crate) use partition_read::error_result;
 
 use outbox::Outbox;
 use throttle::Throttles;

@@ -328,7 +328,7 @@ impl From<LogError> for ReadError {
 }
 
 /// An error result: all offsets are -1, and records are empty, not null (F06).
-pub(super) fn error_result(
+pub(crate) fn error_result(
     slot: PartitionSlot,
     requested: &SessionPartition,
     error: ErrorCode,

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ErrorCode, Offset, Records, SessionEpoch, SessionId, Uuid};
+use protocol::{ErrorCode, SessionEpoch, SessionId, Uuid};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey};
 
 use super::selection::{Entry, Selection};
 use crate::core::client_faults::Filter;
-use crate::core::replica_manager::FetchResult;
+use crate::core::replica_manager::{FetchResult, error_result};
 use crate::core::{Broker, CallContext, Responder};
 use crate::handlers::{fetch, respond};
 
@@ -74,20 +74,7 @@ pub(super) fn handle(
             slots.insert(partition.key.clone(), slot);
             return healthy.push((partition.key.clone(), partition.fetch));
         };
-        failed.push(FetchResult {
-            slot,
-            key: partition.key.clone(),
-            topic: partition.topic.clone(),
-            error: *error,
-            high_watermark: Offset::NONE,
-            last_stable_offset: Offset::NONE,
-            log_start_offset: Offset::NONE,
-            diverging_epoch: None,
-            aborted_transactions: None,
-            preferred_read_replica: None,
-            records: Records::empty(),
-            current_leader: None,
-        });
+        failed.push(error_result(slot, partition, *error));
     });
     let read = SessionRequest {
         session_id: SessionId::NONE,

@@ -185,8 +185,8 @@ fn empty_polls_watch_only_their_session_and_report_changes() {
     }
     let fetches = broker.core.replicas.purgatories()[1].1;
     assert_eq!(fetches.delayed, 0);
-    // Four entries are from the full fetch. The session's list is purged at 16.
-    assert!(fetches.watched <= 4 + 16, "{fetches:?}");
+    // Four entries are from the full fetch. The session's list is purged at every 16th entry.
+    assert_eq!(fetches.watched, 4 + 50 % 16);
     write(&broker, 0);
     assert_eq!(consumer.poll(), 1, "records");
     assert_eq!((consumer.poll(), consumer.poll()), (0, 0));
