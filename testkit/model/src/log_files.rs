@@ -64,32 +64,43 @@ impl ReplicaFiles {
     /// # Errors
     /// A file cannot be read, which can happen while the broker deletes segments.
     pub fn read_last(&self, from: i64, limit: usize) -> Result<Vec<Record>> {
+        let mut records = Vec::new();
+        let files = self.numbered_files()?;
+        for (base, path) in files.iter().rev().filter(|(_, path)| is_segment(path)) {
+            records.splice(..0, self.read_segment(path, from, limit - records.len())?);
+            if records.len() == limit || *base <= from {
+                break;
+            }
+        }
+        Ok(records)
+    }
+
+    /// Like [`ReplicaFiles::read_last`], within one segment.
+    fn read_segment(&self, path: &Path, from: i64, limit: usize) -> Result<VecDeque<Record>> {
         let mut records = VecDeque::new();
         let mut buffer = ReadBuffer::default();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        for (_, path) in self.numbered_files()?.iter().filter(|(_, path)| is_segment(path)) {
-            let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all());
-            let bytes = bytes.context(format!("cannot read {}", path.display()))?;
-            let batches = BatchViews::new(&bytes).map_while(Result::ok);
-            let intact = batches.take_while(|batch| batch.check_crc().is_ok());
-            for batch in intact.filter(|batch| !batch.is_control()) {
-                for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
-                    let record = record?;
-                    if record.offset.get() >= from {
-                        records.push_back(Record {
-                            offset: record.offset.get(),
-                            leader_epoch: batch.partition_leader_epoch().get(),
-                            key: record.key.map(text),
-                            value: record.value.map(text),
-                        });
-                    }
-                    if records.len() > limit {
-                        records.pop_front();
-                    }
+        let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all());
+        let bytes = bytes.context(format!("cannot read {}", path.display()))?;
+        let batches = BatchViews::new(&bytes).map_while(Result::ok);
+        let intact = batches.take_while(|batch| batch.check_crc().is_ok());
+        for batch in intact.filter(|batch| !batch.is_control()) {
+            for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
+                let record = record?;
+                if record.offset.get() >= from {
+                    records.push_back(Record {
+                        offset: record.offset.get(),
+                        leader_epoch: batch.partition_leader_epoch().get(),
+                        key: record.key.map(text),
+                        value: record.value.map(text),
+                    });
+                }
+                if records.len() > limit {
+                    records.pop_front();
                 }
             }
         }
-        Ok(records.into())
+        Ok(records)
     }
 
     /// Removes the records at and after `end` from a stopped broker's replica, and marks its
