@@ -1,6 +1,7 @@
 //! The `highwater` binary: argument parsing and output, with one module per command.
 
 mod action;
+mod advertise_file;
 mod bugs;
 mod check;
 mod describe;

@@ -20,6 +20,9 @@ pub struct ServeArguments {
     /// Set a configuration key, overriding the file and the environment (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE")]
     sets: Vec<String>,
+    /// Run under `highwater up --remote` at this address, which provides fault injection and the lab.
+    #[arg(long, value_name = "HOST:PORT")]
+    supervisor: Option<String>,
     /// Shut down when standard input closes, for example because the parent process died.
     #[arg(long)]
     while_stdin: bool,
@@ -41,6 +44,15 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         bail!("no configuration; pass a properties file, KAFKA_* environment variables or --set");
     }
     let config = configure(&[&file, &from_environment.settings, &sets])?;
+    if let Some(supervisor) = &arguments.supervisor {
+        let stop = signals::shutdown_channel(arguments.while_stdin)?;
+        return testkit::real::remote::serve(
+            &config,
+            from_environment.cluster_id,
+            supervisor,
+            &stop,
+        );
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let while_stdin = arguments.while_stdin;
     let result = runtime.block_on(async move {

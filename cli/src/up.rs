@@ -1,6 +1,7 @@
 //! `highwater up`: turns the options into a [`ClusterSpec`] and prints the cluster's progress.
 
 use std::io::{ErrorKind, Write};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -13,13 +14,26 @@ use testkit::real::foreground::{self, Observer, Ready};
 use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
 
 use crate::settings::parse_sets;
-use crate::{logging, signals};
+use crate::{advertise_file, logging, signals};
 
 /// Maps port 9092 to 9404, the customary port of the Prometheus JMX exporter.
 const METRICS_PORT_OFFSET: u16 = 312;
 /// Keys that `up` generates, so `--set` cannot override them.
 const GENERATED_KEYS: [&str; 6] =
     ["broker.id", "controller.quorum.voters", "log.dir", "log.dirs", "node.id", "process.roles"];
+
+/// Options that configure the nodes that `up` starts itself.
+const LOCAL_OPTIONS: [&str; 9] = [
+    "preset",
+    "port",
+    "metrics_port",
+    "bind",
+    "advertise",
+    "advertise_file",
+    "racks",
+    "sets",
+    "processes",
+];
 
 /// Options of `up`.
 #[derive(Debug, Clone, Args)]
@@ -41,6 +55,18 @@ pub struct UpArguments {
     /// or free ports with --port 0)
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
+    /// Interface of the client and metrics ports; use 0.0.0.0 in a container.
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    bind: IpAddr,
+    /// Addresses that clients are sent to: a host, or one HOST:PORT per broker if ports are mapped.
+    #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT],...")]
+    advertise: Vec<String>,
+    /// Wait for this file, and read the value of --advertise from it.
+    #[arg(long, value_name = "FILE", conflicts_with = "advertise")]
+    advertise_file: Option<PathBuf>,
+    /// Start no nodes; supervise those that connect to this address with `serve --supervisor`.
+    #[arg(long, value_name = "HOST:PORT", requires = "control", conflicts_with_all = LOCAL_OPTIONS)]
+    remote: Option<String>,
     /// Keep data in this directory across restarts (default: a temporary directory)
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -75,8 +101,12 @@ pub struct UpArguments {
 /// Runs the cluster until SIGINT, SIGTERM or, if requested, the end of standard input.
 pub fn run(arguments: &UpArguments) -> Result<()> {
     logging::start(&format!("error,{}=warn,broker::core::dynamic_config=warn", WaitLog::TARGET));
-    let spec = arguments.spec()?;
+    let mut spec = arguments.spec()?;
     let stop = signals::shutdown_channel(arguments.while_stdin)?;
+    if let Some(file) = &arguments.advertise_file {
+        let Some(advertised) = advertise_file::wait(file, &stop, &report)? else { return Ok(()) };
+        spec.advertised = advertised;
+    }
     let mut console = Console { arguments, pids: Map::new() };
     foreground::run(&spec, arguments.control.as_deref(), &stop, &mut console)
 }
@@ -123,6 +153,9 @@ impl UpArguments {
             (false, false) => RunMode::SharedRuntime,
         };
         spec.first_port = (self.port != 0).then_some(self.port);
+        (spec.bind, spec.advertised) = (self.bind, self.advertise.clone());
+        spec.remote = self.remote.clone();
+        spec.metrics &= self.remote.is_none();
         spec.data_dir = self.data.clone();
         spec.racks = self.racks.clone();
         spec.replication_factor = Some(self.brokers.min(3));
@@ -174,7 +207,7 @@ impl Observer for Console<'_> {
         let bootstrap = ready.brokers.join(",");
         let mut text = format!("ready bootstrap={bootstrap}\n");
         if self.arguments.check {
-            crate::check::spawn_background(bootstrap.clone());
+            crate::check::spawn_background(ready.local_brokers.join(","));
         }
         if !self.arguments.quiet {
             logging::show_events(true);

@@ -3,6 +3,7 @@
 
 mod accept_backoff;
 mod actions;
+mod advertise;
 mod amplification;
 mod check;
 mod client_faults;
@@ -32,6 +33,7 @@ mod moves;
 mod node_failures;
 mod open_files;
 mod quorum_identity;
+mod remote;
 mod scenario_files;
 mod scenarios;
 pub mod simulator;

@@ -10,6 +10,7 @@ use protocol::messages::MetadataResponse;
 use testkit_client::Client;
 
 use crate::plan::{NodeLayout, Plan};
+use crate::remote::RemoteServer;
 use crate::{
     ClusterBuilder, FaultId, FaultKind, Faults, LinkFilter, Mesh, Message, NetworkNamespaces,
     NodeState, Plane, Supervisor,
@@ -21,6 +22,8 @@ pub type NodeId = i32;
 /// A running cluster. Dropping it kills its nodes and removes its temporary directory.
 #[derive(Debug)]
 pub struct Cluster {
+    /// Set if the nodes run on other hosts. The supervisor then starts none.
+    pub(crate) remote: Option<RemoteServer>,
     pub(crate) supervisor: Supervisor,
     pub(crate) mesh: Option<Mesh>,
     pub(crate) engine: testkit_model::Engine,
@@ -269,7 +272,10 @@ impl Cluster {
 
     /// The node's lifecycle state.
     pub fn state(&self, node: NodeId) -> NodeState {
-        self.supervisor.state(node)
+        match &self.remote {
+            Some(remote) => remote.nodes.state(node),
+            None => self.supervisor.state(node),
+        }
     }
 
     /// Starts a node without waiting for it to become ready.

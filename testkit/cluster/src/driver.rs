@@ -17,6 +17,8 @@ use testkit_model::{
 };
 
 use crate::plan::FIRST_CONTROLLER_ID;
+use crate::remote::{self, RemoteNodes};
+use crate::supervisor::STOP_TIMEOUT;
 use crate::{
     Cluster, FaultId, FaultKind, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Plane,
     RealCluster, RunMode, Supervisor,
@@ -97,12 +99,16 @@ impl<'a> ClusterDriver<'a> {
         self.with(|cluster| check_open(cluster))
     }
 
+    fn remote(&mut self) -> Option<RemoteNodes> {
+        self.with(|cluster| cluster.remote.as_ref().map(|server| server.nodes.clone()))
+    }
+
     fn faults(&mut self) -> Result<Faults> {
         self.with(|cluster| require_faults(cluster).and_then(|()| cluster.faults().cloned()))
     }
 }
 
-fn rejected(kind: ErrorKind, message: impl Into<String>) -> anyhow::Error {
+pub(crate) fn rejected(kind: ErrorKind, message: impl Into<String>) -> anyhow::Error {
     Error::new(kind, message).into()
 }
 
@@ -154,6 +160,10 @@ fn check_operation(cluster: &Cluster, node: NodeId, operation: NodeOperation) ->
 impl Driver for ClusterDriver<'_> {
     fn kind(&self) -> BackendKind {
         BackendKind::Real
+    }
+
+    fn check(&mut self, action: &Action) -> Result<(), Error> {
+        self.remote().map_or(Ok(()), |_| remote::check_supported(action))
     }
 
     fn now(&self) -> Duration {
@@ -210,11 +220,18 @@ impl Driver for ClusterDriver<'_> {
 
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
         let dirs = self.with(|cluster| cluster.supervisor.log_dirs(node))?;
+        if self.remote().is_some() {
+            remote::check_mounted(node, &dirs)?;
+        }
         let log_dirs = dirs.iter().map(|dir| Supervisor::files_of(dir)).collect();
         Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs })
     }
 
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
+        if let Some(remote) = self.remote() {
+            self.refresh()?;
+            return remote.operate(node, operation);
+        }
         let stopping = self.with(|cluster| {
             check_operation(cluster, node, operation)?;
             match operation {
@@ -232,7 +249,9 @@ impl Driver for ClusterDriver<'_> {
             }
             Ok(None)
         })?;
-        let stopped = stopping.map_or(Ok(()), |stopping| stopping.finish(self.timeout));
+        let is_served = matches!(self.access, Access::Shared(_));
+        let timeout = if is_served { STOP_TIMEOUT } else { self.timeout };
+        let stopped = stopping.map_or(Ok(()), |stopping| stopping.finish(timeout));
         stopped.with_context(|| format!("cannot stop node {node}"))
     }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use testkit_client::Client;
 
 use crate::control::ControlServer;
-use crate::plan::Plan;
+use crate::plan::{NodeLayout, Plan};
 use crate::sessions::METRICS_LISTENER;
 use crate::supervisor::{OUTPUT_FILE, STOP_TIMEOUT};
 use crate::{Cluster, ClusterSpec, NodeId, RunMode};
@@ -25,7 +25,7 @@ use crate::{Cluster, ClusterSpec, NodeId, RunMode};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Receives the progress of [`run`].
 pub trait Observer {
@@ -47,8 +47,10 @@ pub trait Observer {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Ready<'a> {
-    /// The `host:port` of every broker.
+    /// The advertised `host:port` of every broker.
     pub brokers: Vec<String>,
+    /// The addresses at which this process reaches the brokers.
+    pub local_brokers: Vec<String>,
     /// The metrics URL of every node, if metrics are enabled.
     pub metrics_urls: Vec<String>,
     /// The directory that contains all nodes' data.
@@ -70,10 +72,15 @@ pub fn run(
     observer: &mut dyn Observer,
 ) -> Result<()> {
     let plan = Plan::new(spec)?;
-    check_settings(&plan, observer)?;
-    check_ports(&plan)?;
+    if spec.remote.is_none() {
+        check_settings(&plan, observer)?;
+        check_ports(&plan)?;
+    }
     let control = control.map(crate::control::bind).transpose()?;
-    let mut cluster = plan.launch()?;
+    let mut cluster = match &spec.remote {
+        Some(address) => plan.launch_remote(address)?,
+        None => plan.launch()?,
+    };
     for node in &cluster.plan.nodes {
         if let Some(pid) = cluster.pid(node.id) {
             observer.spawned(node.id, pid, node.is_broker.then_some(node.client_port))?;
@@ -131,7 +138,7 @@ fn check_ports(plan: &Plan) -> Result<()> {
 }
 
 /// Waits up to `interval` for a request to stop.
-fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
+pub(crate) fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
     stop.recv_timeout(interval) != Err(RecvTimeoutError::Timeout)
 }
 
@@ -157,7 +164,22 @@ fn wait_until_ready(
         }
         std::thread::sleep(PROBE_INTERVAL);
     }
-    let brokers = endpoints(&cluster.plan, None).brokers;
+    while let Some(remote) = &cluster.remote {
+        let missing = remote.nodes.locate(&mut cluster.plan.nodes);
+        if missing.is_empty() {
+            break;
+        }
+        if is_report_due() {
+            observer.waiting(&format!(
+                "waiting for nodes {missing:?} to connect to {} with `serve --supervisor`",
+                remote.address
+            ));
+        }
+        if should_stop(stop, PROBE_INTERVAL) {
+            return Ok(false);
+        }
+    }
+    let brokers = endpoints(&cluster.plan, None).local_brokers;
     let (started, timeout) = (Instant::now(), cluster.plan.spec.timeout);
     let nodes: Vec<_> = cluster.plan.brokers().map(|node| node.id).collect();
     for (node, address) in nodes.into_iter().zip(&brokers) {
@@ -202,13 +224,21 @@ fn probe(connection: &mut Option<Client>, address: &str, expected: usize) -> Res
 
 fn endpoints(plan: &Plan, control: Option<SocketAddr>) -> Ready<'_> {
     let with_metrics = plan.nodes.iter().filter(|_| plan.spec.metrics);
-    let urls =
-        with_metrics.map(|node| format!("http://{}/metrics", node.address(node.metrics_port)));
+    let urls = with_metrics.map(|node| format!("http://{}/metrics", metrics_address(plan, node)));
     Ready {
-        brokers: plan.brokers().map(|node| node.client_address()).collect(),
+        brokers: plan.brokers().map(|node| node.advertised_address()).collect(),
+        local_brokers: plan.brokers().map(|node| node.client_address()).collect(),
         metrics_urls: urls.collect(),
         data_dir: &plan.directory,
         control,
+    }
+}
+
+/// The address at which this host reaches a node's metrics.
+fn metrics_address(plan: &Plan, node: &NodeLayout) -> String {
+    match plan.spec.bind {
+        bind if bind.is_unspecified() => node.address(node.metrics_port),
+        _ => plan.metrics_listener(node),
     }
 }
 
@@ -249,6 +279,10 @@ fn is_viable(plan: &Plan, failed: &[NodeId]) -> bool {
 fn shut_down(cluster: &mut Cluster) -> Result<()> {
     cluster.is_closing = true;
     cluster.heal()?;
+    if let Some(remote) = &cluster.remote {
+        remote.nodes.stop_all();
+        return Ok(());
+    }
     // Nodes on a shared runtime cannot be killed, so they get as long as flushing their logs takes.
     let is_shared = cluster.plan.spec.mode == RunMode::SharedRuntime;
     let stopped = cluster.supervisor.stop_all(if is_shared { Duration::MAX } else { STOP_TIMEOUT });

@@ -8,6 +8,7 @@
 //! - [`Proxy`] sits between the nodes and injects network faults. [`Mesh`] routes them through it.
 //! - [`Cluster::snapshot`] and [`metrics`] observe a cluster.
 //! - [`foreground`] runs a cluster until it is stopped, optionally with the HTTP API in [`control`].
+//! - [`remote`] supervises nodes that run on other hosts.
 //!
 //! [`KafkaCluster`] runs Apache Kafka for comparison. Both clusters implement [`RealCluster`].
 
@@ -21,6 +22,7 @@ mod disk_faults;
 mod driver;
 mod encryption;
 mod exit_guard;
+mod external;
 pub mod foreground;
 mod http;
 mod kafka;
@@ -34,6 +36,7 @@ mod process;
 mod proxy;
 mod real_cluster;
 mod recorded;
+pub mod remote;
 mod sessions;
 mod spec;
 mod stored_topology;

@@ -2,6 +2,7 @@
 //! links stay encrypted on both sides of it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use broker::config::{BrokerConfig, SecurityProtocol};
@@ -12,13 +13,13 @@ use super::proxy::{Faults, LinkTls, Proxy};
 
 /// The name of the inter-broker listener behind the proxy.
 const LISTENER: &str = "REPLICATION";
-const VOTERS: &str = "controller.quorum.voters";
+pub(crate) const VOTERS: &str = "controller.quorum.voters";
 const MAP: &str = "listener.security.protocol.map";
 
 /// A fault proxy with listeners for every link of a cluster.
 #[derive(Debug)]
 pub struct Mesh {
-    proxy: Proxy,
+    pub(crate) proxy: Arc<Proxy>,
 }
 
 /// The TLS settings of the nodes whose links are encrypted.
@@ -74,7 +75,7 @@ impl Mesh {
                 settings.insert("inter.broker.listener.name".into(), LISTENER.into());
             }
         }
-        Ok(Mesh { proxy })
+        Ok(Mesh { proxy: Arc::new(proxy) })
     }
 
     /// The handle for injecting network faults.

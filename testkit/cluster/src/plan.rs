@@ -1,6 +1,7 @@
 //! Resolves a [`ClusterSpec`] into ports, directories and per-node configuration, and launches it.
 
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -9,6 +10,7 @@ use broker::host::cluster_id_of;
 use protocol::Uuid;
 use tempfile::TempDir;
 
+use crate::external::ExternalListener;
 use crate::ports::PortLease;
 use crate::process::CLUSTER_ID;
 use crate::sessions::METRICS_LISTENER;
@@ -21,8 +23,8 @@ use crate::{
 
 /// Id of the first dedicated controller.
 pub(crate) const FIRST_CONTROLLER_ID: NodeId = 3000;
-/// Client, controller, replication, TLS and metrics.
-const PORTS_PER_NODE: usize = 5;
+/// Client, controller, replication, TLS, metrics, and loopback beside an external listener.
+const PORTS_PER_NODE: usize = 6;
 
 /// A node's roles, host and ports. Ports of features that are off are assigned but never bound.
 #[derive(Clone, Debug)]
@@ -30,8 +32,10 @@ pub(crate) struct NodeLayout {
     pub(crate) id: NodeId,
     pub(crate) is_broker: bool,
     pub(crate) is_controller: bool,
-    host: String,
+    pub(crate) host: String,
+    /// The port for clients on this host.
     pub(crate) client_port: u16,
+    pub(crate) external: Option<ExternalListener>,
     pub(crate) controller_port: u16,
     /// The broker's inter-broker listener behind the fault proxy.
     pub(crate) replication_port: u16,
@@ -46,6 +50,11 @@ impl NodeLayout {
 
     pub(crate) fn client_address(&self) -> String {
         self.address(self.client_port)
+    }
+
+    /// The address to give to the user's clients.
+    pub(crate) fn advertised_address(&self) -> String {
+        self.external.as_ref().map_or_else(|| self.client_address(), |it| it.advertised.clone())
     }
 }
 
@@ -72,7 +81,10 @@ impl Plan {
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
-        let stored = StoredTopology::read(&directory, spec)?;
+        let stored = match spec.remote {
+            Some(_) => StoredTopology::default(),
+            None => StoredTopology::read(&directory, spec)?,
+        };
         let mut ids: Vec<NodeId> = (1..=spec.brokers).collect();
         let controllers = match spec.quorum {
             Quorum::Combined { max_controllers } => {
@@ -152,7 +164,13 @@ impl Plan {
                 protocols.push("SSL:SSL");
                 set("inter.broker.listener.name", "SSL");
             }
-            set("advertised.listeners", &listeners.join(","));
+            let mut advertised = listeners.clone();
+            if let Some(external) = &node.external {
+                listeners.push(format!("EXTERNAL://{}", external.bound));
+                advertised.push(format!("EXTERNAL://{}", external.advertised));
+                protocols.push("EXTERNAL:PLAINTEXT");
+            }
+            set("advertised.listeners", &advertised.join(","));
         }
         if node.is_controller {
             roles.push("controller");
@@ -170,7 +188,14 @@ impl Plan {
         set("listener.security.protocol.map", &protocols.join(","));
         set("controller.listener.names", "CONTROLLER");
         if self.spec.metrics {
-            set(METRICS_LISTENER, &node.address(node.metrics_port));
+            set(METRICS_LISTENER, &self.metrics_listener(node));
+        }
+    }
+
+    pub(crate) fn metrics_listener(&self, node: &NodeLayout) -> String {
+        match self.spec.bind {
+            bind if bind == Ipv4Addr::LOCALHOST => node.address(node.metrics_port),
+            bind => SocketAddr::new(bind, node.metrics_port).to_string(),
         }
     }
 
@@ -267,10 +292,11 @@ impl Plan {
             RunMode::SharedRuntime => Supervisor::on_shared_runtime(cluster_id, specs)?,
         };
         if self.spec.fault_proxy {
-            supervisor.enable_agents()?;
+            supervisor.enable_agents(Ipv4Addr::LOCALHOST.into())?;
         }
         let (engine, is_closing) = Default::default();
-        let mut cluster = Cluster { supervisor, mesh, engine, is_closing, plan: self };
+        let mut cluster =
+            Cluster { remote: None, supervisor, mesh, engine, is_closing, plan: self };
         for node in cluster.nodes() {
             if cluster.mesh.is_some() {
                 // A fault injection run that was killed leaves its disk failures behind.
@@ -310,12 +336,18 @@ fn lay_out(
     let mut nodes = Vec::new();
     for (index, &id) in ids.iter().enumerate() {
         let is_broker = id <= spec.brokers;
+        let first_port = port(first + 2 * index, true)?;
+        let external = ExternalListener::of(spec, id, first_port)?;
         nodes.push(NodeLayout {
             id,
             is_broker,
             is_controller: controllers.contains(&id),
             host: namespaces.map_or("127.0.0.1".into(), |namespaces| namespaces.address(id)),
-            client_port: port(first + 2 * index, true)?,
+            client_port: match external {
+                Some(_) => port(first + 5 * count + index, true)?,
+                None => first_port,
+            },
+            external,
             controller_port: port(first + 2 * index + 1, true)?,
             replication_port: port(first + 2 * count + index, is_broker && spec.fault_proxy)?,
             ssl_port: port(first + 3 * count + index, is_broker && spec.encryption.is_some())?,

@@ -1,10 +1,11 @@
 //! The declarative description of a cluster, shared by `highwater up` and [`crate::ClusterBuilder`].
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use broker::config::Redacted;
 use testkit_model::Preset;
 
@@ -74,6 +75,15 @@ pub struct ClusterSpec {
     pub timeout: Duration,
     /// The token that the [control API](crate::control) requires, if the API is served.
     pub control_token: Option<ControlToken>,
+    /// The interface of the client and metrics ports. Links between nodes stay on loopback.
+    pub bind: IpAddr,
+    /// The addresses at which clients reach the brokers, if they differ from the bound ones: one
+    /// `host:port` per broker, or a single host that has the same ports.
+    pub advertised: Vec<String>,
+    /// The address at which [`crate::foreground::run`] waits for [remote nodes](crate::remote),
+    /// instead of starting its own. `data_dir` may then hold their log directories, mounted at
+    /// `node<id>/data`.
+    pub remote: Option<String>,
 }
 
 /// Membership of the metadata quorum.
@@ -145,6 +155,9 @@ impl Default for ClusterSpec {
             wrapper: Vec::new(),
             timeout: Duration::from_secs(60),
             control_token: None,
+            bind: Ipv4Addr::LOCALHOST.into(),
+            advertised: Vec::new(),
+            remote: None,
         }
     }
 }
@@ -177,6 +190,7 @@ impl ClusterSpec {
     /// # Errors
     /// The options conflict, the data directory has another topology, or a node fails to start.
     pub fn start(&self) -> Result<Cluster> {
+        ensure!(self.remote.is_none(), "remote nodes need `foreground::run`");
         let mut cluster = Plan::new(self)?.launch()?;
         cluster.wait_until_all_live()?;
         Ok(cluster)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -175,8 +176,8 @@ impl Supervisor {
     }
 
     /// Gives an agent link to every node that starts from now on.
-    pub(crate) fn enable_agents(&mut self) -> Result<()> {
-        self.agent_server = Some(AgentServer::start()?);
+    pub(crate) fn enable_agents(&mut self, interface: IpAddr) -> Result<()> {
+        self.agent_server = Some(AgentServer::start(interface)?);
         Ok(())
     }
 

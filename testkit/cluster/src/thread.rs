@@ -135,3 +135,13 @@ pub(crate) fn single_worker_runtime(name: &str) -> std::io::Result<Runtime> {
         .enable_all()
         .build()
 }
+
+/// Hands a bound socket to a runtime.
+pub(crate) fn listen_on(
+    runtime: &Runtime,
+    listener: std::net::TcpListener,
+) -> std::io::Result<tokio::net::TcpListener> {
+    listener.set_nonblocking(true)?;
+    let _context = runtime.enter();
+    tokio::net::TcpListener::from_std(listener)
+}

@@ -1,7 +1,7 @@
 //! The primitives that a cluster provides to the [`Engine`](crate::Engine).
 //!
 //! The engine validates arguments, resolves roles and checks node states before it calls a driver.
-//! A driver can return an [`Error`](crate::Error) inside its `anyhow::Error` to choose the kind.
+//! A driver can return an [`Error`] inside its `anyhow::Error` to choose the kind.
 
 use std::any::Any;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use storage::DynDisk;
 
 use crate::action::Plane;
 use crate::snapshot::State;
-use crate::{BackendKind, ClientFault, MessageType, NodeId, Snapshot};
+use crate::{Action, BackendKind, ClientFault, Error, MessageType, NodeId, Snapshot};
 
 /// The default timeout of waits.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -127,6 +127,11 @@ pub struct NodeFiles {
 pub trait Driver {
     /// The kind of cluster, which determines the supported actions.
     fn kind(&self) -> BackendKind;
+
+    /// Rejects an action that this cluster cannot complete, although its kind supports it.
+    fn check(&mut self, _action: &Action) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Monotonic time since an arbitrary start.
     fn now(&self) -> Duration;

@@ -7,7 +7,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ use tokio::runtime::Runtime;
 
 use crate::NodeId;
 use crate::spec::Settings;
-use crate::thread::single_worker_runtime;
+use crate::thread::{listen_on, single_worker_runtime};
 
 const MAX_TOKEN_BYTES: usize = 64;
 /// Time allowed for a new connection to send its token.
@@ -66,10 +66,9 @@ pub(crate) struct AgentServer {
 }
 
 impl AgentServer {
-    pub(crate) fn start() -> Result<AgentServer> {
-        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-            .context("cannot listen for agent links on the loopback interface")?;
-        listener.set_nonblocking(true)?;
+    pub(crate) fn start(interface: IpAddr) -> Result<AgentServer> {
+        let listener = std::net::TcpListener::bind((interface, 0))
+            .with_context(|| format!("cannot listen for agent links on {interface}"))?;
         let agents = Agents {
             address: listener.local_addr()?,
             peers: Arc::default(),
@@ -77,10 +76,7 @@ impl AgentServer {
             handlers: Arc::default(),
         };
         let runtime = single_worker_runtime("agent-links")?;
-        let listener = {
-            let _context = runtime.enter();
-            TcpListener::from_std(listener)?
-        };
+        let listener = listen_on(&runtime, listener)?;
         runtime.spawn(agents.clone().accept(listener));
         Ok(AgentServer { agents, runtime: Some(runtime) })
     }

@@ -225,6 +225,8 @@ enum Mode {
     Processes,
     #[serde(rename = "one process")]
     OneProcess,
+    #[serde(rename = "remote")]
+    Remote,
 }
 
 /// One direction between two nodes.
@@ -244,6 +246,7 @@ impl ClusterResponse {
     pub fn collect(cluster: &Mutex<Cluster>, faults: &Faults, internal: bool) -> Self {
         let cluster = cluster.lock();
         let mode = match cluster.supervisor.hosting() {
+            _ if cluster.remote.is_some() => Mode::Remote,
             Hosting::Processes(_) => Mode::Processes,
             Hosting::OneProcess => Mode::OneProcess,
         };

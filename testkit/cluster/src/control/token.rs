@@ -67,13 +67,13 @@ impl ControlToken {
     }
 
     /// The value of the `Authorization` header.
-    pub(super) fn authorization(&self) -> String {
+    pub(crate) fn authorization(&self) -> String {
         format!("Bearer {}", self.0)
     }
 
     /// Whether an `Authorization` header carries this token. The time taken does not depend on how
     /// much of it matches.
-    pub(super) fn authorizes(&self, header: &[u8]) -> bool {
+    pub(crate) fn authorizes(&self, header: &[u8]) -> bool {
         header.split_at_checked("Bearer ".len()).is_some_and(|(scheme, token)| {
             scheme.eq_ignore_ascii_case(b"Bearer ")
                 && bool::from(token.trim_ascii().ct_eq(self.0.as_bytes()))

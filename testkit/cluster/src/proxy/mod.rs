@@ -22,7 +22,7 @@ mod tests;
 mod tls;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +38,7 @@ use self::tls::Stream;
 use super::NodeId;
 use super::client_faults::ClientFaults;
 use super::sessions::FollowerSession;
+use super::thread::listen_on;
 
 pub use faults::{Fault, FaultId, FaultKind, LinkFilter};
 pub use message::{Message, Plane};
@@ -46,7 +47,7 @@ pub use tls::LinkTls;
 /// Limit per listener. Further connections are closed immediately.
 const MAX_CONNECTIONS: usize = 256;
 /// Backoff after a failed accept, usually caused by file descriptor exhaustion.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum latency of a `Slow` fault.
 pub const MAX_LATENCY: Duration = Duration::from_secs(60);
 
@@ -56,6 +57,8 @@ pub const MAX_LATENCY: Duration = Duration::from_secs(60);
 pub struct Proxy {
     /// `None` once it is being dropped.
     runtime: Option<Runtime>,
+    /// The interface of its listeners.
+    interface: IpAddr,
     faults: Faults,
 }
 
@@ -73,13 +76,18 @@ impl Proxy {
     /// # Errors
     /// Its runtime cannot be created.
     pub fn start() -> Result<Proxy> {
+        Self::start_on(Ipv4Addr::LOCALHOST.into())
+    }
+
+    pub(crate) fn start_on(interface: IpAddr) -> Result<Proxy> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("fault-proxy")
             .enable_all()
             .build()?;
         let registry = Arc::new(FaultRegistry::new());
-        Ok(Proxy { runtime: Some(runtime), faults: Faults { registry, client: Arc::default() } })
+        let faults = Faults { registry, client: Arc::default() };
+        Ok(Proxy { runtime: Some(runtime), interface, faults })
     }
 
     /// The handle for injecting network faults.
@@ -118,7 +126,7 @@ impl Proxy {
 
     fn open(&self, endpoints: Endpoints) -> Result<SocketAddr> {
         let runtime = self.runtime.as_ref().context("the proxy has shut down")?;
-        let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", 0)))?;
+        let listener = listen_on(runtime, std::net::TcpListener::bind((self.interface, 0))?)?;
         let address = listener.local_addr()?;
         runtime.spawn(accept(listener, self.faults.registry.clone(), endpoints));
         Ok(address)

@@ -105,6 +105,7 @@ impl Engine {
     ) -> Result<Outcome> {
         action.validate()?;
         driver.kind().check(action)?;
+        driver.check(action)?;
         Run { engine: self, driver, observer }.perform(action)
     }
 
