@@ -23,9 +23,7 @@ use clap::Args;
 use replication::bugs::Bug;
 use scenarios::file::RunOptions;
 use testkit::sim::bugs::switch_on;
-use testkit::sim::{
-    Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink, write_trace_lines,
-};
+use testkit::sim::{Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink};
 
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one, shell_word};
@@ -193,7 +191,7 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         None => plan.command(seed, &arguments.only_events),
     };
     let summary = run_all(arguments, jobs, &workload, &reproduce);
-    files.write(&recording.history, |file| write_trace_lines(&recording.trace.since(0), file))?;
+    files.write(&recording.history, |file| recording.trace.write_lines(file))?;
     summary.finish(&reproduce, &|seed| {
         let shrunk = workload.shrink_seed(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();

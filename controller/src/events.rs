@@ -1,11 +1,17 @@
 //! Derives trace events and their causes from committed metadata changes. The real host emits them
 //! on the quorum leader; the simulator emits them once per batch.
 
-use protocol::types::{NodeId, TopicPartition};
+use protocol::ErrorCode;
+use protocol::messages::{RequestBody, ResponseBody};
+use protocol::types::{NodeId, PartitionEpoch, TopicPartition};
 use replication::trace::{Event, Nodes, Why};
 
-use crate::image::{ClusterImage, ImageDelta, LeaderRecoveryState, PartitionImage};
+use crate::config::{ConfigResource, ConfigResourceType, HIDDEN, is_printable_key, redact};
+use crate::image::{ClusterImage, ConfigMap, ImageDelta, LeaderRecoveryState, PartitionImage};
 use crate::records::{Kind, MetadataRecord};
+
+/// Longer configuration values are truncated.
+const MAX_VALUE_CHARS: usize = 1000;
 
 /// The events that lead from `before` to `after`.
 pub fn between(before: &ClusterImage, after: &ClusterImage, delta: &ImageDelta) -> Vec<Event> {
@@ -44,6 +50,9 @@ pub(crate) fn of_batch(
             why: Why::TopicLifecycle,
         });
     }
+    for resource in &delta.changed_configs {
+        change.config_events(resource, &mut events);
+    }
     for id in &delta.changed_brokers {
         change.broker_events(*id, &mut events);
     }
@@ -60,6 +69,45 @@ pub(crate) fn of_batch(
     }
     if delta.voters_changed {
         events.push(voters_changed(before, after));
+    }
+    events
+}
+
+/// The outcome of each ISR change in an AlterPartition request; nothing for other requests. `image`
+/// is the state after the request.
+pub(crate) fn of_response(
+    image: &ClusterImage,
+    request: &RequestBody,
+    response: &ResponseBody,
+) -> Vec<Event> {
+    let (RequestBody::AlterPartition(request), ResponseBody::AlterPartition(response)) =
+        (request, response)
+    else {
+        return Vec::new();
+    };
+    let mut events = Vec::new();
+    for (at, topic) in request.topics.iter().enumerate() {
+        let Some(name) = image.topic_name(topic.topic_id) else { continue };
+        // The results are in request order, and absent after a top-level error.
+        let mut results = response.topics.get(at).into_iter().flat_map(|it| &it.partitions);
+        for requested in &topic.partitions {
+            let error_code = results.next().map_or(response.error_code, |it| it.error_code);
+            let index = requested.partition_index;
+            let with_epochs = requested.new_isr_with_epochs.iter().map(|member| member.broker_id);
+            let members = requested.new_isr.iter().copied().chain(with_epochs);
+            let now = image.partition(topic.topic_id, index);
+            events.push(Event::AlterPartitionAnswered {
+                partition: TopicPartition::new(name.clone(), index),
+                sender: NodeId(request.broker_id),
+                proposed: Nodes(members.map(NodeId).collect()),
+                error_code,
+                partition_epoch: now.map_or(PartitionEpoch(-1), |now| now.partition_epoch),
+                why: match ErrorCode::from_code(error_code) {
+                    ErrorCode::None => Why::IsrConfirmed,
+                    error => Why::of_error(error).unwrap_or(Why::ProposalRejected),
+                },
+            });
+        }
     }
     events
 }
@@ -100,6 +148,34 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
+    fn config_events(&self, resource: &ConfigResource, events: &mut Vec<Event>) {
+        let name = &resource.name;
+        let label = match resource.kind {
+            ConfigResourceType::Topic if self.after.topic_by_name(name).is_none() => return,
+            ConfigResourceType::Broker if name.is_empty() => "broker:default".to_owned(),
+            kind => format!("{}:{name}", kind.to_string().to_lowercase()),
+        };
+        let none = ConfigMap::new();
+        let earlier = self.before.configs(resource).unwrap_or(&none);
+        let now = self.after.configs(resource).unwrap_or(&none);
+        let set = now.iter().filter(|(key, value)| earlier.get(*key) != Some(*value));
+        let set = set.map(|(key, value)| match is_printable_key(key, value) {
+            true => (key.as_str(), redact(key, value)),
+            false => (HIDDEN, HIDDEN),
+        });
+        let removed = earlier.iter().filter(|(key, _)| !now.contains_key(*key));
+        let removed = removed.map(|(key, value)| match is_printable_key(key, value) {
+            true => (key.as_str(), ""),
+            false => (HIDDEN, ""),
+        });
+        events.extend(set.chain(removed).map(|(key, value)| Event::ConfigChanged {
+            resource: label.clone(),
+            key: key.to_owned(),
+            value: value.chars().take(MAX_VALUE_CHARS).collect(),
+            why: Why::OperatorRequest,
+        }));
+    }
+
     fn broker_events(&self, id: NodeId, events: &mut Vec<Event>) {
         let Some(now) = self.after.broker(id) else {
             return;

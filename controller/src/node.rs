@@ -118,6 +118,8 @@ struct PendingResponse {
     has_records: bool,
     token: ReplyToken,
     response: ResponseBody,
+    /// Emitted if the response is sent.
+    events: Vec<Event>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -140,6 +142,8 @@ pub struct ControllerNode<S: QuorumStorage> {
     working_index: u64,
     pending: VecDeque<PendingResponse>,
     replies: Vec<(ReplyToken, Reply)>,
+    /// The events of released responses. `None` if the host wants no events.
+    events: Option<Vec<Event>>,
     observers: BTreeMap<NodeId, Observer>,
     /// The voter addition in progress on this leader.
     joining: Option<Joining>,
@@ -168,6 +172,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             working_index: 0,
             pending: VecDeque::new(),
             replies: Vec::new(),
+            events: None,
             observers: BTreeMap::new(),
             joining: None,
             since_snapshot: (0, 0),
@@ -246,8 +251,15 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
         let Some((state, _)) = &mut self.active else { return };
         let decision = state.on_request(context, api_version, body, now);
+        let events = match self.events {
+            Some(_) => events::of_response(state.image(), body, &decision.response),
+            None => Vec::new(),
+        };
         match self.propose(&decision.records, now) {
-            Ok(()) => self.park(token, decision.response, !decision.records.is_empty()),
+            Ok(()) => {
+                self.park(token, decision.response, !decision.records.is_empty());
+                self.pending.back_mut().expect("the response is pending").events = events;
+            }
             Err(error) => self.replies.push((token, Reply::Failed(error))),
         }
     }
@@ -280,8 +292,9 @@ impl<S: QuorumStorage> ControllerNode<S> {
 
     fn park(&mut self, token: ReplyToken, response: ResponseBody, has_records: bool) {
         let epoch = self.quorum.status().epoch;
-        let index = self.working_index;
-        self.pending.push_back(PendingResponse { index, epoch, has_records, token, response });
+        let (index, events) = (self.working_index, Vec::new());
+        let pending = PendingResponse { index, epoch, has_records, token, response, events };
+        self.pending.push_back(pending);
     }
 
     /// Performs all outstanding work, in the order described in [`crate::quorum`]. Raft messages
@@ -321,6 +334,10 @@ impl<S: QuorumStorage> ControllerNode<S> {
             sink.events(None, true, vec![Event::ControllerElected { controller, term, why }]);
         }
         self.release(self.quorum.status().committed, now);
+        let events = std::mem::replace(&mut self.events, sink.wants_events().then(Vec::new));
+        if let Some(events) = events.filter(|events| !events.is_empty()) {
+            sink.events(None, true, events);
+        }
         for (token, reply) in self.replies.drain(..) {
             sink.reply(token, reply);
         }
@@ -387,6 +404,9 @@ impl<S: QuorumStorage> ControllerNode<S> {
             let Some(pending) = self.pending.pop_front() else { break };
             let may_respond =
                 pending.has_records || (pending.epoch == epoch && self.quorum.has_lease(now));
+            if let Some(events) = self.events.as_mut().filter(|_| may_respond) {
+                events.extend(pending.events);
+            }
             let reply =
                 if may_respond { Reply::Answer(pending.response) } else { self.not_controller() };
             self.replies.push((pending.token, reply));

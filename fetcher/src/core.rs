@@ -328,7 +328,7 @@ impl FetcherCore {
             // Bug (KIP-101): this may be the last copy of committed records above the high
             // watermark.
             let use_high_watermark =
-                log.latest_epoch.is_none() || bugs::is_on(Bug::TruncateToHighWatermark);
+                log.latest_epoch.is_none() || bugs::is_active(Bug::TruncateToHighWatermark);
             if use_high_watermark && log.high_watermark < log.log_end_offset {
                 access.truncate_to(partition, state.leader_epoch, log.high_watermark)?;
                 return access.log(partition);

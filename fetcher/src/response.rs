@@ -128,7 +128,7 @@ impl FetcherCore {
                 why: Why::StaleFetchAnswer,
             }),
             Ok(FetchResponseStep::Truncate(truncation)) => {
-                if bugs::is_on(Bug::WatermarkFromDivergingAnswer)
+                if bugs::is_active(Bug::WatermarkFromDivergingAnswer)
                     && self.adopt_watermark_before_truncating(access, key, &data, now)
                 {
                     return; // Bug (KAFKA-14704): that high watermark describes a different log.

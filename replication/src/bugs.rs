@@ -1,6 +1,6 @@
 //! Historical replication bugs that the simulator can switch on.
 //!
-//! Each bug sits next to the correct rule as `if bugs::is_on(Bug::X) { ... }`, so tests can show
+//! Each bug sits next to the correct rule as `if bugs::is_active(Bug::X) { ... }`, so tests can show
 //! the damage it does and that an invariant detects it.
 //!
 //! A bug is in effect only while a simulator call is on the thread's stack ([`SimulationScope`]).
@@ -9,6 +9,9 @@
 
 use std::cell::Cell;
 use std::marker::PhantomData;
+
+#[doc(hidden)]
+pub use crate::compat::bugs::*;
 
 /// A deliberately incorrect variant of a replication rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -215,7 +218,7 @@ thread_local! {
 
 /// Whether `bug` is in effect.
 #[inline]
-pub fn is_on(bug: Bug) -> bool {
+pub fn is_active(bug: Bug) -> bool {
     ON.get() & (1 << bug as u8) != 0
 }
 
@@ -277,23 +280,23 @@ mod tests {
     fn selected_bugs_are_on_only_within_a_scope_even_if_it_unwinds() {
         let bug = Bug::AckedByAppendAlone;
         select(&[bug]);
-        assert!(!is_on(bug));
+        assert!(!is_active(bug));
         let panicked = std::panic::catch_unwind(|| {
             let _outer = SimulationScope::enter();
             drop(SimulationScope::enter());
-            std::panic::resume_unwind(Box::new(is_on(bug)));
+            std::panic::resume_unwind(Box::new(is_active(bug)));
         });
         assert_eq!(panicked.unwrap_err().downcast_ref::<bool>(), Some(&true));
-        assert!(!is_on(bug));
+        assert!(!is_active(bug));
     }
 
     #[test]
     #[cfg(feature = "historical-bugs")]
     fn only_the_bugs_that_were_set_are_on() {
         set(&[Bug::ALL[0], Bug::ALL[15]]);
-        let on: Vec<Bug> = Bug::ALL.into_iter().filter(|bug| is_on(*bug)).collect();
+        let on: Vec<Bug> = Bug::ALL.into_iter().filter(|bug| is_active(*bug)).collect();
         assert_eq!(on, [Bug::ALL[0], Bug::ALL[15]]);
         set(&[]);
-        assert!(!Bug::ALL.into_iter().any(is_on));
+        assert!(!Bug::ALL.into_iter().any(is_active));
     }
 }

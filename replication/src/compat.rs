@@ -8,6 +8,21 @@ use crate::purgatory::StandingWatch;
 use crate::quota::{Measured, QuotaWindow, Rate};
 use crate::{Instant, LogOffsetMetadata, PartitionState};
 
+pub(crate) mod bugs {
+    #[cfg(feature = "historical-bugs")]
+    pub use crate::bugs::is_active as is_on;
+
+    /// Without the feature, a caller outside the simulator cannot enable a bug.
+    #[cfg(not(feature = "historical-bugs"))]
+    pub const fn is_on(_: crate::bugs::Bug) -> bool {
+        false
+    }
+
+    // Tests enable the feature, so only a default build can check that the function is `const`.
+    #[cfg(not(feature = "historical-bugs"))]
+    const _: () = assert!(!crate::bugs::is_on(crate::bugs::Bug::NoEpochFencing));
+}
+
 pub(crate) mod partition {
     pub use crate::partition::BrokerMetadata as BrokerDirectory;
 }

@@ -20,7 +20,9 @@ mod partitions;
 mod subscription;
 
 pub use active::{ReadView, Subscriber};
-pub use cache::{FetchSessionCache, SeededSessionIds, SessionCacheConfig, SessionIdSource};
+pub use cache::{
+    FetchSessionCache, SeededSessionIds, SessionCacheConfig, SessionIdSource, SessionSummary,
+};
 pub use context::{
     CachedState, FetchContext, PartitionResult, ResultFacts, SessionReply, SessionRequest,
     TopicNames,

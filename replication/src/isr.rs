@@ -177,13 +177,13 @@ impl IsrState {
 
     /// Whether `replica` is in the maximal ISR.
     pub fn is_maximal_member(&self, replica: NodeId) -> bool {
-        if bugs::is_on(Bug::WatermarkFromProposedIsr)
+        if bugs::is_active(Bug::WatermarkFromProposedIsr)
             && let IsrState::PendingShrink { leaving, .. } = self
         {
             // Bug (KIP-497): the controller may reject the shrink and elect a leaving replica.
             return self.effective().contains(&replica) && !leaving.contains(&replica);
         }
-        if bugs::is_on(Bug::WatermarkFromCommittedIsr) {
+        if bugs::is_active(Bug::WatermarkFromCommittedIsr) {
             // Bug (KIP-497): the controller may already have added the replica and can elect it.
             return self.effective().contains(&replica);
         }

@@ -274,7 +274,7 @@ impl ProducerStateManager {
         // An empty transaction does not affect the last stable offset and needs no index entry.
         let first_offset = entry.current_transaction_first_offset.take()?;
         self.ongoing.remove(&first_offset);
-        if !bugs::is_on(Bug::StableBeforeMarkerIsCommitted) {
+        if !bugs::is_active(Bug::StableBeforeMarkerIsCommitted) {
             self.unreplicated.insert(first_offset, batch.base_offset);
         }
         let last_stable_offset =

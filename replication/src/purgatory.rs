@@ -427,6 +427,22 @@ impl<O: DelayedOperation> Purgatory<O> {
             .map_or(0, |own| own.list.iter().filter(|watched| !watched.is_purgeable()).count())
     }
 
+    /// Visits the first `limit` operations that watch `key`, with their deadlines. The operation's
+    /// lock is held, as for a condition.
+    pub fn inspect(&self, key: &O::Key, limit: usize, visit: &mut dyn FnMut(&O, Instant)) {
+        let watching = lock(self.shard(key)).get(key).map_or(Vec::new(), |own| own.list.clone());
+        let mut left = limit;
+        for watched in &watching {
+            let deadline = lock(&watched.timer_key).map(|key| key.deadline());
+            if left > 0
+                && let (Some(operation), Some(deadline)) = (&*lock(&watched.operation), deadline)
+            {
+                visit(operation, deadline);
+                left -= 1;
+            }
+        }
+    }
+
     fn take_if_satisfied(&self, watched: &Watched<O>, trigger: Trigger<'_, O::Key>) -> Option<O> {
         let mut guard = lock(&watched.operation);
         if guard.is_none() {

@@ -8,6 +8,7 @@
 //! display texts are not.
 
 mod json_line;
+mod request;
 mod why;
 mod wire;
 
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::time::Now;
 
 pub use json_line::JsonLine;
+pub use request::{FetchCompletion, FetchInfo, RequestInfo};
 pub use why::Why;
 
 /// Receives trace events. A partition lock may be held, so it must not block or call back.
@@ -31,6 +33,24 @@ pub trait TraceSink: Send + Sync {
     /// Whether events are consumed. If not, callers can skip building expensive ones.
     fn is_enabled(&self) -> bool {
         true
+    }
+
+    /// Whether the events that report a response ([`Event::is_request`]) are consumed. If not, a
+    /// broker does not build them.
+    fn traces_requests(&self) -> bool {
+        self.is_enabled()
+    }
+
+    /// Records an event that reports the response to `request`.
+    fn emit_request(&self, at: Now, node: NodeId, event: Event, _request: &RequestInfo) {
+        self.emit(at, node, event);
+    }
+
+    /// Calls [`Self::emit_request`] if this sink consumes such events. For a sink that wraps it.
+    fn forward_request(&self, at: Now, node: NodeId, event: Event, request: &RequestInfo) {
+        if self.traces_requests() {
+            self.emit_request(at, node, event, request);
+        }
     }
 }
 
@@ -171,7 +191,8 @@ events! {
             reader: NodeId,
             /// The requested offset.
             fetch_offset: Offset,
-            /// The exclusive end of the returned records; `fetch_offset` if there were none.
+            /// The exclusive end of the returned records; `fetch_offset` if there were none. It is
+            /// an upper bound if a size limit ended the read.
             end_offset: Offset,
             /// The high watermark in the response.
             high_watermark: Offset,

@@ -20,6 +20,8 @@
 pub mod client_faults;
 pub mod coordinators;
 pub mod counts;
+#[doc(hidden)]
+pub mod details;
 mod dynamic_config;
 pub mod host;
 pub mod internal_topics;

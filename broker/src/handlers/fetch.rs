@@ -30,6 +30,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{BrokerEpoch, ErrorCode, Message, NodeId, Records};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey, is_paced};
 use replication::partition::{FetchIsolation, FetchReader};
+use replication::trace::RequestInfo;
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::{Meter, throttled};
@@ -101,8 +102,19 @@ pub(super) fn handle(
             }
             reply(Outcome::Answer(response.into()));
         });
-    let delayed = core.replicas.fetch(params, fetch_context, on_done);
+    let trace = core.replicas.trace_request(|| request_info(&request, context));
+    let delayed = core.replicas.fetch_traced(params, fetch_context, trace, on_done);
     context.cancel_with_client(delayed);
+}
+
+fn request_info(request: &FetchRequest, context: &CallContext) -> RequestInfo {
+    let mut info = RequestInfo::from_client(context.client_id.as_deref());
+    let fetch = info.fetch.get_or_insert_default();
+    (fetch.session_id, fetch.session_epoch) = (request.session_id, request.session_epoch);
+    (fetch.min_bytes, fetch.max_wait_ms) = (request.min_bytes, request.max_wait_ms);
+    fetch.read_committed = request.isolation_level == 1;
+    fetch.listed_partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    info
 }
 
 /// Extracts the fetch parameters. Returns `None` for an invalid isolation level (F03).

@@ -87,13 +87,16 @@ fn look_up(
         (-1, _) => return OffsetResult::refused(ErrorCode::UnknownServerError),
         _ => FetchIsolation::LogEnd,
     };
-    core.replicas.list_offset(&OffsetQuery {
+    let query = OffsetQuery {
         partition: TopicPartition::new(topic, query.partition_index),
         current_leader_epoch: LeaderEpoch(query.current_leader_epoch),
         timestamp: query.timestamp,
         isolation,
         from_any_replica: request.replica_id == DEBUGGING_REPLICA,
-    })
+    };
+    let result = core.replicas.list_offset(&query);
+    core.replicas.trace_refused_query(&query.partition, request.replica_id, result.error);
+    result
 }
 
 /// Whether `time` is an ordinary timestamp or a sentinel that this version supports.

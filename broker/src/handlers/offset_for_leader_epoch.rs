@@ -19,11 +19,13 @@ pub(super) fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|requested| {
+            let name = TopicPartition::new(topic.topic.as_str(), requested.partition);
             let result = core.replicas.end_offset_for_epoch_of(
-                &TopicPartition::new(topic.topic.as_str(), requested.partition),
+                &name,
                 LeaderEpoch(requested.current_leader_epoch),
                 LeaderEpoch(requested.leader_epoch),
             );
+            core.replicas.trace_refused_query(&name, request.replica_id, result.error);
             EpochEndOffset {
                 error_code: result.error.code(),
                 partition: requested.partition,

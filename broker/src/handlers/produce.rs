@@ -16,11 +16,12 @@ use protocol::messages::produce_response::{
 };
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, NodeId, Records, TopicPartition, Uuid};
+use replication::trace::RequestInfo;
 
 use crate::core::internal_topics::INTERNAL_TOPICS;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::{Meter, throttled};
-use crate::core::replica_manager::{ProduceEntry, ProduceOutcome};
+use crate::core::replica_manager::{ProduceEntry, ProduceOutcome, RequestTrace};
 use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The first version that names topics by id.
@@ -58,7 +59,9 @@ pub(super) fn handle(
         entry.must_be_verified = must_be_verified;
     }
     let meter = context.meter.clone();
-    let params = ProduceParams { acks, timeout, version, listener, meter };
+    let trace =
+        core.replicas.trace_request(|| RequestInfo::from_client(context.client_id.as_deref()));
+    let params = ProduceParams { acks, timeout, version, listener, meter, trace };
     let unverified = match &transactional_id {
         Some(_) if must_be_verified => core.replicas.begin_verification(&entries, raises_epoch),
         _ => Vec::new(),
@@ -78,6 +81,7 @@ struct ProduceParams {
     version: i16,
     listener: Arc<str>,
     meter: Option<Arc<Meter>>,
+    trace: Option<Box<RequestTrace>>,
 }
 
 fn append(
@@ -87,7 +91,7 @@ fn append(
     entries: Vec<ProduceEntry>,
     reply: Responder,
 ) {
-    let ProduceParams { acks, timeout, version, listener, meter } = params;
+    let ProduceParams { acks, timeout, version, listener, meter, trace } = params;
     let core_for_reply = core.clone();
     let on_done = Box::new(move |outcomes: Vec<ProduceOutcome>| {
         let outcomes = merge(&slots, outcomes);
@@ -107,7 +111,7 @@ fn append(
         let response = build_response(&metadata, &listener, version, slots, outcomes);
         reply(throttled(response.into(), throttle));
     });
-    let delayed = core.replicas.append(acks, timeout, version, entries, on_done);
+    let delayed = core.replicas.append_traced(acks, timeout, version, entries, trace, on_done);
     // A client disconnect does not cancel the write; only the response is discarded. The delayed
     // operation is released by its deadline at the latest.
     drop(delayed);

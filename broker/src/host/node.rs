@@ -107,7 +107,7 @@ impl Node {
     #[inline(never)]
     fn start_boxed(
         config: BrokerConfig,
-        options: NodeOptions,
+        mut options: NodeOptions,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(TaskGroup::current().scope(async move {
             replication::bugs::disable();
@@ -118,6 +118,9 @@ impl Node {
             let listener = observability.bind(&config).await?;
             let agent_task = AgentTask::connect(&config).await;
             let agent = agent_task.as_ref().map(|task| task.agent().clone());
+            if let Some(task) = &agent_task {
+                options.trace = task.trace_sink(options.trace);
+            }
             let dirs = run_blocking(|| lock_dirs(&config, &options.cluster_id))?;
             let controller = if config.roles.controller {
                 let options = observability.with_trace_sinks(TraceRole::Controller, &options);

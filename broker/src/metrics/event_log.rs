@@ -13,7 +13,7 @@ use controller::tasks::TaskGroup;
 use parking_lot::Mutex;
 use protocol::{ErrorCode, LeaderEpoch, NodeId};
 use replication::time::Now;
-use replication::trace::{Event, Nodes, TraceSink, Why};
+use replication::trace::{Event, Nodes, RequestInfo, TraceSink, Why};
 use tracing::Level;
 
 use super::TraceRole;
@@ -99,6 +99,14 @@ impl TraceSink for LoggedTrace {
     fn emit(&self, at: Now, node: NodeId, event: Event) {
         self.log.record(self.role, &event);
         self.next.emit(at, node, event);
+    }
+
+    fn traces_requests(&self) -> bool {
+        self.next.traces_requests()
+    }
+
+    fn emit_request(&self, at: Now, node: NodeId, event: Event, request: &RequestInfo) {
+        self.next.emit_request(at, node, event, request);
     }
 }
 

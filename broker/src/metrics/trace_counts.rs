@@ -18,7 +18,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use protocol::{NodeId, TopicPartition};
 use replication::time::Now;
-use replication::trace::{Event, TraceSink, Why};
+use replication::trace::{Event, RequestInfo, TraceSink, Why};
 
 use crate::counting::Counter;
 
@@ -130,6 +130,14 @@ impl TraceSink for CountedTrace {
             TraceRole::Controller => self.numbers.count_of_controller(node, &event),
         }
         self.next.emit(at, node, event);
+    }
+
+    fn traces_requests(&self) -> bool {
+        self.next.traces_requests()
+    }
+
+    fn emit_request(&self, at: Now, node: NodeId, event: Event, request: &RequestInfo) {
+        self.next.emit_request(at, node, event, request);
     }
 }
 

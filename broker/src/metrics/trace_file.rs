@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use protocol::NodeId;
 use replication::time::{Instant, Now};
-use replication::trace::{Event, JsonLine, TraceSink};
+use replication::trace::{Event, JsonLine, RequestInfo, TraceSink};
 
 use super::line_log::LineLog;
 
@@ -20,11 +20,22 @@ pub struct TraceFile {
     pub next: Arc<dyn TraceSink>,
 }
 
+impl TraceFile {
+    fn write(&self, at: Now, node: NodeId, event: &Event, request: Option<&RequestInfo>) {
+        let shared = Now { monotonic: Instant(UNIX_EPOCH.elapsed().unwrap_or_default()), ..at };
+        let line = JsonLine::new(shared, node, event).with_request(request);
+        self.lines.write(|| serde_json::to_string(&line).expect("trace events are serializable"));
+    }
+}
+
 impl TraceSink for TraceFile {
     fn emit(&self, at: Now, node: NodeId, event: Event) {
-        let shared = Now { monotonic: Instant(UNIX_EPOCH.elapsed().unwrap_or_default()), ..at };
-        let line = JsonLine::new(shared, node, &event);
-        self.lines.write(|| serde_json::to_string(&line).expect("trace events are serializable"));
+        self.write(at, node, &event, None);
         self.next.emit(at, node, event);
+    }
+
+    fn emit_request(&self, at: Now, node: NodeId, event: Event, request: &RequestInfo) {
+        self.write(at, node, &event, Some(request));
+        self.next.forward_request(at, node, event, request);
     }
 }

@@ -16,7 +16,6 @@ use testkit::history::Recorder;
 use testkit::model::BackendKind;
 use testkit::real::RealCluster;
 use testkit::sim::bugs::switch_on;
-use testkit::sim::write_trace_lines;
 
 use super::junit::{self, Case, Verdict, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
@@ -293,8 +292,7 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
             backend.record_history(history.clone());
             let result = runnable.run(&mut backend, &RunOptions::default(), listener);
             let simulation = backend.simulation();
-            plan.files
-                .write(&history, |file| write_trace_lines(&simulation.events_since(0), file))?;
+            plan.files.write(&history, |file| simulation.trace().write_lines(file))?;
             result
         }
     }

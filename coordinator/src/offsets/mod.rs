@@ -60,6 +60,13 @@ impl Offsets {
         self.by_group.get(group)
     }
 
+    /// The offset of each group for one partition.
+    pub(crate) fn of_partition(&self, topic: &str, partition: i32) -> Vec<(String, i64)> {
+        let offset = |topics: &ByTopic| Some(topics.get(topic)?.get(&partition)?.offset);
+        let groups = self.by_group.iter();
+        groups.filter_map(|(id, topics)| offset(topics).map(|at| (id.to_string(), at))).collect()
+    }
+
     fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
         self.by_group.get(group)?.get(topic)?.get(&partition)
     }

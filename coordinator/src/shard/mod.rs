@@ -122,6 +122,11 @@ impl Shard {
         self.groups.values().map(|group| (group.type_name(), group.state_name()))
     }
 
+    /// Each group that has committed an offset for the partition, with that offset.
+    pub fn committed_offsets(&self, topic: &str, partition: i32) -> Vec<(String, i64)> {
+        self.offsets.of_partition(topic, partition)
+    }
+
     /// Finishes loading and restarts all member sessions.
     pub fn on_loaded(&mut self, topics: &dyn Topics, now: Now) -> Output {
         self.is_loaded = true;

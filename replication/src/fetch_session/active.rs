@@ -68,6 +68,11 @@ pub(super) struct ActivePartitions {
 }
 
 impl ActivePartitions {
+    /// The sender of the last incremental fetch.
+    pub(super) fn reader(&self) -> Option<FetchReader> {
+        self.view.map(|view| view.reader)
+    }
+
     pub(super) fn new(id: SessionId) -> Self {
         Self {
             watch: SessionWatch::new(id),

@@ -17,7 +17,8 @@ use super::context::{
     CachedState, FETCH_SESSION_ID_NOT_FOUND, FETCH_SESSION_TOPIC_ID_ERROR, FetchContext,
     INVALID_FETCH_SESSION_EPOCH, SessionRequest, lock,
 };
-use super::partitions::PartitionSet;
+use super::partitions::{PartitionSet, SessionPartition};
+use crate::partition::FetchReader;
 use crate::time::Instant;
 use protocol::types::{SessionEpoch, SessionId};
 use rand_xoshiro::SplitMix64;
@@ -79,6 +80,26 @@ pub(super) struct Session {
     uses_topic_ids: bool,
     /// Only the released API sets this. It is dropped when a request changes the session.
     pub(super) cached_state: Option<CachedState>,
+}
+
+/// A copy of a session's state, with one of its partitions.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SessionSummary {
+    /// The session id.
+    pub id: SessionId,
+    /// The epoch that the next request must have.
+    pub epoch: SessionEpoch,
+    /// Whether a follower created the session.
+    pub is_follower: bool,
+    /// The sender of the last incremental fetch.
+    pub reader: Option<FetchReader>,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The time of the last request.
+    pub last_used: Instant,
+    /// The partition that was looked up.
+    pub partition: SessionPartition,
 }
 
 /// Order of eviction: unprivileged first, then smaller, then by id.
@@ -236,6 +257,28 @@ impl FetchSessionCache {
     fn shard_of(&self, id: SessionId) -> Option<&Mutex<Shard>> {
         let number = usize::try_from(id.get()).ok()? / self.ids_per_shard as usize;
         self.shards.get(number)
+    }
+
+    /// The sessions that include one of `keys`, in order of their ids.
+    pub fn sessions_with(&self, keys: &[super::PartitionKey]) -> Vec<SessionSummary> {
+        let mut found = Vec::new();
+        for shard in &self.shards {
+            for (id, entry) in &lock(shard).sessions {
+                let session = lock(&entry.session);
+                let slot = keys.iter().find_map(|key| session.partitions.find(key));
+                let partition = slot.and_then(|slot| session.partitions.get(slot));
+                found.extend(partition.map(|partition| SessionSummary {
+                    id: SessionId(*id),
+                    epoch: session.epoch,
+                    is_follower: entry.privileged,
+                    reader: session.active.reader(),
+                    partitions: session.partitions.len(),
+                    last_used: entry.last_used,
+                    partition: partition.clone(),
+                }));
+            }
+        }
+        found
     }
 
     /// The number of sessions (`NumIncrementalFetchSessions`).

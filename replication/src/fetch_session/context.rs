@@ -233,6 +233,12 @@ impl FetchContext {
             && known.is_none_or(|partition| partition.must_include(&result.facts()))
     }
 
+    /// A copy of the session's first partition, for an incremental fetch.
+    pub fn first_partition(&self) -> Option<(PartitionSlot, SessionPartition)> {
+        let Kind::Incremental { session, .. } = &self.kind else { return None };
+        lock(session).partitions.first().map(|(slot, partition)| (slot, partition.clone()))
+    }
+
     /// The number of partitions to read.
     pub fn len(&self) -> usize {
         match &self.kind {

@@ -34,6 +34,11 @@ pub struct SessionPartition {
 }
 
 impl SessionPartition {
+    /// The high watermark in the last response that included the partition, or -1.
+    pub fn sent_high_watermark(&self) -> Offset {
+        self.sent_high_watermark
+    }
+
     /// Resolves the topic id if it is still unknown (S07).
     pub(super) fn resolve(&mut self, names: &dyn TopicNames) {
         if self.topic.is_none()
@@ -100,6 +105,12 @@ impl PartitionSet {
 
     pub(super) fn get_mut(&mut self, slot: PartitionSlot) -> Option<&mut SessionPartition> {
         self.nodes.get_mut(slot.0 as usize)?.partition.as_mut()
+    }
+
+    /// The first partition in read order.
+    pub(super) fn first(&self) -> Option<(PartitionSlot, &SessionPartition)> {
+        let slot = PartitionSlot(self.head);
+        Some((slot, self.get(slot)?))
     }
 
     /// A key that sorts slots into read order.

@@ -22,6 +22,7 @@ use super::context::lock;
 use super::partitions::PartitionSlot;
 use crate::delayed_fetch::{FetchPartitionNow, ParkedPartition, partition_bytes};
 use crate::time::Instant;
+use crate::trace::FetchCompletion;
 
 /// What a delayed fetch needs to know about one partition read.
 #[derive(Clone, Debug)]
@@ -221,16 +222,16 @@ impl SessionWait {
 
     /// Gives the same verdict as [`crate::delayed_fetch::wake_reason`] over all partitions, but
     /// calls `status` only for those that changed since the last call. The fetch must complete once
-    /// this returns true. That includes a fetch superseded by another in its session (S01).
-    pub fn is_satisfied(
+    /// this returns a reason. That includes a fetch superseded by another in its session (S01).
+    pub fn completion(
         &self,
         min_bytes: i32,
         status: impl Fn(&WatchedRead) -> FetchPartitionNow,
-    ) -> bool {
+    ) -> Option<FetchCompletion> {
         let unchecked = {
             let mut watch = lock(&self.watch.state);
             if watch.fetches != self.fetch {
-                return true;
+                return Some(FetchCompletion::Superseded);
             }
             std::mem::take(&mut watch.unchecked)
         };
@@ -240,13 +241,17 @@ impl SessionWait {
             // Clear the flag first, so that a change during the evaluation is not lost.
             lock(&subscription.state).is_unchecked = false;
             let (slot, read) = (subscription.slot, &subscription.read);
-            let Ok(bytes) = partition_bytes(&read.parked, &status(read)) else { return true };
+            let bytes = match partition_bytes(&read.parked, &status(read)) {
+                Ok(bytes) => bytes,
+                Err(wake) => return Some(wake.into()),
+            };
             let before = match bytes {
                 0 => available.by_slot.remove(&slot),
                 _ => available.by_slot.insert(slot, bytes),
             };
             available.total = available.total - before.unwrap_or(0) + bytes;
         }
-        available.total >= u64::try_from(min_bytes).unwrap_or(0)
+        let is_enough = available.total >= u64::try_from(min_bytes).unwrap_or(0);
+        is_enough.then_some(FetchCompletion::EnoughBytes)
     }
 }

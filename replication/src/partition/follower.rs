@@ -21,7 +21,7 @@ impl PartitionState {
     ) -> (RoleChange, Effects) {
         let led_before = self.is_leader();
         let mut restart_fetcher = led_before || registration.leader_epoch > self.leader_epoch;
-        if bugs::is_on(Bug::SameLeaderNotFollowedAnew) {
+        if bugs::is_active(Bug::SameLeaderNotFollowedAnew) {
             // Bug (KAFKA-7164): another broker may have led between the two epochs.
             restart_fetcher = led_before || registration.leader != self.leader;
         }

@@ -40,7 +40,7 @@ impl PartitionState {
             && is_isr_eligible(replica, state, brokers)
             && log_end >= self.high_watermark.offset
             // A new leader's high watermark may be below the committed offset (KIP-320).
-            && (log_end >= leader.epoch_start || bugs::is_on(Bug::JoinsBelowEpochStart));
+            && (log_end >= leader.epoch_start || bugs::is_active(Bug::JoinsBelowEpochStart));
         if !may_join {
             return Effects::default();
         }
@@ -210,7 +210,7 @@ impl PartitionState {
             events: vec![event],
             ..Effects::default()
         };
-        if bugs::is_on(Bug::WatermarkWaitsForNextFetch) {
+        if bugs::is_active(Bug::WatermarkWaitsForNextFetch) {
             return effects; // Bug (KAFKA-13091): another fetch may never arrive.
         }
         effects.then(self.maybe_increment_high_watermark(log, brokers, now, Why::IsrConfirmed))

@@ -3,7 +3,7 @@
 use protocol::NodeId;
 use serde::Serialize;
 
-use super::Event;
+use super::{Event, RequestInfo};
 use crate::time::Now;
 
 /// One line of a trace file.
@@ -22,6 +22,9 @@ pub struct JsonLine<'a> {
     rule: &'static str,
     /// The KIP that introduced the rule.
     kip: Option<u16>,
+    /// The request that the event reports on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<&'a RequestInfo>,
 }
 
 impl<'a> JsonLine<'a> {
@@ -34,6 +37,13 @@ impl<'a> JsonLine<'a> {
             event,
             rule: event.why().rule(),
             kip: event.why().kip(),
+            request: None,
         }
+    }
+
+    /// Adds the request that the event reports on.
+    #[must_use]
+    pub fn with_request(self, request: Option<&'a RequestInfo>) -> Self {
+        Self { request, ..self }
     }
 }

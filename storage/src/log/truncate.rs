@@ -97,7 +97,7 @@ impl<D: Disk> Log<D> {
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(new_end));
         self.remove_snapshots(|offset| offset > new_end)?;
         // The injected bug (KAFKA-10706) keeps entries that may conflict with the new leader's.
-        if !bugs::is_on(Bug::EpochsOutliveTruncation) {
+        if !bugs::is_active(Bug::EpochsOutliveTruncation) {
             self.epochs.truncate_from_end(new_end);
         }
         self.reload_producers(now)?;

@@ -3,14 +3,8 @@
 use anyhow::Result;
 use replication::bugs::Bug;
 
-/// Checks that this build can enable `bugs`, which every build can.
-///
-/// # Errors
-/// Never.
 #[doc(hidden)]
-pub fn ensure_built_in(_bugs: &[Bug]) -> Result<()> {
-    Ok(())
-}
+pub use crate::compat::bugs::*;
 
 /// Gives exactly these bugs to the simulation that runs on the current thread. Creating a simulation
 /// replaces them with its [`SimConfig::bugs`](crate::SimConfig::bugs). Real nodes are not affected.

@@ -18,6 +18,13 @@ pub(crate) mod root {
     };
 }
 
+pub(crate) mod bugs {
+    /// Every build can enable every bug.
+    pub fn ensure_built_in(_bugs: &[replication::bugs::Bug]) -> anyhow::Result<()> {
+        Ok(())
+    }
+}
+
 pub(crate) mod disk {
     pub use crate::disk::{IoFault as CallFault, IoFaultKind as Flaw, IoOperation as DiskCall};
 }

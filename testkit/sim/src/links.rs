@@ -17,7 +17,7 @@ use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow, Pl
 use parking_lot::Mutex;
 use protocol::{NodeId, RequestBody, TopicIdPartition};
 use replication::time::{Instant, Now};
-use replication::trace::{Event, TraceSink};
+use replication::trace::{Event, RequestInfo, TraceSink};
 
 use super::clock::SimClock;
 
@@ -104,6 +104,9 @@ pub struct TraceEntry {
 #[derive(Clone, Default)]
 pub struct SimTrace {
     entries: Arc<Mutex<Vec<TraceEntry>>>,
+    /// The request behind an event, by the event's index.
+    requests: Arc<Mutex<BTreeMap<usize, RequestInfo>>>,
+    omits_requests: bool,
 }
 
 impl std::fmt::Debug for SimTrace {
@@ -113,6 +116,25 @@ impl std::fmt::Debug for SimTrace {
 }
 
 impl SimTrace {
+    /// A trace of state changes only, for runs whose trace nobody will read.
+    pub(super) fn without_requests() -> Self {
+        Self { omits_requests: true, ..Self::default() }
+    }
+
+    /// The request that the event at `index` reports on.
+    pub fn request(&self, index: usize) -> Option<RequestInfo> {
+        self.requests.lock().get(&index).cloned()
+    }
+
+    /// The last `count` events that are state changes.
+    pub(super) fn last_changes(&self, count: usize) -> Vec<TraceEntry> {
+        let entries = self.entries.lock();
+        let changes = entries.iter().rev().filter(|entry| !entry.event.is_request());
+        let mut last: Vec<TraceEntry> = changes.take(count).cloned().collect();
+        last.reverse();
+        last
+    }
+
     /// Number of events.
     pub fn len(&self) -> usize {
         self.entries.lock().len()
@@ -132,6 +154,15 @@ impl SimTrace {
 impl TraceSink for SimTrace {
     fn emit(&self, at: Now, node: NodeId, event: Event) {
         self.entries.lock().push(TraceEntry { at, node, event });
+    }
+
+    fn traces_requests(&self) -> bool {
+        !self.omits_requests
+    }
+
+    fn emit_request(&self, at: Now, node: NodeId, event: Event, request: &RequestInfo) {
+        self.requests.lock().insert(self.len(), request.clone());
+        self.emit(at, node, event);
     }
 }
 

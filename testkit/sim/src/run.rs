@@ -145,7 +145,7 @@ impl Simulation {
             unclean_elections: plan.unclean,
             lossy_crashes: plan.faults.lossy_crashes,
         };
-        let trace = recording.map(|recording| recording.trace.clone()).unwrap_or_default();
+        let trace = recording.map_or_else(SimTrace::without_requests, |it| it.trace.clone());
         let mut run = Run {
             simulation: Simulation::traced(config, trace)?,
             plan,

@@ -2,17 +2,37 @@
 
 use std::io::{self, Write};
 
-use replication::trace::JsonLine;
+use replication::trace::{JsonLine, RequestInfo};
 
-use super::links::TraceEntry;
+use super::links::{SimTrace, TraceEntry};
+
+impl SimTrace {
+    /// Like [`write_trace_lines`] for the whole trace, with the request behind each event.
+    ///
+    /// # Errors
+    /// If writing to `to` fails.
+    pub fn write_lines(&self, to: &mut dyn Write) -> io::Result<()> {
+        write(&self.since(0), &|index| self.request(index), to)
+    }
+}
 
 /// Writes one line per event, in order.
 ///
 /// # Errors
 /// If writing to `to` fails.
 pub fn write_trace_lines(entries: &[TraceEntry], to: &mut dyn Write) -> io::Result<()> {
-    for TraceEntry { at, node, event } in entries {
-        serde_json::to_writer(&mut *to, &JsonLine::new(*at, *node, event))?;
+    write(entries, &|_| None, to)
+}
+
+fn write(
+    entries: &[TraceEntry],
+    request_at: &dyn Fn(usize) -> Option<RequestInfo>,
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    for (index, TraceEntry { at, node, event }) in entries.iter().enumerate() {
+        let request = request_at(index);
+        let line = JsonLine::new(*at, *node, event).with_request(request.as_ref());
+        serde_json::to_writer(&mut *to, &line)?;
         to.write_all(b"\n")?;
     }
     to.flush()

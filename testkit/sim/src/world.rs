@@ -256,6 +256,16 @@ impl Simulation {
         self.trace.since(from)
     }
 
+    /// The request that the trace event at `index` reports on.
+    pub fn request_of_event(&self, index: usize) -> Option<trace::RequestInfo> {
+        self.trace.request(index)
+    }
+
+    /// The trace of all nodes.
+    pub fn trace(&self) -> &SimTrace {
+        &self.trace
+    }
+
     /// Number of trace events so far.
     pub fn event_count(&self) -> usize {
         self.trace.len()
@@ -342,10 +352,9 @@ impl Simulation {
     }
 
     fn report(&self, violation: &Violation) -> String {
-        let from = self.trace.len().saturating_sub(40);
         let lines: Vec<String> = self
             .trace
-            .since(from)
+            .last_changes(40)
             .iter()
             .map(|entry| trace::line(entry.at, entry.node, &entry.event))
             .collect();

@@ -62,7 +62,7 @@ async fn a_real_node_has_no_bug_on_the_thread_of_a_simulation_that_has_one() -> 
     let dir = tempfile::tempdir()?;
     bugs::set(&Bug::ALL);
     let node = start_node(dir.path()).await?;
-    assert!(!Bug::ALL.into_iter().any(bugs::is_on));
+    assert!(!Bug::ALL.into_iter().any(bugs::is_active));
 
     let config = SimConfig { nodes: 1, bugs: vec![Bug::NoEpochFencing], ..SimConfig::new(1) };
     let mut simulation = Simulation::new(config)?;

@@ -177,7 +177,7 @@ impl Replica {
     ) -> Result<(), ErrorCode> {
         let (id, epoch) = producer;
         // The historical bug skips verification, as Kafka did before KIP-890.
-        if self.has_transaction(id, epoch) || bugs::is_on(Bug::TransactionBegunUnasked) {
+        if self.has_transaction(id, epoch) || bugs::is_active(Bug::TransactionBegunUnasked) {
             return Ok(());
         }
         let at = (epoch, self.state.leader_epoch());

@@ -17,8 +17,8 @@ use replication::time::Now;
 use replication::trace::{Event, Why};
 use storage::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions, LogError};
 
-use super::ReplicaManager;
 use super::delayed::{DelayedProduce, DelayedRequest, WaitingProduce};
+use super::{ReplicaManager, RequestTrace};
 use crate::core::partition::{DeferredEffects, Partition, Replica};
 
 /// The request's timeout is meant for replication, and may be zero with acks=1.
@@ -123,6 +123,20 @@ impl ReplicaManager {
         entries: Vec<ProduceEntry>,
         reply: ProduceReply,
     ) -> Option<DelayedRequest> {
+        let trace = self.trace_request(Default::default);
+        self.append_traced(acks, timeout, produce_version, entries, trace, reply)
+    }
+
+    /// Like [`Self::append`], for a caller that has started the request's trace.
+    pub(crate) fn append_traced(
+        self: &Arc<Self>,
+        acks: i16,
+        timeout: Duration,
+        produce_version: i16,
+        entries: Vec<ProduceEntry>,
+        mut trace: Option<Box<RequestTrace>>,
+        reply: ProduceReply,
+    ) -> Option<DelayedRequest> {
         let now = self.now();
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut waiting = Vec::new();
@@ -135,6 +149,9 @@ impl ReplicaManager {
                     let mut outcome = ProduceOutcome::refused(missing.code(), None);
                     self.counts.unattributed().on_produced(outcome.error, entry.records.len());
                     outcome.current_leader = self.leader_hint(outcome.error, &entry.partition);
+                    if let Some(trace) = trace.as_ref().filter(|_| !missing.is_unknown()) {
+                        self.trace_refused_produce(trace, &entry.partition, outcome.error);
+                    }
                     outcomes.push(outcome);
                     continue;
                 }
@@ -142,6 +159,13 @@ impl ReplicaManager {
             let appended = self.append_one(&partition, acks, produce_version, entry, now);
             let error = appended.as_ref().map_or_else(|refused| refused.error, |_| ErrorCode::None);
             partition.counts().on_produced(error, entry.records.len());
+            match (&mut trace, &appended) {
+                (Some(trace), Ok(appended)) => {
+                    trace.on_appended(outcomes.len(), &entry.partition, appended, acks);
+                }
+                (Some(trace), Err(_)) => self.trace_refused_produce(trace, &entry.partition, error),
+                (None, _) => {}
+            }
             match appended {
                 Ok(appended) => {
                     if acks == -1 || (acks == 1 && appended.awaits_flush) {
@@ -165,12 +189,14 @@ impl ReplicaManager {
             }
         }
         let timeout = if acks == 1 { timeout.max(MIN_FLUSH_TIMEOUT) } else { timeout };
-        self.acknowledge(DelayedProduce::new(waiting, outcomes, reply), timeout, now)
+        let mut produce = DelayedProduce::new(waiting, outcomes, reply);
+        produce.trace = trace;
+        self.acknowledge(produce, timeout, now)
     }
 
     pub(super) fn acknowledge(
         self: &Arc<Self>,
-        produce: DelayedProduce,
+        mut produce: DelayedProduce,
         timeout: Duration,
         now: Now,
     ) -> Option<DelayedRequest> {
@@ -179,6 +205,9 @@ impl ReplicaManager {
             return None;
         }
         let keys = produce.keys();
+        if let Some(trace) = &mut produce.trace {
+            trace.is_delayed = true;
+        }
         match self.park(&self.produces, produce, &keys, now.monotonic + timeout) {
             Ok(handle) => {
                 let manager = Arc::downgrade(self);
@@ -196,10 +225,14 @@ impl ReplicaManager {
     }
 
     /// Responds to a delayed produce. Uncommitted partitions get `REQUEST_TIMED_OUT`.
-    pub(super) fn complete_produce(&self, produce: DelayedProduce) {
+    pub(super) fn complete_produce(&self, mut produce: DelayedProduce) {
+        let trace = produce.trace.take();
         let (outcomes, reply) = produce.finish(|partition| {
             self.leader_hint(ErrorCode::NotLeaderOrFollower, &partition.id().topic_partition)
         });
+        if let Some(trace) = trace {
+            self.trace_produce(*trace, &outcomes);
+        }
         reply(outcomes);
     }
 

@@ -9,9 +9,12 @@ use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use replication::PartitionError;
 use replication::delayed_produce::{Settlement, settle_delete_records};
 use replication::purgatory::{DelayedOperation, Trigger};
+use replication::time::Instant;
 
+use super::RequestTrace;
 use super::append::{Appended, ProduceOutcome, ProduceReply, ack_status};
 use super::delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
+use crate::core::details::DelayedProduceView;
 use crate::core::partition::Partition;
 
 /// A handle for cancelling a delayed request when its client disconnects.
@@ -78,6 +81,7 @@ pub(super) struct DelayedProduce {
     completed: AtomicUsize,
     outcomes: Vec<ProduceOutcome>,
     reply: ProduceReply,
+    pub(super) trace: Option<Box<RequestTrace>>,
 }
 
 impl DelayedProduce {
@@ -87,7 +91,26 @@ impl DelayedProduce {
         reply: ProduceReply,
     ) -> Self {
         waiting.sort_by(|a, b| a.key().cmp(b.key()));
-        Self { waiting, completed: AtomicUsize::new(0), outcomes, reply }
+        Self { waiting, completed: AtomicUsize::new(0), outcomes, reply, trace: None }
+    }
+
+    /// The request's batch for `name`.
+    pub(super) fn view(
+        &self,
+        name: &TopicPartition,
+        now: Instant,
+        deadline: Instant,
+    ) -> Option<DelayedProduceView> {
+        let waiting = self.waiting.iter().find(|waiting| waiting.key() == name)?;
+        let trace = self.trace.as_ref();
+        Some(DelayedProduceView {
+            client_id: trace.and_then(|trace| trace.info.client_id.clone()),
+            acks: waiting.acks,
+            base_offset: self.outcomes[waiting.at].base_offset,
+            required_offset: waiting.required.get(),
+            waited_ms: trace.map_or(0, |trace| trace.waited_us(now) / 1000),
+            remaining_ms: deadline.since(now).as_millis() as u64,
+        })
     }
 
     pub(super) fn is_complete(&self) -> bool {

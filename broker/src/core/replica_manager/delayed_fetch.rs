@@ -3,6 +3,7 @@
 //! An incremental fetch waits under its session's key, and each check evaluates only the partitions
 //! that have changed. Any other fetch waits under the key of every partition and evaluates them all.
 
+use std::cell::Cell;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
@@ -12,10 +13,11 @@ use replication::delayed_fetch::{
 };
 use replication::fetch_session::{FetchContext, PartitionSlot, SessionWait, WatchedRead};
 use replication::purgatory::{DelayedOperation, Trigger};
+use replication::trace::FetchCompletion;
 use replication::{LogOffsetMetadata, PartitionError};
 
-use super::ReplicaManager;
 use super::fetch::{FetchParams, FetchReply};
+use super::{ReplicaManager, RequestTrace};
 use crate::core::partition::{Partition, Replica};
 
 /// The purgatory key of a delayed fetch.
@@ -58,6 +60,9 @@ pub(super) struct DelayedFetch {
     pub(super) wait: FetchWait,
     pub(super) context: FetchContext,
     pub(super) reply: FetchReply,
+    /// The reason found by the last evaluation of the condition.
+    pub(super) completion: Cell<Option<FetchCompletion>>,
+    pub(super) trace: Option<Box<RequestTrace>>,
 }
 
 impl fmt::Debug for DelayedFetch {
@@ -99,19 +104,21 @@ impl DelayedOperation for DelayedFetch {
 
     fn is_satisfied(&self, _trigger: Trigger<'_, FetchKey>) -> bool {
         let min_bytes = self.params.min_bytes;
-        match &self.wait {
+        let completion = match &self.wait {
             FetchWait::Partitions(watched) => {
                 let partitions =
                     watched.iter().map(|WatchedPartition { partition, read, .. }| {
                         (&read.parked, self.status(partition, read))
                     });
-                wake_reason(min_bytes, partitions).is_some()
+                wake_reason(min_bytes, partitions).map(FetchCompletion::from)
             }
-            FetchWait::Session(wait) => wait.is_satisfied(min_bytes, |read| {
+            FetchWait::Session(wait) => wait.completion(min_bytes, |read| {
                 let partition = self.look_up(read).ok_or(FetchPartitionFault::NotReplica)?;
                 self.status(&partition, read)
             }),
-        }
+        };
+        self.completion.set(completion);
+        completion.is_some()
     }
 }
 

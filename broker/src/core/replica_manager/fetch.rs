@@ -14,6 +14,7 @@
 //! follower's, because the leader's metadata will catch up soon. A partition deleted during the
 //! wait keeps its position in the response.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,12 +25,13 @@ use replication::fetch_session::{
     FetchContext, PartitionKey, PartitionResult, PartitionSlot, ResultFacts,
 };
 use replication::partition::{FetchIsolation, FetchReader};
+use replication::trace::FetchCompletion;
 use storage::AbortedTransaction;
 
-use super::ReplicaManager;
 use super::delayed::DelayedRequest;
 use super::delayed_fetch::{DelayedFetch, FetchKey};
 use super::read_pass::{BytesRead, ReadPass};
+use super::{ReplicaManager, RequestTrace};
 use crate::core::partition::Partition;
 
 /// The request-level parameters of a fetch.
@@ -120,23 +122,40 @@ impl ReplicaManager {
     /// returns a handle for cancelling the wait.
     pub fn fetch(
         self: &Arc<Self>,
+        params: FetchParams,
+        context: FetchContext,
+        reply: FetchReply,
+    ) -> Option<DelayedRequest> {
+        self.fetch_traced(params, context, self.trace_request(Default::default), reply)
+    }
+
+    /// Like [`Self::fetch`], for a caller that has started the request's trace.
+    pub(crate) fn fetch_traced(
+        self: &Arc<Self>,
         mut params: FetchParams,
         mut context: FetchContext,
+        mut trace: Option<Box<RequestTrace>>,
         reply: FetchReply,
     ) -> Option<DelayedRequest> {
         params.max_bytes = params.max_bytes.min(self.config.fetch_max_bytes);
         params.min_bytes = params.min_bytes.min(params.max_bytes);
         let now = self.now();
-        let mut pass = ReadPass::new(self, &params, now);
+        let mut pass = ReadPass::new(self, &params, now, trace.is_some());
         let wait = pass.read(&mut context);
         let is_complete = pass.is_complete(&wait);
-        let (results, sent) = pass.finish();
+        let (results, sent, served) = pass.finish();
         if is_complete {
+            if let Some(trace) = trace {
+                self.trace_fetch(*trace, None, (&params, &context), (&results, &served));
+            }
             reply(context, results, &|| self.count_bytes_out(&params, &sent));
             return None;
         }
         let deadline = now.monotonic + params.max_wait;
         let keys = wait.keys();
+        if let Some(trace) = &mut trace {
+            trace.is_delayed = true;
+        }
         let fetch = DelayedFetch {
             manager: Arc::downgrade(self),
             sequence: self.delayed_fetches.fetch_add(1, Ordering::Relaxed),
@@ -144,6 +163,8 @@ impl ReplicaManager {
             wait,
             context,
             reply,
+            completion: Cell::new(None),
+            trace,
         };
         match self.park(&self.fetches, fetch, &keys, deadline) {
             Ok(handle) => {
@@ -151,12 +172,12 @@ impl ReplicaManager {
                 Some(DelayedRequest::new(move || {
                     let Some(manager) = manager.upgrade() else { return };
                     if let Some(fetch) = manager.fetches.cancel(&handle) {
-                        manager.complete_fetch(fetch);
+                        manager.complete_fetch(fetch, Some(FetchCompletion::ClientDisconnected));
                     }
                 }))
             }
             Err(fetch) => {
-                self.complete_fetch(fetch);
+                self.complete_fetch(fetch, None);
                 None
             }
         }
@@ -171,16 +192,21 @@ impl ReplicaManager {
         }
         satisfied.sort_by_key(|fetch| fetch.sequence);
         for fetch in satisfied {
-            self.complete_fetch(fetch);
+            self.complete_fetch(fetch, None);
         }
     }
 
-    /// Completes a delayed fetch by reading its partitions again.
-    pub(super) fn complete_fetch(&self, fetch: DelayedFetch) {
-        let DelayedFetch { params, wait, mut context, reply, .. } = fetch;
-        let mut pass = ReadPass::new(self, &params, self.now());
+    /// Completes a delayed fetch by reading its partitions again. `forced` is the reason if its
+    /// condition was not satisfied.
+    pub(super) fn complete_fetch(&self, fetch: DelayedFetch, forced: Option<FetchCompletion>) {
+        let DelayedFetch { params, wait, mut context, reply, completion, trace, .. } = fetch;
+        let mut pass = ReadPass::new(self, &params, self.now(), trace.is_some());
         pass.read_again(&mut context, &wait);
-        let (results, sent) = pass.finish();
+        let (results, sent, served) = pass.finish();
+        if let Some(trace) = trace {
+            let completion = forced.or(completion.get());
+            self.trace_fetch(*trace, completion, (&params, &context), (&results, &served));
+        }
         reply(context, results, &|| self.count_bytes_out(&params, &sent));
     }
 

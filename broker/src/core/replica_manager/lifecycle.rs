@@ -8,6 +8,7 @@ use protocol::BrokerEpoch;
 use replication::fetch_session::{FetchSessionCache, SeededSessionIds, SessionCacheConfig};
 use replication::purgatory::Purgatory;
 use replication::time::Instant;
+use replication::trace::FetchCompletion;
 
 use super::throttle::Throttles;
 use super::{ReplicaManager, ReplicaManagerConfig};
@@ -133,7 +134,7 @@ impl ReplicaManager {
             self.complete_produce(produce);
         }
         for fetch in self.fetches.drain() {
-            self.complete_fetch(fetch);
+            self.complete_fetch(fetch, Some(FetchCompletion::Shutdown));
         }
         for deletion in self.deletions.drain() {
             self.complete_delete_records(deletion);

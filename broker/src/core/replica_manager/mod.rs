@@ -15,6 +15,7 @@ mod creation;
 mod delayed;
 mod delayed_fetch;
 mod delete_records;
+mod details;
 mod fetch;
 mod flushes;
 mod follower;
@@ -27,6 +28,7 @@ mod offsets;
 mod outbox;
 mod partition_read;
 mod read_pass;
+mod request_trace;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -46,6 +48,7 @@ use replication::partition::Wake;
 use replication::purgatory::{Completed, DelayedOperation, Purgatory, Watch, WatchHandle};
 use replication::quota::QuotaWindow;
 use replication::time::{Instant, Now};
+use replication::trace::FetchCompletion;
 
 use crate::core::counts::ReplicaCounts;
 use crate::core::host::Host;
@@ -64,6 +67,7 @@ pub use offsets::{EpochEndResult, OffsetQuery, OffsetResult, special};
 pub(crate) use partition_read::error_result;
 
 use outbox::Outbox;
+pub(crate) use request_trace::RequestTrace;
 use throttle::Throttles;
 
 use delayed::{DelayedDeleteRecords, DelayedProduce};
@@ -328,7 +332,7 @@ impl ReplicaManager {
             self.complete_produce(produce);
         }
         for fetch in self.fetches.expire(now.monotonic) {
-            self.complete_fetch(fetch);
+            self.complete_fetch(fetch, Some(FetchCompletion::MaxWaitElapsed));
         }
         for deletion in self.deletions.expire(now.monotonic) {
             self.complete_delete_records(deletion);

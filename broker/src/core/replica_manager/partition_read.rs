@@ -41,6 +41,8 @@ pub(super) struct PartitionRead {
     pub(super) watched: Option<WatchedRead>,
     /// Whether the fetch offset is at the end of the readable range.
     at_end: bool,
+    /// No returned record is at or above this offset. `None` if there are no records.
+    pub(super) end_offset: Option<Offset>,
     pub(super) deferred: DeferredEffects,
     pub(super) failure: Option<LogError>,
 }
@@ -48,7 +50,7 @@ pub(super) struct PartitionRead {
 impl PartitionRead {
     fn of(result: FetchResult) -> Self {
         let deferred = DeferredEffects::default();
-        Self { result, watched: None, at_end: false, deferred, failure: None }
+        Self { result, watched: None, at_end: false, end_offset: None, deferred, failure: None }
     }
 }
 
@@ -216,6 +218,8 @@ impl ReplicaManager {
             let aborted = replica.log.aborted_transactions(fetch.fetch_offset, upper)?;
             result.aborted_transactions = Some(aborted);
         }
+        let end_offset =
+            (!data.records.is_empty()).then(|| data.upper_bound_offset.min(bound.offset));
         result.records = data.records;
         let parked = ParkedPartition {
             start: Some(data.start),
@@ -230,7 +234,8 @@ impl ReplicaManager {
         };
         let at_end = data.start.offset == bound.offset
             && partition_bytes(&parked, &Ok(readable_end(replica, &watched, bound))) == Ok(0);
-        Ok(PartitionRead { watched: Some(watched), at_end, deferred, ..PartitionRead::of(result) })
+        let watched = Some(watched);
+        Ok(PartitionRead { watched, at_end, end_offset, deferred, ..PartitionRead::of(result) })
     }
 
     /// Records a follower's position, which may expand the ISR and advance the high watermark.

@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, Offset, Uuid};
 use replication::fetch_session::{
     FetchContext, PartitionSlot, ReadView, SessionPartition, Subscriber,
 };
@@ -16,6 +16,7 @@ use storage::LogError;
 use super::delayed_fetch::{FetchWait, WatchedPartition};
 use super::fetch::{FetchParams, FetchResult};
 use super::partition_read::{ReadRequest, error_result};
+use super::request_trace::ServedRange;
 use super::{LookupError, ReplicaManager};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
@@ -41,6 +42,8 @@ pub(super) struct ReadPass<'a> {
     unknown: Vec<FetchResult>,
     watched: Vec<WatchedPartition>,
     bytes_read: BytesRead,
+    /// One entry for each of `results`, if the request is traced.
+    served: Option<Vec<ServedRange>>,
     total_bytes: usize,
     respond_now: bool,
     deferred: Vec<(Arc<Partition>, DeferredEffects)>,
@@ -48,7 +51,12 @@ pub(super) struct ReadPass<'a> {
 }
 
 impl<'a> ReadPass<'a> {
-    pub(super) fn new(manager: &'a ReplicaManager, params: &'a FetchParams, now: Now) -> Self {
+    pub(super) fn new(
+        manager: &'a ReplicaManager,
+        params: &'a FetchParams,
+        now: Now,
+        is_traced: bool,
+    ) -> Self {
         Self {
             manager,
             params,
@@ -58,6 +66,7 @@ impl<'a> ReadPass<'a> {
             unknown: Vec::new(),
             watched: Vec::new(),
             bytes_read: Vec::new(),
+            served: is_traced.then(Vec::new),
             total_bytes: 0,
             respond_now: false,
             deferred: Vec::new(),
@@ -124,7 +133,7 @@ impl<'a> ReadPass<'a> {
 
     /// Applies the effects of the reads, and returns the results in response order. As in Kafka,
     /// unknown topic ids precede unknown partitions.
-    pub(super) fn finish(mut self) -> (Vec<FetchResult>, BytesRead) {
+    pub(super) fn finish(mut self) -> (Vec<FetchResult>, BytesRead, Vec<ServedRange>) {
         for (partition, deferred) in self.deferred {
             self.manager.apply_deferred(&partition, deferred);
         }
@@ -133,7 +142,15 @@ impl<'a> ReadPass<'a> {
         }
         self.unknown.sort_by_key(|result| result.error != ErrorCode::UnknownTopicId);
         self.results.append(&mut self.unknown);
-        (self.results, self.bytes_read)
+        (self.results, self.bytes_read, self.served.unwrap_or_default())
+    }
+
+    fn push(&mut self, result: FetchResult, requested: &SessionPartition, end: Option<Offset>) {
+        if let Some(served) = &mut self.served {
+            let (at, fetch_offset) = (self.results.len(), requested.fetch.fetch_offset);
+            served.push(ServedRange { at, fetch_offset, end_offset: end.unwrap_or(fetch_offset) });
+        }
+        self.results.push(result);
     }
 
     fn visit(&mut self, slot: PartitionSlot, requested: &SessionPartition, visit: Visit<'_>) {
@@ -169,7 +186,7 @@ impl<'a> ReadPass<'a> {
         self.respond_now |= result.error != ErrorCode::None
             || result.diverging_epoch.is_some()
             || result.preferred_read_replica.is_some();
-        self.results.push(result);
+        self.push(result, requested, read.end_offset);
         if let Some(read) = read.watched.filter(|_| is_first) {
             self.watched.push(WatchedPartition { slot, partition: partition.clone(), read });
         }
@@ -193,7 +210,7 @@ impl<'a> ReadPass<'a> {
             Visit::Again(has_waited) if missing.is_unknown() && has_waited() => {
                 // Deleted during the wait. This error applies even if the request uses topic ids.
                 let gone = ErrorCode::UnknownTopicOrPartition;
-                return self.results.push(error_result(slot, requested, gone));
+                return self.push(error_result(slot, requested, gone), requested, None);
             }
             Visit::Again(_) => {}
         }
@@ -203,7 +220,7 @@ impl<'a> ReadPass<'a> {
             self.unknown.push(result);
         } else {
             self.respond_now = true;
-            self.results.push(result);
+            self.push(result, requested, None);
         }
     }
 }

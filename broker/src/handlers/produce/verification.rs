@@ -56,7 +56,7 @@ pub(super) fn append(
         return super::append(core, params, slots, entries, reply);
     };
     let add = params.version >= FIRST_ADDING_VERSION;
-    if !add && bugs::is_on(Bug::TransactionBegunUnasked) {
+    if !add && bugs::is_active(Bug::TransactionBegunUnasked) {
         return super::append(core, params, slots, entries, reply);
     }
     let broker = core.clone();

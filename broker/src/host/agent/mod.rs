@@ -1,5 +1,5 @@
 //! The node's end of the agent link: a private loopback connection to the supervisor of a test
-//! cluster, which carries the node's own view, client faults and disk faults. It exists only if
+//! cluster, which carries the node's own view, trace events, client faults and disk faults. It exists only if
 //! `highwater.agent.address` is set, and network faults do not affect it.
 //!
 //! The node sends its token, and the supervisor responds with the state that it has published for
@@ -7,6 +7,7 @@
 //! faults active. From then on, either side sends requests.
 
 pub mod link;
+mod trace;
 mod view;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use controller::tasks::TaskGroup;
 use parking_lot::Mutex;
+use replication::trace::TraceSink;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
@@ -23,7 +25,10 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use self::link::{Connection, Handler, Link, MAX_BODY_BYTES, Request, decode, encode};
+use self::trace::TraceQueue;
+pub use self::trace::{StreamedEvent, TRACE, TraceBatch};
 pub(super) use self::view::serve_view;
+pub use self::view::{PARTITION, PartitionReport, PartitionRequest};
 use crate::config::BrokerConfig;
 
 /// The configuration key of the supervisor's address.
@@ -67,6 +72,8 @@ pub struct Agent {
 pub struct AgentTask {
     agent: Agent,
     task: JoinHandle<Option<()>>,
+    trace: Arc<TraceQueue>,
+    trace_task: JoinHandle<Option<()>>,
 }
 
 impl AgentTask {
@@ -100,7 +107,13 @@ impl AgentTask {
             let error = driver.run(connection, on_request).await;
             tracing::debug!(%error, "the agent link closed");
         });
-        AgentTask { agent, task }
+        let (trace, trace_task) = TraceQueue::start(&agent);
+        AgentTask { agent, task, trace, trace_task }
+    }
+
+    /// Returns a sink that streams events to the supervisor, if it listens, and forwards them.
+    pub(super) fn trace_sink(&self, next: Arc<dyn TraceSink>) -> Arc<dyn TraceSink> {
+        self.trace.sink(next)
     }
 
     /// The link.
@@ -112,6 +125,7 @@ impl AgentTask {
 impl Drop for AgentTask {
     fn drop(&mut self) {
         self.task.abort();
+        self.trace_task.abort();
         // Callbacks may hold the agent, which would be a reference cycle.
         let callbacks = std::mem::take(&mut *self.agent.registry.lock());
         drop(callbacks);

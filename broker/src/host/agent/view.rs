@@ -7,16 +7,43 @@ use controller::ClusterImage;
 use controller::node::NodeStatus;
 use controller::rpc::{ControllerHandle, ControllerHost};
 use parking_lot::Mutex;
-use protocol::NodeId;
+use protocol::{NodeId, TopicPartition};
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
 use super::{Agent, VIEW};
 use crate::config::BrokerConfig;
 use crate::core::Broker;
+use crate::core::details::{PartitionDetails, RecordView, read_records};
 use crate::core::view::{LocalController, NodeView};
 
 /// How long to wait for a controller that is blocked on its disk, before using older metadata.
 const IMAGE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The request for a [`PartitionReport`]. Its argument is a [`PartitionRequest`].
+pub const PARTITION: &str = "partition";
+
+/// Selects a partition and a range of its records.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PartitionRequest {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The first offset to read.
+    pub from: i64,
+    /// The number of records to read.
+    pub max_records: usize,
+}
+
+/// A node's state for one partition. It is empty if the node is not a broker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PartitionReport {
+    /// The broker's in-memory state.
+    pub details: PartitionDetails,
+    /// The requested records that its replica has.
+    pub records: Vec<RecordView>,
+}
 
 struct Controller {
     handle: ControllerHandle,
@@ -26,7 +53,7 @@ struct Controller {
     image: Arc<Mutex<ClusterImage>>,
 }
 
-/// Responds to [`VIEW`] requests for a node with these roles.
+/// Responds to [`VIEW`] and [`PARTITION`] requests for a node with these roles.
 pub(in crate::host) fn serve_view(
     agent: &Agent,
     config: &BrokerConfig,
@@ -34,6 +61,15 @@ pub(in crate::host) fn serve_view(
     controller: Option<&ControllerHost>,
 ) {
     let broker = broker.map(Arc::downgrade);
+    let core = broker.clone();
+    agent.serve(PARTITION, move |request: PartitionRequest| {
+        let name = TopicPartition::new(request.topic, request.partition);
+        let report = core.as_ref().and_then(Weak::upgrade).map(|broker| PartitionReport {
+            details: PartitionDetails::of(&broker, &name),
+            records: read_records(&broker, &name, request.from, request.max_records),
+        });
+        Ok(report.unwrap_or_default())
+    });
     let controller = controller.map(|controller| Controller {
         handle: controller.handle(),
         runtime: Handle::current(),

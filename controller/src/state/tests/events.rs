@@ -120,3 +120,24 @@ fn elections_with_empty_isr_are_traced_c06() {
     });
     assert_eq!(traced[2..], [("LeaderElected", Why::LastKnownLeader)]);
 }
+
+#[test]
+fn config_changes_are_traced_without_secrets() {
+    use crate::records::{Config, MetadataRecord};
+
+    let mut image = Cluster::with_topic().follower;
+    let mut change = |resource_type, name: &str, key: &str, value: Option<&str>| {
+        let (resource_name, key, value) = (name.into(), key.into(), value.map(Into::into));
+        let record = MetadataRecord::from(Config { resource_type, resource_name, key, value });
+        let (before, mut delta) = (image.clone(), ImageDelta::default());
+        image.apply_batch(before.offset().next(), before.epoch(), &[record], &mut delta).unwrap();
+        let events = events::between(&before, &image, &delta);
+        events.iter().map(ToString::to_string).collect::<String>()
+    };
+    let set = change(2, TOPIC, "segment.ms", Some("2000"));
+    assert!(set.starts_with(&format!("topic:{TOPIC} segment.ms = 2000;")), "{set}");
+    assert_eq!(change(2, TOPIC, "segment.ms", Some("2000")), "");
+    assert!(change(2, TOPIC, "segment.ms", None).contains(" = ;"));
+    let secret = change(4, "", "ssl.key.password", Some("hunter2"));
+    assert!(secret.starts_with("broker:default ssl.key.password = [hidden];"), "{secret}");
+}

@@ -10,7 +10,8 @@ use replication::trace::Event;
 use super::{TraceLine, nodes};
 
 /// Renders the first `max_events` events. A final note counts any omitted events, so that a
-/// truncated diagram is not mistaken for the full trace.
+/// truncated diagram is not mistaken for the full trace. Successful fetches are left out, because
+/// the followers' appends show those that matter.
 pub fn mermaid(lines: &[TraceLine], max_events: usize) -> String {
     let mut text = String::from("sequenceDiagram\n");
     let nodes = nodes(lines);
@@ -18,6 +19,8 @@ pub fn mermaid(lines: &[TraceLine], max_events: usize) -> String {
         let _ = writeln!(text, "    participant n{node} as node {node}");
     }
     let mut peers = Peers::default();
+    let is_shown = |line: &&TraceLine| !matches!(line.event, Event::FetchServed { .. });
+    let lines: Vec<&TraceLine> = lines.iter().filter(is_shown).collect();
     for line in lines.iter().take(max_events) {
         let label = sanitize(&match line.partition() {
             Some(partition) => format!("{} {partition}: {}", line.seconds(), line.summary()),

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 
 use anyhow::{Context, Result};
-use replication::trace::Event;
+use replication::trace::{Event, RequestInfo};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -61,17 +61,27 @@ impl TraceLine {
 /// # Errors
 /// Reports the number of the first invalid line.
 pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
-    let mut lines: Vec<TraceLine> = Vec::new();
-    for object in objects(from) {
-        let (number, object) = object?;
-        if object.get(OPERATION).is_none() {
-            lines.push(serde_json::from_value(object).with_context(|| invalid_event(number))?);
-        }
-    }
+    let mut lines = events(from).map(|event| Ok(event?.0)).collect::<Result<Vec<_>>>()?;
     lines.sort_by_key(|line| line.at_us);
     let first_us = lines.first().map_or(0, |line| line.at_us);
     lines.iter_mut().for_each(|line| line.at_us -= first_us);
     Ok(lines)
+}
+
+/// Reads a trace one event at a time, each with the request that it reports on. The events are in
+/// file order, with the file's timestamps. An invalid line yields an error with its number.
+pub fn events(
+    from: impl BufRead,
+) -> impl Iterator<Item = Result<(TraceLine, Option<RequestInfo>)>> {
+    let is_operation = |object: &Value| object.get(OPERATION).is_some();
+    let events =
+        objects(from).filter(move |line| !line.as_ref().is_ok_and(|it| is_operation(&it.1)));
+    events.map(|line| {
+        let (number, mut object) = line?;
+        let request = object.get_mut("request").map(Value::take).unwrap_or_default();
+        let request = serde_json::from_value(request).with_context(|| invalid_event(number))?;
+        Ok((serde_json::from_value(object).with_context(|| invalid_event(number))?, request))
+    })
 }
 
 /// Appends client operations to a trace.

@@ -147,6 +147,13 @@ impl GroupCoordinator {
         stats
     }
 
+    /// Each local group that has committed an offset for `name`, with that offset.
+    pub(crate) fn committed_offsets(&self, name: &TopicPartition) -> Vec<(String, i64)> {
+        let read =
+            |shard: &GroupShard| shard.machine.committed_offsets(&name.topic, name.partition);
+        self.runtime.all().iter().filter_map(|handle| handle.read(read).ok()).flatten().collect()
+    }
+
     /// Handles a request whose groups are all stored in `partition`. ListGroups covers every group
     /// in it.
     pub fn request(
