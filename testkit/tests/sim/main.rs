@@ -21,6 +21,7 @@ mod random_runs;
 mod rule_coverage;
 mod snapshots;
 mod support;
+mod trace_events;
 mod transactions;
 mod truncation;
 mod watermarks;

@@ -96,3 +96,12 @@ fn pure_crates_use_no_clock_thread_socket_or_file() {
     }
     assert_none(&problems);
 }
+
+/// The released `bugs::is_on` is always false in a default build, but not in a test build.
+#[test]
+fn rules_test_for_bugs_with_is_active() {
+    let released = concat!("bugs::", "is_on(");
+    let mut callers = files("", ".rs");
+    callers.retain(|(path, text)| !path.contains("compat") && text.contains(released));
+    assert_none(&callers.into_iter().map(|(path, _)| path).collect::<Vec<_>>());
+}

@@ -4,6 +4,7 @@
 
 mod dependencies;
 mod text;
+mod trace_events;
 
 use std::fs;
 use std::path::{Path, PathBuf};
