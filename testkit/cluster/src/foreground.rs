@@ -16,7 +16,8 @@ use broker::config::{BrokerConfig, merge};
 use parking_lot::Mutex;
 use testkit_client::Client;
 
-use crate::control::ControlServer;
+use crate::control::{ControlServer, Site};
+use crate::follow::SharedCluster;
 use crate::plan::{NodeLayout, Plan};
 use crate::sessions::METRICS_LISTENER;
 use crate::supervisor::{OUTPUT_FILE, STOP_TIMEOUT};
@@ -35,6 +36,11 @@ pub trait Observer {
     fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()>;
     /// Called every few seconds while the cluster is not ready, with what it is waiting for.
     fn waiting(&mut self, _wait: &str) {}
+    /// Returns a site to serve beside the control API. Called once, just before [`Self::ready`].
+    #[doc(hidden)]
+    fn site(&mut self, _cluster: SharedCluster) -> Result<Option<Site>> {
+        Ok(None)
+    }
     /// Every broker sees all brokers as live, so fully replicated topics can be created and written.
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()>;
     /// A node exited unexpectedly. `error` is known only for in-process nodes.
@@ -76,6 +82,7 @@ pub fn run(
         check_settings(&plan, observer)?;
         check_ports(&plan)?;
     }
+    let hosts = spec.advertised.iter().cloned().chain(control.map(str::to_owned)).collect();
     let control = control.map(crate::control::bind).transpose()?;
     let mut cluster = match &spec.remote {
         Some(address) => plan.launch_remote(address)?,
@@ -91,7 +98,11 @@ pub fn run(
     }
     let control_address = control.as_ref().map(TcpListener::local_addr).transpose()?;
     let cluster = Arc::new(Mutex::new(cluster));
-    let _server = control.map(|listener| ControlServer::start(listener, &cluster)).transpose()?;
+    let start_server = |listener| {
+        let site = observer.site(SharedCluster::new(&cluster)?)?;
+        ControlServer::start(listener, &cluster, site.map(|site| (site, hosts)))
+    };
+    let _server = control.map(start_server).transpose()?;
     observer.ready(&endpoints(&cluster.lock().plan, control_address))?;
     let supervised = supervise(&cluster, stop, observer);
     observer.stopping();

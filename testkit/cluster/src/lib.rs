@@ -23,6 +23,8 @@ mod driver;
 mod encryption;
 mod exit_guard;
 mod external;
+#[doc(hidden)]
+pub mod follow;
 pub mod foreground;
 mod http;
 mod kafka;

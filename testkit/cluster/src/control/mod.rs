@@ -12,10 +12,13 @@ mod operations;
 mod requests;
 mod responses;
 mod server;
+mod site;
 mod token;
 
 pub use client::ControlClient;
 pub(crate) use server::{ControlServer, bind};
+#[doc(hidden)]
+pub use site::{Site, SiteApi, SiteFiles, SiteServer};
 pub use token::{ControlToken, TokenError};
 
 /// The default address of the control API.

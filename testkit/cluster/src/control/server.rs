@@ -22,7 +22,7 @@ use super::error::ApiError;
 use super::operations::{self, Api, ApiResult, Operation};
 use super::requests::{ApiRequest, fault_id, unknown_path};
 use super::token::{FILE_VARIABLE, TOKEN_VARIABLE};
-use super::{ControlToken, DEFAULT_ADDRESS, expand_address};
+use super::{ControlToken, DEFAULT_ADDRESS, Site, expand_address};
 use crate::Cluster;
 use crate::thread::single_worker_runtime;
 
@@ -51,17 +51,27 @@ pub(crate) struct ControlServer {
 }
 
 impl ControlServer {
+    /// Serves the API and, optionally, a site with the host names at which it is configured.
     pub(crate) fn start(
         listener: std::net::TcpListener,
         cluster: &Arc<Mutex<Cluster>>,
+        site: Option<(Site, Vec<String>)>,
     ) -> Result<Self> {
         let faults = cluster.lock().faults()?.clone();
         let engine = cluster.lock().engine().clone();
         let router = router(&Arc::new(Api { cluster: cluster.clone(), faults, engine }));
-        let router = match cluster.lock().plan.spec.control_token.clone() {
+        let token = cluster.lock().plan.spec.control_token.clone();
+        let mut router = match token.clone() {
             Some(token) => router.layer(from_fn_with_state(token, require_token)),
             None => router,
         };
+        if let Some((site, hosts)) = site {
+            router = site.router(token, hosts).fallback_service(router);
+        }
+        Self::serve(listener, router)
+    }
+
+    pub(super) fn serve(listener: std::net::TcpListener, router: Router) -> Result<Self> {
         let runtime = single_worker_runtime("control-api")?;
         listener.set_nonblocking(true)?;
         let _context = runtime.enter();
@@ -143,12 +153,16 @@ async fn dispatch(
 }
 
 fn reject_cross_site(request: &Request) -> Result<(), ApiError> {
-    // This server has no pages, so even an origin that matches the host is foreign (DNS rebinding).
+    // No page uses this API, so even an origin that matches the host is foreign (DNS rebinding).
     if request.headers().contains_key(ORIGIN) {
         let message = "requests from web pages are not allowed; omit the Origin header";
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
-    // Browsers do not send this content type to another site without a CORS preflight.
+    require_json(request)
+}
+
+/// Browsers do not send this content type to another site without a CORS preflight.
+pub(super) fn require_json(request: &Request) -> Result<(), ApiError> {
     let content_type = request.headers().get(CONTENT_TYPE);
     let media_type = content_type.and_then(|value| value.to_str().ok()?.split(';').next());
     let is_json = media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case(JSON));
@@ -159,8 +173,8 @@ fn reject_cross_site(request: &Request) -> Result<(), ApiError> {
     Ok(())
 }
 
-async fn read_body(body: Body, limit_bytes: usize) -> Result<Bytes, ApiError> {
-    let read = axum::body::to_bytes(body, MAX_DRAINED_BYTES);
+pub(super) async fn read_body(body: Body, limit_bytes: usize) -> Result<Bytes, ApiError> {
+    let read = axum::body::to_bytes(body, MAX_DRAINED_BYTES.max(2 * limit_bytes));
     let Ok(result) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
         let message = format!("request body not received within {BODY_TIMEOUT:?}");
         return Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, message));
@@ -177,7 +191,7 @@ async fn read_body(body: Body, limit_bytes: usize) -> Result<Bytes, ApiError> {
     }
 }
 
-fn json_response(status: StatusCode, body: String) -> Response {
+pub(super) fn json_response(status: StatusCode, body: String) -> Response {
     (status, [(CONTENT_TYPE, JSON)], body).into_response()
 }
 
@@ -197,7 +211,7 @@ mod tests {
         let cluster = Cluster::builder().brokers(1).in_one_process().with_faults(true).start()?;
         let listener = bind("0")?;
         let address = listener.local_addr()?.to_string();
-        let _server = ControlServer::start(listener, &Arc::new(Mutex::new(cluster)))?;
+        let _server = ControlServer::start(listener, &Arc::new(Mutex::new(cluster)), None)?;
         let put = |path: &str| {
             crate::metrics::http(&address, &format!("PUT {path} HTTP/1.1\r\nHost: x\r\n\r\n"))
         };

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use subtle::ConstantTimeEq;
 
 pub(super) const TOKEN_VARIABLE: &str = "HIGHWATER_CONTROL_TOKEN";
@@ -78,6 +79,15 @@ impl ControlToken {
             scheme.eq_ignore_ascii_case(b"Bearer ")
                 && bool::from(token.trim_ascii().ct_eq(self.0.as_bytes()))
         })
+    }
+
+    /// Like [`Self::authorizes`], but also accepts the token as a Basic password, which a browser
+    /// prompts for.
+    pub(super) fn authorizes_browser(&self, header: &[u8]) -> bool {
+        let basic = header.strip_prefix(b"Basic ").and_then(|it| BASE64_STANDARD.decode(it).ok());
+        let Some(credentials) = basic else { return self.authorizes(header) };
+        let password = credentials.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
+        password.ct_eq(self.0.as_bytes()).into()
     }
 }
 

@@ -1,0 +1,117 @@
+//! Lets another thread follow and act on the cluster of [`crate::foreground`]. Everything is read
+//! over the agent links, so the nodes may run on other hosts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use broker::host::agent::{PARTITION, PartitionReport, PartitionRequest, TRACE, TraceBatch};
+use parking_lot::Mutex;
+use testkit_model::action::Plane as ModelPlane;
+use testkit_model::driver::{LinkEffect, LinkFault};
+use testkit_model::{Action, Engine, Error, MessageType, Outcome, Snapshot};
+
+use crate::agent::Agents;
+use crate::driver::ClusterDriver;
+use crate::{Cluster, FaultKind, Faults, Message, NodeId, Plane};
+
+/// Time after which a node's report is left out.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A cluster that is shared with its supervisor and control API. Cheap to clone.
+#[derive(Clone)]
+pub struct SharedCluster {
+    cluster: Arc<Mutex<Cluster>>,
+    agents: Agents,
+    faults: Faults,
+    engine: Engine,
+}
+
+impl SharedCluster {
+    pub(crate) fn new(cluster: &Arc<Mutex<Cluster>>) -> Result<Self> {
+        let locked = cluster.lock();
+        Ok(Self {
+            cluster: cluster.clone(),
+            agents: locked.supervisor.agents()?.clone(),
+            faults: locked.faults()?.clone(),
+            engine: locked.engine().clone(),
+        })
+    }
+
+    /// Makes every node stream its trace events from now on, also after a restart. `receive` runs
+    /// on the thread of the agent links, so it must not block.
+    ///
+    /// # Errors
+    /// A running node does not confirm the change.
+    pub fn stream_trace(
+        &self,
+        receive: impl Fn(NodeId, TraceBatch) + Send + Sync + 'static,
+    ) -> Result<()> {
+        self.agents.serve(TRACE, move |node, batch| {
+            receive(node, batch);
+            Ok(())
+        });
+        self.agents.publish_all(TRACE, &true)
+    }
+
+    /// See [`Cluster::snapshot`].
+    pub fn snapshot(&self, internal: bool) -> Snapshot {
+        let source = self.cluster.lock().snapshot_source();
+        source.snapshot(internal)
+    }
+
+    /// The state for one partition of those `nodes` that respond.
+    pub fn partition(
+        &self,
+        nodes: &[NodeId],
+        request: &PartitionRequest,
+    ) -> BTreeMap<NodeId, PartitionReport> {
+        let reports = self.agents.call_all(nodes, PARTITION, request, REPORT_TIMEOUT);
+        reports.into_iter().filter_map(|(node, report)| Some((node, report.ok()?))).collect()
+    }
+
+    /// The active network faults, with their ids.
+    pub fn link_faults(&self) -> Vec<(u64, LinkFault)> {
+        let faults = self.faults.list().into_iter().map(|fault| {
+            let effect = match fault.harm {
+                FaultKind::Cut => LinkEffect::Cut,
+                FaultKind::Slow { latency, bytes_per_second } => {
+                    LinkEffect::Slow { latency, bytes_per_second }
+                }
+                FaultKind::Hold(message) => LinkEffect::Hold(message_type(message)),
+                FaultKind::Drop(message) => LinkEffect::Drop(message_type(message)),
+            };
+            let plane = fault.way.plane.map(|plane| match plane {
+                Plane::Data => ModelPlane::Data,
+                Plane::Control => ModelPlane::Control,
+            });
+            (fault.id.0, LinkFault { effect, from: fault.way.from, to: fault.way.to, plane })
+        });
+        faults.collect()
+    }
+
+    /// The ids and descriptions of the client faults that can still match a request.
+    pub fn client_faults(&self) -> Vec<(u64, String)> {
+        let faults = self.cluster.lock().client_faults();
+        let active = faults.into_iter().filter(|active| !active.is_exhausted());
+        active.map(|active| (active.id, active.fault.to_string())).collect()
+    }
+
+    /// See [`Cluster::perform`]. Other threads can use the cluster while this waits.
+    ///
+    /// # Errors
+    /// See [`testkit_model::ErrorKind`].
+    pub fn perform(&self, action: &Action) -> Result<Outcome, Error> {
+        self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)
+    }
+}
+
+fn message_type(message: Message) -> MessageType {
+    match message {
+        Message::Request(key) => MessageType::Request(key),
+        Message::Answer(key) => MessageType::Response(key),
+        Message::MetadataStream => MessageType::MetadataStream,
+        Message::Raft => MessageType::Raft,
+    }
+}
