@@ -99,7 +99,7 @@ impl DiskFile for SimFile {
         let start = usize::try_from(position).map_err(io::Error::other)?;
         let mut bytes = parts.concat();
         if let Some(selector) = torn {
-            bytes.truncate(selector as usize % bytes.len().max(1));
+            bytes.truncate((selector % bytes.len().max(1) as u64) as usize);
         }
         let end = start + bytes.len();
         if end > data.bytes.len() {

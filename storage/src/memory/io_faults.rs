@@ -154,7 +154,7 @@ impl IoFaults {
         let positions: Vec<usize> =
             bytes_of_batches(file, from).filter(|at| touched.contains(at)).collect();
         let (_, selector) = self.trigger(call, |_| !positions.is_empty())?;
-        Some((positions[selector as usize % positions.len()], 1 << (selector >> 32 & 7)))
+        Some((positions[(selector % positions.len() as u64) as usize], 1 << (selector >> 32 & 7)))
     }
 }
 

@@ -55,7 +55,7 @@ impl Run<'_> {
         if self.group.is_empty() {
             return;
         }
-        let gone = self.group.remove(which as usize % self.group.len());
+        let gone = self.group.remove((which % self.group.len() as u64) as usize);
         let was_static =
             self.simulation.kip848_member(gone).is_some_and(|member| member.is_static());
         if hangs {

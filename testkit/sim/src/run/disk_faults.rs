@@ -86,7 +86,7 @@ impl Run<'_> {
         if positions.is_empty() {
             return Ok(());
         }
-        let (path, byte) = &positions[selector as usize % positions.len()];
+        let (path, byte) = &positions[(selector % positions.len() as u64) as usize];
         disk.flip_bit(path, *byte, (selector >> 32) as u8)?;
         self.log(format!("bit flip on {node}: byte {byte} of {}", path.display()));
         self.recovering = Some(node);

@@ -133,7 +133,7 @@ impl Run<'_> {
         if self.transactional_producers.is_empty() {
             return Ok(());
         }
-        let at = which as usize % self.transactional_producers.len();
+        let at = (which % self.transactional_producers.len() as u64) as usize;
         let (client, partitions, settings) = self.transactional_producers[at].clone();
         if hangs {
             self.log(format!("client {client} hangs in its transaction"));
