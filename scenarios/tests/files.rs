@@ -155,7 +155,11 @@ fn every_expected_response_is_checked() -> Result<()> {
     for (right, wrong, message) in [
         ("offset: 0, pending", "offset: 1, pending", "actual acknowledged at offset 0"),
         ("  - await-produce", "  - await-produce\n  - await-produce", "no produce is pending"),
-        ("values: [c]}\n  - await", "values: [c], pending: true}\n  - await", "another produce"),
+        (
+            "values: [c]}\n  - await",
+            "values: [c], offset: 7, pending: true}\n  - await-produce\n  - await",
+            "expected acknowledged at offset 7",
+        ),
         ("[\"t-1: append [0,1)\"]", "[]", "expected [], actual [\"t-1: append [0,1)\"]"),
         ("values: [b, c]", "values: [b]", "values: expected [b], actual [b, c]"),
         ("high_watermark: 3", "high_watermark: 2", "high_watermark: expected 2, actual 3"),

@@ -139,6 +139,10 @@ pub struct Condition {
     /// Number of messages that the fault has affected. A wait accepts more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hits: Option<u64>,
+    /// Microseconds, at most 999, that pass before the condition is checked. With `sleep`, this
+    /// places a step at an exact moment of a simulated run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_us: Option<u64>,
     /// The longest time to wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,

@@ -166,6 +166,11 @@ pub trait Driver {
     /// Waits for the response to a request, or returns `None` if the broker sends none.
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>>;
 
+    /// Whether [`Driver::receive`] is known to return without waiting.
+    fn has_response(&mut self, _pending: &Pending) -> bool {
+        false
+    }
+
     /// Returns a node's files, whether or not it is running.
     fn files(&mut self, node: NodeId) -> Result<NodeFiles>;
 

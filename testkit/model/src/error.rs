@@ -31,6 +31,8 @@ pub struct Error {
     pub message: String,
     /// The argument that is at fault, if it is known.
     pub field: Option<&'static str>,
+    /// The Kafka error that a `produce` got, if it expected another result.
+    pub produce_error: Option<&'static str>,
 }
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
@@ -38,7 +40,7 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 impl Error {
     /// Creates an error.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), field: None }
+        Self { kind, message: message.into(), field: None, produce_error: None }
     }
 
     pub(crate) fn invalid(field: &'static str, message: impl Into<String>) -> Self {

@@ -30,7 +30,7 @@ const IDLE_STEP: Duration = Duration::from_millis(50);
 pub(super) struct ActionState {
     engine: Engine,
     /// The active network faults, with the holds or delays that implement them.
-    links: BTreeMap<u64, (LinkFault, Vec<HoldId>)>,
+    pub(super) links: BTreeMap<u64, (LinkFault, Vec<HoldId>)>,
 }
 
 impl Simulation {
@@ -189,6 +189,11 @@ impl Driver for SimDriver<'_> {
                 bail!("no response within {timeout:?}")
             }
         }
+    }
+
+    fn has_response(&mut self, pending: &Pending) -> bool {
+        let sent = pending.downcast_ref::<InFlight>();
+        sent.is_some_and(|sent| self.0.raw_responses.contains_key(&sent.rpc))
     }
 
     fn files(&mut self, node: i32) -> Result<NodeFiles> {

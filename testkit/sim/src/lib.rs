@@ -33,6 +33,7 @@
 //! | `observe` | feeds node state to the invariant checker |
 //! | `run` | generates, executes and shrinks random runs |
 //! | `trace_lines` | writes the trace as JSON Lines |
+//! | `probe` | lets a recorder watch every message and step |
 
 pub mod bugs;
 mod client_faults;
@@ -49,6 +50,7 @@ mod links;
 mod network;
 mod node;
 mod observe;
+mod probe;
 mod query;
 mod quorum_storage;
 pub mod random;
@@ -72,9 +74,11 @@ pub use clock::{SimClock, VirtualTime};
 pub use compat::root::*;
 pub use links::{SimTrace, TraceEntry};
 pub use network::{
-    Address, Delivery, HoldId, Kind, MessageClass, NetworkConfig, Pattern, Plane, RpcResponse,
+    Address, Delivery, Envelope, HoldId, Kind, MessageClass, NetworkConfig, Pattern, Payload,
+    Plane, RpcRequest, RpcResponse,
 };
 pub use node::{CLUSTER_ID, LISTENER, NodeSettings, RunningNode, SimNode, log_dir};
+pub use probe::Probe;
 pub use quorum_storage::SimQuorumStorage;
 pub use run::{
     Event, FaultPattern, Faults, NAME_ALIASES, Recording, RunFailure, RunPlan, RunReport, Script,

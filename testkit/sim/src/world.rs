@@ -150,6 +150,7 @@ pub struct Simulation {
     pub(super) faults: SimRandom,
     pub(super) client_faults: super::client_faults::SimClientFaults,
     pub(super) actions: super::driver::ActionState,
+    pub(super) probe: Option<Box<dyn super::probe::Probe>>,
     steps: u64,
     /// Steps taken in the current virtual second.
     this_second: usize,
@@ -210,6 +211,7 @@ impl Simulation {
             faults: random.fork(),
             client_faults: Default::default(),
             actions: Default::default(),
+            probe: None,
             steps: 0,
             this_second: 0,
             fingerprint: 0xcbf2_9ce4_8422_2325,
@@ -333,6 +335,7 @@ impl Simulation {
         if self.steps.is_multiple_of(LOGS_EVERY) {
             self.checker.check_logs();
         }
+        self.probe_step()?;
         self.fail_on_violation()?;
         Ok(true)
     }
@@ -459,11 +462,13 @@ impl Simulation {
 
     /// Sends a message at the current time.
     pub(super) fn transmit(&mut self, envelope: Envelope) {
+        self.probe_send(&envelope);
         let delivery = self.network.send(self.now(), envelope);
         self.schedule_delivery(delivery);
     }
 
     pub(super) fn schedule_delivery(&mut self, delivery: Delivery) {
+        self.probe_delivery(&delivery);
         let Delivery::Arrives(at, envelope) = delivery else {
             return;
         };

@@ -10,6 +10,7 @@ use crate::model::{Observer, Record};
 
 /// The id under which an action's request is recorded. A backend's own requests count from 1.
 const ACTION_REQUEST: u64 = 0;
+/// The id of the first pending request. Later ones count down.
 const PENDING_REQUEST: u64 = u64::MAX;
 
 /// Records what one action does.
@@ -40,12 +41,12 @@ impl Observer for ActionObserver<'_> {
         self.history.end_request(self.time(at), ACTION_REQUEST, response);
     }
 
-    fn on_pending_request(&mut self, at: Duration, request: &RequestBody) {
-        self.history.begin_request(self.time(at), PENDING_REQUEST, request);
+    fn on_pending_request(&mut self, at: Duration, number: u64, request: &RequestBody) {
+        self.history.begin_request(self.time(at), PENDING_REQUEST - number, request);
     }
 
-    fn on_pending_response(&mut self, at: Duration, response: &Result<ResponseBody>) {
-        self.history.end_request(self.time(at), PENDING_REQUEST, response);
+    fn on_pending_response(&mut self, at: Duration, number: u64, response: &Result<ResponseBody>) {
+        self.history.end_request(self.time(at), PENDING_REQUEST - number, response);
     }
 
     fn on_read(&mut self, at: Duration, topic: &str, partition: i32, records: &[Record]) {

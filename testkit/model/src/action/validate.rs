@@ -313,6 +313,7 @@ impl Condition {
             && self.live.is_none()
             && self.metadata_brokers.is_none()
             && self.hits.is_none()
+            && self.after_us.is_none()
         {
             let message = "the condition has nothing to check; add a field such as leader, isr, \
                            high_watermark or values";
@@ -329,6 +330,7 @@ impl Condition {
              and values"
         );
         target("node", self.node.as_ref())?;
+        within("after_us", self.after_us.unwrap_or(0), 0, 999)?;
         within("timeout_ms", self.timeout_ms.unwrap_or(0), 0, MAX_WAIT_MS)
     }
 }
@@ -358,6 +360,7 @@ mod tests {
             (json!({ "cut": { "from": 1, "to": 1 } }), "to", "not a link"),
             (json!({ "release": {} }), "name", "either `id` or `name`"),
             (json!({ "wait": { "leader": 1 } }), "topic", "needs `topic`"),
+            (json!({ "wait": { "after_us": 1000 } }), "after_us", "expected 0 to 999"),
             (json!({ "wait": { "hits": 1 } }), "fault", "together"),
             (json!({ "expect": { "topic": "t", "node": 1, "isr": [1] } }), "node", "no effect"),
             (json!({ "lose-records": { "topic": "t", "count": 0 } }), "count", "expected 1 to"),

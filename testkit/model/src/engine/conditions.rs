@@ -137,6 +137,9 @@ impl Run<'_> {
         for node in named.into_iter().chain(condition.not_leader) {
             self.process(node)?;
         }
+        if let Some(micros) = condition.after_us {
+            self.driver.sleep(Duration::from_micros(micros))?;
+        }
         let observed = self.poll(timeout, |run| {
             let evaluation = run.evaluate(condition, is_wait)?;
             Ok(if evaluation.mismatches.is_empty() {

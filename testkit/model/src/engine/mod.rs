@@ -20,7 +20,7 @@ mod requests;
 mod state;
 mod topics;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -37,10 +37,17 @@ pub trait Observer {
     fn on_request(&mut self, _at: Duration, _request: &RequestBody) {}
     /// The request that was sent last has completed.
     fn on_response(&mut self, _at: Duration, _response: &anyhow::Result<ResponseBody>) {}
-    /// Like `on_request`, for the one request that stays pending while others are sent.
-    fn on_pending_request(&mut self, _at: Duration, _request: &RequestBody) {}
-    /// The pending request has completed.
-    fn on_pending_response(&mut self, _at: Duration, _response: &anyhow::Result<ResponseBody>) {}
+    /// Like `on_request`, for a request that stays pending while others are sent. Such requests
+    /// are numbered from 0.
+    fn on_pending_request(&mut self, _at: Duration, _number: u64, _request: &RequestBody) {}
+    /// A pending request has completed.
+    fn on_pending_response(
+        &mut self,
+        _at: Duration,
+        _number: u64,
+        _response: &anyhow::Result<ResponseBody>,
+    ) {
+    }
     /// A partition's committed records were read.
     fn on_read(&mut self, _at: Duration, _topic: &str, _partition: i32, _records: &[Record]) {}
     /// Committed records may be lost from now on.
@@ -62,10 +69,12 @@ struct Injected {
     damaged: BTreeSet<NodeId>,
     /// Nodes whose disk has failed or been full since they were started.
     bad_disks: BTreeSet<NodeId>,
+    /// The number of `produce` actions with `pending` so far.
+    pending_sent: u64,
     /// Nodes that were wiped.
     wiped: BTreeSet<NodeId>,
-    /// The `produce` that `await-produce` completes.
-    pending: Option<topics::InFlight>,
+    /// The `produce` actions that `await-produce` completes, oldest first.
+    pending: VecDeque<topics::InFlight>,
 }
 
 /// Performs actions on one cluster, and remembers its named faults and produced records.
@@ -124,6 +133,11 @@ impl Engine {
     pub fn resolve(&self, driver: &mut dyn Driver, target: &Target) -> Result<NodeId> {
         validate_target("node", Some(target))?;
         Run { engine: self, driver, observer: &mut () }.resolve(target)
+    }
+
+    /// Whether `await-produce` is known to complete without waiting.
+    pub fn has_produce_response(&self, driver: &mut dyn Driver) -> bool {
+        self.injected().pending.front().is_some_and(|sent| sent.has_response(driver))
     }
 
     /// Locks the ledger of produced records.

@@ -15,7 +15,7 @@ use super::state::{Observed, partition, serving, state_name};
 use super::{Run, outcome};
 use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, error_code};
 use crate::config::{Rejection, check_topic_setting};
-use crate::driver::{Pending, Request};
+use crate::driver::{Driver, Pending, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log_files::ReplicaFiles;
 use crate::snapshot::{Partition, State};
@@ -29,6 +29,8 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 /// The longest log that is read as a whole.
 const MAX_RECORDS: usize = 1_000_000;
+/// Each pending produce holds a connection.
+const MAX_PENDING: usize = 500;
 
 /// A Produce request whose response has not been read.
 pub(super) struct InFlight {
@@ -37,6 +39,14 @@ pub(super) struct InFlight {
     /// When the response is overdue.
     deadline: Duration,
     pending: anyhow::Result<Pending>,
+    /// Identifies it to an [`Observer`](super::Observer).
+    number: u64,
+}
+
+impl InFlight {
+    pub(super) fn has_response(&self, driver: &mut dyn Driver) -> bool {
+        self.pending.as_ref().map_or(true, |pending| driver.has_response(pending))
+    }
 }
 
 impl std::fmt::Debug for InFlight {
@@ -129,8 +139,8 @@ impl Run<'_> {
     /// Sends the batch exactly once. A retry could duplicate it, and would hide a client fault.
     pub(super) fn produce(&mut self, produce: &Produce) -> Result<Outcome> {
         let Produce { topic, partition, .. } = produce;
-        if produce.pending && self.engine.injected().pending.is_some() {
-            let message = "another produce is pending; complete it with await-produce first";
+        if produce.pending && self.engine.injected().pending.len() >= MAX_PENDING {
+            let message = format!("{MAX_PENDING} produces are pending; use await-produce first");
             return Err(Error::wrong_state(message).at("pending"));
         }
         let node = match &produce.node {
@@ -146,28 +156,31 @@ impl Run<'_> {
         let request = self.produce_request(produce, node)?;
         let (start, timeout) = (self.driver.now(), request.timeout);
         self.engine.ledger().sent(topic, *partition, &values, produce.acks == Acks::None);
+        let number = self.engine.injected().pending_sent;
         if produce.pending {
-            self.observer.on_pending_request(start, &request.body);
+            self.engine.injected().pending_sent += 1;
+            self.observer.on_pending_request(start, number, &request.body);
         } else {
             self.observer.on_request(start, &request.body);
         }
         let pending = self.driver.send(request);
-        let sent = InFlight { produce: produce.clone(), node, deadline: start + timeout, pending };
+        let sent =
+            InFlight { produce: produce.clone(), node, deadline: start + timeout, pending, number };
         if !produce.pending {
             return self.complete_produce(sent);
         }
-        self.engine.injected().pending = Some(sent);
+        self.engine.injected().pending.push_back(sent);
         Ok(Outcome { node: Some(node), ..outcome(format!("node {node}: the response is pending")) })
     }
 
     pub(super) fn await_produce(&mut self) -> Result<Outcome> {
-        let sent = self.engine.injected().pending.take();
+        let sent = self.engine.injected().pending.pop_front();
         let message = "no produce is pending; send one with `pending: true` first";
         self.complete_produce(sent.ok_or_else(|| Error::wrong_state(message))?)
     }
 
     fn complete_produce(&mut self, sent: InFlight) -> Result<Outcome> {
-        let InFlight { produce, node, deadline, pending } = sent;
+        let InFlight { produce, node, deadline, pending, number } = sent;
         let Produce { topic, partition, .. } = &produce;
         let values: Vec<String> = produce.values.iter().map(|value| value.0.clone()).collect();
         let response = pending.and_then(|pending| self.driver.receive(pending));
@@ -178,7 +191,7 @@ impl Run<'_> {
             return Ok(Outcome { node: Some(node), ..outcome(format!("sent {sent}")) });
         };
         if produce.pending {
-            self.observer.on_pending_response(end, &response);
+            self.observer.on_pending_response(end, number, &response);
         } else {
             self.observer.on_response(end, &response);
         }
@@ -326,7 +339,8 @@ fn check_produced(
         let partition = quote(&format!("{}-{}", produce.topic, produce.partition));
         let message =
             format!("produce to {partition} on node {node}: expected {expected}, actual {actual}");
-        return Err(Error::new(ErrorKind::ExpectationFailed, message));
+        let produce_error = result.err().map(ErrorCode::kafka_name);
+        return Err(Error { produce_error, ..Error::new(ErrorKind::ExpectationFailed, message) });
     }
     Ok(Outcome {
         node: Some(node),
