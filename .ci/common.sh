@@ -33,6 +33,13 @@ require() {
 
 pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$@"; }
 
+# The linters and the browser test runner of the lab's page.
+install_web_tools() {
+    require node:nodejs npm
+    [ lab/web/node_modules/.package-lock.json -nt lab/web/package-lock.json ] ||
+        npm ci --no-audit --no-fund --prefix lab/web
+}
+
 # Prints the path of the debug binary. Building it with the tests' features reuses their build.
 highwater_binary() {
     cargo test --workspace --locked --no-run --quiet >&2 &&

@@ -25,7 +25,8 @@ fn files(prefix: &str, suffix: &str) -> Vec<(String, String)> {
         for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             let name = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
-            if name.starts_with('.') || path.ends_with("target") || name == "tools/tidy" {
+            let is_generated = path.ends_with("target") || path.ends_with("node_modules");
+            if name.starts_with('.') || is_generated || name == "tools/tidy" {
                 continue;
             } else if path.is_dir() {
                 directories.push(path);

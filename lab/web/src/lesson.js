@@ -1,0 +1,177 @@
+// The lesson panel: narration, a prediction, and what the run then showed.
+
+/** @import { LessonPage, LessonView } from "../api.js" */
+import { find, h } from "./dom.js";
+import { newCluster, openLesson } from "./files.js";
+import { arrange, cursorOf, enqueue, fork, inspect, show, toEnd, viewOf } from "./session.js";
+import { activePane, preference, state, update } from "./state.js";
+import { call } from "./transport.js";
+import { button, icon, prose } from "./widgets.js";
+
+/** The last page that the cursor reached. Its text stays visible when the user rewinds. */
+let reached = "";
+
+/** The inspector panel that a page opened, which the next page closes. */
+let openedPanel = /** @type {LessonPage["panel"]} */ (null);
+
+/** @param {LessonView} lesson */
+function pageKey({ page, done }) {
+  return `${activePane().shown.run.id} ${page.number} ${page.kind} ${done}`;
+}
+
+/** @param {LessonView} lesson */
+function isReady(lesson) {
+  return lesson.ready || reached === pageKey(lesson);
+}
+
+/** @param {string} id */
+export function isCompleted(id) {
+  return preference(`lesson.${id}`) !== null;
+}
+
+/** @param {number} choice */
+export function answer(choice) {
+  enqueue(async () => {
+    const pane = activePane();
+    const { lesson } = pane.shown;
+    if (lesson?.page.kind !== "question" || !isReady(lesson) || choice >= lesson.page.choices.length) return;
+    await show(pane, await call("answer", { ...cursorOf(pane), choice }));
+  });
+}
+
+/** Skips the animation, or turns the page. */
+export function proceed() {
+  const { lesson } = activePane().shown;
+  if (!lesson || lesson.done) return;
+  if (!isReady(lesson)) return toEnd();
+  if (lesson.page.kind === "question" && lesson.chosen === null) return;
+  const key = pageKey(lesson);
+  enqueue(async () => {
+    const pane = activePane();
+    // A double click must not turn two pages.
+    if (!pane.shown.lesson || pageKey(pane.shown.lesson) !== key) return;
+    await show(pane, await call("continue", { ...cursorOf(pane), at_us: pane.shown.run.end_us }));
+    await showVariants();
+    update({ playing: true });
+  });
+}
+
+/** Shows how the previous variant ended, next to the current one. */
+async function showVariants() {
+  const { shown } = activePane();
+  update({ lesson: { id: state.lesson?.id ?? null, run: shown.run.id } });
+  const run = shown.lesson?.previous_run ?? null;
+  if (run === null || state.panes[0].shown.run.id === run) return;
+  arrange([{ shown: await call("frame", { run, view: viewOf() }), pinned: true }, { shown }]);
+}
+
+export function resumeLesson() {
+  enqueue(async () => {
+    if (!state.lesson) return;
+    arrange([{ shown: await call("frame", { run: state.lesson.run, view: viewOf() }) }]);
+    await showVariants();
+  });
+}
+
+/** Reacts to a page that has just become ready. */
+export function syncLesson() {
+  const { lesson } = activePane().shown;
+  if (!lesson?.ready || reached === pageKey(lesson)) return;
+  reached = pageKey(lesson);
+  if (lesson.done && state.lesson?.id) preference(`lesson.${state.lesson.id}`, "done");
+  if (lesson.page.panel) inspect(lesson.page.panel);
+  else if (openedPanel && state.inspector === openedPanel) inspect(null);
+  openedPanel = lesson.page.panel;
+  if (document.activeElement === document.body) find(".lesson .primary")?.focus();
+}
+
+/** @param {LessonView} lesson */
+export function lessonView(lesson) {
+  const { page } = lesson;
+  const lessons = state.hello?.lessons ?? [];
+  const index = lessons.findIndex(({ id }) => id === state.lesson?.id);
+  const ready = isReady(lesson);
+  return h(
+    "section.lesson",
+    { "aria-label": "Lesson", "data-page": `${page.number} ${lesson.done ? "done" : ready ? page.kind : "running"}` },
+    h(
+      "div.lesson-head",
+      {},
+      h("p.eyebrow", {}, index < 0 ? "Lesson" : `Lesson ${index + 1} of ${lessons.length}`, page.variant && ` · ${page.variant}`),
+      button("Leave the lesson", newCluster, { icon: "close", kind: "quiet bare small" }),
+      h("h2", {}, lesson.title),
+      h("div.progress", { role: "progressbar", "aria-label": "Lesson progress", "aria-valuenow": page.number, "aria-valuemin": 0, "aria-valuemax": page.count, style: { "--done": page.number / page.count } }),
+    ),
+    h(
+      "div.lesson-live",
+      { "aria-live": "polite" },
+      h("div.lesson-body", { key: `${pageKey(lesson)} ${ready}`, tabindex: 0, role: "group", "aria-label": "Lesson text" }, lesson.done ? summary(lesson) : ready ? pageView(lesson) : running(page)),
+    ),
+    h("div.lesson-foot", {}, lesson.done ? afterwards(index < 0 ? undefined : lessons[index + 1]) : [h("span.muted", {}, `${page.number} of ${page.count}`), mainButton(lesson, ready)]),
+  );
+}
+
+/**
+ * @param {LessonView} lesson
+ * @param {boolean} ready
+ */
+function mainButton({ page, chosen }, ready) {
+  if (!ready) return button("Skip ahead", proceed, { icon: "forward" });
+  if (page.kind !== "question") return button("Continue", proceed, { kind: "primary" });
+  return button("Run and reveal", proceed, { kind: "primary", disabled: chosen === null });
+}
+
+/** @param {LessonPage} page */
+function running(page) {
+  return [h("p.kicker.info", {}, icon("play"), "Watch the cluster"), h("ol.steps", {}, page.steps.map((step) => h("li", {}, step)))];
+}
+
+/** @param {LessonView} lesson */
+function pageView({ page, chosen }) {
+  return [
+    page.kind === "question" && h("p.kicker.info", {}, icon("help"), "Predict"),
+    page.reveal ? revealView(page, page.reveal) : h("div.narration", { class: [page.kind] }, prose(page.text)),
+    page.kind === "question" &&
+      h(
+        "div.choices",
+        { role: "group", "aria-label": "Your prediction" },
+        page.choices.map((choice, index) =>
+          h("button.choice", { type: "button", "aria-pressed": index === chosen, on: { click: () => answer(index) } }, h("span.choice-key", { "aria-hidden": true }, index === chosen ? icon("check") : index + 1), h("span", {}, choice)),
+        ),
+      ),
+    page.terms.length > 0 && h("dl.terms", {}, page.terms.map(({ term, definition }) => h("div", {}, h("dt", {}, term), h("dd", {}, prose(definition))))),
+  ];
+}
+
+/**
+ * @param {LessonPage} page
+ * @param {NonNullable<LessonPage["reveal"]>} reveal
+ */
+function revealView({ choices, text }, { chosen, answer: right, correct, observed, feedback }) {
+  return h(
+    "div.reveal",
+    {},
+    h("p.kicker.verdict", { class: [correct ? "ok" : "waiting"] }, icon(correct ? "ok" : "differs"), correct ? "Correct" : "Not quite"),
+    !correct && chosen !== null && choices[chosen] && h("p.outcome.wrong", {}, icon("close"), h("span", {}, h("span.hidden-label", {}, "You predicted: "), choices[chosen])),
+    h("p.outcome.right", {}, icon("check"), h("span", {}, choices[right], h("span.observed", {}, `The run showed: ${observed}`))),
+    feedback && h("div.narration", {}, prose(feedback)),
+    h("div.narration", {}, prose(text)),
+  );
+}
+
+/** @param {LessonView} lesson */
+function summary({ score: { right, asked } }) {
+  return h(
+    "div.summary",
+    {},
+    icon("ok"),
+    h("p.empty-title", {}, "Lesson complete"),
+    asked > 0 && h("p", {}, `You predicted ${right} of ${asked} ${asked === 1 ? "outcome" : "outcomes"} correctly.`),
+    h("p.muted", {}, "Rewind to see any step again, or take over this cluster and experiment."),
+  );
+}
+
+/** @param {{id: string} | undefined} next */
+function afterwards(next) {
+  return [button("Experiment", fork, { kind: next ? "" : "primary" }), next && button("Next lesson", () => openLesson(next.id), { kind: "primary" })];
+}

@@ -1,0 +1,100 @@
+// The bar that moves through time: play, step, speed, the scrubber and the latest event.
+
+/** @import { Mark } from "../api.js" */
+import { h, valueOf } from "./dom.js";
+import { openMenu } from "./overlays.js";
+import { Poller } from "./poller.js";
+import { fork, inspect, seek, span, step, toEnd, togglePlay, viewOf } from "./session.js";
+import { activePane, can, state, update } from "./state.js";
+import { selectEvent } from "./timeline.js";
+import { call } from "./transport.js";
+import { button, clamp, icon, seconds } from "./widgets.js";
+
+const SPEEDS = [0.25, 0.5, 1, 2, 4, 10];
+
+/** @type {Mark[]} */
+let marks = [];
+const poller = new Poller(500);
+
+/** @param {1 | -1} direction */
+export function changeSpeed(direction) {
+  update({ speed: SPEEDS[clamp(SPEEDS.indexOf(state.speed) + direction, 0, SPEEDS.length - 1)] });
+}
+
+export function syncMarks() {
+  const { run } = activePane().shown;
+  poller.poll([run.id, run.event_count, state.partition], async () => {
+    ({ marks } = await call("marks", { run: run.id, view: viewOf() }));
+  });
+}
+
+export function playbackView() {
+  const speeds = SPEEDS.map((speed) => ({ label: `${speed}×`, checked: speed === state.speed, choose: () => update({ speed }) }));
+  const showsTable = state.inspector !== null && state.inspector !== "events";
+  return h(
+    "footer.playback",
+    {},
+    h(
+      "div.transport",
+      {},
+      button("Step back", () => step(-1), { icon: "back", kind: "quiet bare", title: "Step back (←)" }),
+      button(state.playing ? "Pause" : "Play", togglePlay, { icon: state.playing ? "pause" : "play", kind: "bare round", title: "Play or pause (Space)" }),
+      button("Step forward", () => step(1), { icon: "forward", kind: "quiet bare", title: "Step to the next event (→)" }),
+      can("follow")
+        ? button(state.following ? "Live" : "Go live", toEnd, { kind: "quiet live", pressed: state.following })
+        : button(`${state.speed}×`, (event) => openMenu(event, "Speed", speeds), { kind: "quiet speed", menu: true, title: "Speed" }),
+    ),
+    scrubber(),
+    h(
+      "div.transport.wide-labels",
+      {},
+      can("simulate") && button("Fork", fork, { icon: "fork", kind: "quiet", title: "Copy the run up to here, and try something else (F)" }),
+      button("Events", () => inspect(state.inspector === "events" ? null : "events"), { icon: "events", kind: "quiet", pressed: state.inspector === "events", title: "Every event, with its cause and rule (E)" }),
+      button("Internals", () => inspect(showsTable ? null : "messages"), { icon: "table", kind: "quiet", pressed: showsTable, title: "Messages, epoch cache, purgatory and fetch sessions (I)" }),
+    ),
+  );
+}
+
+function scrubber() {
+  const { start, end } = span();
+  const now = clamp(state.scrub_us ?? state.at_us, start, end);
+  /** @param {number} time */
+  const fraction = (time) => (end > start ? (time - start) / (end - start) : 1).toFixed(4);
+  const latest = activePane().shown.frame.recent.findLast((event) => event.at_us >= start);
+  /** @param {KeyboardEvent} event */
+  const keydown = (event) => {
+    const direction = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1 }[event.key];
+    if (!direction) return;
+    event.preventDefault();
+    seek(clamp(now + (direction * (end - start)) / 100, start, end));
+  };
+  return h(
+    "div.scrubber",
+    {},
+    h(
+      "div.ticker",
+      {},
+      h("span.clock", {}, seconds(now - start)),
+      latest &&
+        h("button.latest", { type: "button", title: "Show its cause and rule", on: { click: () => selectEvent(latest) } }, h("span", {}, latest.text), icon("right")),
+    ),
+    h(
+      "div.rail",
+      { style: { "--played": fraction(now) } },
+      h(
+        "div.marks",
+        { "aria-hidden": true },
+        marks.filter((mark) => mark.at_us >= start && mark.at_us <= end).map((mark) => h("span.mark", { key: mark.id, class: [mark.tone], style: { "--at": fraction(mark.at_us) } })),
+      ),
+      h("input", {
+        type: "range",
+        min: start,
+        max: end,
+        value: now,
+        "aria-label": "Time",
+        "aria-valuetext": `${Math.floor((now - start) / 1e6)} of ${Math.floor((end - start) / 1e6)} seconds`,
+        on: { input: (event) => seek(Number(valueOf(event))), keydown },
+      }),
+    ),
+  );
+}
