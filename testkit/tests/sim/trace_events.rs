@@ -7,9 +7,9 @@ use broker::core::details::{PartitionDetails, RecordKind, read_records};
 use protocol::{NodeId, TopicPartition, Uuid};
 use replication::trace::{FetchCompletion, RequestInfo};
 use testkit::backend::{CONSUMER, one_fetch};
-use testkit::sim::Simulation;
+use testkit::sim::{SimConfig, Simulation};
 
-use crate::support::{self, FetchParams, TOPIC, cluster, fetch, produce, send, until};
+use crate::support::{self, FetchParams, TOPIC, cluster_of, fetch, produce, send, until};
 
 /// The text, without its reason, and the request of each event of one kind since `from`.
 fn traced(simulation: &Simulation, from: usize, kind: &str) -> Vec<(String, RequestInfo)> {
@@ -26,8 +26,12 @@ fn texts(simulation: &Simulation, from: usize, kind: &str) -> Vec<String> {
 }
 
 fn three_replicas() -> Result<Simulation> {
-    let settings = [("replica.lag.time.max.ms", "4000"), ("broker.session.timeout.ms", "60000")];
-    cluster(4, &[1, 2, 3], &[("min.insync.replicas", "3")], &settings)
+    // A frozen follower must leave the ISR by lagging, not by being fenced.
+    let mut config = SimConfig::new(11);
+    config.nodes = 4;
+    config.settings.replica_lag_time_max = Duration::from_secs(4);
+    config.settings.session_timeout = Duration::from_secs(60);
+    cluster_of(config, &[1, 2, 3], &[("min.insync.replicas", "3")])
 }
 
 fn long_poll(simulation: &mut Simulation, offset: i64) -> u64 {
