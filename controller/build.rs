@@ -20,8 +20,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_client(host)
         .build_server(host)
         .bytes(".highwater.control")
-        // Its value may be a password.
-        .skip_debug([".highwater.metadata.Config"])
+        // These hold secrets.
+        .skip_debug([".highwater.metadata.Config", ".highwater.metadata.ScramKeys"])
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -26,6 +26,8 @@ mod collections;
 mod compat;
 pub mod config;
 mod control_proto;
+#[doc(hidden)]
+pub mod error_responses;
 pub mod events;
 #[cfg(feature = "host")]
 pub mod handshake;

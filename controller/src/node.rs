@@ -23,18 +23,20 @@ use protocol::types::{LeaderEpoch, NodeId, Offset};
 use protocol::{ApiKey, ErrorCode};
 use replication::time::{Instant, Now};
 use replication::trace::{Event, Why};
+use security::scram::{ScramCredential, ScramMechanism};
 
-use crate::events;
 use crate::image::{ApplyError, ClusterImage, ImageDelta};
 use crate::quorum::{
     Committed, LogEntry, QuorumConfig, QuorumError, QuorumNode, QuorumRole, QuorumSnapshot,
     QuorumStorage,
 };
 use crate::records::{
-    MetadataRecord, MetadataSnapshot, RecordDecodeError, decode_batch, encode_batch,
+    MetadataRecord, MetadataSnapshot, RecordDecodeError, UserScramCredential, decode_batch,
+    encode_batch,
 };
 use crate::state::{ControllerConfig, ControllerState, RequestContext, is_served};
 use crate::voters::VoterEndpoint;
+use crate::{error_responses, events};
 use voter_changes::Joining;
 
 pub use sink::{CollectedEffects, MetadataRead, NodeSink, NodeStatus, Reply, ReplyToken};
@@ -149,6 +151,8 @@ pub struct ControllerNode<S: QuorumStorage> {
     joining: Option<Joining>,
     /// Bytes and batches applied since the last snapshot.
     since_snapshot: (u64, u64),
+    /// Extra records for the first batch of a new cluster.
+    bootstrap: Vec<MetadataRecord>,
 }
 
 impl<S: QuorumStorage> ControllerNode<S> {
@@ -176,7 +180,19 @@ impl<S: QuorumStorage> ControllerNode<S> {
             observers: BTreeMap::new(),
             joining: None,
             since_snapshot: (0, 0),
+            bootstrap: Vec::new(),
         })
+    }
+
+    /// Sets the credentials to create if this controller initializes a new cluster.
+    pub fn set_bootstrap_credentials(
+        &mut self,
+        all: Vec<(String, ScramMechanism, ScramCredential)>,
+    ) {
+        for (user, mechanism, credential) in all {
+            self.bootstrap
+                .push(UserScramCredential::new(&user, mechanism, Some(&credential)).into());
+        }
     }
 
     /// Runs timers: elections, Raft heartbeats and periodic controller work such as fencing brokers
@@ -229,6 +245,11 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
         if self.pending.len() >= MAX_PENDING {
             self.replies.push((token, Reply::Failed(ErrorCode::RequestTimedOut)));
+            return;
+        }
+        if self.state().is_some_and(|state| !state.admits(context, body.api_key(), now)) {
+            let denied = ErrorCode::ClusterAuthorizationFailed;
+            self.park(token, error_responses::response(body, api_version, denied), false);
             return;
         }
         if let RequestBody::DescribeQuorum(request) = body {
@@ -453,10 +474,11 @@ impl<S: QuorumStorage> ControllerNode<S> {
             return false;
         }
         let image = self.committed.clone();
-        let (state, records) = ControllerState::become_active(
+        let (state, records) = ControllerState::activate(
             self.config.state.clone(),
             image,
             LeaderEpoch(status.epoch),
+            &self.bootstrap,
             now,
         );
         self.working_index = status.committed;

@@ -57,6 +57,12 @@ impl std::fmt::Debug for Config {
     }
 }
 
+impl std::fmt::Debug for ScramKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ScramKeys").field("iterations", &self.iterations).finish_non_exhaustive()
+    }
+}
+
 impl MetadataSnapshot {
     /// Encodes the snapshot.
     pub fn to_bytes(&self) -> bytes::Bytes {
@@ -129,6 +135,8 @@ record_from!(
     ClientQuota,
     Voters,
     FormerVoter,
+    AccessControlEntry,
+    UserScramCredential,
 );
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! The default `host` feature adds what needs certificates or the operating system's randomness.
 
+pub mod acl;
 mod principal;
 pub mod scram;
 

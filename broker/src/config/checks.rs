@@ -10,6 +10,9 @@ pub(super) fn check(config: &BrokerConfig, reader: &mut Reader<'_>) {
     check_log(config, reader);
     check_sockets(config, reader);
     check_agent(reader);
+    if let Err(invalid) = security::acl::Authorizer::from_properties(&config.properties) {
+        reader.reject(invalid.key, invalid.value, invalid.reason);
+    }
 }
 
 /// The agent link is not encrypted, so it must not leave the machine.

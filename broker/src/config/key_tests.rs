@@ -79,6 +79,7 @@ fn sources() -> (String, String) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let dirs = ["broker/src", "broker/tests", "cli/tests", "controller/src", "coordinator/src"];
     let mut paths: Vec<PathBuf> = dirs.map(PathBuf::from).into();
+    paths.push("security/src".into());
     let (mut users, mut tests) = (String::new(), String::new());
     while let Some(path) = paths.pop() {
         if let Ok(entries) = std::fs::read_dir(root.join(&path)) {

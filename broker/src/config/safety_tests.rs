@@ -8,7 +8,6 @@ use super::*;
 #[test]
 fn restrictions_that_are_not_enforced_prevent_startup() {
     for (key, value) in [
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("alter.config.policy.class.name", "com.example.Policy"),
         ("client.quota.callback.class", "com.example.Quotas"),
         ("create.topic.policy.class.name", "com.example.Policy"),
@@ -24,7 +23,18 @@ fn restrictions_that_are_not_enforced_prevent_startup() {
             "{error}"
         );
     }
-    assert_eq!(loaded(&[("authorizer.class.name", "")]).1.len(), 1, "empty means no authorizer");
+}
+
+#[test]
+fn only_the_standard_authorizer_is_accepted() {
+    let (key, standard) = ("authorizer.class.name", security::acl::STANDARD_AUTHORIZER);
+    let other = "kafka.security.authorizer.AclAuthorizer";
+    let error = refused(&[(key, other)]);
+    assert!([key, other, standard].iter().all(|part| error.contains(part)), "{error}");
+    assert!(refused(&[(key, standard), ("super.users", "admin")]).contains("User:admin"));
+    let open = ("allow.everyone.if.no.acl.found", "true");
+    assert_eq!(loaded(&[(key, standard), ("super.users", "User:a;User:b"), open]).1, []);
+    assert_eq!(loaded(&[(key, "")]).1, [], "empty means no authorizer");
 }
 
 #[test]

@@ -53,6 +53,20 @@ pub trait ControllerLink: Send + Sync {
         timeout: Duration,
         reply: ControllerReply,
     );
+
+    /// Like [`ControllerLink::call`], for a client whose IP address is `address`. A link that does
+    /// not pass the address on makes ACLs for specific hosts match nobody.
+    fn forward(
+        &self,
+        client: ClientIdentity,
+        _address: &str,
+        version: i16,
+        request: RequestBody,
+        timeout: Duration,
+        reply: ControllerReply,
+    ) {
+        self.call(Some(client), version, request, timeout, reply);
+    }
 }
 
 /// Connections to the other brokers.

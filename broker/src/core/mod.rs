@@ -16,6 +16,7 @@
 //!
 //! Files are accessed through [`storage::DynDisk`], so all hosts share one compiled copy.
 
+mod authorization;
 #[doc(hidden)]
 pub mod client_faults;
 pub mod coordinators;
@@ -52,6 +53,7 @@ use replication::quota::QuotaWindow;
 use replication::time::Instant;
 use security::Principal;
 
+use authorization::Authorization;
 use client_faults::ClientFaults;
 use coordinators::groups::{GroupConfig, GroupCoordinator};
 use coordinators::transactions::{Dependencies, TransactionCoordinator, TransactionSettings};
@@ -193,6 +195,8 @@ pub struct Broker {
     /// Injected client faults.
     #[doc(hidden)]
     pub client_faults: Arc<ClientFaults>,
+    /// `None` unless an authorizer is configured.
+    pub(crate) authorization: Option<Authorization>,
     /// Delayed callbacks of request handlers.
     pub(crate) scheduler: Scheduler,
     /// Topics with an auto-creation request in flight.
@@ -233,6 +237,7 @@ impl Broker {
             node: replicas.node(),
             cluster_id,
             quotas: QuotaManager::new(config.quota_window),
+            authorization: Authorization::new(replicas.static_configs()),
             scheduler: Scheduler::new(host.clone()),
             producer_expiry: ProducerExpiry::new(&replicas, host.clock.now().monotonic),
             verifies_transactions: AtomicBool::new(config.transactions.verifies),
@@ -262,6 +267,11 @@ impl Broker {
         let offset: Offset = image.offset();
         self.quotas.on_metadata(image.quotas(), delta);
         self.apply_dynamic_configs(&image, delta);
+        if let Some(authorization) = &self.authorization
+            && (*self.joined.lock() || self.lifecycle.is_registered_in(&image))
+        {
+            authorization.on_metadata(&image);
+        }
         if *self.joined.lock() {
             self.replicas.apply_metadata(image, delta);
             self.log_reporter.on_metadata(delta);

@@ -46,7 +46,8 @@ pub(super) fn is_valid_name(name: &str) -> bool {
 }
 
 /// Starts creating the topics that have no request in flight. Clients poll Metadata for the result.
-pub(super) fn create_missing(core: &Arc<Broker>, context: &CallContext, names: &[String]) {
+/// Without a `client`, the request is the broker's own and needs no permission.
+pub(super) fn create_missing(core: &Arc<Broker>, client: Option<&CallContext>, names: &[String]) {
     let mut topics: Vec<String> = Vec::new();
     {
         let mut creating = core.creating_topics.lock();
@@ -76,9 +77,15 @@ pub(super) fn create_missing(core: &Arc<Broker>, context: &CallContext, names: &
         log_result(&topics, result);
     });
     let body = RequestBody::CreateTopics(request);
-    let client = Some(core.quotas.client_identity(context));
     let timeout = timeout.max(Duration::from_millis(1));
-    core.host.controller.call(client, AUTO_CREATE_VERSION, body, timeout, on_response);
+    let (controller, version) = (&core.host.controller, AUTO_CREATE_VERSION);
+    match client {
+        Some(context) => {
+            let client = core.quotas.client_identity(context);
+            controller.forward(client, &context.peer, version, body, timeout, on_response);
+        }
+        None => controller.call(None, version, body, timeout, on_response),
+    }
 }
 
 fn log_result(topics: &[String], result: Result<ResponseBody, CallError>) {

@@ -4,9 +4,11 @@
 //! partitions is the smaller of the request's limit and `max.request.partition.size.limit`, and at
 //! least one. The response cursor points to the next page.
 //!
-//! Unknown topics are reported only if requested by name. All topics fail with `INVALID_REQUEST` if
-//! the cursor's topic was not requested, and with `UNKNOWN_SERVER_ERROR` if any name is empty. The
-//! lists of eligible leader replicas and last known ELR (C06) may be empty but are never null.
+//! Unknown and denied topics are reported only if requested by name.
+//!
+//! All topics fail with `INVALID_REQUEST` if the cursor's topic was not requested, and with
+//! `UNKNOWN_SERVER_ERROR` if any name is empty. The lists of eligible leader replicas and last known
+//! ELR (C06) may be empty but are never null.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +18,8 @@ use protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
-use protocol::{ErrorCode, NodeId};
+use protocol::{ApiKey, ErrorCode, NodeId};
+use security::acl::{Operation, ResourceType};
 
 use super::operations;
 use crate::core::internal_topics::INTERNAL_TOPICS;
@@ -47,7 +50,17 @@ pub(super) fn describe_from(
     }
     let limit = request.response_partition_limit.min(core.config.max_request_partitions).max(1);
     let is_all = request.topics.is_empty();
-    let names = requested_names(metadata, request, from);
+    let mut names = requested_names(metadata, request, from);
+    let (access, mut denied) = (core.access(context, ApiKey::DescribeTopicPartitions), Vec::new());
+    names.retain(|name| match &access {
+        None => true,
+        Some(access) if is_all => access.allows(Operation::Describe, ResourceType::Topic, name),
+        Some(access) if access.authorize(Operation::Describe, ResourceType::Topic, name) => true,
+        Some(_) => {
+            denied.push(failed_topic(name, ErrorCode::TopicAuthorizationFailed));
+            false
+        }
+    });
     let mut page = Page {
         metadata,
         listener: &context.listener,
@@ -69,7 +82,23 @@ pub(super) fn describe_from(
             break;
         }
     }
-    page.response
+    let mut response = page.response;
+    if let Some(access) = &access {
+        for topic in &mut response.topics {
+            let (name, kind) = (topic.name.as_deref().unwrap_or_default(), ResourceType::Topic);
+            operations::restrict(&mut topic.topic_authorized_operations, access, kind, name);
+        }
+    }
+    response.topics.append(&mut denied);
+    response
+}
+
+fn failed_topic(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic {
+        error_code: error.code(),
+        name: Some(name.to_owned()),
+        ..DescribeTopicPartitionsResponseTopic::default()
+    }
 }
 
 /// A valid cursor has a non-negative partition and, if the request lists topics, names one of them.
@@ -99,11 +128,7 @@ fn error_response(
     request: &DescribeTopicPartitionsRequest,
     error: ErrorCode,
 ) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-        error_code: error.code(),
-        name: Some(topic.name.clone()),
-        ..DescribeTopicPartitionsResponseTopic::default()
-    });
+    let topics = request.topics.iter().map(|topic| failed_topic(&topic.name, error));
     DescribeTopicPartitionsResponse {
         topics: topics.collect(),
         ..DescribeTopicPartitionsResponse::default()

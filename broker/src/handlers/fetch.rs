@@ -27,10 +27,11 @@ use protocol::messages::fetch_response::{
     PartitionData,
 };
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{BrokerEpoch, ErrorCode, Message, NodeId, Records};
+use protocol::{ApiKey, BrokerEpoch, ErrorCode, Message, NodeId, Records};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey, is_paced};
 use replication::partition::{FetchIsolation, FetchReader};
 use replication::trace::RequestInfo;
+use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::{Meter, throttled};
@@ -63,9 +64,7 @@ pub(super) fn handle(
     };
     let is_follower = matches!(params.reader, FetchReader::Replica(_));
     let session_id = request.session_id;
-    let session = SessionRequest::from_fetch(&request, version, is_follower);
-    let now = core.host.clock.now().monotonic;
-    let mut fetch_context = core.replicas.sessions().new_context(session, now);
+    let (mut fetch_context, access) = open_session(core, context, &request, is_follower);
     fetch_context.set_paced(is_paced(&request));
     if let Some(error) = fetch_context.error_reply() {
         let response = FetchResponse {
@@ -103,7 +102,7 @@ pub(super) fn handle(
             reply(Outcome::Answer(response.into()));
         });
     let trace = core.replicas.trace_request(|| request_info(&request, context));
-    let delayed = core.replicas.fetch_traced(params, fetch_context, trace, on_done);
+    let delayed = core.replicas.fetch_as(access, params, fetch_context, trace, on_done);
     context.cancel_with_client(delayed);
 }
 
@@ -115,6 +114,34 @@ fn request_info(request: &FetchRequest, context: &CallContext) -> RequestInfo {
     fetch.read_committed = request.isolation_level == 1;
     fetch.listed_partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     info
+}
+
+/// Resolves the request against its session, and returns the permissions with which to read it.
+///
+/// With an authorizer, a session belongs to one principal at one address. For anyone else it does
+/// not exist, so its partitions can be neither listed nor changed.
+pub(super) fn open_session(
+    core: &Broker,
+    context: &CallContext,
+    request: &FetchRequest,
+    is_follower: bool,
+) -> (FetchContext, Option<Access>) {
+    let (sessions, now) = (core.replicas.sessions(), core.host.clock.now().monotonic);
+    let mut request = SessionRequest::from_fetch(request, context.api_version, is_follower);
+    let Some(authorization) = &core.authorization else {
+        return (sessions.new_context(request, now), None);
+    };
+    let acl_version = authorization.version();
+    let access = core.access(context, ApiKey::Fetch).filter(|access| !access.is_super_user());
+    // Only a real follower's session may evict those of consumers.
+    request.is_follower &=
+        access.as_ref().is_none_or(|one| one.allows_cluster(Operation::ClusterAction));
+    let owner = format!("{}@{}", context.principal(), context.peer);
+    let mut session = sessions.new_context_as(&owner, request, now);
+    if access.is_some() {
+        session.set_acl_version(acl_version);
+    }
+    (session, access)
 }
 
 /// Extracts the fetch parameters. Returns `None` for an invalid isolation level (F03).

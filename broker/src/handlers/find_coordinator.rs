@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use protocol::{ErrorCode, NodeId};
+use protocol::{ApiKey, ErrorCode, NodeId};
+use security::acl::{Access, Operation, ResourceType};
 
 use super::create_topics::create_missing;
 use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC, partition_of};
@@ -22,6 +23,7 @@ use crate::core::{Broker, CallContext, Responder};
 
 /// The first version that batches keys.
 const FIRST_BATCHED: i16 = 4;
+const FIRST_WITH_SHARE_KEYS: i16 = 6;
 
 /// The coordinator's node id, host and port.
 type LookupResult = Result<(NodeId, Arc<str>, u16), ErrorCode>;
@@ -33,7 +35,15 @@ pub(super) fn handle(
     reply: Responder,
 ) {
     let metadata = core.metadata();
-    let find = |key: &str| find(&metadata, &context.listener, request.key_type, key);
+    let access = core.access(context, ApiKey::FindCoordinator);
+    let mut has_keys = false;
+    let mut find = |key: &str| {
+        if let Some(access) = &access {
+            authorize(access, context.api_version, request.key_type, key)?;
+        }
+        has_keys = true;
+        find(&metadata, &context.listener, request.key_type, key)
+    };
     let response = if context.api_version >= FIRST_BATCHED {
         let coordinators =
             request.coordinator_keys.iter().map(|key| by_key(key, find(key), request.key_type));
@@ -42,14 +52,25 @@ pub(super) fn handle(
     } else {
         single(find(&request.key), context.api_version)
     };
-    let has_keys = context.api_version < FIRST_BATCHED || !request.coordinator_keys.is_empty();
     if has_keys
         && let Some(topic) = topic_of(request.key_type)
         && metadata.image.topic_by_name(topic).is_none()
     {
-        create_missing(core, context, &[topic.to_owned()]);
+        create_missing(core, None, &[topic.to_owned()]);
     }
     super::respond(reply, response);
+}
+
+fn authorize(access: &Access, version: i16, key_type: i8, key: &str) -> Result<(), ErrorCode> {
+    let (operation, kind, name) = match key_type {
+        0 => (Operation::Describe, ResourceType::Group, key),
+        1 => (Operation::Describe, ResourceType::TransactionalId, key),
+        2 if version >= FIRST_WITH_SHARE_KEYS => {
+            (Operation::ClusterAction, ResourceType::Cluster, security::acl::CLUSTER_NAME)
+        }
+        _ => return Ok(()),
+    };
+    if access.authorize(operation, kind, name) { Ok(()) } else { Err(kind.error()) }
 }
 
 /// The internal topic for this coordinator type.

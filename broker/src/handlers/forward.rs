@@ -2,9 +2,10 @@
 //!
 //! DeleteTopics, CreatePartitions, ElectLeaders, AlterPartitionReassignments,
 //! ListPartitionReassignments, DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UnregisterBroker,
-//! UnregisterController, UpdateFeatures and AlterClientQuotas arrive directly. CreateTopics and
-//! config changes go through their own handlers first. Messages keep the client's version. The
-//! controller responds after committing; as in Kafka, this broker's metadata may lag briefly.
+//! UnregisterController, UpdateFeatures, AlterClientQuotas, CreateAcls, DeleteAcls and
+//! AlterUserScramCredentials arrive directly. CreateTopics and config changes go through their own
+//! handlers first. Messages keep the client's version, principal and address. The controller
+//! authorizes and responds after committing; as in Kafka, this broker's metadata may lag briefly.
 //!
 //! If no response arrives, every item (or the top level, if the API has one) gets
 //! `REQUEST_TIMED_OUT`, although the request may have taken effect. `timeout_ms` can shorten the
@@ -13,9 +14,9 @@
 
 use std::time::Duration;
 
+use controller::error_responses;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use super::forward_errors;
 use crate::core::host::CallError;
 use crate::core::quotas::throttled;
 use crate::core::{Broker, CallContext, Responder};
@@ -32,7 +33,7 @@ pub(super) fn to_controller(
     let Some(timeout) = timeout_of(&request, core.config.request_timeout) else {
         return super::respond(
             reply,
-            forward_errors::response(&sent, version, ErrorCode::RequestTimedOut),
+            error_responses::response(&sent, version, ErrorCode::RequestTimedOut),
         );
     };
     let on_response = Box::new(move |result: Result<ResponseBody, CallError>| {
@@ -44,19 +45,27 @@ pub(super) fn to_controller(
                     received = ?response.api_key(),
                     "unexpected response type from the controller"
                 );
-                forward_errors::response(&sent, version, ErrorCode::UnknownServerError)
+                error_responses::response(&sent, version, ErrorCode::UnknownServerError)
             }
             Err(error) => {
                 tracing::warn!(api_key = ?sent.api_key(), %error, "a forwarded request failed");
-                forward_errors::response(&sent, version, forward_errors::code_of(&error))
+                error_responses::response(&sent, version, code_of(&error))
             }
         };
         // The controller enforces the mutation quota and returns the throttle time.
         let throttle = u64::try_from(response.throttle_time_ms()).unwrap_or(0);
         reply(throttled(response, Duration::from_millis(throttle)));
     });
-    let client = Some(core.quotas.client_identity(context));
-    core.host.controller.call(client, version, request, timeout, on_response);
+    let client = core.quotas.client_identity(context);
+    core.host.controller.forward(client, &context.peer, version, request, timeout, on_response);
+}
+
+/// The client-facing error code for a failed controller call.
+fn code_of(error: &CallError) -> ErrorCode {
+    match error {
+        CallError::TimedOut => ErrorCode::RequestTimedOut,
+        CallError::Failed(_) => ErrorCode::UnknownServerError,
+    }
 }
 
 /// The request's timeout, capped at and defaulting to `limit`. `None` if it has already expired.

@@ -11,7 +11,8 @@
 //!   request in the same way, with `UNKNOWN_SERVER_ERROR`.
 //! - v13 adds a top-level error.
 //!
-//! Duplicate topics are returned once.
+//! Duplicate topics are returned once. A request for all topics omits those that the client may not
+//! describe. Requested by name or id, they get `TOPIC_AUTHORIZATION_FAILED`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::messages::{MetadataRequest, MetadataResponse};
-use protocol::{ErrorCode, NodeId};
+use protocol::{ApiKey, ErrorCode, NodeId};
+use security::acl::{Access, Operation, ResourceType};
 
 use super::operations;
 use crate::core::internal_topics::INTERNAL_TOPICS;
@@ -44,11 +46,15 @@ pub(super) fn handle(
 ) {
     let mut missing = Vec::new();
     let response = describe_from(core, context, &request, &core.metadata(), &mut missing);
-    if core.config.auto_create_topics && request.allow_auto_topic_creation && !missing.is_empty() {
-        super::create_topics::create_missing(core, context, &missing);
+    if creates_topics(core, &request) && !missing.is_empty() {
+        super::create_topics::create_missing(core, Some(context), &missing);
     }
     let all = is_for_all_topics(&request, context.api_version);
     super::local_leaders::respond(core, response, all, reply);
+}
+
+fn creates_topics(core: &Broker, request: &MetadataRequest) -> bool {
+    core.config.auto_create_topics && request.allow_auto_topic_creation
 }
 
 fn is_for_all_topics(request: &MetadataRequest, version: i16) -> bool {
@@ -79,8 +85,14 @@ pub(super) fn describe_from(
         return error_response(topics, version, ErrorCode::UnknownServerError);
     }
     let listener = context.listener.clone();
+    let access = core.access(context, ApiKey::Metadata);
     let mut topics: Vec<MetadataResponseTopic> = if is_for_all_topics(request, version) {
-        metadata.image.topics_by_name().map(|topic| describe(metadata, topic, &listener)).collect()
+        let all = metadata.image.topics_by_name().filter(|topic| {
+            let access = access.as_ref();
+            access
+                .is_none_or(|one| one.allows(Operation::Describe, ResourceType::Topic, &topic.name))
+        });
+        all.map(|topic| describe(metadata, topic, &listener)).collect()
     } else {
         let mut seen = BTreeSet::new();
         let requested = request.topics.iter().flatten();
@@ -88,7 +100,12 @@ pub(super) fn describe_from(
         let requested = requested.filter(|topic| {
             seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| !by_id)))
         });
-        requested.map(|topic| look_up(metadata, topic, &listener, missing)).collect()
+        let creates = creates_topics(core, request);
+        let described = requested.map(|topic| {
+            let denial = access.as_ref().and_then(|one| denial(one, metadata, topic, creates));
+            denial.unwrap_or_else(|| look_up(metadata, topic, &listener, missing))
+        });
+        described.collect()
     };
     if version < FIRST_WITH_LISTENER_ERROR {
         for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -96,15 +113,47 @@ pub(super) fn describe_from(
         }
     }
     if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.name.is_some()) {
-            topic.topic_authorized_operations = operations::TOPIC;
+        let denied = ErrorCode::TopicAuthorizationFailed.code();
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
+            let Some(name) = &topic.name else { continue };
+            topic.topic_authorized_operations = access.as_ref().map_or(operations::TOPIC, |one| {
+                one.allowed_operations(operations::TOPIC, ResourceType::Topic, name)
+            });
         }
     }
     let mut response = build_response(core, metadata, &listener, topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
+    if let Some(access) = &access {
+        operations::restrict_cluster(&mut response.cluster_authorized_operations, access);
+    }
     response
+}
+
+/// The result for a topic that the client may not describe, or whose creation it may not trigger.
+/// It repeats only the name or id that the request had.
+fn denial(
+    access: &Access,
+    metadata: &MetadataCache,
+    requested: &MetadataRequestTopic,
+    creates_topics: bool,
+) -> Option<MetadataResponseTopic> {
+    let by_name = requested.name.as_deref().filter(|_| requested.topic_id.is_zero());
+    let name = by_name.or_else(|| metadata.image.topic_name(requested.topic_id).map(|id| &**id))?;
+    let may_describe = access.authorize(Operation::Describe, ResourceType::Topic, name);
+    let needs_creation = creates_topics && metadata.image.topic_id(name).is_none();
+    let is_allowed = may_describe
+        && (!needs_creation
+            || access.allows_cluster(Operation::Create)
+            || access.authorize(Operation::Create, ResourceType::Topic, name));
+    (!is_allowed).then(|| MetadataResponseTopic {
+        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+        name: by_name.map(str::to_owned),
+        topic_id: requested.topic_id,
+        is_internal: may_describe && INTERNAL_TOPICS.contains(&name),
+        ..MetadataResponseTopic::default()
+    })
 }
 
 /// Adapts a partition to versions before v6.

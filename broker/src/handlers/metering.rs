@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::RequestBody;
 
-use super::dispatch;
+use super::authorization::dispatch;
 use crate::core::quotas::throttled;
 use crate::core::{Broker, CallContext, Outcome, Responder};
 

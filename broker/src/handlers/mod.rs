@@ -4,19 +4,22 @@
 mod alter_configs;
 mod alter_replica_log_dirs;
 mod api_versions;
+mod authorization;
 mod client_faults;
 mod create_topics;
 mod delete_records;
+mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_credentials;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_topic_partitions;
+mod entries;
 mod fetch;
 mod find_coordinator;
 mod forward;
-mod forward_errors;
 mod groups;
 mod init_producer_id;
 mod list_config_resources;
@@ -31,6 +34,9 @@ mod produce;
 #[cfg(test)]
 mod quota_tests;
 mod repeats;
+mod sasl;
+#[cfg(test)]
+mod test_requests;
 #[cfg(test)]
 pub(crate) mod testing;
 mod transactions;
@@ -96,6 +102,13 @@ pub const SERVED: &[ApiKey] = &[
     ApiKey::OffsetDelete,
     ApiKey::ConsumerGroupHeartbeat,
     ApiKey::ConsumerGroupDescribe,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::DescribeAcls,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::DescribeUserScramCredentials,
+    ApiKey::AlterUserScramCredentials,
 ];
 
 /// Whether a broker serves this version of an API.
@@ -122,11 +135,11 @@ fn serve(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: 
     if core.quotas.is_on() {
         metering::dispatch_metered(core, context, request, reply);
     } else {
-        dispatch(core, context, request, reply);
+        authorization::dispatch(core, context, request, reply);
     }
 }
 
-/// Routes a request to the handler for its API.
+/// Routes an authorized request to the handler for its API.
 fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
     match request {
         RequestBody::Produce(request) => produce::handle(core, &context, request, reply),
@@ -178,6 +191,12 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
             let response = describe_topic_partitions::handle(core, &context, &request);
             local_leaders::respond(core, response, request.topics.is_empty(), reply);
         }
+        RequestBody::DescribeAcls(request) => respond(reply, describe_acls::handle(core, &request)),
+        RequestBody::DescribeUserScramCredentials(request) => {
+            respond(reply, describe_credentials::handle(core, &request));
+        }
+        RequestBody::SaslHandshake(_) => respond(reply, sasl::handshake()),
+        RequestBody::SaslAuthenticate(_) => respond(reply, sasl::authenticate()),
         RequestBody::AlterConfigs(request) => {
             alter_configs::handle(core, &context, request, reply);
         }
@@ -207,7 +226,7 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         | RequestBody::WriteTxnMarkers(_)
         | RequestBody::DescribeTransactions(_)
         | RequestBody::ListTransactions(_)) => {
-            transactions::handle(core, context.api_version, request, reply);
+            transactions::handle(core, &context, request, reply);
         }
         request => forward::to_controller(core, &context, request, reply),
     }

@@ -22,6 +22,7 @@ use protocol::{
 };
 use replication::time::{Instant, Now};
 use replication::trace::NoTrace;
+use security::Principal;
 use storage::{DynDisk, Identity, RealDisk};
 
 use controller::image::ConfigMap;
@@ -159,11 +160,15 @@ type Callback = Box<dyn FnOnce() + Send>;
 
 /// The client side of a request: receives the outcome and can signal a disconnect.
 #[derive(Clone, Default)]
-pub(crate) struct Inbox(Arc<Mutex<Option<Outcome>>>, Arc<Mutex<Option<Callback>>>);
+pub(crate) struct Inbox(Arc<Mutex<Option<Outcome>>>, Arc<Mutex<Option<Callback>>>, Principal);
 
 impl ClientGone for Inbox {
     fn on_gone(&self, callback: Callback) {
         *self.1.lock() = Some(callback);
+    }
+
+    fn principal(&self) -> &Principal {
+        &self.2
     }
 }
 
@@ -319,7 +324,12 @@ impl TestBroker {
 
     /// Sends a request; its outcome may come later.
     pub(crate) fn send(&self, version: i16, request: impl Into<RequestBody>) -> Inbox {
-        let inbox = Inbox::default();
+        self.send_as(Principal::ANONYMOUS, version, request.into())
+    }
+
+    /// Sends a request from an authenticated client.
+    pub(crate) fn send_as(&self, user: Principal, version: i16, request: RequestBody) -> Inbox {
+        let inbox = Inbox(Arc::default(), Arc::default(), user);
         let outcome = inbox.clone();
         let context = CallContext {
             api_version: version,
@@ -334,7 +344,7 @@ impl TestBroker {
             let before = outcome.0.lock().replace(result);
             assert!(before.is_none(), "responded twice");
         });
-        crate::handlers::handle(&self.core, context, request.into(), reply);
+        crate::handlers::handle(&self.core, context, request, reply);
         inbox
     }
 

@@ -32,6 +32,28 @@ impl RealControllerLink {
     pub(super) fn new(client: ControllerClient) -> Self {
         Self { client, tasks: TaskGroup::current() }
     }
+
+    fn send(
+        &self,
+        client: Option<(ClientIdentity, &str)>,
+        version: i16,
+        request: RequestBody,
+        timeout: Duration,
+        reply: ControllerReply,
+    ) {
+        let (controller, mut context) = (self.client.clone(), self.client.own_context());
+        if let Some((ClientIdentity { user, client_id }, address)) = client {
+            let (principal, client_address) = (format!("User:{user}"), address.to_owned());
+            context = CallContext { principal, client_id, client_address, ..context };
+        }
+        self.tasks.spawn("a controller request", async move {
+            let response = controller.call_as(&context, version, &request, timeout).await;
+            reply(response.map_err(|error| match error {
+                ClientError::TimedOut { .. } => CallError::TimedOut,
+                other => CallError::Failed(other.to_string()),
+            }));
+        });
+    }
 }
 
 impl ControllerLink for RealControllerLink {
@@ -43,18 +65,19 @@ impl ControllerLink for RealControllerLink {
         timeout: Duration,
         reply: ControllerReply,
     ) {
-        let controller = self.client.clone();
-        self.tasks.spawn("a controller request", async move {
-            let mut context = controller.own_context();
-            if let Some(ClientIdentity { user, client_id }) = client {
-                context = CallContext { principal: format!("User:{user}"), client_id, ..context };
-            }
-            let response = controller.call_as(&context, version, &request, timeout).await;
-            reply(response.map_err(|error| match error {
-                ClientError::TimedOut { .. } => CallError::TimedOut,
-                other => CallError::Failed(other.to_string()),
-            }));
-        });
+        self.send(client.map(|client| (client, "")), version, request, timeout, reply);
+    }
+
+    fn forward(
+        &self,
+        client: ClientIdentity,
+        address: &str,
+        version: i16,
+        request: RequestBody,
+        timeout: Duration,
+        reply: ControllerReply,
+    ) {
+        self.send(Some((client, address)), version, request, timeout, reply);
     }
 }
 

@@ -226,12 +226,12 @@ fn command_line_mistakes_reveal_no_secret() {
 }
 
 #[test]
-fn an_authorizer_prevents_startup() {
+fn a_custom_authorizer_prevents_startup() {
     let port = free_port_range(6).unwrap().to_string();
     let mut command = Command::new(BINARY);
     command.args(["up", "--port", &port, "--metrics-port", "0"]);
     let mut up = Process::spawn(command.args(["--set", "authorizer.class.name=com.example.Acls"]));
-    assert!(!up.wait().success() && up.stderr().contains("has no authorizer"), "{}", up.output());
+    assert!(!up.wait().success() && up.stderr().contains("com.example.Acls"), "{}", up.output());
 }
 
 #[test]

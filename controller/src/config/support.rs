@@ -91,10 +91,7 @@ pub fn check_enforceable(key: &str, value: &str) -> Result<(), ConfigError> {
     if value.is_empty() || Some(value) == default || restricts_nothing(base, value) {
         return Ok(());
     }
-    let consequence = match base {
-        "authorizer.class.name" => "Highwater has no authorizer, so any client could do anything",
-        _ => "this restricts access in Kafka, but Highwater does not enforce it",
-    };
+    let consequence = "this restricts access in Kafka, but Highwater does not enforce it";
     Err(ConfigError::Invalid {
         key: key.to_owned(),
         value: printable(value).to_owned(),

@@ -106,6 +106,8 @@ impl ClusterImage {
             Kind::RemoveTopic(topic) => self.apply_remove_topic(uuid_of(&topic.topic_id), delta)?,
             Kind::Config(config) => self.apply_config(config, delta)?,
             Kind::ClientQuota(quota) => self.apply_client_quota(quota, delta),
+            Kind::AccessControlEntry(acl) => self.apply_acl(acl)?,
+            Kind::UserScramCredential(credential) => self.apply_credential(credential)?,
             Kind::Voters(voters) => {
                 self.apply_voters(VoterSet::from_record(voters));
                 delta.voters_changed = true;

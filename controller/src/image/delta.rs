@@ -9,7 +9,8 @@ use super::{ClusterImage, TopicImage};
 use crate::collections::insert_all;
 use crate::config::ConfigResource;
 
-/// The keys that changed between two images. Look up new values in the later image.
+/// The keys that changed between two images. Look up new values in the later image. Changes to
+/// ACLs and credentials are not listed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ImageDelta {
     /// Newly created topics.

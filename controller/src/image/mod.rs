@@ -10,6 +10,7 @@ mod broker;
 mod delta;
 pub mod directory_id;
 pub mod quota;
+mod security;
 mod snapshot;
 mod topic;
 
@@ -19,11 +20,13 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ::security::acl::AclSet;
 use protocol::types::{LeaderEpoch, NodeId, Offset, ProducerId, TopicId};
 
 use crate::config::ConfigResource;
 use crate::voters::VoterSet;
 
+pub use self::security::ScramCredentials;
 pub use apply::ApplyError;
 pub use broker::{BrokerImage, BrokerListener, SupportedFeature};
 pub use delta::ImageDelta;
@@ -45,6 +48,8 @@ pub struct ClusterImage {
     pub(crate) configs: Arc<BTreeMap<ConfigResource, Arc<ConfigMap>>>,
     pub(crate) features: Arc<BTreeMap<String, i16>>,
     pub(crate) quotas: Arc<ClientQuotas>,
+    pub(crate) acls: Arc<AclSet>,
+    pub(crate) credentials: Arc<ScramCredentials>,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) voters: Arc<VoterSet>,
     /// Controllers that have left the quorum and have not been unregistered.
@@ -64,6 +69,8 @@ impl std::fmt::Debug for ClusterImage {
             .field("configs", &configs.collect::<Vec<_>>())
             .field("features", &self.features)
             .field("quotas", &self.quotas)
+            .field("acls", &self.acls)
+            .field("credentials", &self.credentials)
             .field("next_producer_id", &self.next_producer_id)
             .field("voters", &self.voters)
             .finish_non_exhaustive()
@@ -83,6 +90,8 @@ impl Default for ClusterImage {
             configs: Arc::default(),
             features: Arc::default(),
             quotas: Arc::default(),
+            acls: Arc::default(),
+            credentials: Arc::default(),
             next_producer_id: ProducerId(0),
             voters: Arc::default(),
             former_voters: Arc::default(),

@@ -46,6 +46,7 @@ impl ClusterImage {
             let quotas = quotas.iter();
             records.extend(quotas.map(|(key, value)| entity.record(key, Some(*value)).into()));
         }
+        self.write_security_records(&mut records);
         if self.next_producer_id > ProducerId(0) {
             let next_producer_id = self.next_producer_id.get();
             let block = ProducerIds { broker_id: -1, broker_epoch: -1, next_producer_id };

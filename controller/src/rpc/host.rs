@@ -14,6 +14,7 @@ use replication::time::{Instant, Now};
 use replication::trace::{Event, NoTrace, TraceSink};
 use tokio::sync::{oneshot, watch};
 
+use super::authorization::CallerPolicy;
 pub use super::clock::MonotonicClock;
 use super::peers::{PeerContext, Peers};
 use super::tls::ControlSecurity;
@@ -125,6 +126,8 @@ pub struct ControllerHandle {
     status: watch::Receiver<NodeStatus>,
     pub(super) view: watch::Receiver<QuorumView>,
     pub(crate) cluster_id: Arc<str>,
+    /// `None` without an authorizer.
+    pub(super) policy: Option<Arc<CallerPolicy>>,
 }
 
 impl ControllerHandle {
@@ -140,7 +143,7 @@ impl ControllerHandle {
             is_voter: false,
         };
         let (status, view) = (watch::channel(status).1, watch::channel(QuorumView::default()).1);
-        Self { inputs: sync_channel(0).0, status, view, cluster_id: "".into() }
+        Self { inputs: sync_channel(0).0, status, view, cluster_id: "".into(), policy: None }
     }
 
     /// What the controller is waiting for, or `None` if it leads or follows a leader.
@@ -272,18 +275,18 @@ impl ControllerHost {
         let (started, on_start) = oneshot::channel();
         let (end, ended) = oneshot::channel();
         let cluster_id: Arc<str> = config.cluster_id.as_str().into();
+        let policy = CallerPolicy::new(&config.node.state.properties, config.clock);
+        let setup = (config, hook, policy.clone());
         let tasks = TaskGroup::current();
         let (thread_tasks, feedback) = (tasks.clone(), inputs.clone());
         std::thread::Builder::new()
-            .name(format!("controller-{}", config.node.quorum.node_id))
-            .spawn(move || {
-                run_thread(&thread_tasks, (config, hook), trace, feedback, &queue, started, end)
-            })
+            .name(format!("controller-{}", setup.0.node.quorum.node_id))
+            .spawn(move || run_thread(&thread_tasks, setup, trace, feedback, &queue, started, end))
             .map_err(HostError::Thread)?;
         let stopped_early =
             || HostError::Service("the controller thread exited during startup".to_owned());
         let (status, view) = on_start.await.map_err(|_| stopped_early())??;
-        let handle = ControllerHandle { inputs, status, view, cluster_id };
+        let handle = ControllerHandle { inputs, status, view, cluster_id, policy };
         let (stop_service, service_stops) = oneshot::channel();
         let service = server::spawn(&tasks, handle.clone(), listener, tls, service_stops);
         Ok(Self { handle, tasks, ended: Some(ended), stop_service: Some(stop_service), service })
@@ -346,7 +349,7 @@ type Started = Result<(watch::Receiver<NodeStatus>, watch::Receiver<QuorumView>)
 
 fn run_thread(
     tasks: &TaskGroup,
-    (config, hook): (HostConfig, WriteHook),
+    (config, hook, policy): (HostConfig, WriteHook, Option<Arc<CallerPolicy>>),
     trace: Arc<dyn TraceSink>,
     feedback: SyncSender<Input>,
     queue: &Receiver<Input>,
@@ -378,6 +381,7 @@ fn run_thread(
         clock,
         status,
         view,
+        policy,
         wait_log: WaitLog::new(config.node.quorum.node_id, "controller"),
         must_record_voters,
         effects: Effects {
@@ -426,6 +430,7 @@ struct Thread {
     clock: MonotonicClock,
     status: watch::Sender<NodeStatus>,
     view: watch::Sender<QuorumView>,
+    policy: Option<Arc<CallerPolicy>>,
     wait_log: WaitLog,
     must_record_voters: bool,
     effects: Effects,
@@ -485,6 +490,9 @@ impl Thread {
         let is_static = !quorum.config().is_dynamic && quorum.voter_set().is_empty();
         let is_formed = is_static && status.high_watermark > Offset::ZERO;
         let static_voters = if is_formed { quorum.config().voters.clone() } else { Vec::new() };
+        if let Some(policy) = &self.policy {
+            policy.update(self.node.image(), &status);
+        }
         self.view.send_replace(QuorumView { waiting_for, static_voters });
         self.status.send_if_modified(|known| std::mem::replace(known, status) != status);
     }

@@ -4,6 +4,8 @@
 //! writes. `server` implements the Control service and `peers` maintains the outbound Raft streams.
 //! None of them contains consensus logic. Brokers connect through [`crate::client`].
 
+mod authorization;
+mod caller;
 mod clock;
 mod discovery;
 pub mod host;

@@ -206,7 +206,9 @@ impl Peer {
                     backoff = INITIAL_BACKOFF;
                     let ended = self.stream(client, first).await;
                     tracing::debug!(peer = %self.id, reason = ended.message(), "quorum stream ended");
-                    if ended.code() == Code::PermissionDenied {
+                    if ended.code() == Code::PermissionDenied
+                        && !super::authorization::is_denial(&ended)
+                    {
                         let _ =
                             self.feedback.try_send(Input::NotAVoter(ended.message().to_owned()));
                     }

@@ -1,5 +1,5 @@
-//! The gRPC Control service: checks the cluster id, decodes requests and encodes replies. It never
-//! blocks on the disk or holds a lock.
+//! The gRPC Control service: checks the caller and the cluster id, decodes requests and encodes
+//! replies. It never blocks on the disk.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::authorization::CallerCheck;
 use super::host::{CallFailure, ControllerHandle, Input};
 use super::incoming::Incoming;
 use super::proto::control_server::{Control, ControlServer};
@@ -113,6 +114,7 @@ impl Control for Service {
         &self,
         request: Request<Streaming<RaftFrame>>,
     ) -> Result<Response<RaftClosed>, Status> {
+        let caller = CallerCheck::new(self.handle.policy.as_ref(), &request, "Raft");
         let mut frames = request.into_inner();
         let mut assembled: Vec<u8> = Vec::new();
         let mut is_known = false;
@@ -124,6 +126,7 @@ impl Control for Service {
                 () = &mut stopped => return Err(Status::unavailable("the controller stopped")),
             };
             let Some(frame) = frame else { break };
+            caller.run()?;
             if !is_known {
                 self.check_cluster(&frame.cluster_id)?;
                 self.check_voter(NodeId(frame.from))?;
@@ -146,6 +149,7 @@ impl Control for Service {
     }
 
     async fn call(&self, request: Request<CallRequest>) -> Result<Response<CallResponse>, Status> {
+        let caller = CallerCheck::new(self.handle.policy.as_ref(), &request, "a controller call");
         let request = request.into_inner();
         if request.cluster_id.is_empty() && request.api_key == ApiKey::DescribeCluster as i32 {
             // A node without a cluster id is asking for it (see `discovery.rs`).
@@ -153,6 +157,7 @@ impl Control for Service {
             let body = DescribeClusterResponse { cluster_id, ..Default::default() };
             return Ok(Response::new(self.success_response(0, &body.into())));
         }
+        caller.run()?;
         self.check_cluster(&request.cluster_id)?;
         let version = i16::try_from(request.api_version).unwrap_or(-1);
         let api_key = i16::try_from(request.api_key).ok().and_then(ApiKey::from_i16);
@@ -179,11 +184,14 @@ impl Control for Service {
         &self,
         request: Request<MetadataRequest>,
     ) -> Result<Response<Self::MetadataStream>, Status> {
+        let caller = CallerCheck::new(self.handle.policy.as_ref(), &request, "the metadata log");
+        caller.run()?;
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
         let (frames, receiver) = mpsc::channel(METADATA_QUEUE);
         let reader = MetadataReader {
             handle: self.handle.clone(),
+            caller,
             next: Offset(request.from_offset.max(0)),
             observer: NodeId(request.node_id),
             frames,
@@ -253,6 +261,7 @@ fn request_context(context: CallContext) -> RequestContext {
 /// after every change, and periodically as a heartbeat.
 struct MetadataReader {
     handle: ControllerHandle,
+    caller: CallerCheck,
     next: Offset,
     observer: NodeId,
     frames: mpsc::Sender<Result<MetadataFrame, Status>>,
@@ -264,6 +273,10 @@ impl MetadataReader {
         let mut last_sent = None;
         loop {
             let status = *statuses.borrow_and_update();
+            if let Err(denial) = self.caller.run() {
+                let _ = self.frames.send(Err(denial)).await;
+                return;
+            }
             if !status.is_voter {
                 let error_response = Status::unavailable("this controller is not a voter");
                 let _ = self.frames.send(Err(error_response)).await;

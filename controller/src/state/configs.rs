@@ -157,6 +157,7 @@ impl ControllerState {
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidRequest, text);
         let kind = ConfigResourceType::from_code(kind)
             .ok_or_else(|| invalid(format!("Unknown resource type {kind}")))?;
+        self.authorize_configs(kind, name)?;
         match kind {
             ConfigResourceType::Topic if name.is_empty() => {
                 return Err(invalid("Default topic resources are not allowed.".to_owned()));

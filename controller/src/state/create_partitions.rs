@@ -8,6 +8,7 @@ use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::types::NodeId;
+use security::acl::{Operation, ResourceType};
 
 use super::duplicates::duplicates;
 use super::{ApiError, ControllerState, code_and_message};
@@ -22,7 +23,13 @@ impl ControllerState {
     ) -> CreatePartitionsResponse {
         let duplicates = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
         let is_single = |topic: &&CreatePartitionsTopic| !duplicates.contains(topic.name.as_str());
-        let single: Vec<&CreatePartitionsTopic> = request.topics.iter().filter(is_single).collect();
+        let (mut single, mut denied) = (Vec::new(), Vec::new());
+        for topic in request.topics.iter().filter(is_single) {
+            match self.authorize(Operation::Alter, ResourceType::Topic, &topic.name) {
+                Ok(()) => single.push(topic),
+                Err(error) => denied.push(topic_result(&topic.name, Err(error.code.into()))),
+            }
+        }
         if self.requested_new_partitions(&single) > MAX_NEW_PARTITIONS {
             let error = ApiError::new(
                 ErrorCode::PolicyViolation,
@@ -44,6 +51,7 @@ impl ControllerState {
             let text = "Duplicate topic name.";
             topic_result(name, Err(ApiError::new(ErrorCode::InvalidRequest, text)))
         }));
+        results.append(&mut denied);
         CreatePartitionsResponse { results, ..Default::default() }
     }
 

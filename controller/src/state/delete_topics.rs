@@ -7,6 +7,7 @@ use protocol::ErrorCode;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::types::{TopicId, Uuid};
+use security::acl::{Operation, ResourceType};
 
 use super::duplicates::duplicates;
 use super::{ApiError, ControllerState};
@@ -68,7 +69,16 @@ impl ControllerState {
             responses.push(not_deleted(None, *id, invalid("Duplicate topic id.")));
         }
         for name in names.into_iter().filter(|name| !duplicate_names.contains(name)) {
-            match self.image.topic_id(name) {
+            let id = self.image.topic_id(name);
+            // Only a client that may describe a topic learns whether it exists.
+            let allowed = self.authorize_deletion(Operation::Describe, name).and_then(|()| {
+                id.map_or(Ok(()), |_| self.authorize_deletion(Operation::Delete, name))
+            });
+            if let Err(error) = allowed {
+                responses.push(not_deleted(Some(name), Uuid::ZERO, error));
+                continue;
+            }
+            match id {
                 None => {
                     let error = ApiError::new(ErrorCode::UnknownTopicOrPartition, NO_SUCH_NAME);
                     responses.push(not_deleted(Some(name), Uuid::ZERO, error));
@@ -87,10 +97,22 @@ impl ControllerState {
         responses
     }
 
+    /// Delete on the cluster covers both operations that a deletion needs on its topic.
+    fn authorize_deletion(&self, operation: Operation, name: &str) -> Result<(), ApiError> {
+        if self.allows_all_topics(Operation::Delete) {
+            return Ok(());
+        }
+        self.authorize(operation, ResourceType::Topic, name)
+    }
+
     fn delete(&mut self, id: TopicId) -> DeletableTopicResult {
         let Some(name) = self.image.topic_name(id).map(|name| name.to_string()) else {
             return not_deleted(None, id, ApiError::new(ErrorCode::UnknownTopicId, NO_SUCH_ID));
         };
+        if let Err(error) = self.authorize_deletion(Operation::Delete, &name) {
+            let is_visible = self.allows_topic(Operation::Describe, &name);
+            return not_deleted(is_visible.then_some(name.as_str()), id, error);
+        }
         let partitions = self.image.topic(id).map_or(0, |topic| topic.partitions.len());
         if let Err(error) = self.count_mutations(partitions) {
             return not_deleted(Some(&name), id, error);

@@ -9,11 +9,14 @@
 //! Broker sessions (`heartbeat`) and log reports (`recovery`) are not replicated and restart with
 //! each leader.
 
+mod acls;
 mod alter_partition;
+mod authorization;
 mod brokers;
 mod client_quotas;
 mod configs;
 mod create_partitions;
+mod credentials;
 mod delete_topics;
 mod directories;
 mod duplicates;
@@ -32,12 +35,15 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use protocol::messages::{ApiVersionsResponse, RequestBody, ResponseBody};
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use protocol::{ApiKey, ErrorCode};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use replication::time::{Instant, Now};
+use security::acl::{Access, Authorizer};
 
 use crate::config::{ConfigLayers, ConfigResource};
 use crate::image::{ClusterImage, ImageDelta};
@@ -105,6 +111,9 @@ pub struct ControllerState {
     next_rebalance: Instant,
     next_unclean_check: Instant,
     mutations: MutationQuotas,
+    authorizer: Option<Arc<Authorizer>>,
+    /// The permissions of the current request's client. `None` allows everything.
+    access: Option<Access>,
 }
 
 /// Whether [`ControllerState`] handles this API.
@@ -127,6 +136,9 @@ pub fn is_served(api_key: ApiKey) -> bool {
             | ApiKey::AssignReplicasToDirs
             | ApiKey::UpdateFeatures
             | ApiKey::AlterClientQuotas
+            | ApiKey::CreateAcls
+            | ApiKey::DeleteAcls
+            | ApiKey::AlterUserScramCredentials
     )
 }
 
@@ -139,6 +151,17 @@ impl ControllerState {
         epoch: LeaderEpoch,
         now: Now,
     ) -> (Self, Vec<MetadataRecord>) {
+        Self::activate(config, committed, epoch, &[], now)
+    }
+
+    /// Like [`Self::become_active`]. A new cluster's first batch also includes `bootstrap`.
+    pub(crate) fn activate(
+        config: ControllerConfig,
+        committed: ClusterImage,
+        epoch: LeaderEpoch,
+        bootstrap: &[MetadataRecord],
+        now: Now,
+    ) -> (Self, Vec<MetadataRecord>) {
         let sessions = BrokerSessions::new(&committed, config.session_timeout, now.monotonic);
         let rng = StdRng::seed_from_u64(config.seed ^ (epoch.get() as u64).rotate_left(32));
         let mut state = ControllerState {
@@ -146,6 +169,8 @@ impl ControllerState {
             next_rebalance: now.monotonic + config.leader_imbalance_check_interval,
             next_unclean_check: now.monotonic + config.unclean_election_interval,
             compensates_for_stalls: config.compensates_for_stalls(),
+            authorizer: Authorizer::configured(&config.properties),
+            access: None,
             image: committed,
             config,
             epoch,
@@ -157,6 +182,7 @@ impl ControllerState {
         };
         if state.image.cluster_id().is_empty() {
             state.boot();
+            bootstrap.iter().for_each(|record| state.emit(record.clone()));
         }
         let records = state.take_batch();
         (state, records)
@@ -173,6 +199,7 @@ impl ControllerState {
     ) -> Decision {
         use RequestBody as Body;
         self.begin_mutations(context, api_version, request, now.monotonic);
+        self.access = self.access_of(context, request.api_key(), now);
         let mut response: ResponseBody = match request {
             Body::BrokerRegistration(request) => self.on_broker_registration(request, now).into(),
             Body::BrokerHeartbeat(request) => self.on_broker_heartbeat(request, now).into(),
@@ -194,12 +221,16 @@ impl ControllerState {
             Body::AssignReplicasToDirs(request) => self.on_assign_replicas_to_dirs(request).into(),
             Body::UpdateFeatures(request) => self.on_update_features(api_version, request).into(),
             Body::AlterClientQuotas(request) => self.on_alter_client_quotas(request).into(),
+            Body::CreateAcls(request) => self.on_create_acls(request).into(),
+            Body::DeleteAcls(request) => self.on_delete_acls(request).into(),
+            Body::AlterUserScramCredentials(request) => self.on_alter_credentials(request).into(),
             _ => ApiVersionsResponse {
                 error_code: ErrorCode::UnsupportedVersion.code(),
                 ..Default::default()
             }
             .into(),
         };
+        self.access = None;
         if let Some(throttle) = self.end_mutations() {
             response.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
         }
@@ -313,6 +344,15 @@ impl ControllerState {
         }
     }
 
+    /// Returns `UNSUPPORTED_VERSION` if the cluster's `metadata.version` is too low for `feature`.
+    fn require_metadata_version(&self, level: i16, feature: &str) -> Result<(), ApiError> {
+        if self.image.features.get("metadata.version").is_some_and(|current| *current < level) {
+            let message = format!("{feature} needs metadata.version {level}; upgrade the feature");
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+        }
+        Ok(())
+    }
+
     /// The broker-level layers that topic configs fall back to.
     fn config_layers(&self) -> Layers {
         Layers {
@@ -325,8 +365,8 @@ impl ControllerState {
 
 /// Owned config layers, which do not borrow the state.
 struct Layers {
-    broker: Option<std::sync::Arc<crate::image::ConfigMap>>,
-    default: Option<std::sync::Arc<crate::image::ConfigMap>>,
+    broker: Option<Arc<crate::image::ConfigMap>>,
+    default: Option<Arc<crate::image::ConfigMap>>,
     properties: std::collections::BTreeMap<String, String>,
 }
 

@@ -11,6 +11,7 @@ use protocol::messages::create_topics_response::{CreatableTopicConfigs, Creatabl
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::types::{NodeId, TopicId, Uuid};
 use rand::Rng;
+use security::acl::{Operation, ResourceType};
 
 use super::duplicates::duplicates;
 use super::partition_change::default_directory;
@@ -35,7 +36,13 @@ impl ControllerState {
     ) -> CreateTopicsResponse {
         let duplicates = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
         let is_single = |topic: &&CreatableTopic| !duplicates.contains(topic.name.as_str());
-        let single: Vec<&CreatableTopic> = request.topics.iter().filter(is_single).collect();
+        let (mut single, mut denied) = (Vec::new(), Vec::new());
+        for topic in request.topics.iter().filter(is_single) {
+            match self.authorize_creation(&topic.name) {
+                Ok(()) => single.push(topic),
+                Err(error) => denied.push(not_created(&topic.name, error)),
+            }
+        }
         if self.requested_partitions(&single) > MAX_PARTITIONS_PER_REQUEST {
             let error = ApiError::new(
                 ErrorCode::PolicyViolation,
@@ -61,7 +68,16 @@ impl ControllerState {
             let text = "Duplicate topic name.";
             not_created(name, ApiError::new(ErrorCode::InvalidRequest, text))
         }));
+        topics.append(&mut denied);
         CreateTopicsResponse { topics, ..Default::default() }
+    }
+
+    fn authorize_creation(&self, name: &str) -> Result<(), ApiError> {
+        // The metadata topic's name is rejected for everyone.
+        if name == METADATA_TOPIC || self.allows_all_topics(Operation::Create) {
+            return Ok(());
+        }
+        self.authorize(Operation::Create, ResourceType::Topic, name)
     }
 
     fn requested_partitions(&self, topics: &[&CreatableTopic]) -> i64 {
@@ -106,15 +122,20 @@ impl ControllerState {
             let partition = self.new_partition(replicas);
             self.emit(partition.to_record(topic_id, index as i32));
         }
-        Ok(CreatableTopicResult {
+        let mut result = CreatableTopicResult {
             name: topic.name.clone(),
             topic_id,
             error_message: None,
-            num_partitions,
-            replication_factor,
-            configs: Some(self.effective_configs(&configs)),
             ..Default::default()
-        })
+        };
+        if self.allows_topic(Operation::DescribeConfigs, &topic.name) {
+            (result.num_partitions, result.replication_factor) =
+                (num_partitions, replication_factor);
+            result.configs = Some(self.effective_configs(&configs));
+        } else {
+            result.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+        }
+        Ok(result)
     }
 
     fn check_new_name(&self, name: &str, new: &BTreeSet<&str>) -> Result<(), ApiError> {

@@ -1,7 +1,7 @@
 //! The *active* partitions of a session: those that its next fetch must read.
 //!
 //! A partition is idle, and skipped, from a read that had nothing to report until the partition
-//! changes, a request lists it, or a request has a different [`ReadView`].
+//! changes, a request lists it, or a request has a different [`ReadView`] or ACL version.
 //!
 //! Invariant: each partition of the session is in `slots` or `waiting`, has an idle subscription,
 //! or is in the watch's list of woken partitions.
@@ -62,6 +62,7 @@ pub(super) struct ActivePartitions {
     watch: Arc<SessionWatch>,
     /// The view of the last fetch. All partitions are active while this is `None`.
     view: Option<ReadView>,
+    acl_version: u64,
     slots: BTreeSet<PartitionSlot>,
     waiting: Waiting,
     subscriptions: BTreeMap<PartitionSlot, OwnedSubscription>,
@@ -77,9 +78,16 @@ impl ActivePartitions {
         Self {
             watch: SessionWatch::new(id),
             view: None,
+            acl_version: 0,
             slots: BTreeSet::new(),
             waiting: Waiting::default(),
             subscriptions: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn set_acl_version(&mut self, version: u64) {
+        if std::mem::replace(&mut self.acl_version, version) != version {
+            self.view = None;
         }
     }
 

@@ -113,6 +113,8 @@ struct EvictionKey {
 #[derive(Debug)]
 struct CacheEntry {
     session: Arc<Mutex<Session>>,
+    /// Who may continue or close the session.
+    owner: String,
     privileged: bool,
     created: Instant,
     last_used: Instant,
@@ -172,20 +174,32 @@ impl FetchSessionCache {
 
     /// Applies a request to the session state machine (S01) and returns its context.
     pub fn new_context(&self, request: SessionRequest, now: Instant) -> FetchContext {
+        self.new_context_as("", request, now)
+    }
+
+    /// Like [`Self::new_context`]. A session exists only for the `owner` that created it.
+    pub fn new_context_as(
+        &self,
+        owner: &str,
+        request: SessionRequest,
+        now: Instant,
+    ) -> FetchContext {
+        let id = request.session_id;
+        let shard = self.shard_of(id).filter(|_| id != SessionId::NONE).map(lock);
+        let shard = shard
+            .filter(|shard| shard.sessions.get(&id.get()).is_some_and(|one| one.owner == owner));
         if request.is_full() {
             // A full request always closes the session it refers to.
-            if request.session_id != SessionId::NONE
-                && let Some(shard) = self.shard_of(request.session_id)
-            {
-                lock(shard).remove(request.session_id.get());
+            if let Some(mut shard) = shard {
+                shard.remove(id.get());
             }
             if request.session_epoch == SessionEpoch::FINAL {
                 return FetchContext::sessionless(request.partitions);
             }
-            return FetchContext::full(request);
+            return FetchContext::full(request, owner);
         }
-        match self.shard_of(request.session_id) {
-            Some(shard) => lock(shard).continue_session(request, now, self.eviction_age),
+        match shard {
+            Some(mut shard) => shard.continue_session(request, now, self.eviction_age),
             None => FetchContext::error(FETCH_SESSION_ID_NOT_FOUND),
         }
     }
@@ -215,6 +229,7 @@ impl FetchSessionCache {
     pub(super) fn maybe_create_session(
         &self,
         partitions: PartitionSet,
+        owner: String,
         privileged: bool,
         uses_topic_ids: bool,
         now: Instant,
@@ -237,7 +252,7 @@ impl FetchSessionCache {
             uses_topic_ids,
             cached_state: None,
         };
-        shard.insert(id, session, privileged, now, self.eviction_age);
+        shard.insert(id, session, owner, privileged, now, self.eviction_age);
         SessionId(id)
     }
 
@@ -352,13 +367,14 @@ impl Shard {
         &mut self,
         id: i32,
         session: Session,
+        owner: String,
         privileged: bool,
         now: Instant,
         eviction_age: Duration,
     ) {
         let size = session.partitions.len();
         let session = Arc::new(Mutex::new(session));
-        let entry = CacheEntry { session, privileged, created: now, last_used: now, size };
+        let entry = CacheEntry { session, owner, privileged, created: now, last_used: now, size };
         self.partitions += size;
         self.sessions.insert(id, entry);
         self.rank(id, eviction_age, now);

@@ -134,7 +134,7 @@ pub struct SessionReply {
 enum Kind {
     Error(i16),
     Sessionless(PartitionSet),
-    Full { partitions: PartitionSet, is_follower: bool, uses_topic_ids: bool },
+    Full { partitions: PartitionSet, owner: String, is_follower: bool, uses_topic_ids: bool },
     Incremental { session: Arc<Mutex<Session>>, id: SessionId, expected_epoch: SessionEpoch },
 }
 
@@ -158,8 +158,9 @@ impl FetchContext {
         Self::of(Kind::Sessionless(collect(partitions)))
     }
 
-    pub(super) fn full(request: SessionRequest) -> Self {
+    pub(super) fn full(request: SessionRequest, owner: &str) -> Self {
         Self::of(Kind::Full {
+            owner: owner.to_owned(),
             uses_topic_ids: request.uses_topic_ids(),
             is_follower: request.is_follower,
             partitions: collect(request.partitions),
@@ -177,6 +178,14 @@ impl FetchContext {
     /// Limits the partitions that [`Self::read_active`] takes on; see [`super::is_paced`].
     pub fn set_paced(&mut self, is_paced: bool) {
         self.is_paced = is_paced;
+    }
+
+    /// Identifies the ACLs under which this fetch reads. When they change, every partition of the
+    /// session becomes active, because an idle one may no longer be readable.
+    pub fn set_acl_version(&mut self, version: u64) {
+        if let Kind::Incremental { session, .. } = &self.kind {
+            lock(session).active.set_acl_version(version);
+        }
     }
 
     /// The session error to return immediately, if any. There is nothing to read in that case.
@@ -324,13 +333,18 @@ impl FetchContext {
                 SessionReply { error_code: *error_code, session_id: SessionId::NONE }
             }
             Kind::Sessionless(_) => no_session(),
-            Kind::Full { partitions, is_follower, uses_topic_ids } => {
+            Kind::Full { partitions, owner, is_follower, uses_topic_ids } => {
                 let mut partitions = std::mem::take(partitions);
                 for result in results.iter() {
                     seed(&mut partitions, result.slot(), &result.facts());
                 }
-                let session_id =
-                    cache.maybe_create_session(partitions, *is_follower, *uses_topic_ids, now);
+                let session_id = cache.maybe_create_session(
+                    partitions,
+                    std::mem::take(owner),
+                    *is_follower,
+                    *uses_topic_ids,
+                    now,
+                );
                 SessionReply { error_code: ERROR_NONE, session_id }
             }
             Kind::Incremental { session, id, expected_epoch } => {

@@ -15,6 +15,7 @@ use replication::fetch_session::{FetchContext, PartitionSlot, SessionWait, Watch
 use replication::purgatory::{DelayedOperation, Trigger};
 use replication::trace::FetchCompletion;
 use replication::{LogOffsetMetadata, PartitionError};
+use security::acl::Access;
 
 use super::fetch::{FetchParams, FetchReply};
 use super::{ReplicaManager, RequestTrace};
@@ -57,6 +58,8 @@ pub(super) struct DelayedFetch {
     /// Orders the fetches that one change completes.
     pub(super) sequence: u64,
     pub(super) params: FetchParams,
+    /// The reader's permissions when the request arrived.
+    pub(super) access: Option<Access>,
     pub(super) wait: FetchWait,
     pub(super) context: FetchContext,
     pub(super) reply: FetchReply,

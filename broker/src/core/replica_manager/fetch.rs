@@ -12,7 +12,7 @@
 //! Partitions missing from the metadata come last in the response. As in Kafka, they do not end a
 //! consumer's wait for its other partitions, which would cause a busy loop. They do end a
 //! follower's, because the leader's metadata will catch up soon. A partition deleted during the
-//! wait keeps its position in the response.
+//! wait keeps its position in the response. Denied partitions also come last and end no wait.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use replication::fetch_session::{
 };
 use replication::partition::{FetchIsolation, FetchReader};
 use replication::trace::FetchCompletion;
+use security::acl::Access;
 use storage::AbortedTransaction;
 
 use super::delayed::DelayedRequest;
@@ -126,12 +127,14 @@ impl ReplicaManager {
         context: FetchContext,
         reply: FetchReply,
     ) -> Option<DelayedRequest> {
-        self.fetch_traced(params, context, self.trace_request(Default::default), reply)
+        self.fetch_as(None, params, context, self.trace_request(Default::default), reply)
     }
 
-    /// Like [`Self::fetch`], for a caller that has started the request's trace.
-    pub(crate) fn fetch_traced(
+    /// Like [`Self::fetch`], for a caller that has started the request's trace. Reads only the
+    /// partitions that `access` allows.
+    pub(crate) fn fetch_as(
         self: &Arc<Self>,
+        access: Option<Access>,
         mut params: FetchParams,
         mut context: FetchContext,
         mut trace: Option<Box<RequestTrace>>,
@@ -140,7 +143,7 @@ impl ReplicaManager {
         params.max_bytes = params.max_bytes.min(self.config.fetch_max_bytes);
         params.min_bytes = params.min_bytes.min(params.max_bytes);
         let now = self.now();
-        let mut pass = ReadPass::new(self, &params, now, trace.is_some());
+        let mut pass = ReadPass::new(self, &params, access.as_ref(), now, trace.is_some());
         let wait = pass.read(&mut context);
         let is_complete = pass.is_complete(&wait);
         let (results, sent, served) = pass.finish();
@@ -160,6 +163,7 @@ impl ReplicaManager {
             manager: Arc::downgrade(self),
             sequence: self.delayed_fetches.fetch_add(1, Ordering::Relaxed),
             params,
+            access,
             wait,
             context,
             reply,
@@ -199,8 +203,9 @@ impl ReplicaManager {
     /// Completes a delayed fetch by reading its partitions again. `forced` is the reason if its
     /// condition was not satisfied.
     pub(super) fn complete_fetch(&self, fetch: DelayedFetch, forced: Option<FetchCompletion>) {
-        let DelayedFetch { params, wait, mut context, reply, completion, trace, .. } = fetch;
-        let mut pass = ReadPass::new(self, &params, self.now(), trace.is_some());
+        let DelayedFetch { params, access, wait, mut context, reply, completion, trace, .. } =
+            fetch;
+        let mut pass = ReadPass::new(self, &params, access.as_ref(), self.now(), trace.is_some());
         pass.read_again(&mut context, &wait);
         let (results, sent, served) = pass.finish();
         if let Some(trace) = trace {

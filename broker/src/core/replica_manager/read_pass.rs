@@ -11,6 +11,7 @@ use replication::fetch_session::{
 };
 use replication::partition::FetchReader;
 use replication::time::Now;
+use security::acl::{Access, Operation, ResourceType};
 use storage::LogError;
 
 use super::delayed_fetch::{FetchWait, WatchedPartition};
@@ -35,10 +36,11 @@ enum Visit<'a> {
 pub(super) struct ReadPass<'a> {
     manager: &'a ReplicaManager,
     params: &'a FetchParams,
+    access: Option<&'a Access>,
     metadata: Arc<MetadataCache>,
     now: Now,
     results: Vec<FetchResult>,
-    /// Results for partitions absent from the metadata. They come last in the response.
+    /// Results for denied partitions and those absent from the metadata. They come last.
     unknown: Vec<FetchResult>,
     watched: Vec<WatchedPartition>,
     bytes_read: BytesRead,
@@ -54,12 +56,14 @@ impl<'a> ReadPass<'a> {
     pub(super) fn new(
         manager: &'a ReplicaManager,
         params: &'a FetchParams,
+        access: Option<&'a Access>,
         now: Now,
         is_traced: bool,
     ) -> Self {
         Self {
             manager,
             params,
+            access,
             metadata: manager.metadata(),
             now,
             results: Vec::new(),
@@ -153,7 +157,22 @@ impl<'a> ReadPass<'a> {
         self.results.push(result);
     }
 
+    /// A follower needs ClusterAction, and a consumer Read. An unknown topic id is reported as such.
+    fn is_denied(&self, requested: &SessionPartition) -> bool {
+        self.access.is_some_and(|access| match (self.params.reader, &requested.topic) {
+            (FetchReader::Replica(_), _) => !access.authorize_cluster(Operation::ClusterAction),
+            (_, Some(topic)) => !access.authorize(Operation::Read, ResourceType::Topic, topic),
+            (_, None) => false,
+        })
+    }
+
     fn visit(&mut self, slot: PartitionSlot, requested: &SessionPartition, visit: Visit<'_>) {
+        if self.is_denied(requested) {
+            // Without a subscription the partition stays active, so every fetch checks it again.
+            let mut result = error_result(slot, requested, ErrorCode::TopicAuthorizationFailed);
+            result.aborted_transactions = Some(Vec::new());
+            return self.unknown.push(result);
+        }
         let partition = match self.manager.find(requested) {
             Ok(partition) => partition,
             Err(missing) => return self.add_missing(slot, requested, missing, &visit),

@@ -7,16 +7,14 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `selection.rs` | which entries of a request a filter selects |
-//! | `errors.rs` | each API's entries and error fields |
-//! | `merge.rs` | combines injected errors with the handler's response |
 //! | `fetch.rs` | errors that keep a fetch session consistent |
-//! | `metadata.rs` | errors and stale entries in metadata responses |
+//! | `stale.rs` | stale entries in metadata responses |
+//!
+//! The errors themselves are built and merged by [`super::entries`].
 
-mod errors;
 mod fetch;
-mod merge;
-mod metadata;
 mod selection;
+mod stale;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +24,8 @@ use std::time::Duration;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 pub use self::selection::FilterScope;
-use self::selection::Selection;
+use self::selection::select;
+use super::entries;
 use crate::core::client_faults::{Effect, Filter, InstalledRule, Resume, is_internal_client};
 use crate::core::quotas::throttled;
 use crate::core::{Broker, CallContext, Outcome, Responder};
@@ -123,8 +122,8 @@ impl Intercepted {
             _ if earlier.is_empty() && !selection::names_entries(filter) => return true,
             _ => ErrorCode::UnknownServerError,
         };
-        let mut selection = Selection::new(&self.core, &self.context, filter, earlier, error);
-        errors::fail(&mut self.request, &mut selection);
+        let mut selection = select(&self.core, &self.context, filter, earlier, error);
+        entries::fail(&mut self.request, &mut selection);
         selection.selected > 0
     }
 
@@ -142,17 +141,17 @@ impl Intercepted {
             Effect::DropResponse => self.plan.drops_response = true,
             Effect::ErrorBefore(code) | Effect::ErrorAfter(code) => {
                 let (error, earlier) = (ErrorCode::from_code(code), &self.plan.failures);
-                let mut selection =
-                    Selection::new(&self.core, &self.context, filter, earlier, error);
-                let response = errors::fail(&mut self.request, &mut selection);
+                let mut selection = select(&self.core, &self.context, filter, earlier, error);
+                let response = entries::fail(&mut self.request, &mut selection);
                 let is_whole = selection.is_whole;
+                drop(selection);
                 let is_before = matches!(installed.rule.effect, Effect::ErrorBefore(_));
                 let filter = filter.clone();
                 let failure = |response| Failure { filter, error, is_before, response, is_whole };
                 self.plan.failures.extend(response.map(failure));
             }
             Effect::StaleMetadata(_) => {
-                let respond = |old| metadata::stale(&self.core, &self.context, &self.request, old);
+                let respond = |old| stale::response(&self.core, &self.context, &self.request, old);
                 let response = installed.stale.as_ref().and_then(respond);
                 self.plan.stale.extend(response.map(|response| (filter.clone(), response)));
             }
@@ -175,10 +174,9 @@ impl Intercepted {
         let mut skips_handler = false;
         for (index, failure) in plan.failures.iter().enumerate().filter(|(_, one)| one.is_before) {
             let earlier = &plan.failures[..index];
-            let mut selection =
-                Selection::new(&core, &context, &failure.filter, earlier, failure.error);
+            let mut selection = select(&core, &context, &failure.filter, earlier, failure.error);
             selection.removes = true;
-            errors::fail(&mut request, &mut selection);
+            entries::fail(&mut request, &mut selection);
             skips_handler |= failure.is_whole || selection.kept == 0;
         }
         let expects_response = !matches!(&request, RequestBody::Produce(one) if one.acks == 0);
@@ -212,13 +210,13 @@ impl Plan {
         };
         if let Some(response) = &mut response {
             for (filter, stale) in self.stale.into_iter().rev() {
-                metadata::merge_stale(response, stale, &filter);
+                stale::merge(response, stale, &filter);
             }
         }
         // Nothing hits after a whole failure, so it comes first here.
         for failure in self.failures.into_iter().rev() {
             match &mut response {
-                Some(response) if !failure.is_whole => merge::merge(response, failure.response),
+                Some(response) if !failure.is_whole => entries::merge(response, failure.response),
                 _ => response = Some(failure.response),
             }
         }

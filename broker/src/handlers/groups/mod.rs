@@ -55,13 +55,14 @@ pub(super) fn handle(
             let group = group_of(&request).unwrap_or_default().to_owned();
             let reply = Box::new(move |response| reply(Outcome::Answer(response)));
             let partition = core.groups.partition_of(&group);
-            core.groups.request(partition, &caller(context), version, request, reply);
+            let access = core.access(context, request.api_key());
+            core.groups.request_as(access, partition, &caller(context), version, request, reply);
         }
     }
 }
 
 /// The group id of a single-group request.
-fn group_of(request: &RequestBody) -> Option<&str> {
+pub(super) fn group_of(request: &RequestBody) -> Option<&str> {
     Some(match request {
         RequestBody::JoinGroup(request) => &request.group_id,
         RequestBody::SyncGroup(request) => &request.group_id,

@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn. If any partition does not exist, none is added: unknown partitions get
-//! `UNKNOWN_TOPIC_OR_PARTITION` and the rest `OPERATION_NOT_ATTEMPTED`.
+//! AddPartitionsToTxn. If any partition is denied or does not exist, none is added, and the others
+//! get `OPERATION_NOT_ATTEMPTED`. Only brokers may add partitions of internal topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,11 +11,13 @@ use protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use protocol::{ErrorCode, ResponseBody};
+use protocol::{ApiKey, ErrorCode, ResponseBody};
+use security::acl::{Operation, ResourceType};
 
 use super::{error_for_version, producer};
+use crate::core::internal_topics::INTERNAL_TOPICS;
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, Outcome, Responder};
+use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The first inter-broker version, which batches transactions.
 const FIRST_BATCHED: i16 = 4;
@@ -37,10 +39,11 @@ struct Gather {
 
 pub(super) fn handle(
     core: &Arc<Broker>,
-    version: i16,
+    context: &CallContext,
     request: AddPartitionsToTxnRequest,
     reply: Responder,
 ) {
+    let version = context.api_version;
     if version >= FIRST_BATCHED {
         return batched(core, request, reply);
     }
@@ -61,7 +64,14 @@ pub(super) fn handle(
         };
         reply(Outcome::Answer(response.into()));
     };
-    submit(core, part, false, finish);
+    let access = core.access(context, ApiKey::AddPartitionsToTxn);
+    let may_write = |topic: &str| {
+        !INTERNAL_TOPICS.contains(&topic)
+            && access
+                .as_ref()
+                .is_none_or(|one| one.authorize(Operation::Write, ResourceType::Topic, topic))
+    };
+    submit(core, part, false, &may_write, finish);
 }
 
 fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Responder) {
@@ -85,7 +95,7 @@ fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Respon
             topics: transaction.topics,
         };
         let gather = gather.clone();
-        submit(core, part, true, move |results| {
+        submit(core, part, true, &|_| true, move |results| {
             let mut gathered = gather.lock();
             gathered.results[at].topic_results = results;
             gathered.missing -= 1;
@@ -109,10 +119,11 @@ fn submit(
     core: &Arc<Broker>,
     part: Part,
     raises_epoch: bool,
+    may_write: &dyn Fn(&str) -> bool,
     finish: impl FnOnce(Vec<AddPartitionsToTxnTopicResult>) + Send + 'static,
 ) {
     let Part { id, producer, verify_only, topics } = part;
-    let partitions = match existing(&core.metadata(), &topics) {
+    let partitions = match existing(&core.metadata(), &topics, may_write) {
         Ok(partitions) => partitions,
         Err(refused) => return finish(refused),
     };
@@ -131,13 +142,14 @@ fn submit(
     core.transactions.request(&id, request, on_response);
 }
 
-/// Returns the sorted, deduplicated partitions, or error results for all if any is unknown.
+/// Returns the sorted, deduplicated partitions, or error results for all if any has an error.
 ///
 /// Topic names are copied per partition only after that check. Otherwise a long name, sent once,
 /// could be multiplied by an arbitrary partition count.
 fn existing(
     metadata: &MetadataCache,
     topics: &[AddPartitionsToTxnTopic],
+    may_write: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<TxnPartition>, Vec<AddPartitionsToTxnTopicResult>> {
     let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in topics {
@@ -147,14 +159,19 @@ fn existing(
         let topic = metadata.image.topic_by_name(name);
         topic.is_some_and(|topic| topic.partitions.contains_key(index))
     };
-    if named.iter().all(|(name, indexes)| indexes.iter().all(|index| exists(name, index))) {
+    let is_valid = |name: &str, indexes: &BTreeSet<i32>| {
+        (indexes.is_empty() || may_write(name)) && indexes.iter().all(|index| exists(name, index))
+    };
+    if named.iter().all(|(name, indexes)| is_valid(name, indexes)) {
         let each = named.into_iter().flat_map(|(name, indexes)| {
             indexes.into_iter().map(move |index| (name.to_owned(), index))
         });
         return Ok(each.collect());
     }
     let refused = named.into_iter().map(|(name, indexes)| {
+        let is_denied = !may_write(name);
         let results = indexes.into_iter().map(|index| match exists(name, &index) {
+            _ if is_denied => result_of(index, ErrorCode::TopicAuthorizationFailed),
             true => result_of(index, ErrorCode::OperationNotAttempted),
             false => result_of(index, ErrorCode::UnknownTopicOrPartition),
         });

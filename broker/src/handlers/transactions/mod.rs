@@ -24,7 +24,7 @@ use coordinator::transactions::{ProducerIdAndEpoch, TxnRequest, TxnResponse};
 use protocol::messages::{EndTxnRequest, EndTxnResponse, WriteTxnMarkersRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
 
-use crate::core::{Broker, Responder};
+use crate::core::{Broker, CallContext, Responder};
 
 /// The first EndTxn version that bumps the epoch.
 const FIRST_WITH_EPOCH_BUMP: i16 = 5;
@@ -32,10 +32,16 @@ const FIRST_WITH_EPOCH_BUMP: i16 = 5;
 const FIRST_WITH_FENCED: i16 = 2;
 
 /// Routes a transaction request to its handler.
-pub(super) fn handle(core: &Arc<Broker>, version: i16, request: RequestBody, reply: Responder) {
+pub(super) fn handle(
+    core: &Arc<Broker>,
+    context: &CallContext,
+    request: RequestBody,
+    reply: Responder,
+) {
+    let version = context.api_version;
     match request {
         RequestBody::AddPartitionsToTxn(request) => {
-            add_partitions::handle(core, version, request, reply)
+            add_partitions::handle(core, context, request, reply)
         }
         RequestBody::AddOffsetsToTxn(request) => offsets::add(core, version, request, reply),
         RequestBody::EndTxn(request) => end(core, version, request, reply),

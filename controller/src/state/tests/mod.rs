@@ -14,6 +14,7 @@ mod mutation_quota;
 mod random;
 mod reassignment;
 mod recovery;
+mod security;
 mod stalls;
 mod topics;
 

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use protocol::records::Codec;
 use protocol::{ErrorCode, LeaderEpoch, RequestBody, ResponseBody, TopicPartition};
 use replication::time::Instant;
+use security::acl::Access;
 
 use super::runtime::Runtime;
 use crate::core::host::Host;
@@ -164,10 +165,25 @@ impl GroupCoordinator {
         request: RequestBody,
         reply: GroupReply,
     ) {
-        match self.validate(version, &request) {
-            Some(rejection) => reply(rejection),
-            None => self.submit(partition, caller, version, request, None, reply),
+        self.request_as(None, partition, caller, version, request, reply);
+    }
+
+    /// Like [`Self::request`]. If the request makes the group resolve its regular expressions, they
+    /// match only the topics that `access` may describe.
+    pub(crate) fn request_as(
+        &self,
+        access: Option<Access>,
+        partition: Option<i32>,
+        caller: &Caller,
+        version: i16,
+        request: RequestBody,
+        reply: GroupReply,
+    ) {
+        if let Some(rejection) = self.validate(version, &request) {
+            return reply(rejection);
         }
+        let topics = TopicsView { access, ..self.topics() };
+        self.submit((partition, topics), caller, version, request, None, reply);
     }
 
     /// The response to an invalid request, whichever broker is its group's coordinator.
@@ -177,7 +193,7 @@ impl GroupCoordinator {
 
     fn submit(
         &self,
-        partition: Option<i32>,
+        (partition, topics): (Option<i32>, TopicsView),
         caller: &Caller,
         version: i16,
         request: RequestBody,
@@ -190,7 +206,7 @@ impl GroupCoordinator {
             }
             return;
         };
-        self.runtime.run(&handle, &self.topics(), |shard, context| {
+        self.runtime.run(&handle, &topics, |shard, context| {
             shard.on_request(caller, version, request, verified, reply, context);
         });
     }
@@ -248,6 +264,7 @@ impl GroupCoordinator {
             node: self.replicas.node(),
             metadata: self.replicas.metadata(),
             version: self.seen.lock().version,
+            access: None,
         }
     }
 

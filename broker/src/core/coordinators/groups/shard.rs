@@ -82,6 +82,18 @@ impl GroupShard {
         let output =
             self.machine.on_request(token, caller, version, request, context.metadata, context.now);
         self.apply(output, context);
+        // A request schedules regex resolution as a timer that is due at once. Run it while the
+        // member's permissions are known; a later tick would match every topic.
+        if context.metadata.access.is_some() {
+            self.run_due_timers(context);
+        }
+    }
+
+    fn run_due_timers(&mut self, context: &mut Context<'_, Self>) {
+        if self.next_deadline().is_some_and(|at| at <= context.now.monotonic) {
+            let output = self.machine.on_tick(context.metadata, context.now);
+            self.apply(output, context);
+        }
     }
 
     /// Appends a transaction marker, and commits or aborts the offsets that it covers.
@@ -188,10 +200,7 @@ impl Shard for GroupShard {
     }
 
     fn on_tick(&mut self, context: &mut Context<'_, Self>) {
-        if self.next_deadline().is_some_and(|at| at <= context.now.monotonic) {
-            let output = self.machine.on_tick(context.metadata, context.now);
-            self.apply(output, context);
-        }
+        self.run_due_timers(context);
         context.expire(|delayed, context| {
             delayed.fail(append_error(ErrorCode::RequestTimedOut), context);
             None

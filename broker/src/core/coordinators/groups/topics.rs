@@ -5,6 +5,7 @@ use std::sync::Arc;
 use controller::{ConfigCatalogue, ConfigResource, ConfigResourceType};
 use coordinator::Topics;
 use protocol::{NodeId, Uuid};
+use security::acl::{Access, Operation, ResourceType};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::settings::dynamic_value;
@@ -15,6 +16,8 @@ pub(super) struct TopicsView {
     pub(super) metadata: Arc<MetadataCache>,
     /// Incremented when topics or partitions are created or deleted.
     pub(super) version: u64,
+    /// The permissions of the requesting member, which limit what regular expressions match.
+    pub(super) access: Option<Access>,
 }
 
 impl Topics for TopicsView {
@@ -40,7 +43,12 @@ impl Topics for TopicsView {
     }
 
     fn names(&self) -> Vec<String> {
-        self.metadata.image.topics_by_name().map(|topic| topic.name.to_string()).collect()
+        let names = self.metadata.image.topics_by_name().map(|topic| topic.name.to_string());
+        let access = self.access.as_ref();
+        let is_visible = |name: &String| {
+            access.is_none_or(|one| one.allows(Operation::Describe, ResourceType::Topic, name))
+        };
+        names.filter(is_visible).collect()
     }
 
     fn version(&self) -> u64 {

@@ -64,7 +64,7 @@ impl GroupCoordinator {
         verified: Option<Verified>,
         reply: GroupReply,
     ) {
-        self.submit(Some(partition), caller, version, request, verified, reply);
+        self.submit((Some(partition), self.topics()), caller, version, request, verified, reply);
     }
 
     /// Writes a marker and calls `reply` when it is committed or has failed.

@@ -1,7 +1,7 @@
-//! Errors and stale entries in Metadata and DescribeTopicPartitions responses.
+//! Errors in Metadata and DescribeTopicPartitions responses.
 //!
 //! These requests name topics, or ask for all of them, and their responses list partitions. A
-//! filter therefore also matches the topics and partitions that the broker knows.
+//! selection therefore also matches the topics and partitions that the broker knows.
 
 use std::sync::Arc;
 
@@ -9,24 +9,20 @@ use protocol::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, MetadataRequest,
     MetadataResponse,
 };
-use protocol::{ErrorCode, RequestBody, ResponseBody};
+use protocol::{ApiKey, ErrorCode};
+use security::acl::{Operation, ResourceType};
 
-use super::merge::upsert;
-use super::selection::{Entry, Selection, append, names_entries};
-use crate::core::client_faults::Filter;
-use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, CallContext};
-use crate::handlers::{describe_topic_partitions, metadata};
+use super::{Entry, Selection, append, upsert};
 
 /// The first Metadata version with a top-level error.
 const FIRST_WITH_ERROR: i16 = 13;
 
-/// Fails a topic, or the partition of it that the filter names. Evaluates to the result, if any.
+/// Fails a topic, or the partition of it that the selection names. Evaluates to the result, if any.
 macro_rules! fail_topic {
     ($selection:ident, $name:expr => $results:expr) => {{
         let name: &str = $name;
         let known = $selection.metadata.image.topic_by_name(name);
-        let index = $selection.filter.partition;
+        let index = $selection.partition;
         let index =
             index.filter(|index| known.is_some_and(|one| one.partitions.contains_key(index)));
         let topic_id = known.map(|topic| topic.id).unwrap_or_default();
@@ -63,8 +59,13 @@ macro_rules! merge_topic {
     };
 }
 
+/// The topics that the client would get by requesting all of them.
 fn all_topics(s: &Selection<'_>) -> Vec<Arc<str>> {
-    s.metadata.image.topics_by_name().map(|topic| topic.name.clone()).collect()
+    let mut names: Vec<_> = s.metadata.image.topics_by_name().map(|one| one.name.clone()).collect();
+    if let Some(access) = s.core.access(s.context, ApiKey::Metadata) {
+        names.retain(|name| access.allows(Operation::Describe, ResourceType::Topic, name));
+    }
+    names
 }
 
 /// Only `REBOOTSTRAP_REQUIRED` is a top-level error (KIP-1102).
@@ -151,65 +152,4 @@ pub(super) fn merge_page(
         &|into, from| merge_topic!(into, from),
     );
     into.topics.truncate(on_page);
-}
-
-/// The response that a broker with `old` metadata would send.
-pub(super) fn stale(
-    core: &Broker,
-    context: &CallContext,
-    request: &RequestBody,
-    old: &MetadataCache,
-) -> Option<ResponseBody> {
-    match request {
-        RequestBody::Metadata(request) => {
-            Some(metadata::describe_from(core, context, request, old, &mut Vec::new()).into())
-        }
-        RequestBody::DescribeTopicPartitions(request) => {
-            Some(describe_topic_partitions::describe_from(core, context, request, old).into())
-        }
-        _ => None,
-    }
-}
-
-/// Replaces the topics or partitions of `response` that `filter` selects with their old state.
-pub(super) fn merge_stale(response: &mut ResponseBody, stale: ResponseBody, filter: &Filter) {
-    macro_rules! merge_topics {
-        ($into:ident, $from:ident) => {{
-            let is_selected =
-                |name: &Option<String>| filter.topic.is_none() || filter.topic == *name;
-            $from.topics.retain(|topic| is_selected(&topic.name));
-            let Some(index) = filter.partition else {
-                $into.topics.retain(|topic| !is_selected(&topic.name));
-                return $into.topics.extend($from.topics);
-            };
-            let on_page = $into.topics.len();
-            upsert(
-                &mut $into.topics,
-                $from.topics,
-                &|topic| topic.name.clone().unwrap_or_default(),
-                &|into, from| {
-                    let old = from.partitions.into_iter().find(|one| one.partition_index == index);
-                    let new = into.partitions.iter_mut().find(|one| one.partition_index == index);
-                    if let (Some(old), Some(new)) = (old, new) {
-                        *new = old;
-                    }
-                },
-            );
-            $into.topics.truncate(on_page);
-        }};
-    }
-    match (response, stale) {
-        (response, stale) if !names_entries(filter) => *response = stale,
-        (ResponseBody::Metadata(into), ResponseBody::Metadata(mut from)) => {
-            // An old leader is of no use to a client without its address.
-            from.brokers.retain(|old| into.brokers.iter().all(|new| new.node_id != old.node_id));
-            into.brokers.append(&mut from.brokers);
-            merge_topics!(into, from);
-        }
-        (
-            ResponseBody::DescribeTopicPartitions(into),
-            ResponseBody::DescribeTopicPartitions(mut from),
-        ) => merge_topics!(into, from),
-        _ => {}
-    }
 }

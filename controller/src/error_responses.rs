@@ -1,39 +1,34 @@
-//! Error responses for requests that could not be forwarded to the controller. The error is set at
-//! the top level, on each item, or both, depending on the API.
+//! Error responses for forwarded requests that were denied or did not reach the controller. The
+//! error is set at the top level, on each item, or both, depending on the API.
 
 use protocol::messages::alter_client_quotas_response as quotas;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as AlterResult;
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
+use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use protocol::messages::create_acls_response::AclCreationResult;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as IncrementalResult;
 use protocol::messages::{
     AddRaftVoterResponse, AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest,
     AlterConfigsResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-    ApiVersionsResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
-    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeQuorumResponse,
-    ElectLeadersRequest, ElectLeadersResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, ListPartitionReassignmentsResponse, RemoveRaftVoterResponse,
-    UnregisterBrokerResponse, UnregisterControllerResponse, UpdateFeaturesResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiVersionsResponse,
+    CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    ListPartitionReassignmentsResponse, RemoveRaftVoterResponse, UnregisterBrokerResponse,
+    UnregisterControllerResponse, UpdateFeaturesResponse,
 };
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use crate::core::host::CallError;
-
-/// The client-facing error code for a failed controller call.
-pub(super) fn code_of(error: &CallError) -> ErrorCode {
-    match error {
-        CallError::TimedOut => ErrorCode::RequestTimedOut,
-        CallError::Failed(_) => ErrorCode::UnknownServerError,
-    }
-}
-
 /// Builds a response that fails all of `request` with `error`.
-pub(super) fn response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
+pub fn response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
     match request {
         RequestBody::CreateTopics(request) => create_topics(request, error).into(),
         RequestBody::DeleteTopics(request) => delete_topics(request, version, error).into(),
@@ -85,6 +80,19 @@ pub(super) fn response(request: &RequestBody, version: i16, error: ErrorCode) ->
             ..Default::default()
         }
         .into(),
+        RequestBody::CreateAcls(request) => {
+            let (error_code, error_message) = (error.code(), message(error));
+            let result = AclCreationResult { error_code, error_message, ..Default::default() };
+            let results = vec![result; request.creations.len()];
+            CreateAclsResponse { results, ..Default::default() }.into()
+        }
+        RequestBody::DeleteAcls(request) => {
+            let (error_code, error_message) = (error.code(), message(error));
+            let result = DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
+            let filter_results = vec![result; request.filters.len()];
+            DeleteAclsResponse { filter_results, ..Default::default() }.into()
+        }
+        RequestBody::AlterUserScramCredentials(request) => alter_credentials(request, error).into(),
         // The network layer rejects unsupported APIs before they get here.
         _ => ApiVersionsResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
@@ -98,6 +106,7 @@ fn message(error: ErrorCode) -> Option<String> {
     Some(
         match error {
             ErrorCode::RequestTimedOut => "timed out waiting for the controller",
+            ErrorCode::ClusterAuthorizationFailed => "the client lacks permission on the cluster",
             _ => "failed to forward the request to the controller",
         }
         .to_owned(),
@@ -223,6 +232,23 @@ fn alter_client_quotas(
     AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
 }
 
+fn alter_credentials(
+    request: &AlterUserScramCredentialsRequest,
+    error: ErrorCode,
+) -> AlterUserScramCredentialsResponse {
+    let mut users: Vec<&String> = request.deletions.iter().map(|one| &one.name).collect();
+    users.extend(request.upsertions.iter().map(|one| &one.name));
+    users.sort_unstable();
+    users.dedup();
+    let results = users.into_iter().map(|user| AlterUserScramCredentialsResult {
+        user: user.clone(),
+        error_code: error.code(),
+        error_message: message(error),
+        ..Default::default()
+    });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}
+
 fn reassign(
     request: &AlterPartitionReassignmentsRequest,
     error: ErrorCode,
@@ -260,8 +286,8 @@ mod tests {
     use protocol::messages::delete_topics_request::DeleteTopicState;
     use protocol::messages::elect_leaders_request::TopicPartitions;
     use protocol::messages::{
-        AddRaftVoterRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
-        RemoveRaftVoterRequest, UpdateFeaturesRequest,
+        AddRaftVoterRequest, CreateAclsRequest, DeleteAclsRequest, DescribeQuorumRequest,
+        ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest,
     };
 
     use super::*;
@@ -321,6 +347,13 @@ mod tests {
             AddRaftVoterRequest::default().into(),
             RemoveRaftVoterRequest::default().into(),
             UpdateFeaturesRequest::default().into(),
+            CreateAclsRequest { creations: vec![Default::default()], ..Default::default() }.into(),
+            DeleteAclsRequest { filters: vec![Default::default()], ..Default::default() }.into(),
+            AlterUserScramCredentialsRequest {
+                deletions: vec![Default::default()],
+                ..Default::default()
+            }
+            .into(),
         ]
     }
 

@@ -1,20 +1,14 @@
 //! The entries of each API's requests, and the fields that carry their errors.
 
+use controller::ConfigResourceType;
 use protocol::messages::*;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use super::selection::{Entry, Selection, append};
-use super::{fetch, metadata};
+use super::{Entry, Selection, append, fetch, metadata, security_apis};
 use crate::handlers::describe_log_dirs;
 
-const TOPIC_RESOURCE: i8 = 2;
-const GROUP_RESOURCE: i8 = 32;
 /// The FindCoordinator key type of groups.
 const GROUP_KEY: i8 = 0;
-
-fn message() -> Option<String> {
-    Some("injected by a client fault".to_owned())
-}
 
 /// A response with these fields.
 macro_rules! response {
@@ -75,7 +69,10 @@ macro_rules! fail_partitions {
 
 /// Visits the entries of `request`, and returns a response in which the selected ones have failed.
 /// Returns `None` for an API that brokers do not serve.
-pub(super) fn fail(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBody> {
+pub(in crate::handlers) fn fail(
+    request: &mut RequestBody,
+    s: &mut Selection<'_>,
+) -> Option<ResponseBody> {
     partitions(request, s)
         .or_else(|| topics_and_configs(request, s))
         .or_else(|| offsets(request, s))
@@ -83,6 +80,7 @@ pub(super) fn fail(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<R
         .or_else(|| transactions(request, s))
         .or_else(|| replica_administration(request, s))
         .or_else(|| cluster(request, s))
+        .or_else(|| security_apis::fail(request, s))
 }
 
 fn partitions(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBody> {
@@ -92,7 +90,7 @@ fn partitions(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<Respon
             let mut response = ProduceResponse::default();
             fail_partitions!(s, None, request.topic_data, name or topic_id, partition_data.index
                 => response.responses, name, partition_responses.index,
-                error_code = code, error_message = message(), base_offset = -1);
+                error_code = code, error_message = s.message(), base_offset = -1);
             response.into()
         }
         RequestBody::Fetch(request) => fetch::fail(request, s).into(),
@@ -121,7 +119,7 @@ fn partitions(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<Respon
             let mut response = DescribeProducersResponse::default();
             fail_partitions!(s, None, request.topics, name, partition_indexes
                 => response.topics, name, partitions.partition_index,
-                error_code = code, error_message = message());
+                error_code = code, error_message = s.message());
             response.into()
         }
         _ => return None,
@@ -129,10 +127,10 @@ fn partitions(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<Respon
 }
 
 fn resource(resource_type: i8, name: &str) -> Entry<'_> {
-    match resource_type {
-        TOPIC_RESOURCE => Entry::topic(name),
-        GROUP_RESOURCE => Entry::group(name),
-        _ => Entry::default(),
+    match ConfigResourceType::from_code(resource_type) {
+        Some(ConfigResourceType::Topic) => Entry::topic(name),
+        Some(ConfigResourceType::Group) => Entry::group(name),
+        kind => Entry { is_cluster: kind.is_some(), ..Entry::default() },
     }
 }
 
@@ -141,7 +139,7 @@ fn topics_and_configs(request: &mut RequestBody, s: &mut Selection<'_>) -> Optio
         ($request:ident => $type:ident.$results:ident) => {{
             let mut response = $type::default();
             fail_items!(s, one in $request.resources, resource(one.resource_type, &one.resource_name)
-                => response.$results, error_message = message(),
+                => response.$results, error_message = s.message(),
                 resource_type = one.resource_type, resource_name = one.resource_name.clone());
             response.into()
         }};
@@ -150,25 +148,25 @@ fn topics_and_configs(request: &mut RequestBody, s: &mut Selection<'_>) -> Optio
         RequestBody::CreateTopics(request) => {
             let mut response = CreateTopicsResponse::default();
             fail_items!(s, topic in request.topics, Entry::topic(&topic.name)
-                => response.topics, name = topic.name.clone(), error_message = message());
+                => response.topics, name = topic.name.clone(), error_message = s.message());
             response.into()
         }
         RequestBody::CreatePartitions(request) => {
             let mut response = CreatePartitionsResponse::default();
             fail_items!(s, topic in request.topics, Entry::topic(&topic.name)
-                => response.results, name = topic.name.clone(), error_message = message());
+                => response.results, name = topic.name.clone(), error_message = s.message());
             response.into()
         }
         RequestBody::DeleteTopics(request) => {
             let mut response = DeleteTopicsResponse::default();
             fail_items!(s, name in request.topic_names, Entry::topic(name)
-                => response.responses, name = Some(name.clone()), error_message = message());
+                => response.responses, name = Some(name.clone()), error_message = s.message());
             let metadata = s.metadata.clone();
             let by_id = |id| metadata.image.topic_name(id).map(|name| &**name);
             fail_items!(s, topic in request.topics,
                 Entry { topic: topic.name.as_deref().or(by_id(topic.topic_id)), ..Entry::default() }
                 => response.responses,
-                name = topic.name.clone(), topic_id = topic.topic_id, error_message = message());
+                name = topic.name.clone(), topic_id = topic.topic_id, error_message = s.message());
             response.into()
         }
         RequestBody::DescribeConfigs(request) => {
@@ -270,7 +268,7 @@ fn groups(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBo
         RequestBody::LeaveGroup(request) => fail_group!(request => LeaveGroupResponse),
         RequestBody::AddOffsetsToTxn(request) => fail_group!(request => AddOffsetsToTxnResponse),
         RequestBody::ConsumerGroupHeartbeat(request) => {
-            fail_group!(request => ConsumerGroupHeartbeatResponse, error_message = message())
+            fail_group!(request => ConsumerGroupHeartbeatResponse, error_message = s.message())
         }
         RequestBody::DescribeGroups(request) => {
             let mut response = DescribeGroupsResponse::default();
@@ -281,13 +279,13 @@ fn groups(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBo
         RequestBody::ConsumerGroupDescribe(request) => {
             let mut response = ConsumerGroupDescribeResponse::default();
             fail_items!(s, group in request.group_ids, Entry::group(group)
-                => response.groups, group_id = group.clone(), error_message = message());
+                => response.groups, group_id = group.clone(), error_message = s.message());
             response.into()
         }
         RequestBody::DeleteGroups(request) => {
             let mut response = DeleteGroupsResponse::default();
             fail_items!(s, group in request.groups_names, Entry::group(group)
-                => response.results, group_id = group.clone(), error_message = message());
+                => response.results, group_id = group.clone(), error_message = s.message());
             response.into()
         }
         _ => return None,
@@ -305,10 +303,10 @@ fn find_coordinator(
         fail_items!(s, key in request.coordinator_keys,
             if is_group { Entry::group(key) } else { Entry::default() }
             => response.coordinators,
-            key = key.clone(), node_id = -1, port = -1, error_message = message());
+            key = key.clone(), node_id = -1, port = -1, error_message = s.message());
     } else {
         s.take_whole(if is_group { Entry::group(&request.key) } else { Entry::default() });
-        (response.error_code, response.error_message) = (s.error.code(), message());
+        (response.error_code, response.error_message) = (s.error.code(), s.message());
         (response.node_id, response.port) = (-1, -1);
     }
     response
@@ -347,9 +345,9 @@ fn transactions(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<Resp
         }
         RequestBody::DescribeTransactions(request) => {
             let mut response = DescribeTransactionsResponse::default();
-            fail_items!(s, id in request.transactional_ids, Entry::default()
+            fail_items!(s, id in request.transactional_ids,
+                Entry { transactional_id: Some(id), ..Entry::default() }
                 => response.transaction_states, transactional_id = id.clone());
-            s.is_whole = true;
             response.into()
         }
         _ => return None,
@@ -367,7 +365,7 @@ fn replica_administration(
             if let Some(topics) = &mut request.topic_partitions {
                 fail_partitions!(s, None, topics, topic, partitions
                     => response.replica_election_results, topic, partition_result.partition_id,
-                    error_code = code, error_message = message());
+                    error_code = code, error_message = s.message());
             }
             if s.version >= 1 && s.fails_above(0, Entry::default()) {
                 (response.error_code, s.is_whole) = (code, true);
@@ -382,9 +380,10 @@ fn replica_administration(
             );
             fail_partitions!(s, None, request.topics, name, partitions.partition_index
                 => response.responses, name, partitions.partition_index,
-                error_code = code, error_message = message());
+                error_code = code, error_message = s.message());
             if s.fails_above(0, Entry::default()) {
-                (response.error_code, response.error_message, s.is_whole) = (code, message(), true);
+                (response.error_code, response.error_message, s.is_whole) =
+                    (code, s.message(), true);
             }
             response.into()
         }
@@ -396,7 +395,7 @@ fn replica_administration(
             response!(
                 ListPartitionReassignmentsResponse,
                 error_code = code,
-                error_message = message()
+                error_message = s.message()
             )
             .into()
         }
@@ -442,7 +441,7 @@ fn cluster(request: &RequestBody, s: &mut Selection<'_>) -> Option<ResponseBody>
     let code = s.error.code();
     macro_rules! with_message {
         ($type:ident $(, $field:ident = $value:expr)*) => {
-            response!($type, error_code = code, error_message = message() $(, $field = $value)*)
+            response!($type, error_code = code, error_message = s.message() $(, $field = $value)*)
                 .into()
         };
     }
@@ -498,7 +497,7 @@ fn alter_client_quotas(
     for entry in &request.entries {
         s.take(Entry::default());
         let result = append(&mut response.entries);
-        (result.error_code, result.error_message) = (s.error.code(), message());
+        (result.error_code, result.error_message) = (s.error.code(), s.message());
         for part in &entry.entity {
             let entity = append(&mut result.entity);
             entity.entity_type = part.entity_type.clone();

@@ -1,4 +1,4 @@
-//! Combines injected errors with a handler's response. A failed entry replaces the handler's result
+//! Combines failed entries with a handler's response. A failed entry replaces the handler's result
 //! for the same entry, or is added if the handler never saw it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ macro_rules! merge_partitions {
 }
 
 /// Merges `failed` into `response`.
-pub(super) fn merge(response: &mut ResponseBody, failed: ResponseBody) {
+pub(in crate::handlers) fn merge(response: &mut ResponseBody, failed: ResponseBody) {
     use ResponseBody::*;
     macro_rules! merge_resources {
         ($into:expr, $from:expr) => {
@@ -106,6 +106,10 @@ fn merge_coordinator_response(response: &mut ResponseBody, failed: ResponseBody)
         (DeleteGroups(into), DeleteGroups(from)) => {
             replace(&mut into.results, from.results, |group| group.group_id.clone());
         }
+        (DescribeTransactions(into), DescribeTransactions(from)) => {
+            let (into, from) = (&mut into.transaction_states, from.transaction_states);
+            replace(into, from, |one| one.transactional_id.clone());
+        }
         (OffsetCommit(into), OffsetCommit(from)) => {
             merge_partitions!(into.topics, from.topics, name or topic_id, partitions.partition_index);
         }
@@ -167,7 +171,7 @@ fn replace<T>(into: &mut Vec<T>, from: Vec<T>, key: fn(&T) -> String) {
 }
 
 /// Combines each element of `from` with the one in `into` that has its key, or else appends it.
-pub(super) fn upsert<T>(
+pub(in crate::handlers) fn upsert<T>(
     into: &mut Vec<T>,
     from: Vec<T>,
     key: &dyn Fn(&T) -> String,

@@ -1,0 +1,71 @@
+//! Stale entries in Metadata and DescribeTopicPartitions responses.
+
+use protocol::{RequestBody, ResponseBody};
+
+use super::selection::names_entries;
+use crate::core::client_faults::Filter;
+use crate::core::metadata_cache::MetadataCache;
+use crate::core::{Broker, CallContext};
+use crate::handlers::entries::upsert;
+use crate::handlers::{describe_topic_partitions, metadata};
+
+/// The response that a broker with `old` metadata would send.
+pub(super) fn response(
+    core: &Broker,
+    context: &CallContext,
+    request: &RequestBody,
+    old: &MetadataCache,
+) -> Option<ResponseBody> {
+    match request {
+        RequestBody::Metadata(request) => {
+            Some(metadata::describe_from(core, context, request, old, &mut Vec::new()).into())
+        }
+        RequestBody::DescribeTopicPartitions(request) => {
+            Some(describe_topic_partitions::describe_from(core, context, request, old).into())
+        }
+        _ => None,
+    }
+}
+
+/// Replaces the topics or partitions of `response` that `filter` selects with their old state.
+pub(super) fn merge(response: &mut ResponseBody, stale: ResponseBody, filter: &Filter) {
+    macro_rules! merge_topics {
+        ($into:ident, $from:ident) => {{
+            let is_selected =
+                |name: &Option<String>| filter.topic.is_none() || filter.topic == *name;
+            $from.topics.retain(|topic| is_selected(&topic.name));
+            let Some(index) = filter.partition else {
+                $into.topics.retain(|topic| !is_selected(&topic.name));
+                return $into.topics.extend($from.topics);
+            };
+            let on_page = $into.topics.len();
+            upsert(
+                &mut $into.topics,
+                $from.topics,
+                &|topic| topic.name.clone().unwrap_or_default(),
+                &|into, from| {
+                    let old = from.partitions.into_iter().find(|one| one.partition_index == index);
+                    let new = into.partitions.iter_mut().find(|one| one.partition_index == index);
+                    if let (Some(old), Some(new)) = (old, new) {
+                        *new = old;
+                    }
+                },
+            );
+            $into.topics.truncate(on_page);
+        }};
+    }
+    match (response, stale) {
+        (response, stale) if !names_entries(filter) => *response = stale,
+        (ResponseBody::Metadata(into), ResponseBody::Metadata(mut from)) => {
+            // An old leader is of no use to a client without its address.
+            from.brokers.retain(|old| into.brokers.iter().all(|new| new.node_id != old.node_id));
+            into.brokers.append(&mut from.brokers);
+            merge_topics!(into, from);
+        }
+        (
+            ResponseBody::DescribeTopicPartitions(into),
+            ResponseBody::DescribeTopicPartitions(mut from),
+        ) => merge_topics!(into, from),
+        _ => {}
+    }
+}
