@@ -59,11 +59,16 @@ class Reader {
         return { marks: archive.partitions[this.#partition(request.view)].marks };
       case "partitions": {
         const { query = "", from = 0, count = 200 } = request;
-        const found = archive.partitions.map(({ summary }) => summary).filter(({ name }) => name.includes(query));
+        const found = archive.partitions
+          .map(({ summary }) => summary)
+          .filter(({ name }) => name.includes(query));
         return { total: found.length, from, partitions: found.slice(from, from + count) };
       }
       case "rule":
-        return archive.rules[request.id] ?? unsupported(`This file does not include the rule ${request.id}.`);
+        return (
+          archive.rules[request.id] ??
+          unsupported(`This file does not include the rule ${request.id}.`)
+        );
       default:
         return unsupported("This file is a recording. To change a run, start `highwater lab`.");
     }
@@ -71,7 +76,10 @@ class Reader {
 
   /** @param {View} [view] */
   #partition(view) {
-    return Math.max(0, this.archive.partitions.findIndex(({ summary }) => summary.name === view?.partition));
+    return Math.max(
+      0,
+      this.archive.partitions.findIndex(({ summary }) => summary.name === view?.partition),
+    );
   }
 
   /**
@@ -117,7 +125,10 @@ class Reader {
     const { run, events } = this.archive;
     /** @param {number} index */
     const time = (index) => events.at_us[ids[index]];
-    const index = direction > 0 ? countUpTo(ids.length, time, at_us) : countUpTo(ids.length, time, at_us - 1) - 1;
+    const index =
+      direction > 0
+        ? countUpTo(ids.length, time, at_us)
+        : countUpTo(ids.length, time, at_us - 1) - 1;
     if (index >= ids.length) return this.#show(run.end_us, view, "This is the end of the trace.");
     return this.#show(index < 0 ? run.start_us : time(index), view);
   }
@@ -205,7 +216,9 @@ function countUpTo(length, item, limit) {
  */
 function inflate(chunk) {
   const bytes = Uint8Array.from(atob(chunk), (character) => character.charCodeAt(0));
-  return new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"))).json();
+  return new Response(
+    new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip")),
+  ).json();
 }
 
 /** @param {string} message */

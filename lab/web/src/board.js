@@ -1,6 +1,6 @@
 // The rows of one partition: producers, replicas, consumers and the controller quorum.
 
-/** @import { ClientView, NodeView, PartitionView, ReplicaView } from "../api.js" */
+/** @import { ClientView, Frame, NodeView, PartitionView, ReplicaView } from "../api.js" */
 /** @import { Child, Props } from "./dom.js" */
 /** @import { Link } from "./links.js" */
 /** @import { Pane } from "./state.js" */
@@ -15,6 +15,12 @@ import { badge, button, clamp, icon, remaining, ring } from "./widgets.js";
 
 /** The number of producers, and of consumers, that are shown until the user asks for all. */
 const CLIENT_ROWS = 2;
+
+const MIN_ZOOM = 0.76;
+const BOARD_PADDING = 10;
+
+/** @type {WeakMap<HTMLElement, string>} What each board's zoom was computed for. */
+const fitted = new WeakMap();
 
 /** @param {Pane} pane */
 export function boardView(pane) {
@@ -36,7 +42,9 @@ export function boardView(pane) {
               { style: { "--replicas": partition.replicas.length } },
               watermark(partition),
               ruler(pane, partition),
-              partition.replicas.map((replica) => replicaRow(pane, partition, replica, links.get(rowOf(replica.node)))),
+              partition.replicas.map((replica) =>
+                replicaRow(pane, partition, replica, links.get(rowOf(replica.node))),
+              ),
             ),
             clientRows(pane, partition, "consumer", links),
           ]
@@ -53,13 +61,41 @@ export function boardView(pane) {
  */
 export function syncBoard(element, pane) {
   const board = find(".board", element);
-  if (board) drawLinks(board, pane.shown.frame);
+  if (!board) return;
+  fit(board, pane.shown.frame);
+  drawLinks(board, pane.shown.frame);
   const [track, cell] = [find(".ruler .track", element), find(".offset", element)];
   if (!track || !cell?.offsetWidth) return;
   const columns = clamp(Math.floor(track.offsetWidth / cell.offsetWidth - 0.3), 2, 200);
   if (columns === pane.columns) return;
   pane.columns = columns;
   refresh();
+}
+
+/**
+ * Shrinks a board that is a little too tall. Beyond that, it scrolls.
+ * @param {HTMLElement} board
+ * @param {Frame} frame
+ */
+function fit(board, { partition }) {
+  const { clientWidth, clientHeight } = /** @type {HTMLElement} */ (board.parentElement);
+  const parts = board.querySelectorAll(".row, .ghosts, .badge, .status").length;
+  const layout = JSON.stringify([
+    clientWidth,
+    clientHeight,
+    parts,
+    partition?.replicas.map((replica) => replica.disagreement),
+  ]);
+  if (fitted.get(board) === layout) return;
+  fitted.set(board, layout);
+  board.classList.add("measuring");
+  const zoom = clamp(
+    Math.floor(((clientHeight - BOARD_PADDING) / board.offsetHeight) * 50) / 50,
+    MIN_ZOOM,
+    1,
+  );
+  board.classList.remove("measuring");
+  board.style.setProperty("--zoom", String(zoom));
 }
 
 /** @param {Pane} pane */
@@ -86,16 +122,31 @@ function nodeElement(kind, pane, node, props, ...children) {
   if (!node || node.menu.length === 0 || pane.pinned) return h(`div.${kind}`, props, ...children);
   /** @param {MouseEvent} event */
   const click = (event) => {
-    const items = node.menu.map(({ label, hint, actions }) => ({ label, hint, choose: () => act(actions, pane) }));
+    const items = node.menu.map(({ label, hint, actions }) => ({
+      label,
+      hint,
+      choose: () => act(actions, pane),
+    }));
     const { partition } = pane.shown.frame;
-    const claimsToLead = partition?.replicas.some((replica) => replica.node === node.id && replica.role === "leader");
+    const claimsToLead = partition?.replicas.some(
+      (replica) => replica.node === node.id && replica.role === "leader",
+    );
     if (partition && claimsToLead && partition.leader !== node.id && node.state === "running") {
       const choose = () => act([produceAction(partition, node.id)], pane);
-      items.unshift({ label: "Produce to this broker", hint: "Acts like a producer with stale metadata.", choose });
+      items.unshift({
+        label: "Produce to this broker",
+        hint: "Acts like a producer with stale metadata.",
+        choose,
+      });
     }
     openMenu(event, node.label, items);
   };
-  return h(`button.${kind}`, { ...props, type: "button", "aria-haspopup": "menu", on: { click } }, ...children, icon("down"));
+  return h(
+    `button.${kind}`,
+    { ...props, type: "button", "aria-haspopup": "menu", on: { click } },
+    ...children,
+    icon("down"),
+  );
 }
 
 /** @param {NodeView | undefined} node */
@@ -105,7 +156,10 @@ function conditions(node) {
     node.state === "down" && badge("Down", "danger", "power"),
     node.state === "frozen" && badge("Frozen", "info", "frozen"),
     node.isolated && badge("Isolated", "danger", "blocked"),
-    node.fenced && badge("Fenced", "plain", undefined, { title: "The controller has not received its heartbeats" }),
+    node.fenced &&
+      badge("Fenced", "plain", undefined, {
+        title: "The controller has not received its heartbeats",
+      }),
     ...node.notes.map((note) => badge(note, "waiting")),
   ];
 }
@@ -113,10 +167,15 @@ function conditions(node) {
 /** @param {ReplicaView} replica */
 function membership({ in_isr, in_elr, lag }) {
   if (in_isr && lag) {
-    return badge([ring(lag), `ISR ${remaining(lag)}`], "waiting", undefined, { title: "Time until it leaves the in-sync replicas" });
+    return badge([ring(lag), `ISR ${remaining(lag)}`], "waiting", undefined, {
+      title: "Time until it leaves the in-sync replicas",
+    });
   }
   if (in_isr) return badge("In ISR", "ok", "check", { title: "In-sync replica" });
-  if (in_elr) return badge("In ELR", "info", undefined, { title: "Eligible leader replica: outside the ISR, but it has every committed record" });
+  if (in_elr)
+    return badge("In ELR", "info", undefined, {
+      title: "Eligible leader replica: outside the ISR, but it has every committed record",
+    });
   return badge("Not in ISR", "plain", "close", { title: "Not an in-sync replica" });
 }
 
@@ -135,7 +194,12 @@ function replicaRow(pane, partition, replica, link) {
   const disagreement = replica.disagreement ?? node?.disagreement ?? null;
   return h(
     "div.row.replica",
-    { key: replica.node, class: [blamed && `blamed ${explanation.tone}`, replica.stale && "stale", node?.state], role: "group", "aria-label": label },
+    {
+      key: replica.node,
+      class: [blamed && `blamed ${explanation.tone}`, replica.stale && "stale", node?.state],
+      role: "group",
+      "aria-label": label,
+    },
     linkLabel(pane, link),
     nodeElement(
       "card",
@@ -146,7 +210,12 @@ function replicaRow(pane, partition, replica, link) {
         "span.card-title",
         {},
         h("b", {}, label),
-        h("span.role", { title: replica.leader_epoch === null ? null : `Leader epoch ${replica.leader_epoch}` }, leads && icon("leader"), h("span", {}, node?.state === "down" ? "offline" : replica.role)),
+        h(
+          "span.role",
+          { title: replica.leader_epoch === null ? null : `Leader epoch ${replica.leader_epoch}` },
+          leads && icon("leader"),
+          h("span", {}, node?.state === "down" ? "offline" : replica.role),
+        ),
       ),
       h("span.badges", {}, membership(replica), conditions(node)),
     ),
@@ -163,8 +232,14 @@ function replicaRow(pane, partition, replica, link) {
 function clientRows(pane, partition, kind, links) {
   const clients = pane.shown.frame.clients.filter((client) => client.kind === kind);
   if (clients.length === 0) {
-    const [label, text] = kind === "producer" ? ["Producer", "Nothing sent yet"] : ["Consumer", "Nothing read yet"];
-    return h("div.row.client.idle", { class: [kind] }, h("div.card", {}, icon(kind), h("b", {}, label)), h("div.track", {}, h("span.status", {}, text)));
+    const [label, text] =
+      kind === "producer" ? ["Producer", "Nothing sent yet"] : ["Consumer", "Nothing read yet"];
+    return h(
+      "div.row.client.idle",
+      { class: [kind] },
+      h("div.card", {}, icon(kind), h("b", {}, label)),
+      h("div.track", {}, h("span.status", {}, text)),
+    );
   }
   const shown = state.allClients ? clients : clients.slice(0, CLIENT_ROWS);
   const toggle = () => update({ allClients: !state.allClients });
@@ -176,20 +251,32 @@ function clientRows(pane, partition, kind, links) {
       "div.row.client",
       { key: client.id, class: [kind], role: "group", "aria-label": client.label },
       linkLabel(pane, links.get(rowOf(client.id))),
-      h("div.card", { "data-row": rowOf(client.id), title: client.label }, icon(kind), h("b", {}, client.label)),
+      h(
+        "div.card",
+        { "data-row": rowOf(client.id), title: client.label },
+        icon(kind),
+        h("b", {}, client.label),
+      ),
       h(
         "div.track",
         {},
         offset !== null && position(client, partition.window),
         h(
           "span.status",
-          { class: [client.tone, offset !== null && (before ? "before" : "beside")], style: { "--at": clamp(offset ?? from, from, to - 1) - from }, title: client.text },
+          {
+            class: [client.tone, offset !== null && (before ? "before" : "beside")],
+            style: { "--at": clamp(offset ?? from, from, to - 1) - from },
+            title: client.text,
+          },
           client.parked ? ring(client.parked) : client.tone !== "info" && icon(client.tone),
           h("span", {}, client.text),
           client.read_committed && badge("read_committed", "plain"),
         ),
-        clients.length > CLIENT_ROWS && index === CLIENT_ROWS - 1 &&
-          button(state.allClients ? "Show fewer" : `${clients.length - CLIENT_ROWS} more`, toggle, { kind: "small more" }),
+        clients.length > CLIENT_ROWS &&
+          index === CLIENT_ROWS - 1 &&
+          button(state.allClients ? "Show fewer" : `${clients.length - CLIENT_ROWS} more`, toggle, {
+            kind: "small more",
+          }),
       ),
     );
   });
@@ -212,8 +299,11 @@ function quorumRow(pane, link) {
       pane,
       node,
       { key: node.id, class: [active && "leads"], title: node.disagreement ?? node.label },
-      h("b", {}, node.controller ? `Node ${node.id}` : node.label),
-      node.controller && node.state !== "down" && h("span.role", {}, active ? "active" : node.quorum_role),
+      node.controller && h("span.hidden-label", {}, "Controller "),
+      h("b", {}, node.controller ? node.id : node.label),
+      node.controller &&
+        node.state !== "down" &&
+        h("span.role", {}, active ? "active" : node.quorum_role),
       hasRow(node) ? node.state !== "running" && h("span.role", {}, node.state) : conditions(node),
       node.disagreement && [icon("differs"), h("span.hidden-label", {}, node.disagreement)],
     );
@@ -223,13 +313,27 @@ function quorumRow(pane, link) {
     "div.row.client.quorum",
     { role: "group", "aria-label": "Controller quorum" },
     linkLabel(pane, link),
-    h("div.card", { "data-row": QUORUM_ROW, title: quorum.text }, icon("quorum"), h("b", {}, "Controller")),
+    h(
+      "div.card",
+      { "data-row": QUORUM_ROW, title: quorum.text },
+      icon("quorum"),
+      h("b", {}, "Controllers"),
+    ),
     h(
       "div.track",
       {},
       nodes.filter((node) => node.controller).map(chip),
-      (quorum.tone === "waiting" || quorum.tone === "danger") && h("span.status", { class: [quorum.tone], title: quorum.text }, icon(quorum.tone), h("span", {}, quorum.text)),
-      others.length > 0 && [h("span.others", {}, partition ? "No replica" : "Brokers"), ...others.map(chip)],
+      (quorum.tone === "waiting" || quorum.tone === "danger") &&
+        h(
+          "span.status",
+          { class: [quorum.tone], title: quorum.text },
+          icon(quorum.tone),
+          h("span", {}, quorum.text),
+        ),
+      others.length > 0 && [
+        h("span.others", {}, partition ? "No replica" : "Brokers"),
+        ...others.map(chip),
+      ],
     ),
   );
 }

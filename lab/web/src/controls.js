@@ -8,19 +8,21 @@ import { activePane, state, update } from "./state.js";
 import { button, segmented } from "./widgets.js";
 
 /** @type {[Acks, string][]} */
-const ACKS = [["0", "0"], ["1", "1"], ["all", "all"]];
+const ACKS = [
+  ["0", "0"],
+  ["1", "1"],
+  ["all", "all"],
+];
 
-/** The position of the next generated value in a, b, ..., z, a2, b2, ... */
+/** The number in the next generated value, which keeps values distinct while writes are pending. */
 let generated = { run: -1, next: 0 };
 
 /** @param {PartitionView} partition */
 function nextIndex(partition) {
-  return Math.max(generated.run === activePane().shown.run.id ? generated.next : 0, partition.window.last);
-}
-
-/** @param {number} index */
-function letters(index) {
-  return String.fromCharCode(97 + (index % 26)) + (index < 26 ? "" : Math.floor(index / 26) + 1);
+  return Math.max(
+    generated.run === activePane().shown.run.id ? generated.next : 0,
+    partition.window.last,
+  );
 }
 
 /**
@@ -31,10 +33,12 @@ function letters(index) {
  */
 export function produceAction(partition, node) {
   const index = nextIndex(partition);
-  const values = [state.value || letters(index)];
+  const values = [state.value || `m${index}`];
   generated = { run: activePane().shown.run.id, next: index + 1 };
   update({ value: "" });
-  return { produce: { topic: partition.topic, partition: partition.index, acks: state.acks, values, node } };
+  return {
+    produce: { topic: partition.topic, partition: partition.index, acks: state.acks, values, node },
+  };
 }
 
 export function produce() {
@@ -70,7 +74,7 @@ export function controlsView() {
       { on: { submit } },
       h("input.field.record-value", {
         "aria-label": "Record value",
-        placeholder: letters(nextIndex(partition)),
+        placeholder: `m${nextIndex(partition)}`,
         value: state.value,
         maxlength: 1000,
         autocomplete: "off",
@@ -84,7 +88,11 @@ export function controlsView() {
     h(
       "div.control-group",
       {},
-      button(`Min ISR ${partition.min_isr ?? ""}`, (event) => openMenu(event, "min.insync.replicas", minIsr), { kind: "quiet", menu: true }),
+      button(
+        `Min ISR ${partition.min_isr ?? ""}`,
+        (event) => openMenu(event, "min.insync.replicas", minIsr),
+        { kind: "quiet", menu: true },
+      ),
       h(
         "button.button.quiet",
         {
@@ -92,23 +100,38 @@ export function controlsView() {
           role: "switch",
           title: "unclean.leader.election.enable",
           "aria-checked": partition.unclean_election,
-          on: { click: () => configure({ "unclean.leader.election.enable": String(!partition.unclean_election) }) },
+          on: {
+            click: () =>
+              configure({ "unclean.leader.election.enable": String(!partition.unclean_election) }),
+          },
         },
         h("span.switch"),
         "Unclean election",
       ),
     ),
-    state.panes.length > 1 ? targets() : h("p.control-hint", {}, "Click a broker or a link to break it"),
+    state.panes.length > 1
+      ? targets()
+      : h("p.control-hint", {}, "Click a broker or a link to break it"),
   );
 }
 
 function targets() {
   /** @param {number} target */
-  const choose = (target) => update(target < 0 ? { linked: true } : { linked: false, active: target });
+  const choose = (target) =>
+    update(target < 0 ? { linked: true } : { linked: false, active: target });
   return h(
     "div.control-group.targets",
     {},
     h("span.control-name", { "aria-hidden": true }, "Act on"),
-    segmented("Act on", [[0, "A"], [1, "B"], [-1, "Both"]], state.linked ? -1 : state.active, choose),
+    segmented(
+      "Act on",
+      [
+        [0, "A"],
+        [1, "B"],
+        [-1, "Both"],
+      ],
+      state.linked ? -1 : state.active,
+      choose,
+    ),
   );
 }

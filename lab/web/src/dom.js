@@ -113,7 +113,9 @@ function patch(element, { selector, props, children }) {
   for (const name of Object.keys({ ...old, ...props })) {
     if (!SPECIAL.has(name) && old[name] !== props[name]) setAttribute(element, name, props[name]);
   }
-  const classes = [...selector.split(".").slice(1), ...(props.class ?? [])].filter(Boolean).join(" ");
+  const classes = [...selector.split(".").slice(1), ...(props.class ?? [])]
+    .filter(Boolean)
+    .join(" ");
   if (classes !== (element.getAttribute("class") ?? "")) element.setAttribute("class", classes);
   for (const name of Object.keys({ ...old.style, ...props.style })) {
     const value = props.style?.[name];
@@ -145,5 +147,7 @@ function setAttribute(element, name, value) {
 /** @param {Event} event */
 function dispatch(event) {
   const handlers = mounted.get(/** @type {Node} */ (event.currentTarget))?.props.on;
-  /** @type {Record<string, (event: Event) => unknown> | undefined} */ (handlers)?.[event.type]?.(event);
+  /** @type {Record<string, (event: Event) => unknown> | undefined} */ (handlers)?.[event.type]?.(
+    event,
+  );
 }

@@ -3,7 +3,15 @@
 /** @import { Acks } from "../api.js" */
 /** @import { Child } from "./dom.js" */
 import { h } from "./dom.js";
-import { chooseFile, clearLocation, exportScenario, fileInput, newCluster, openLesson, share } from "./files.js";
+import {
+  chooseFile,
+  clearLocation,
+  exportScenario,
+  fileInput,
+  newCluster,
+  openLesson,
+  share,
+} from "./files.js";
 import { isCompleted, resumeLesson } from "./lesson.js";
 import { closeDialog } from "./overlays.js";
 import { compare, enqueue, vary } from "./session.js";
@@ -13,14 +21,32 @@ import { badge, button, icon } from "./widgets.js";
 const SOURCES = { simulator: "Simulator", live: "Live cluster", trace: "Recording" };
 
 const GLOSSARY = [
-  ["Replica", "One broker's copy of the partition. Each row is one. Followers fetch from the leader."],
-  ["High watermark (HW)", "Records to its left are committed: every in-sync replica has them, and consumers can read them."],
+  [
+    "Replica",
+    "One broker's copy of the partition. Each row is one. Followers fetch from the leader.",
+  ],
+  [
+    "High watermark (HW)",
+    "Records to its left are committed: every in-sync replica has them, and consumers can read them.",
+  ],
   ["ISR", "The in-sync replicas. A follower leaves when it has not caught up for too long."],
   ["ELR", "Eligible leader replicas: outside the ISR, but known to have every committed record."],
-  ["Leader epoch (e0, e1)", "Increases with each election. A record keeps the epoch in which it was written."],
-  ["Last stable offset (LSO)", "The start of the oldest open transaction. read_committed consumers stop here."],
-  ["Acknowledged", "The producer got a successful response. With acks=1, that precedes the commit."],
-  ["Parked", "The leader delays its response until there are records, or until they are committed."],
+  [
+    "Leader epoch (e0, e1)",
+    "Increases with each election. A record keeps the epoch in which it was written.",
+  ],
+  [
+    "Last stable offset (LSO)",
+    "The start of the oldest open transaction. read_committed consumers stop here.",
+  ],
+  [
+    "Acknowledged",
+    "The producer got a successful response. With acks=1, that precedes the commit.",
+  ],
+  [
+    "Parked",
+    "The leader delays its response until there are records, or until they are committed.",
+  ],
 ];
 
 const KEYS = [
@@ -43,7 +69,9 @@ export function applyTheme() {
 
 function toggleTheme() {
   const { style } = document.documentElement;
-  const dark = style.colorScheme ? style.colorScheme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  const dark = style.colorScheme
+    ? style.colorScheme === "dark"
+    : matchMedia("(prefers-color-scheme: dark)").matches;
   style.colorScheme = preference("theme", dark ? "light" : "dark") ?? "";
 }
 
@@ -53,10 +81,20 @@ export function headerView() {
     "header.header",
     {},
     h("h1.brand", {}, icon("logo"), h("span", {}, "Highwater ", h("span.muted", {}, "Lab"))),
-    state.hello && badge(SOURCES[state.hello.source], "plain", undefined, { title: run.seed === null ? null : `Seed ${run.seed}` }),
-    h("p.run-title", { title: run.description }, !lesson && run.title, !can("act") && run.description && h("span.muted", {}, ` · ${run.description}`)),
+    state.hello &&
+      badge(SOURCES[state.hello.source], "plain", undefined, {
+        title: run.seed === null ? null : `Seed ${run.seed}`,
+      }),
+    h(
+      "p.run-title",
+      { title: run.description },
+      !lesson && run.title,
+      !lesson && run.description && ` · ${run.description}`,
+    ),
     state.panes.length === 1 && run.bugs.map((bug) => badge(`Bug: ${bug}`, "danger", "danger")),
-    state.lesson && !lesson && button("Back to the lesson", resumeLesson, { icon: "reply", kind: "small" }),
+    state.lesson &&
+      !lesson &&
+      button("Back to the lesson", resumeLesson, { icon: "reply", kind: "small" }),
     h(
       "nav.tools",
       { "aria-label": "Lab" },
@@ -64,10 +102,26 @@ export function headerView() {
         button("Lessons", showLessons, { icon: "lessons", kind: "quiet" }),
         button("Compare", showComparisons, { icon: "compare", kind: "quiet" }),
         h("span.divider"),
-        button("New", newCluster, { icon: "restart", kind: "quiet optional", title: "Start a new cluster" }),
-        button("Open", chooseFile, { icon: "open", kind: "quiet optional", title: "Open a scenario or lesson file" }),
-        button("Export", exportScenario, { icon: "export", kind: "quiet optional", title: "Save the run as a scenario file" }),
-        button("Share", share, { icon: "share", kind: "quiet optional", title: "Get a link to this moment" }),
+        button("New", newCluster, {
+          icon: "restart",
+          kind: "quiet optional",
+          title: "Start a new cluster",
+        }),
+        button("Open", chooseFile, {
+          icon: "open",
+          kind: "quiet optional",
+          title: "Open a scenario or lesson file",
+        }),
+        button("Export", exportScenario, {
+          icon: "export",
+          kind: "quiet optional",
+          title: "Save the run as a scenario file",
+        }),
+        button("Share", share, {
+          icon: "share",
+          kind: "quiet optional",
+          title: "Get a link to this moment",
+        }),
         h("span.divider"),
         fileInput(),
       ],
@@ -83,7 +137,12 @@ export function headerView() {
  * @param {Child} [mark]
  */
 function tile({ title, summary }, click, mark) {
-  return h("button.tile", { type: "button", title: summary, on: { click } }, mark, h("span.tile-text", {}, h("b", {}, title), h("span.tile-summary", {}, summary)));
+  return h(
+    "button.tile",
+    { type: "button", title: summary, on: { click } },
+    mark,
+    h("span.tile-text", {}, h("b", {}, title), h("span.tile-summary", {}, summary)),
+  );
 }
 
 export function showLessons() {
@@ -93,11 +152,24 @@ export function showLessons() {
       {},
       state.hello?.lessons.map((lesson, index) => {
         const done = isCompleted(lesson.id);
-        const mark = h("span.tile-number", { class: [done && "done"] }, done ? [icon("check"), h("span.hidden-label", {}, "Completed")] : index + 1);
+        const mark = h(
+          "span.tile-number",
+          { class: [done && "done"] },
+          done ? [icon("check"), h("span.hidden-label", {}, "Completed")] : index + 1,
+        );
         return tile(lesson, () => openLesson(lesson.id), mark);
       }),
     ),
-    h("div.dialog-actions", {}, h("p.muted", {}, "Each takes about five minutes. You predict what happens, and the cluster shows the answer."), button("Open your own lesson", chooseFile, { icon: "open" })),
+    h(
+      "div.dialog-actions",
+      {},
+      h(
+        "p.muted",
+        {},
+        "Each takes about five minutes. You predict what happens, and the cluster shows the answer.",
+      ),
+      button("Open your own lesson", chooseFile, { icon: "open" }),
+    ),
   ];
   update({ dialog: { title: "Lessons", kind: "wide", body } });
 }
@@ -112,15 +184,34 @@ function showComparisons() {
   const { bugs } = activePane().shown.run;
   const body = () => [
     h("h3.eyebrow", {}, "Prepared comparisons"),
-    h("div.tiles", {}, state.hello?.comparisons.map((entry) => tile(entry, choose(() => enqueue(() => compare(entry.id)))))),
+    h(
+      "div.tiles",
+      {},
+      state.hello?.comparisons.map((entry) =>
+        tile(
+          entry,
+          choose(() => enqueue(() => compare(entry.id))),
+        ),
+      ),
+    ),
     h("h3.eyebrow", {}, "Replay your run with one change"),
     h(
       "div.variations",
       {},
-      /** @type {Acks[]} */ (["0", "1", "all"]).map((acks) => button(`acks=${acks}`, choose(() => vary({ acks })), { kind: "small" })),
+      /** @type {Acks[]} */ (["0", "1", "all"]).map((acks) =>
+        button(
+          `acks=${acks}`,
+          choose(() => vary({ acks })),
+          { kind: "small" },
+        ),
+      ),
       state.hello?.bugs.map(({ name, origin, summary }) => {
         const on = !bugs.includes(name);
-        return button(`${on ? "With" : "Without"} ${name}`, choose(() => vary({ bug: name, on })), { kind: "small", title: `${summary} (${origin})` });
+        return button(
+          `${on ? "With" : "Without"} ${name}`,
+          choose(() => vary({ bug: name, on })),
+          { kind: "small", title: `${summary} (${origin})` },
+        );
       }),
     ),
   ];
@@ -132,8 +223,33 @@ export function showHelp() {
     h(
       "div.help",
       { tabindex: 0, role: "group", "aria-label": "Help" },
-      h("div", {}, h("h3.eyebrow", {}, "Reading the view"), h("dl.glossary", {}, GLOSSARY.map(([term, text]) => [h("dt", {}, term), h("dd", {}, text)]))),
-      h("div", {}, h("h3.eyebrow", {}, "Keys"), h("dl.glossary", {}, KEYS.map(([keys, text]) => [h("dt", {}, keys.split(" ").map((key) => h("kbd", {}, key))), h("dd", {}, text)]))),
+      h(
+        "div",
+        {},
+        h("h3.eyebrow", {}, "Reading the view"),
+        h(
+          "dl.glossary",
+          {},
+          GLOSSARY.map(([term, text]) => [h("dt", {}, term), h("dd", {}, text)]),
+        ),
+      ),
+      h(
+        "div",
+        {},
+        h("h3.eyebrow", {}, "Keys"),
+        h(
+          "dl.glossary",
+          {},
+          KEYS.map(([keys, text]) => [
+            h(
+              "dt",
+              {},
+              keys.split(" ").map((key) => h("kbd", {}, key)),
+            ),
+            h("dd", {}, text),
+          ]),
+        ),
+      ),
     );
   update({ dialog: { title: "Help", kind: "wide", body } });
 }

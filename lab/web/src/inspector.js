@@ -8,7 +8,13 @@ import { timelineView } from "./timeline.js";
 import { button, segmented } from "./widgets.js";
 
 /** @type {[PanelId | "events", string][]} */
-const TABS = [["events", "Events"], ["messages", "Messages"], ["epochs", "Epochs"], ["purgatory", "Purgatory"], ["sessions", "Sessions"]];
+const TABS = [
+  ["events", "Events"],
+  ["messages", "Messages"],
+  ["epochs", "Epochs"],
+  ["purgatory", "Purgatory"],
+  ["sessions", "Sessions"],
+];
 
 export function inspectorView() {
   const { inspector } = state;
@@ -19,12 +25,24 @@ export function inspectorView() {
     const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (!direction) return;
     event.preventDefault();
-    const [id] = TABS[(TABS.findIndex(([tab]) => tab === inspector) + direction + TABS.length) % TABS.length];
+    const [id] =
+      TABS[(TABS.findIndex(([tab]) => tab === inspector) + direction + TABS.length) % TABS.length];
     inspect(id);
     find(`#tab-${id}`)?.focus();
   };
   const tabs = TABS.map(([id, label]) =>
-    h("button", { type: "button", role: "tab", id: `tab-${id}`, "aria-selected": id === inspector, tabindex: id === inspector ? 0 : -1, on: { click: () => inspect(id) } }, label),
+    h(
+      "button",
+      {
+        type: "button",
+        role: "tab",
+        id: `tab-${id}`,
+        "aria-selected": id === inspector,
+        tabindex: id === inspector ? 0 : -1,
+        on: { click: () => inspect(id) },
+      },
+      label,
+    ),
   );
   const compared = state.panes.length > 1 && !state.panes[0].pinned;
   return h(
@@ -34,10 +52,23 @@ export function inspectorView() {
       "div.inspector-head",
       {},
       h("div.tabs", { role: "tablist", "aria-label": "Panels", on: { keydown } }, tabs),
-      compared && segmented("Run to inspect", [[0, "A"], [1, "B"]], state.active, (active) => update({ active })),
+      compared &&
+        segmented(
+          "Run to inspect",
+          [
+            [0, "A"],
+            [1, "B"],
+          ],
+          state.active,
+          (active) => update({ active }),
+        ),
       button("Close the panel", () => inspect(null), { icon: "close", kind: "quiet bare small" }),
     ),
-    h("div.inspector-body", { role: "tabpanel", "aria-labelledby": `tab-${inspector}` }, inspector === "events" ? timelineView() : panel && tableView(panel)),
+    h(
+      "div.inspector-body",
+      { role: "tabpanel", "aria-labelledby": `tab-${inspector}` },
+      inspector === "events" ? timelineView() : panel && tableView(panel),
+    ),
   );
 }
 
@@ -52,8 +83,26 @@ function tableView({ id, title, caption, columns, rows, empty }) {
       : h(
           "table",
           {},
-          h("thead", {}, h("tr", {}, columns.map((column) => h("th", { scope: "col" }, column)))),
-          h("tbody", {}, rows.map((row) => h("tr", {}, row.map((text, index) => h("td", { "data-column": columns[index] }, text))))),
+          h(
+            "thead",
+            {},
+            h(
+              "tr",
+              {},
+              columns.map((column) => h("th", { scope: "col" }, column)),
+            ),
+          ),
+          h(
+            "tbody",
+            {},
+            rows.map((row) =>
+              h(
+                "tr",
+                {},
+                row.map((text, index) => h("td", { "data-column": columns[index] }, text)),
+              ),
+            ),
+          ),
         ),
   );
 }

@@ -12,7 +12,8 @@ export function onKey(event) {
   const target = /** @type {Element} */ (event.target);
   if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey) return;
   if (state.dialog || state.menu || state.panes.length === 0) return;
-  if (target.matches("input:not([type=range])") || (event.key === " " && target.matches("button"))) return;
+  if (target.matches("input:not([type=range])") || (event.key === " " && target.matches("button")))
+    return;
   const command = commandFor(event.key.length === 1 ? event.key.toLowerCase() : event.key);
   if (!command) return;
   event.preventDefault();

@@ -34,7 +34,12 @@ export function answer(choice) {
   enqueue(async () => {
     const pane = activePane();
     const { lesson } = pane.shown;
-    if (lesson?.page.kind !== "question" || !isReady(lesson) || choice >= lesson.page.choices.length) return;
+    if (
+      lesson?.page.kind !== "question" ||
+      !isReady(lesson) ||
+      choice >= lesson.page.choices.length
+    )
+      return;
     await show(pane, await call("answer", { ...cursorOf(pane), choice }));
   });
 }
@@ -65,6 +70,12 @@ async function showVariants() {
   arrange([{ shown: await call("frame", { run, view: viewOf() }), pinned: true }, { shown }]);
 }
 
+async function leave() {
+  await newCluster();
+  // A server that was started with a lesson file opens that instead of the default cluster.
+  if (activePane().shown.lesson) fork();
+}
+
 export function resumeLesson() {
   enqueue(async () => {
     if (!state.lesson) return;
@@ -93,21 +104,51 @@ export function lessonView(lesson) {
   const ready = isReady(lesson);
   return h(
     "section.lesson",
-    { "aria-label": "Lesson", "data-page": `${page.number} ${lesson.done ? "done" : ready ? page.kind : "running"}` },
+    {
+      "aria-label": "Lesson",
+      "data-page": `${page.number} ${lesson.done ? "done" : ready ? page.kind : "running"}`,
+    },
     h(
       "div.lesson-head",
       {},
-      h("p.eyebrow", {}, index < 0 ? "Lesson" : `Lesson ${index + 1} of ${lessons.length}`, page.variant && ` · ${page.variant}`),
-      button("Leave the lesson", newCluster, { icon: "close", kind: "quiet bare small" }),
+      h(
+        "p.eyebrow",
+        {},
+        index < 0 ? "Lesson" : `Lesson ${index + 1} of ${lessons.length}`,
+        page.variant && ` · ${page.variant}`,
+      ),
+      button("Leave the lesson", leave, { icon: "close", kind: "quiet bare small" }),
       h("h2", {}, lesson.title),
-      h("div.progress", { role: "progressbar", "aria-label": "Lesson progress", "aria-valuenow": page.number, "aria-valuemin": 0, "aria-valuemax": page.count, style: { "--done": page.number / page.count } }),
+      h("div.progress", {
+        role: "progressbar",
+        "aria-label": "Lesson progress",
+        "aria-valuenow": page.number,
+        "aria-valuemin": 0,
+        "aria-valuemax": page.count,
+        style: { "--done": page.number / page.count },
+      }),
     ),
     h(
       "div.lesson-live",
       { "aria-live": "polite" },
-      h("div.lesson-body", { key: `${pageKey(lesson)} ${ready}`, tabindex: 0, role: "group", "aria-label": "Lesson text" }, lesson.done ? summary(lesson) : ready ? pageView(lesson) : running(page)),
+      h(
+        "div.lesson-body",
+        {
+          key: `${pageKey(lesson)} ${ready}`,
+          tabindex: 0,
+          role: "group",
+          "aria-label": "Lesson text",
+        },
+        lesson.done ? summary(lesson) : ready ? pageView(lesson) : running(page),
+      ),
     ),
-    h("div.lesson-foot", {}, lesson.done ? afterwards(index < 0 ? undefined : lessons[index + 1]) : [h("span.muted", {}, `${page.number} of ${page.count}`), mainButton(lesson, ready)]),
+    h(
+      "div.lesson-foot",
+      {},
+      lesson.done
+        ? afterwards(index < 0 ? undefined : lessons[index + 1])
+        : [h("span.muted", {}, `${page.number} of ${page.count}`), mainButton(lesson, ready)],
+    ),
   );
 }
 
@@ -123,23 +164,48 @@ function mainButton({ page, chosen }, ready) {
 
 /** @param {LessonPage} page */
 function running(page) {
-  return [h("p.kicker.info", {}, icon("play"), "Watch the cluster"), h("ol.steps", {}, page.steps.map((step) => h("li", {}, step)))];
+  return [
+    h("p.kicker.info", {}, icon("play"), "Watch the cluster"),
+    h(
+      "ol.steps",
+      {},
+      page.steps.map((step) => h("li", {}, step)),
+    ),
+  ];
 }
 
 /** @param {LessonView} lesson */
 function pageView({ page, chosen }) {
   return [
     page.kind === "question" && h("p.kicker.info", {}, icon("help"), "Predict"),
-    page.reveal ? revealView(page, page.reveal) : h("div.narration", { class: [page.kind] }, prose(page.text)),
+    page.reveal
+      ? revealView(page, page.reveal)
+      : h("div.narration", { class: [page.kind] }, prose(page.text)),
     page.kind === "question" &&
       h(
         "div.choices",
         { role: "group", "aria-label": "Your prediction" },
         page.choices.map((choice, index) =>
-          h("button.choice", { type: "button", "aria-pressed": index === chosen, on: { click: () => answer(index) } }, h("span.choice-key", { "aria-hidden": true }, index === chosen ? icon("check") : index + 1), h("span", {}, choice)),
+          h(
+            "button.choice",
+            {
+              type: "button",
+              "aria-pressed": index === chosen,
+              on: { click: () => answer(index) },
+            },
+            h("span.choice-key"),
+            h("span", {}, choice),
+          ),
         ),
       ),
-    page.terms.length > 0 && h("dl.terms", {}, page.terms.map(({ term, definition }) => h("div", {}, h("dt", {}, term), h("dd", {}, prose(definition))))),
+    page.terms.length > 0 &&
+      h(
+        "dl.terms",
+        {},
+        page.terms.map(({ term, definition }) =>
+          h("div", {}, h("dt", {}, term), h("dd", {}, prose(definition))),
+        ),
+      ),
   ];
 }
 
@@ -151,9 +217,32 @@ function revealView({ choices, text }, { chosen, answer: right, correct, observe
   return h(
     "div.reveal",
     {},
-    h("p.kicker.verdict", { class: [correct ? "ok" : "waiting"] }, icon(correct ? "ok" : "differs"), correct ? "Correct" : "Not quite"),
-    !correct && chosen !== null && choices[chosen] && h("p.outcome.wrong", {}, icon("close"), h("span", {}, h("span.hidden-label", {}, "You predicted: "), choices[chosen])),
-    h("p.outcome.right", {}, icon("check"), h("span", {}, choices[right], h("span.observed", {}, `The run showed: ${observed}`))),
+    h(
+      "p.kicker.verdict",
+      { class: [correct ? "ok" : "waiting"] },
+      icon(correct ? "ok" : "differs"),
+      correct ? "Correct" : "Not quite",
+    ),
+    !correct &&
+      chosen !== null &&
+      choices[chosen] &&
+      h(
+        "p.outcome.wrong",
+        {},
+        icon("close"),
+        h("span", {}, h("span.hidden-label", {}, "You predicted: "), choices[chosen]),
+      ),
+    h(
+      "p.outcome.right",
+      {},
+      icon("check"),
+      h(
+        "span",
+        {},
+        h("span.answer", {}, choices[right]),
+        h("span.observed", {}, `The run showed: ${observed}`),
+      ),
+    ),
     feedback && h("div.narration", {}, prose(feedback)),
     h("div.narration", {}, prose(text)),
   );
@@ -166,12 +255,20 @@ function summary({ score: { right, asked } }) {
     {},
     icon("ok"),
     h("p.empty-title", {}, "Lesson complete"),
-    asked > 0 && h("p", {}, `You predicted ${right} of ${asked} ${asked === 1 ? "outcome" : "outcomes"} correctly.`),
+    asked > 0 &&
+      h(
+        "p",
+        {},
+        `You predicted ${right} of ${asked} ${asked === 1 ? "outcome" : "outcomes"} correctly.`,
+      ),
     h("p.muted", {}, "Rewind to see any step again, or take over this cluster and experiment."),
   );
 }
 
 /** @param {{id: string} | undefined} next */
 function afterwards(next) {
-  return [button("Experiment", fork, { kind: next ? "" : "primary" }), next && button("Next lesson", () => openLesson(next.id), { kind: "primary" })];
+  return [
+    button("Experiment", fork, { kind: next ? "" : "primary" }),
+    next && button("Next lesson", () => openLesson(next.id), { kind: "primary" }),
+  ];
 }

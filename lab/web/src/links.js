@@ -22,7 +22,7 @@ import { clamp, icon, ring } from "./widgets.js";
 export const QUORUM_ROW = "quorum";
 
 /** Messages that a node handles as a controller, which belong to the quorum's row. */
-const CONTROLLER_API = /^(AlterPartition|Broker|Elect|metadata-stream|raft)/i;
+const CONTROLLER_APIS = new Set(["AlterPartition", "BrokerHeartbeat", "Metadata"]);
 
 /** How long a delivered message stays highlighted. */
 const FRESH_US = 700_000;
@@ -49,7 +49,8 @@ function parties({ kind, from, to }) {
  */
 function byRelevance(a, b) {
   /** @param {Arrow} arrow */
-  const rank = (arrow) => (arrow.major && arrow.state === "flying" ? 2 : arrow.state === "held" ? 1 : 0);
+  const rank = (arrow) =>
+    arrow.major && arrow.state === "flying" ? 2 : arrow.state === "held" ? 1 : 0;
   return rank(a) - rank(b) || a.sent_us - b.sent_us || a.id - b.id;
 }
 
@@ -73,9 +74,12 @@ export function linksOf(frame) {
     const [from, to] = latest ? parties(latest) : [requester, responder];
     const peer = row === QUORUM_ROW ? from : to;
     if (typeof peer !== "number" || !replicas.has(peer) || rowOf(peer) === row) return;
-    const own = arrows.filter((arrow) => String(parties(arrow)) === String([from, to])).sort(byRelevance);
+    const own = arrows
+      .filter((arrow) => String(parties(arrow)) === String([from, to]))
+      .sort(byRelevance);
     /** @type {Link["nodes"]} */
-    const nodes = typeof from === "number" && typeof to === "number" && from !== to ? [from, to] : null;
+    const nodes =
+      typeof from === "number" && typeof to === "number" && from !== to ? [from, to] : null;
     links.set(row, {
       row,
       peer: rowOf(peer),
@@ -85,12 +89,19 @@ export function linksOf(frame) {
       faults: frame.faults.filter((fault) => nodes && affects(fault, nodes)),
     });
   };
-  const control = frame.arrows.filter((arrow) => CONTROLLER_API.test(arrow.api));
+  const control = frame.arrows.filter((arrow) => CONTROLLER_APIS.has(arrow.api));
   /** @param {Endpoint} endpoint */
-  const sentBy = (endpoint) => frame.arrows.filter((arrow) => !control.includes(arrow) && parties(arrow)[0] === endpoint);
+  const sentBy = (endpoint) =>
+    frame.arrows.filter((arrow) => !control.includes(arrow) && parties(arrow)[0] === endpoint);
   for (const node of replicas) if (node !== leader) add(rowOf(node), node, leader, sentBy(node));
-  for (const client of frame.clients) add(rowOf(client.id), client.id, client.node, sentBy(client.id));
-  add(QUORUM_ROW, leader, frame.quorum.leader, control.filter((arrow) => arrow.major));
+  for (const client of frame.clients)
+    add(rowOf(client.id), client.id, client.node, sentBy(client.id));
+  add(
+    QUORUM_ROW,
+    leader,
+    frame.quorum.leader,
+    control.filter((arrow) => arrow.major),
+  );
   return links;
 }
 
@@ -111,7 +122,11 @@ function affects({ kind, from, to }, [a, b]) {
 function isActive(arrow, frame) {
   if (arrow.state === "held") return true;
   if (!arrow.major) return false;
-  return arrow.state === "flying" || arrow.state === "parked" || frame.at_us - (arrow.arrives_us ?? arrow.sent_us) < FRESH_US;
+  return (
+    arrow.state === "flying" ||
+    arrow.state === "parked" ||
+    frame.at_us - (arrow.arrives_us ?? arrow.sent_us) < FRESH_US
+  );
 }
 
 /** @param {Arrow} arrow */
@@ -135,22 +150,35 @@ export function linkLabel(pane, link) {
     const stopped = arrow.state === "parked" || arrow.state === "held" || arrow.state === "dropped";
     return h(
       "span.message",
-      { class: [isActive(arrow, frame) && `active ${toneOf(arrow)}`], title: arrow.fields.map((field) => field.join(": ")).join("\n") },
+      {
+        class: [isActive(arrow, frame) && `active ${toneOf(arrow)}`],
+        title: arrow.fields.map((field) => field.join(": ")).join("\n"),
+      },
       h("span.message-text", {}, arrow.label),
-      stopped && h("span.message-state", {}, arrow.parked && ring(arrow.parked), h("span", {}, arrow.state)),
+      stopped &&
+        h("span.message-state", {}, arrow.parked && ring(arrow.parked), h("span", {}, arrow.state)),
     );
   };
   const name = link.nodes ? `Link between nodes ${link.nodes.join(" and ")}` : "Messages";
   const [fault] = link.faults;
   /** @param {MouseEvent} event */
-  const click = (event) => (link.nodes && can("act") ? openMenu(event, name, linkMenu(pane, link, link.nodes)) : inspect("messages"));
+  const click = (event) =>
+    link.nodes && can("act")
+      ? openMenu(event, name, linkMenu(pane, link, link.nodes))
+      : inspect("messages");
   return h(
     "button.link",
     { type: "button", "aria-haspopup": link.nodes && can("act") ? "menu" : null, on: { click } },
     h("span.hidden-label", {}, `${name}. `),
     message(link.request),
     message(link.response),
-    fault && h("span.link-fault", { title: fault.label }, icon(fault.kind === "cut" || fault.kind === "drop" ? "close" : "waiting"), h("span.hidden-label", {}, fault.label)),
+    fault &&
+      h(
+        "span.link-fault",
+        { title: fault.label },
+        icon(fault.kind === "cut" || fault.kind === "drop" ? "close" : "waiting"),
+        h("span.hidden-label", {}, fault.label),
+      ),
   );
 }
 
@@ -164,13 +192,33 @@ function linkMenu(pane, link, [from, to]) {
   const message = link.row === QUORUM_ROW ? "AlterPartition" : "Fetch";
   const choices = [
     ...link.faults.map((fault) => ({ label: "Repair", hint: fault.label, actions: fault.remove })),
-    { label: "Cut the link", hint: "No message passes in either direction.", actions: [{ cut: { from, to } }] },
-    { label: "Slow it down", hint: "Messages take 500 ms longer in each direction.", actions: [{ slow: { from, to, both_ways: true, latency_ms: 500 } }] },
-    { label: `Hold ${message} requests`, hint: "They are delivered when you repair the link.", actions: [{ hold: { message, from, to } }] },
-    { label: `Drop ${message} responses`, hint: "Requests arrive, but their responses are lost.", actions: [{ drop: { message: `response:${message}`, from: to, to: from } }] },
+    {
+      label: "Cut the link",
+      hint: "No message passes in either direction.",
+      actions: [{ cut: { from, to } }],
+    },
+    {
+      label: "Slow it down",
+      hint: "Messages take 500 ms longer in each direction.",
+      actions: [{ slow: { from, to, both_ways: true, latency_ms: 500 } }],
+    },
+    {
+      label: `Hold ${message} requests`,
+      hint: "They are delivered when you repair the link.",
+      actions: [{ hold: { message, from, to } }],
+    },
+    {
+      label: `Drop ${message} responses`,
+      hint: "Requests arrive, but their responses are lost.",
+      actions: [{ drop: { message: `response:${message}`, from: to, to: from } }],
+    },
   ];
   return [
-    ...choices.map(({ label, hint, actions }) => ({ label, hint, choose: () => act(actions, pane) })),
+    ...choices.map(({ label, hint, actions }) => ({
+      label,
+      hint,
+      choose: () => act(actions, pane),
+    })),
     { label: "Show decoded messages", choose: () => inspect("messages") },
   ];
 }
@@ -182,27 +230,44 @@ function linkMenu(pane, link, [from, to]) {
  */
 export function drawLinks(board, frame) {
   const origin = board.getBoundingClientRect();
+  const zoom = origin.width / board.offsetWidth;
   /** @type {Map<string, DOMRect>} */
   const cards = new Map();
-  for (const card of board.querySelectorAll("[data-row]")) cards.set(card.getAttribute("data-row") ?? "", card.getBoundingClientRect());
+  for (const card of board.querySelectorAll("[data-row]"))
+    cards.set(card.getAttribute("data-row") ?? "", card.getBoundingClientRect());
   const wires = [...linksOf(frame).values()].flatMap((link) => {
     const [own, peer] = [cards.get(link.row), cards.get(link.peer)];
     if (!own || !peer) return [];
     /** @param {DOMRect} card */
-    const middle = (card) => Math.round(card.top + card.height / 2 - origin.top);
-    return [{ link, x: own.left - origin.left - 3, start: middle(own), end: middle(peer), lane: 0 }];
+    const middle = (card) => Math.round((card.top + card.height / 2 - origin.top) / zoom);
+    return [
+      {
+        link,
+        x: Math.round((own.left - origin.left) / zoom) - 3,
+        start: middle(own),
+        end: middle(peer),
+        lane: 0,
+      },
+    ];
   });
 
   // Short links take the inner lanes and the outer ports, so that links to one row do not cross.
   wires.sort((a, b) => Math.abs(a.end - a.start) - Math.abs(b.end - b.start));
   wires.forEach((wire, index) => {
-    const overlapping = wires.slice(0, index).filter(
-      (other) => Math.min(other.start, other.end) < Math.max(wire.start, wire.end) && Math.max(other.start, other.end) > Math.min(wire.start, wire.end),
-    );
+    const overlapping = wires
+      .slice(0, index)
+      .filter(
+        (other) =>
+          Math.min(other.start, other.end) < Math.max(wire.start, wire.end) &&
+          Math.max(other.start, other.end) > Math.min(wire.start, wire.end),
+      );
     wire.lane = Math.max(-1, ...overlapping.map((other) => other.lane)) + 1;
   });
   const lanes = Math.max(3, ...wires.map((wire) => wire.lane));
-  const ports = [...wires.filter((wire) => wire.start < wire.end), ...wires.filter((wire) => wire.start > wire.end).reverse()];
+  const ports = [
+    ...wires.filter((wire) => wire.start < wire.end),
+    ...wires.filter((wire) => wire.start > wire.end).reverse(),
+  ];
   const shapes = wires.map((wire) => {
     const sharing = ports.filter((other) => other.link.peer === wire.link.peer);
     const gap = Math.min(PORT_GAP, 44 / sharing.length);
@@ -221,7 +286,9 @@ export function drawLinks(board, frame) {
 function wireView(link, frame, { x, lane, start, end }) {
   const turn = Math.sign(end - start) * 8;
   const d = `M${x} ${start}H${lane + 8}q-8 0 -8 ${turn}V${end - turn}q0 ${turn} 8 ${turn}H${x}`;
-  const arrows = [link.request, link.response].filter((arrow) => arrow !== undefined).sort(byRelevance);
+  const arrows = [link.request, link.response]
+    .filter((arrow) => arrow !== undefined)
+    .sort(byRelevance);
   const arrow = arrows.findLast((candidate) => isActive(candidate, frame)) ?? arrows.at(-1);
   const active = arrow && isActive(arrow, frame);
   const outward = !arrow || (arrow.kind === "request") !== (link.row === QUORUM_ROW);
@@ -231,10 +298,14 @@ function wireView(link, frame, { x, lane, start, end }) {
   // A live source reports a message after its delivery, so the packet replays its trip.
   const replay = active && state.following && arrow.state === "delivered" && !reducedMotion.matches;
   const moving = active && (arrow.state === "flying" || arrow.state === "held");
-  const progress = arrow?.state === "flying" && !reducedMotion.matches ? clamp(arrow.progress, 0, 1) : 0.5;
+  const progress =
+    arrow?.state === "flying" && !reducedMotion.matches ? clamp(arrow.progress, 0, 1) : 0.5;
   return h(
     "g.wire",
-    { key: link.row, class: [active && `active ${toneOf(arrow)}`, broken && "broken", parked && "parked"] },
+    {
+      key: link.row,
+      class: [active && `active ${toneOf(arrow)}`, broken && "broken", parked && "parked"],
+    },
     h("path.line", { d }),
     arrow && !broken && h("path.head", { d: `M${x} ${outward ? end : start}l-7 -4v8z` }),
     (moving || replay) &&
@@ -242,7 +313,10 @@ function wireView(link, frame, { x, lane, start, end }) {
         key: arrow.id,
         class: [replay && "replay", !outward && "inward"],
         d: "M8 0L-6 -7L-3 0L-6 7z",
-        style: { "offset-path": `path("${d}")`, "offset-distance": `${(outward ? progress : 1 - progress) * 100}%` },
+        style: {
+          "offset-path": `path("${d}")`,
+          "offset-distance": `${(outward ? progress : 1 - progress) * 100}%`,
+        },
       }),
   );
 }

@@ -11,7 +11,7 @@ import { button, clamp, icon, remaining, ring } from "./widgets.js";
 const EPOCH_COLOURS = 6;
 
 /** The width of a marker's label, in cells. */
-const LABEL_WIDTH = 0.6;
+const LABEL_WIDTH = 0.55;
 
 const TRANSACTIONS = {
   open: ["open", "in an open transaction"],
@@ -63,12 +63,24 @@ export function ruler(pane, { window }) {
       "div.ruler-name",
       {},
       (first < from || last > to) && [
-        button("Older offsets", () => pan(-1), { icon: "left", kind: "quiet bare small", disabled: first >= from }),
-        button("Newer offsets", () => pan(1), { icon: "right", kind: "quiet bare small", disabled: last <= to }),
+        button("Older offsets", () => pan(-1), {
+          icon: "left",
+          kind: "quiet bare small",
+          disabled: first >= from,
+        }),
+        button("Newer offsets", () => pan(1), {
+          icon: "right",
+          kind: "quiet bare small",
+          disabled: last <= to,
+        }),
       ],
       "offset",
     ),
-    h("div.track", { "aria-hidden": true }, range(from, to).map((offset) => h("span.offset", { style: at(offset, window) }, offset))),
+    h(
+      "div.track",
+      { "aria-hidden": true },
+      range(from, to).map((offset) => h("span.offset", { style: at(offset, window) }, offset)),
+    ),
   );
 }
 
@@ -83,8 +95,18 @@ export function watermark(partition) {
   const outside = offset < from || offset > to;
   return h(
     "div.water",
-    { class: [outside && "outside", offset - from > (to - from) * 0.6 && "flip"], style: at(offset, partition.window) },
-    h("span.flag", {}, offset < from && icon("left"), "High watermark ", h("b", {}, offset), offset > to && icon("right")),
+    {
+      class: [outside && "outside", offset - from > (to - from) * 0.6 && "flip"],
+      style: at(offset, partition.window),
+    },
+    h(
+      "span.flag",
+      {},
+      offset < from && icon("left"),
+      "High watermark ",
+      h("b", {}, offset),
+      offset > to && icon("right"),
+    ),
   );
 }
 
@@ -99,23 +121,49 @@ export function logView(replica, partition, blamed) {
   /** @param {Cell} cell */
   const visible = ({ offset }) => offset >= window.from && offset < window.to;
   const leaderEnd = leaderOf(partition)?.log_end ?? 0;
-  const missing = blamed ? range(Math.max(replica.log_end, window.from), Math.min(leaderEnd, window.to)) : [];
+  const missing = blamed
+    ? range(Math.max(replica.log_end, window.from), Math.min(leaderEnd, window.to))
+    : [];
   const end = Math.max(replica.log_end, (missing.at(-1) ?? -1) + 1);
+  const truncated = replica.ghosts.filter(visible);
+  // Ghosts stay in place until other records take their offsets, and then move above them.
+  const displaced =
+    truncated.some(({ offset }) => offset < end) || (blamed && replica.lag !== null);
   return h(
     "div.track.log",
     {},
-    ghosts(replica.ghosts.filter(visible), window),
+    displaced && truncated.length > 0 && h("div.ghosts", {}, ghosts(truncated, window)),
     h(
       "div.cells",
       {},
+      !displaced && ghosts(truncated, window),
       replica.cells.filter(visible).map((cell) => cellView(cell, window, false)),
-      missing.map((offset) => h("span.missing", { key: offset, style: at(offset, window), title: `Offset ${offset} has not been fetched` }, "?")),
-      blamed && replica.lag &&
-        h("span.after", { style: at(end, window) }, h("span.callout", {}, ring(replica.lag), `Leaves the ISR in ${remaining(replica.lag)}`)),
-      h("span.own-watermark", { style: at(replica.high_watermark, window), hidden: replica.high_watermark < window.from || replica.high_watermark > window.to }),
+      missing.map((offset) =>
+        h(
+          "span.missing",
+          {
+            key: offset,
+            style: at(offset, window),
+            title: `Offset ${offset} has not been fetched`,
+          },
+          "?",
+        ),
+      ),
+      blamed &&
+        replica.lag &&
+        h(
+          "span.after",
+          { style: at(end, window) },
+          h("span.callout", {}, ring(replica.lag), `Leaves the ISR in ${remaining(replica.lag)}`),
+        ),
+      h("span.own-watermark", {
+        style: at(replica.high_watermark, window),
+        hidden: replica.high_watermark < window.from || replica.high_watermark > window.to,
+      }),
     ),
     markers(replica, window),
-    replica.disagreement && h("p.disagreement", {}, icon("differs"), h("span", {}, replica.disagreement)),
+    replica.disagreement &&
+      h("p.disagreement", {}, icon("differs"), h("span", {}, replica.disagreement)),
   );
 }
 
@@ -130,12 +178,19 @@ function ghosts(cells, window) {
   const shown = [...new Map(ordered.map((cell) => [cell.offset, cell])).values()];
   const lost = shown.some((cell) => cell.lost);
   const end = Math.max(...shown.map((cell) => cell.offset)) + 1;
-  return h(
-    "div.ghosts",
-    {},
-    shown.map((cell) => cellView(cell, window, true)),
-    h("span.after", { style: at(end, window) }, h("span.ghost-note", { class: [lost && "lost"] }, lost && icon("danger"), lost ? "Acknowledged, then lost" : "Truncated")),
-  );
+  return [
+    ...shown.map((cell) => cellView(cell, window, true)),
+    h(
+      "span.after",
+      { style: at(end, window) },
+      h(
+        "span.ghost-note",
+        { class: [lost && "lost"] },
+        lost && icon("danger"),
+        lost ? "Acknowledged, then lost" : "Truncated",
+      ),
+    ),
+  ];
 }
 
 /**
@@ -153,7 +208,9 @@ function cellView(cell, window, ghost) {
     cell.acknowledged && "acknowledged",
     cell.lost && "lost",
     transaction,
-  ].filter(Boolean).join(", ");
+  ]
+    .filter(Boolean)
+    .join(", ");
   const value = isMarker ? cell.transaction : (cell.value ?? "•");
   return h(
     "span.cell",
@@ -165,6 +222,7 @@ function cellView(cell, window, ghost) {
         cell.lost && "lost",
         cell.transaction && `transaction-${cell.transaction}`,
         (value?.length ?? 0) > 3 && "long",
+        value?.length === 1 && "short",
       ],
       style: at(cell.offset, window),
       role: "img",
@@ -172,13 +230,18 @@ function cellView(cell, window, ghost) {
       "aria-label": description,
     },
     h("span.value", {}, value),
-    h("span.epoch", {}, cell.epoch !== null && `e${cell.epoch}`, tag && !isMarker && h("span.transaction", {}, tag)),
+    h(
+      "span.epoch",
+      {},
+      cell.epoch !== null && `e${cell.epoch}`,
+      tag && !isMarker && h("span.transaction", {}, tag),
+    ),
     cell.acknowledged && h("span.tick", {}, icon("check")),
   );
 }
 
 /**
- * Labels a replica's four offsets. Labels at one offset are centred on it, and never overlap.
+ * Labels a replica's four offsets. Where labels would overlap, they make room for the HW label.
  * @param {ReplicaView} replica
  * @param {Window} window
  */
@@ -189,16 +252,26 @@ function markers(replica, window) {
     { offset: replica.high_watermark, label: "HW", name: "High watermark" },
     { offset: replica.log_end, label: "end", name: "Log end offset" },
   ];
-  const shown = all.filter(({ offset }) => offset >= window.from && offset <= window.to).sort((a, b) => a.offset - b.offset);
-  let free = -LABEL_WIDTH / 3;
-  const labels = shown.map(({ offset, label, name }) => {
-    const sharing = shown.filter((other) => other.offset === offset).length;
-    const left = Math.max(free, offset - window.from - (sharing * LABEL_WIDTH) / 2);
+  const shown = all
+    .filter(({ offset }) => offset >= window.from && offset <= window.to)
+    .sort((a, b) => a.offset - b.offset);
+  const lefts = shown.map(({ offset }) => offset - window.from - LABEL_WIDTH / 2);
+  for (let index = shown.findIndex(({ label }) => label === "HW") - 1; index >= 0; index--) {
+    lefts[index] = Math.min(lefts[index], lefts[index + 1] - LABEL_WIDTH);
+  }
+  let free = -LABEL_WIDTH / 2;
+  const labels = shown.map(({ offset, label, name }, index) => {
+    const left = Math.max(free, lefts[index]);
     free = left + LABEL_WIDTH;
     const distinct = label === "LSO" && offset !== replica.high_watermark;
     return h(
       "span.marker",
-      { key: label, class: [label.toLowerCase(), distinct && "distinct"], style: { "--at": left.toFixed(2) }, title: `${name}: ${offset}` },
+      {
+        key: label,
+        class: [label.toLowerCase(), distinct && "distinct"],
+        style: { "--at": left.toFixed(2) },
+        title: `${name}: ${offset}`,
+      },
       label,
     );
   });
@@ -207,7 +280,8 @@ function markers(replica, window) {
     { role: "img", "aria-label": all.map(({ name, offset }) => `${name} ${offset}`).join(", ") },
     shown.map(({ offset, label }) => h("span.notch", { key: label, style: at(offset, window) })),
     labels,
-    replica.log_end < window.from && h("span.behind", {}, icon("left"), `ends at ${replica.log_end}`),
+    replica.log_end < window.from &&
+      h("span.behind", {}, icon("left"), `ends at ${replica.log_end}`),
   );
 }
 
@@ -221,7 +295,12 @@ export function position({ position: offset }, window) {
   const direction = offset < window.from ? "left" : offset >= window.to ? "right" : "up";
   return h(
     "span.position",
-    { style: at(Math.min(offset, window.to - 1), window), role: "img", title: `Position ${offset}`, "aria-label": `Position ${offset}` },
+    {
+      style: at(Math.min(offset, window.to - 1), window),
+      role: "img",
+      title: `Position ${offset}`,
+      "aria-label": `Position ${offset}`,
+    },
     icon(direction),
     offset,
   );

@@ -30,11 +30,29 @@ function draw() {
   if (timeless(frame.explanation.text) !== timeless(announced)) announced = frame.explanation.text;
   render(root, [
     headerView(),
-    state.disconnected && h("p.disconnected", { role: "alert" }, icon("danger"), "The lab server does not respond. Check that highwater is still running. Retrying…"),
+    state.disconnected &&
+      h(
+        "p.disconnected",
+        { role: "alert" },
+        icon("danger"),
+        "The lab server does not respond. Check that highwater is still running. Retrying…",
+      ),
     h(
       "main.workspace",
-      { class: [lesson && "with-lesson", state.inspector && "with-inspector", state.panes.length > 1 && "compared"] },
-      h("div.stage", {}, h("div.panes", {}, state.panes.map(paneView)), can("act") && !lesson && controlsView()),
+      {
+        class: [
+          lesson && "with-lesson",
+          state.inspector && "with-inspector",
+          state.panes.length > 1 && "compared",
+        ],
+        "aria-busy": state.commands > 0,
+      },
+      h(
+        "div.stage",
+        {},
+        h("div.panes", {}, state.panes.map(paneView)),
+        can("act") && !lesson && controlsView(),
+      ),
       lesson && lessonView(lesson),
       inspectorView(),
       h("p.hidden-label", { "aria-live": "polite" }, announced),
@@ -42,7 +60,11 @@ function draw() {
     playbackView(),
     overlays(),
   ]);
-  root.querySelectorAll(".pane").forEach((element, index) => syncBoard(/** @type {HTMLElement} */ (element), state.panes[index]));
+  root
+    .querySelectorAll(".pane")
+    .forEach((element, index) =>
+      syncBoard(/** @type {HTMLElement} */ (element), state.panes[index]),
+    );
   syncOverlays();
   syncLesson();
   syncTimeline();
@@ -55,7 +77,10 @@ function splash() {
     {},
     h("h1.brand", {}, icon("logo"), "Highwater Lab"),
     state.failure
-      ? [h("p", { role: "alert" }, state.failure), button("Reload", () => location.reload(), { kind: "primary" })]
+      ? [
+          h("p", { role: "alert" }, state.failure),
+          button("Reload", () => location.reload(), { kind: "primary" }),
+        ]
       : h("p.muted", { role: "status" }, "Starting the cluster…"),
   );
 }

@@ -46,15 +46,26 @@ export function showError(title, error) {
   update({ dialog: { title, body } });
 }
 
-/** @param {string} id */
-export function showRule(id) {
-  call("rule", { id }).then((rule) => update({ dialog: { title: "Replication rule", body: () => ruleView(rule) } }), report);
+/**
+ * @param {string} id
+ * @param {string} [violation] How the run broke the rule.
+ */
+export function showRule(id, violation) {
+  call("rule", { id }).then((rule) => {
+    const body = () => [violation && h("p.mistakes", {}, violation), ruleView(rule)];
+    update({ dialog: { title: violation ? "Invariant violated" : "Replication rule", body } });
+  }, report);
 }
 
 /** @param {Rule} rule */
 export function ruleView(rule) {
   const source = [rule.id, rule.origin].filter(Boolean).join(" · ");
-  return h("div.rule", {}, h("p.rule-title", {}, rule.title, " ", h("span.muted", {}, source)), prose(rule.text));
+  return h(
+    "div.rule",
+    {},
+    h("p.rule-title", {}, rule.title, " ", h("span.muted", {}, source)),
+    prose(rule.text),
+  );
 }
 
 export function overlays() {
@@ -75,7 +86,12 @@ export function overlays() {
         h(
           "div.dialog-content",
           { key: dialog.title },
-          h("div.dialog-head", {}, h("h2", { id: "dialog-title" }, dialog.title), button("Close", closeDialog, { icon: "close", kind: "quiet bare" })),
+          h(
+            "div.dialog-head",
+            {},
+            h("h2", { id: "dialog-title" }, dialog.title),
+            button("Close", closeDialog, { icon: "close", kind: "quiet bare" }),
+          ),
           h("div.dialog-body", {}, dialog.body()),
         ),
     ),

@@ -1,10 +1,11 @@
 // One run: its explanation, the partition's state and counters, and the board.
 
-/** @import { Frame, NodeId } from "../api.js" */
+/** @import { Frame, NodeId, Violation } from "../api.js" */
 /** @import { Child } from "./dom.js" */
 /** @import { Pane } from "./state.js" */
 import { boardView } from "./board.js";
 import { h } from "./dom.js";
+import { linksOf } from "./links.js";
 import { legend } from "./log.js";
 import { openMenu, showRule } from "./overlays.js";
 import { pickPartition } from "./picker.js";
@@ -24,8 +25,15 @@ export function paneView(pane, index) {
     { key: index, "aria-label": compared ? `Run ${paneLetter(index)}` : "Cluster" },
     compared && paneHead(pane, index),
     explanation(pane, compared),
-    violation(frame),
-    run.halted && frame.at_us >= run.end_us && h("div.alert.waiting", { role: "alert" }, icon("info"), h("p.halted", { tabindex: 0 }, run.halted)),
+    !compared && violation(frame),
+    run.halted &&
+      frame.at_us >= run.end_us &&
+      h(
+        "div.alert.waiting",
+        { role: "alert" },
+        icon("info"),
+        h("p.halted", { tabindex: 0 }, run.halted),
+      ),
     h(
       "div.sheet",
       {},
@@ -46,15 +54,27 @@ export function paneLetter(index) {
  * @param {number} index
  */
 function paneHead(pane, index) {
-  const { run, lesson } = pane.shown;
+  const { run, lesson, frame } = pane.shown;
+  const [first] = frame.violations;
   return h(
     "div.pane-head",
     {},
     h("span.letter", {}, paneLetter(index)),
     h("h2", {}, run.variant ?? lesson?.page.variant ?? pane.label ?? run.title),
     pane.pinned && h("span.muted", {}, "how it ended"),
-    !lesson && !pane.pinned &&
-      button(`Close run ${paneLetter(index)}`, () => keepOnly(state.panes[1 - index]), { icon: "close", kind: "quiet bare small" }),
+    first &&
+      h(
+        "button.violation.brief",
+        { type: "button", title: first.text, on: { click: () => showViolation(first) } },
+        icon("danger"),
+        h("span", { role: "alert" }, `Invariant violated: ${first.title}`),
+      ),
+    !lesson &&
+      !pane.pinned &&
+      button(`Close run ${paneLetter(index)}`, () => keepOnly(state.panes[1 - index]), {
+        icon: "close",
+        kind: "quiet bare small",
+      }),
   );
 }
 
@@ -71,9 +91,20 @@ function explanation(pane, compared) {
     h(
       "div.explanation-text",
       {},
-      h("p.sentence", {}, text),
+      h("p.sentence", {}, text.replace(/(\d) (m?s)\b/g, "$1\u00a0$2")),
       (detail || rule) &&
-        h("p.detail", {}, detail, " ", rule && h("button.text-button", { type: "button", on: { click: () => showRule(rule) } }, `Rule ${rule}`)),
+        h(
+          "p.detail",
+          {},
+          detail,
+          " ",
+          rule &&
+            h(
+              "button.text-button",
+              { type: "button", on: { click: () => showRule(rule) } },
+              `Rule ${rule}`,
+            ),
+        ),
     ),
     !compared && nextAction(pane),
   );
@@ -83,17 +114,33 @@ function explanation(pane, compared) {
 function nextAction(pane) {
   if (!can("act")) {
     const label = state.at_us >= span().end ? "Replay from the start" : "Play";
-    return !state.playing && h("div.next", {}, button(label, togglePlay, { icon: "play", kind: "primary" }));
+    return (
+      !state.playing &&
+      h("div.next", {}, button(label, togglePlay, { icon: "play", kind: "primary" }))
+    );
   }
   const [best, ...others] = pane.shown.frame.suggestions;
   if (!best) return null;
-  const items = others.map(({ label, hint, actions }) => ({ label, hint, choose: () => act(actions) }));
+  const items = others.map(({ label, hint, actions }) => ({
+    label,
+    hint,
+    choose: () => act(actions),
+  }));
   return h(
     "div.next",
     { role: "group", "aria-label": "Try next" },
     button(best.label, () => act(best.actions), { kind: "primary", title: best.hint }),
-    items.length > 0 && button("More to try", (event) => openMenu(event, "More to try", items), { kind: "primary bare", menu: true }),
+    items.length > 0 &&
+      button("More to try", (event) => openMenu(event, "More to try", items), {
+        kind: "primary bare",
+        menu: true,
+      }),
   );
+}
+
+/** @param {Violation} violation */
+function showViolation({ id, at_us, text }) {
+  showRule(id, `Violated at ${seconds(at_us)}: ${text}`);
 }
 
 /** @param {Frame} frame */
@@ -104,9 +151,15 @@ function violation({ violations }) {
     "div.alert.violation",
     { role: "alert" },
     icon("danger"),
-    h("p", { title: first.text }, h("b", {}, `Invariant violated: ${first.title}`), violations.length > 1 && ` (and ${violations.length - 1} more)`, h("span.violation-text", {}, first.text)),
-    button(`Go to ${seconds(first.at_us - span().start)}`, () => seek(first.at_us), { kind: "small" }),
-    button(first.id, () => showRule(first.id), { kind: "small", title: "Show the invariant" }),
+    h(
+      "p",
+      { title: first.text },
+      h("b", {}, `Invariant violated: ${first.title}`),
+      violations.length > 1 && ` (and ${violations.length - 1} more)`,
+      h("span.violation-text", {}, first.text),
+    ),
+    button(`Go to ${seconds(first.at_us)}`, () => seek(first.at_us), { kind: "small" }),
+    button("Details", () => showViolation(first), { kind: "small" }),
   );
 }
 
@@ -120,17 +173,30 @@ function facts({ partition, partition_count }) {
    * @param {Child} value
    * @param {string} title
    */
-  const fact = (name, value, title) => h("div", { key: name, title }, h("dt", {}, name), h("dd", {}, value));
+  const fact = (name, value, title) =>
+    h("div", { key: name, title }, h("dt", {}, name), h("dd", {}, value));
   return [
     partition_count > 1
-      ? button(partition.name, pickPartition, { kind: "small partition", menu: true, title: `Choose one of ${grouped(partition_count)} partitions` })
+      ? button(partition.name, pickPartition, {
+          kind: "small partition",
+          menu: true,
+          title: `Choose one of ${grouped(partition_count)} partitions`,
+        })
       : h("b.partition", {}, partition.name),
     h(
       "dl.state",
       {},
       fact("Leader", partition.leader ?? "none", "The leader that the controller has elected"),
       fact("Epoch", partition.leader_epoch, "The leader epoch"),
-      fact("ISR", [list(partition.isr), partition.pending_isr && h("span.pending", {}, ` → ${list(partition.pending_isr)} proposed`)], "In-sync replicas"),
+      fact(
+        "ISR",
+        [
+          list(partition.isr),
+          partition.pending_isr &&
+            h("span.pending", {}, ` → ${list(partition.pending_isr)} proposed`),
+        ],
+        "In-sync replicas",
+      ),
       partition.elr.length > 0 && fact("ELR", list(partition.elr), "Eligible leader replicas"),
       partition.min_isr !== null && fact("Min ISR", partition.min_isr, "min.insync.replicas"),
     ),
@@ -145,7 +211,13 @@ function counters({ counters: counts }) {
     { "aria-label": "Records" },
     names.map((name) => {
       const alarming = counts[name] > 0 && (name === "lost" || name === "duplicated");
-      return h("li", { class: [name, alarming && "alarming"] }, alarming && icon("danger"), h("b", {}, grouped(counts[name])), ` ${name}`);
+      return h(
+        "li",
+        { class: [name, alarming && "alarming"] },
+        alarming && icon("danger"),
+        h("b", {}, grouped(counts[name])),
+        ` ${name}`,
+      );
     }),
   );
 }
@@ -154,11 +226,25 @@ function counters({ counters: counts }) {
 function faults(pane) {
   const { faults: all } = pane.shown.frame;
   if (all.length === 0) return null;
+  const drawn = [...linksOf(pane.shown.frame).values()].flatMap((link) =>
+    link.faults.map(({ label }) => label),
+  );
   return h(
     "ul.faults",
     { "aria-label": "Network and client faults" },
     all.map(({ label, remove }) =>
-      h("li", { key: label }, icon("blocked"), h("span", {}, label), remove.length > 0 && !pane.pinned && button(`Repair: ${label}`, () => act(remove, pane), { icon: "close", kind: "quiet bare small" })),
+      h(
+        "li",
+        { key: label, class: [drawn.includes(label) && "on-link"] },
+        icon("blocked"),
+        h("span", {}, label),
+        remove.length > 0 &&
+          !pane.pinned &&
+          button(`Repair: ${label}`, () => act(remove, pane), {
+            icon: "close",
+            kind: "quiet bare small",
+          }),
+      ),
     ),
   );
 }

@@ -36,16 +36,30 @@ export function pickPartition() {
     list.view((partition) => ({
       content: [
         h("b", {}, partition.name),
-        h("span.muted", {}, `leader ${partition.leader ?? "none"} · ISR ${partition.isr.length} of ${partition.replicas.length}`),
+        h(
+          "span.muted",
+          {},
+          `leader ${partition.leader ?? "none"} · ISR ${partition.isr.length} of ${partition.replicas.length}`,
+        ),
         badge(partition.health, partition.tone, partition.tone),
       ],
     })),
-    h("p.muted", { role: "status" }, `${grouped(list.total)} ${list.total === 1 ? "partition" : "partitions"}`),
+    h(
+      "p.muted",
+      { role: "status" },
+      `${grouped(list.total)} ${list.total === 1 ? "partition" : "partitions"}`,
+    ),
   ];
   const sync = () => {
     const { run, frame } = activePane().shown;
     list.sync([query, Math.floor(frame.at_us / 1e6)], async (from, count) => {
-      const page = await call("partitions", { run: run.id, at_us: frame.at_us, query, from, count });
+      const page = await call("partitions", {
+        run: run.id,
+        at_us: frame.at_us,
+        query,
+        from,
+        count,
+      });
       return { total: page.total, from: page.from, items: page.partitions };
     });
   };

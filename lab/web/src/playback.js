@@ -29,7 +29,11 @@ export function syncMarks() {
 }
 
 export function playbackView() {
-  const speeds = SPEEDS.map((speed) => ({ label: `${speed}×`, checked: speed === state.speed, choose: () => update({ speed }) }));
+  const speeds = SPEEDS.map((speed) => ({
+    label: `${speed}×`,
+    checked: speed === state.speed,
+    choose: () => update({ speed }),
+  }));
   const showsTable = state.inspector !== null && state.inspector !== "events";
   return h(
     "footer.playback",
@@ -37,20 +41,54 @@ export function playbackView() {
     h(
       "div.transport",
       {},
-      button("Step back", () => step(-1), { icon: "back", kind: "quiet bare", title: "Step back (←)" }),
-      button(state.playing ? "Pause" : "Play", togglePlay, { icon: state.playing ? "pause" : "play", kind: "bare round", title: "Play or pause (Space)" }),
-      button("Step forward", () => step(1), { icon: "forward", kind: "quiet bare", title: "Step to the next event (→)" }),
+      button("Step back", () => step(-1), {
+        icon: "back",
+        kind: "quiet bare",
+        title: "Step back (←)",
+      }),
+      button(state.playing ? "Pause" : "Play", togglePlay, {
+        icon: state.playing ? "pause" : "play",
+        kind: "bare round",
+        title: "Play or pause (Space)",
+      }),
+      button("Step forward", () => step(1), {
+        icon: "forward",
+        kind: "quiet bare",
+        title: "Step to the next event (→)",
+      }),
       can("follow")
-        ? button(state.following ? "Live" : "Go live", toEnd, { kind: "quiet live", pressed: state.following })
-        : button(`${state.speed}×`, (event) => openMenu(event, "Speed", speeds), { kind: "quiet speed", menu: true, title: "Speed" }),
+        ? button(state.following ? "Live" : "Go live", toEnd, {
+            kind: "quiet live",
+            pressed: state.following,
+          })
+        : button(`${state.speed}×`, (event) => openMenu(event, "Speed", speeds), {
+            kind: "quiet speed",
+            menu: true,
+            title: "Speed",
+          }),
     ),
     scrubber(),
     h(
       "div.transport.wide-labels",
       {},
-      can("simulate") && button("Fork", fork, { icon: "fork", kind: "quiet", title: "Copy the run up to here, and try something else (F)" }),
-      button("Events", () => inspect(state.inspector === "events" ? null : "events"), { icon: "events", kind: "quiet", pressed: state.inspector === "events", title: "Every event, with its cause and rule (E)" }),
-      button("Internals", () => inspect(showsTable ? null : "messages"), { icon: "table", kind: "quiet", pressed: showsTable, title: "Messages, epoch cache, purgatory and fetch sessions (I)" }),
+      can("simulate") &&
+        button("Fork", fork, {
+          icon: "fork",
+          kind: "quiet",
+          title: "Copy the run up to here, and try something else (F)",
+        }),
+      button("Events", () => inspect(state.inspector === "events" ? null : "events"), {
+        icon: "events",
+        kind: "quiet",
+        pressed: state.inspector === "events",
+        title: "Every event, with its cause and rule (E)",
+      }),
+      button("Internals", () => inspect(showsTable ? null : "messages"), {
+        icon: "table",
+        kind: "quiet",
+        pressed: showsTable,
+        title: "Messages, epoch cache, purgatory and fetch sessions (I)",
+      }),
     ),
   );
 }
@@ -74,9 +112,18 @@ function scrubber() {
     h(
       "div.ticker",
       {},
-      h("span.clock", {}, seconds(now - start)),
+      h("span.clock", {}, seconds(now)),
       latest &&
-        h("button.latest", { type: "button", title: "Show its cause and rule", on: { click: () => selectEvent(latest) } }, h("span", {}, latest.text), icon("right")),
+        h(
+          "button.latest",
+          {
+            type: "button",
+            title: "Show its cause and rule",
+            on: { click: () => selectEvent(latest) },
+          },
+          h("span", {}, latest.text),
+          icon("right"),
+        ),
     ),
     h(
       "div.rail",
@@ -84,7 +131,15 @@ function scrubber() {
       h(
         "div.marks",
         { "aria-hidden": true },
-        marks.filter((mark) => mark.at_us >= start && mark.at_us <= end).map((mark) => h("span.mark", { key: mark.id, class: [mark.tone], style: { "--at": fraction(mark.at_us) } })),
+        marks
+          .filter((mark) => mark.at_us >= start && mark.at_us <= end)
+          .map((mark) =>
+            h("span.mark", {
+              key: mark.id,
+              class: [mark.tone],
+              style: { "--at": fraction(mark.at_us) },
+            }),
+          ),
       ),
       h("input", {
         type: "range",
@@ -92,7 +147,7 @@ function scrubber() {
         max: end,
         value: now,
         "aria-label": "Time",
-        "aria-valuetext": `${Math.floor((now - start) / 1e6)} of ${Math.floor((end - start) / 1e6)} seconds`,
+        "aria-valuetext": `${Math.floor(now / 1e6)} of ${Math.floor(end / 1e6)} seconds`,
         on: { input: (event) => seek(Number(valueOf(event))), keydown },
       }),
     ),

@@ -15,13 +15,23 @@ const RETRY_MS = 1000;
 const MAX_ELAPSED_MS = 400;
 
 let queue = Promise.resolve();
+let explainedPause = false;
 
 /**
- * Runs a command after those before it.
+ * Runs a user's command after those before it. The page is busy until it ends.
  * @param {() => Promise<unknown>} command
  * @param {(error: Error) => void} [failed]
  */
 export function enqueue(command, failed = report) {
+  update({ commands: state.commands + 1 });
+  return serialize(command, failed).finally(() => update({ commands: state.commands - 1 }));
+}
+
+/**
+ * @param {() => Promise<unknown>} command
+ * @param {(error: Error) => void} failed
+ */
+function serialize(command, failed) {
   queue = queue
     .then(command)
     .then(() => update({ disconnected: false }))
@@ -34,7 +44,8 @@ export function report(error) {
   if (!(error instanceof SourceError)) reportError(error);
   const kind = error instanceof SourceError ? error.kind : "failed";
   if (kind === "unreachable") return update({ disconnected: true });
-  if (kind === "gone" || kind === "failed") update({ playing: false, following: false, disconnected: false });
+  if (kind === "gone" || kind === "failed")
+    update({ playing: false, following: false, disconnected: false });
   const restart = { label: "Start again", choose: () => enqueue(() => open({})) };
   notify(error.message, "danger", kind === "gone" ? restart : undefined);
 }
@@ -45,7 +56,12 @@ export function report(error) {
  */
 export function viewOf(pane) {
   const panels = state.inspector !== null && state.inspector !== "events";
-  return { partition: state.partition, columns: pane?.columns, from_offset: pane?.fromOffset, panels };
+  return {
+    partition: state.partition,
+    columns: pane?.columns,
+    from_offset: pane?.fromOffset,
+    panels,
+  };
 }
 
 /**
@@ -59,7 +75,10 @@ export function cursorOf(pane) {
 /** The times that the cursor can move between. */
 export function span() {
   const runs = movingPanes().map((pane) => pane.shown.run);
-  return { start: Math.min(...runs.map((run) => run.start_us)), end: Math.max(...runs.map((run) => run.end_us)) };
+  return {
+    start: Math.min(...runs.map((run) => run.start_us)),
+    end: Math.max(...runs.map((run) => run.end_us)),
+  };
 }
 
 function movingPanes() {
@@ -83,7 +102,8 @@ function inFlight({ shown: { frame } }) {
  */
 async function settle(shown, view) {
   if (shown.notice) notify(shown.notice);
-  while (shown.busy) shown = await call("frame", { run: shown.run.id, at_us: shown.busy.target_us, view });
+  while (shown.busy)
+    shown = await call("frame", { run: shown.run.id, at_us: shown.busy.target_us, view });
   return shown;
 }
 
@@ -114,7 +134,10 @@ export async function show(pane, shown) {
  * @param {boolean} [linked]
  */
 export function arrange(runs, linked = false) {
-  const panes = runs.map((run) => ({ ...run, columns: state.panes.length === runs.length ? state.panes[0].columns : 16 }));
+  const panes = runs.map((run) => ({
+    ...run,
+    columns: state.panes.length === runs.length ? state.panes[0].columns : 16,
+  }));
   const active = panes.length - 1;
   update({ panes, active, linked, at_us: panes[active].shown.frame.at_us, menu: null });
 }
@@ -126,7 +149,8 @@ export function arrange(runs, linked = false) {
 export async function open(...requests) {
   const view = { columns: state.panes[0]?.columns };
   const runs = [];
-  for (const request of requests) runs.push({ shown: await settle(await call("open", { ...request, view }), view) });
+  for (const request of requests)
+    runs.push({ shown: await settle(await call("open", { ...request, view }), view) });
   const { lesson, run } = runs[0].shown;
   arrange(runs, runs.length > 1);
   update({
@@ -140,7 +164,7 @@ export async function open(...requests) {
 
 /** Plays for as long as the page is open. A hidden page makes no requests. */
 export async function runClock() {
-  for (let last = performance.now(); ; ) {
+  for (let last = performance.now(); ;) {
     const wait = state.disconnected ? RETRY_MS : state.following ? LIVE_MS : IDLE_MS;
     if (state.disconnected || !state.playing || !state.panes.some(inFlight)) {
       await new Promise((resolve) => setTimeout(resolve, wait));
@@ -149,8 +173,8 @@ export async function runClock() {
     const now = performance.now();
     const elapsed = Math.min(MAX_ELAPSED_MS, Math.round(now - last));
     last = now;
-    if (state.playing) await enqueue(() => advance(elapsed));
-    else if (state.disconnected || can("follow")) await refresh();
+    if (state.playing) await serialize(() => advance(elapsed), report);
+    else if (state.disconnected || can("follow")) await serialize(reload, report);
   }
 }
 
@@ -171,15 +195,19 @@ async function moveTo(at_us) {
   update({ at_us: Math.max(...movingPanes().map((pane) => pane.shown.frame.at_us)) });
 }
 
+async function reload() {
+  for (const pane of state.panes) await load(pane, pane.shown.frame.at_us);
+}
+
 /** Reloads the frames after a change of view. */
 export function refresh() {
-  return enqueue(async () => {
-    for (const pane of state.panes) await load(pane, pane.shown.frame.at_us);
-  });
+  enqueue(reload);
 }
 
 export function pause() {
   update({ playing: false, following: false });
+  // The page is busy until a frame that is on its way has arrived.
+  enqueue(async () => {});
 }
 
 export function togglePlay() {
@@ -208,7 +236,7 @@ export function seek(time) {
   if (waiting) return;
   enqueue(async () => {
     try {
-      for (let target = null; target !== state.scrub_us; ) {
+      for (let target = null; target !== state.scrub_us;) {
         target = state.scrub_us;
         await moveTo(target ?? undefined);
       }
@@ -237,7 +265,8 @@ export function step(direction) {
 }
 
 /**
- * Performs actions at the cursor, and plays so that their effects appear.
+ * Performs actions at the cursor. A paused simulator stays paused, so that one can step through
+ * their effects.
  * @param {Action[]} actions
  * @param {Pane} [target] The pane to act on, unless the panes are linked.
  */
@@ -245,12 +274,20 @@ export function act(actions, target) {
   enqueue(async () => {
     if (can("follow")) await moveTo(undefined);
     const chosen = target && !target.pinned ? target : activePane();
+    const resumes = can("follow") || chosen.shown.lesson !== null;
+    if (!resumes && !state.playing && !explainedPause) {
+      explainedPause = true;
+      notify("Time is paused. Step forward or play to see the effect.", "info", {
+        label: "Resume",
+        choose: () => update({ playing: true }),
+      });
+    }
     for (const pane of state.linked ? state.panes : [chosen]) {
       const before = pane.shown;
       pane.shown = await settle(await call("act", { ...cursorOf(pane), actions }), viewOf(pane));
       if (pane.shown.run.id !== before.run.id) forked(pane, before);
     }
-    update({ playing: true, following: can("follow") });
+    if (resumes) update({ playing: true, following: can("follow") });
   });
 }
 
@@ -261,15 +298,21 @@ export function act(actions, target) {
 function forked(pane, original) {
   if (original.lesson) return arrange([{ shown: pane.shown }]);
   if (state.panes.length > 1) return;
-  const action = { label: "Compare with the original", choose: () => enqueue(() => beside(original.run.id)) };
-  notify(`Forked the run at ${seconds(state.at_us - original.run.start_us)}.`, "info", action);
+  const action = {
+    label: "Compare with the original",
+    choose: () => enqueue(() => beside(original.run.id)),
+  };
+  notify(`Forked the run at ${seconds(state.at_us)}.`, "info", action);
 }
 
 /** @param {RunId} run The run to show on the left of the current one. */
 async function beside(run) {
   const { shown } = activePane();
   const original = await call("frame", { run, at_us: state.at_us, view: viewOf() });
-  arrange([{ shown: await settle(original, viewOf()), label: "Original" }, { shown, label: "Fork" }]);
+  arrange([
+    { shown: await settle(original, viewOf()), label: "Original" },
+    { shown, label: "Fork" },
+  ]);
 }
 
 /** Shows a copy of the run next to it. Actions then go to the copy. */
@@ -277,7 +320,15 @@ export function fork() {
   enqueue(async () => {
     const pane = activePane();
     const shown = await settle(await call("fork", cursorOf(pane)), viewOf(pane));
-    arrange(pane.shown.lesson ? [{ shown }] : [{ shown: pane.shown, label: "Original" }, { shown, label: "Fork" }]);
+    if (pane.shown.lesson) update({ playing: true });
+    arrange(
+      pane.shown.lesson
+        ? [{ shown }]
+        : [
+            { shown: pane.shown, label: "Original" },
+            { shown, label: "Fork" },
+          ],
+    );
   });
 }
 
@@ -288,9 +339,14 @@ export function fork() {
 export function vary(change) {
   enqueue(async () => {
     const pane = activePane();
-    const copy = pane.shown.lesson ? await settle(await call("fork", cursorOf(pane)), viewOf(pane)) : pane.shown;
+    const copy = pane.shown.lesson
+      ? await settle(await call("fork", cursorOf(pane)), viewOf(pane))
+      : pane.shown;
     const varied = await call("vary", { ...cursorOf(pane), run: copy.run.id, change });
-    arrange([{ shown: copy, label: "Original" }, { shown: await settle(varied, viewOf(pane)) }], true);
+    arrange(
+      [{ shown: copy, label: "Original" }, { shown: await settle(varied, viewOf(pane)) }],
+      true,
+    );
   });
 }
 

@@ -24,6 +24,8 @@ const initial = {
   failure: /** @type {string | null} */ (null),
   /** Whether the source has stopped responding. */
   disconnected: false,
+  /** The number of the user's commands that have not finished. */
+  commands: 0,
   /** One run, or two side by side. */
   panes: /** @type {Pane[]} */ ([]),
   /** The pane that actions go to and that the inspector shows. */
@@ -95,7 +97,10 @@ export function can(capability) {
  */
 export function notify(text, tone = "info", action) {
   clearTimeout(toastTimer);
-  toastTimer = setTimeout(() => update({ toast: null }), tone === "danger" || action ? 12000 : 5000);
+  toastTimer = setTimeout(
+    () => update({ toast: null }),
+    tone === "danger" || action ? 12000 : 5000,
+  );
   update({ toast: { text, tone, action } });
 }
 

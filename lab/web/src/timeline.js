@@ -10,10 +10,19 @@ import { VirtualList } from "./virtual-list.js";
 import { grouped, icon, seconds, segmented } from "./widgets.js";
 
 /** @type {[Level, string][]} */
-const LEVELS = [["major", "Key events"], ["all", "All"]];
+const LEVELS = [
+  ["major", "Key events"],
+  ["all", "All"],
+];
 
 /** @type {VirtualList<EventView>} */
-const list = new VirtualList({ id: "events", label: "Events", rowHeight: 44, choose: selectEvent, moved: selectEvent });
+const list = new VirtualList({
+  id: "events",
+  label: "Events",
+  rowHeight: 44,
+  choose: selectEvent,
+  moved: selectEvent,
+});
 
 /** @type {{run: number, id: number, detail: EventDetail | null} | null} */
 let selected = null;
@@ -44,7 +53,6 @@ export function selectEvent({ id, at_us }) {
 }
 
 export function timelineView() {
-  const { start } = span();
   const current = selected?.run === activePane().shown.run.id ? selected : null;
   return h(
     "div.timeline",
@@ -56,18 +64,28 @@ export function timelineView() {
         "div.timeline-head",
         {},
         segmented("Events to list", LEVELS, state.level, (level) => update({ level })),
-        h("span.muted.event-count", {}, `${grouped(list.total)} ${list.total === 1 ? "event" : "events"}`),
+        h(
+          "span.muted.event-count",
+          {},
+          `${grouped(list.total)} ${list.total === 1 ? "event" : "events"}`,
+        ),
       ),
       list.view((event, index) => ({
-        props: { class: [event.tone, index >= reached && "future", index === reached - 1 && "now"], "aria-selected": event.id === current?.id, title: event.text },
+        props: {
+          class: [event.tone, index >= reached && "future", index === reached - 1 && "now"],
+          "aria-selected": event.id === current?.id,
+          title: event.text,
+        },
         content: [
-          h("span.event-time", {}, event.at_us < start ? "setup" : seconds(event.at_us - start)),
+          h("span.event-time", {}, seconds(event.at_us)),
           icon(event.kind === "Action" ? "next" : event.tone),
           h("span.event-text", {}, event.text),
         ],
       })),
     ),
-    current?.detail ? detailView(current.detail) : h("p.event-detail.muted", {}, "Select an event to see its cause and its rule."),
+    current?.detail
+      ? detailView(current.detail)
+      : h("p.event-detail.muted", {}, "Select an event to see its cause and its rule."),
   );
 }
 
@@ -79,7 +97,12 @@ function detailView({ event, rule, caused_by }) {
     h("p.event-title", {}, event.text),
     h("h3.eyebrow", {}, "Cause"),
     h("p", {}, event.cause),
-    caused_by && h("button.text-button", { type: "button", on: { click: () => selectEvent(caused_by) } }, `After: ${caused_by.text}`),
+    caused_by &&
+      h(
+        "button.text-button",
+        { type: "button", on: { click: () => selectEvent(caused_by) } },
+        `After: ${caused_by.text}`,
+      ),
     rule && [h("h3.eyebrow", {}, "Rule"), ruleView(rule)],
   );
 }
@@ -95,10 +118,19 @@ export function syncTimeline() {
   const { level } = state;
   const subject = JSON.stringify([run.id, state.partition, level]);
   list.sync([subject, listed, run.event_count, frame.at_us], async (from, count) => {
-    const page = await call("events", { run: run.id, view: viewOf(), level, at_us: frame.at_us, from, count });
+    const page = await call("events", {
+      run: run.id,
+      view: viewOf(),
+      level,
+      at_us: frame.at_us,
+      from,
+      count,
+    });
     // During playback the list follows the cursor, unless the user has scrolled away from it.
     const follows = !state.playing || list.isVisible(reached - 1);
-    const chosen = page.events.some((event) => event.id === selected?.id && event.at_us === frame.at_us);
+    const chosen = page.events.some(
+      (event) => event.id === selected?.id && event.at_us === frame.at_us,
+    );
     if (listed !== subject || (page.reached !== reached && follows && !chosen)) {
       pendingRow = Math.max(0, page.reached - 1);
       list.cursor = page.reached - 1;

@@ -53,7 +53,10 @@ async function post(request) {
     response = await fetch("api", { method: "POST", headers, body: JSON.stringify(request) });
     text = await response.text();
   } catch {
-    throw new SourceError("unreachable", "The lab server does not respond. Check that highwater is still running.");
+    throw new SourceError(
+      "unreachable",
+      "The lab server does not respond. Check that highwater is still running.",
+    );
   }
   try {
     const body = JSON.parse(text);
@@ -62,7 +65,10 @@ async function post(request) {
   } catch {
     // A body that is not JSON is reported as it is.
   }
-  throw new SourceError("failed", `The lab server responded with status ${response.status}. ${text.slice(0, 300)}`);
+  throw new SourceError(
+    "failed",
+    `The lab server responded with status ${response.status}. ${text.slice(0, 300)}`,
+  );
 }
 
 /**
@@ -71,7 +77,10 @@ async function post(request) {
  */
 function workerSource(url) {
   if (location.protocol === "file:") {
-    throw new SourceError("failed", "Browsers do not start the simulator from a file. Serve this directory over HTTP, for example with: python3 -m http.server");
+    throw new SourceError(
+      "failed",
+      "Browsers do not start the simulator from a file. Serve this directory over HTTP, for example with: python3 -m http.server",
+    );
   }
   const worker = new Worker(url, { type: "module" });
   /** @type {Map<number, {resolve: (response: object) => void, reject: (error: Error) => void}>} */
@@ -86,7 +95,10 @@ function workerSource(url) {
     else request?.reject(new SourceError("failed", data.failure));
   });
   worker.addEventListener("error", () => {
-    broken = new SourceError("failed", `The simulator (${url}) could not be loaded. Reload the page.`);
+    broken = new SourceError(
+      "failed",
+      `The simulator (${url}) could not be loaded. Reload the page.`,
+    );
     for (const request of pending.values()) request.reject(broken);
     pending.clear();
   });

@@ -103,14 +103,23 @@ export class VirtualList {
   isVisible(index) {
     const element = this.#element;
     const top = index * this.options.rowHeight;
-    return element !== null && top + this.options.rowHeight >= element.scrollTop && top <= element.scrollTop + element.clientHeight;
+    return (
+      element !== null &&
+      top + this.options.rowHeight >= element.scrollTop &&
+      top <= element.scrollTop + element.clientHeight
+    );
   }
 
   /** @param {number} index */
   reveal(index) {
     const element = this.#element;
     const { rowHeight } = this.options;
-    if (element) element.scrollTop = clamp(element.scrollTop, (index + 1) * rowHeight - element.clientHeight, index * rowHeight);
+    if (element)
+      element.scrollTop = clamp(
+        element.scrollTop,
+        (index + 1) * rowHeight - element.clientHeight,
+        index * rowHeight,
+      );
   }
 
   /** @param {KeyboardEvent} event */

@@ -28,12 +28,13 @@ const ICONS = {
   fork: "M3 12h6l5-6h7M9 12l5 6h7M18 3l3 3l-3 3M18 15l3 3l-3 3",
   compare: "M3.5 5h7v14h-7zM13.5 5h7v14h-7z",
   lessons: "M12 6.5C10 5 7 4.5 3 5v13.5c4-.5 7 0 9 1.5c2-1.5 5-2 9-1.5V5c-4-.5-7 0-9 1.5V20",
-  share: "M10 14a4 4 0 0 0 5.7 0l3.5-3.5a4 4 0 0 0-5.7-5.7l-1 1M14 10a4 4 0 0 0-5.7 0l-3.5 3.5a4 4 0 0 0 5.7 5.7l1-1",
+  share:
+    "M10 14a4 4 0 0 0 5.7 0l3.5-3.5a4 4 0 0 0-5.7-5.7l-1 1M14 10a4 4 0 0 0-5.7 0l-3.5 3.5a4 4 0 0 0 5.7 5.7l1-1",
   open: "M3 6a1 1 0 0 1 1-1h5l2 2.5h9a1 1 0 0 1 1 1V18a1 1 0 0 1-1 1H4a1 1 0 0 1-1-1z",
   export: "M12 4v11M7.5 10.5L12 15l4.5-4.5M4 16v4h16v-4",
   events: "M9 6h11M9 12h11M9 18h11M4 6h.5M4 12h.5M4 18h.5",
   table: "M4 5h16v14H4zM4 10h16M10 10v9",
-  theme: `${CIRCLE}M12 3v18M12 8l6-2.5M12 13l8.5-3.5M12 18l8.5-3.5`,
+  theme: "M20 14.5A8.5 8.5 0 0 1 9.5 4A8.5 8.5 0 1 0 20 14.5z",
   help: `${CIRCLE}M9.5 9.5a2.5 2.5 0 1 1 3.5 2.3c-.7.4-1 .9-1 1.7M12 16.8v.1`,
   leader: "M4 18L3 7l5.5 4L12 5l3.5 6L21 7l-1 11z",
   frozen: "M12 3v18M4.2 7.5l15.6 9M19.8 7.5l-15.6 9M9.5 4.5L12 6.5l2.5-2M9.5 19.5l2.5-2l2.5 2",
@@ -103,7 +104,11 @@ export function segmented(name, options, current, choose) {
     "div.segmented",
     { role: "group", "aria-label": name },
     options.map(([value, label]) =>
-      h("button", { type: "button", "aria-pressed": value === current, on: { click: () => choose(value) } }, label),
+      h(
+        "button",
+        { type: "button", "aria-pressed": value === current, on: { click: () => choose(value) } },
+        label,
+      ),
     ),
   );
 }
@@ -135,7 +140,10 @@ export function prose(text) {
   /** @param {string} paragraph */
   const spans = (paragraph) =>
     paragraph.split(/`([^`\n]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
-  return text.trim().split(/\n\s*\n/).map((paragraph) => h("p", {}, spans(paragraph)));
+  return text
+    .trim()
+    .split(/\n\s*\n/)
+    .map((paragraph) => h("p", {}, spans(paragraph)));
 }
 
 /** @param {number} us */
