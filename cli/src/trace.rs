@@ -1,13 +1,12 @@
 //! `highwater trace`: converts a `--trace` file to HTML, a Mermaid diagram or a client history.
 
-use std::fs::File;
-use std::io::{BufReader, ErrorKind, Write};
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use testkit::history::line;
-use testkit::trace::{TraceLine, html, mermaid, read_operations, read_trace};
+use testkit::trace::{TraceLine, html, mermaid, read_operations, read_trace, truncation_warning};
 
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -39,8 +38,11 @@ pub struct TraceArguments {
 /// Prints the converted trace.
 pub fn run(arguments: &TraceArguments) -> Result<()> {
     let path = arguments.file.display();
-    let file = File::open(&arguments.file).with_context(|| format!("cannot read {path}"))?;
-    let (file, partition) = (BufReader::new(file), arguments.partition.as_deref());
+    let file = std::fs::read(&arguments.file).with_context(|| format!("cannot read {path}"))?;
+    if let Some(warning) = truncation_warning(file.as_slice()) {
+        eprintln!("highwater: warning: {path}: {warning}");
+    }
+    let (file, partition) = (file.as_slice(), arguments.partition.as_deref());
     let text = match arguments.format {
         Format::Html => events(file, partition).map(|lines| html(&lines, &path.to_string())),
         Format::Mermaid => {
@@ -56,7 +58,7 @@ pub fn run(arguments: &TraceArguments) -> Result<()> {
     }
 }
 
-fn events(file: BufReader<File>, partition: Option<&str>) -> Result<Vec<TraceLine>> {
+fn events(file: &[u8], partition: Option<&str>) -> Result<Vec<TraceLine>> {
     let mut lines = read_trace(file)?;
     if let Some(wanted) = partition {
         let exists = lines.iter().any(|line| line.partition().as_deref() == Some(wanted));
@@ -66,7 +68,7 @@ fn events(file: BufReader<File>, partition: Option<&str>) -> Result<Vec<TraceLin
     Ok(lines)
 }
 
-fn history(file: BufReader<File>, partition: Option<&str>) -> Result<String> {
+fn history(file: &[u8], partition: Option<&str>) -> Result<String> {
     let mut operations = read_operations(file)?;
     ensure!(
         !operations.is_empty(),

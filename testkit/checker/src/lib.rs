@@ -8,5 +8,6 @@
 mod compat;
 pub mod history;
 pub mod invariants;
+mod json_lines;
 pub mod online;
 pub mod trace;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Action, Operation, Phase, RecordName};
+use crate::json_lines;
 
 /// One line of a history. Field order determines key order in the output.
 #[derive(Default, Serialize, Deserialize)]
@@ -114,12 +115,12 @@ pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
     let mut operations = Vec::new();
     let mut open: BTreeMap<u64, String> = BTreeMap::new();
     let mut retired = BTreeSet::new();
-    for (number, text) in (1..).zip(from.lines()) {
-        let text = text?;
-        if text.trim().is_empty() {
-            continue;
-        }
-        let read = parse(&text).with_context(|| format!("line {number}: invalid history entry"))?;
+    for line in json_lines::lines(from) {
+        let line = line?;
+        let number = line.number;
+        ensure!(!line.is_cut, "line {number} is incomplete; delete it to check the rest");
+        let read =
+            parse(line.text()?).with_context(|| format!("line {number}: invalid history entry"))?;
         let Some(operation) = read else {
             continue;
         };

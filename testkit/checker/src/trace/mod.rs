@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::history::{self, Operation};
+use crate::json_lines::{self, Line};
 
 pub use html::html;
 pub use mermaid::mermaid;
@@ -109,14 +110,23 @@ pub fn read_operations(from: impl BufRead) -> Result<Vec<Operation>> {
     history::read_history(text.as_bytes()).context("invalid client history in trace")
 }
 
+/// A warning if the trace's last line is incomplete. The readers skip such a line.
+pub fn truncation_warning(trace: impl BufRead) -> Option<String> {
+    let number = json_lines::lines(trace).last()?.ok().filter(is_skipped)?.number;
+    Some(format!("line {number} is incomplete and was skipped; the trace's writer was interrupted"))
+}
+
+fn is_skipped(line: &Line) -> bool {
+    line.is_cut && line.number > 1
+}
+
 /// Parses the non-empty lines as JSON, paired with their line numbers.
 fn objects(from: impl BufRead) -> impl Iterator<Item = Result<(u64, Value)>> {
-    let lines = (1..).zip(from.lines());
-    lines.filter(|(_, line)| !line.as_ref().is_ok_and(|line| line.trim().is_empty())).map(
-        |(number, line)| {
-            Ok((number, serde_json::from_str(&line?).with_context(|| invalid_event(number))?))
-        },
-    )
+    json_lines::lines(from).filter(|line| !line.as_ref().is_ok_and(is_skipped)).map(|line| {
+        let line = line?;
+        let object = serde_json::from_str(line.text()?);
+        Ok((line.number, object.with_context(|| invalid_event(line.number))?))
+    })
 }
 
 fn invalid_event(number: u64) -> String {
