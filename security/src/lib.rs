@@ -5,5 +5,9 @@
 pub mod acl;
 mod principal;
 pub mod scram;
+#[cfg(feature = "host")]
+pub mod stores;
+#[cfg(feature = "host")]
+pub mod trust;
 
 pub use principal::Principal;
