@@ -1,11 +1,11 @@
-//! Parses `--set` options and merges configuration layers.
+//! Parses `--set` options and validates settings.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use broker::config::{BrokerConfig, Support, is_sensitive, merge};
+use broker::config::{BrokerConfig, Support, is_sensitive};
 
 /// Config keys and values.
 pub type Settings = BTreeMap<String, String>;
@@ -40,7 +40,9 @@ pub fn reject_split_secrets(arguments: impl IntoIterator<Item = OsString>) -> Re
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     for window in arguments.windows(3) {
         let [before, set, next] = [0, 1, 2].map(|at| window[at].to_string_lossy());
-        let set = set.strip_prefix("--set=").or((before == "--set").then_some(&*set));
+        let set = set
+            .strip_prefix("--set=")
+            .or((before == "--set" || before == "--override").then_some(&*set));
         let Some(key) = set.and_then(known_key).filter(|key| is_sensitive(key)) else { continue };
         let is_option = next == "-h"
             || next.strip_prefix("--").is_some_and(|name| name.starts_with(char::is_lowercase));
@@ -54,9 +56,9 @@ pub fn reject_split_secrets(arguments: impl IntoIterator<Item = OsString>) -> Re
     Ok(())
 }
 
-/// Merges and validates the layers, and logs any warnings. Later layers take precedence.
-pub fn configure(layers: &[&Settings]) -> Result<BrokerConfig> {
-    let (config, warnings) = BrokerConfig::from_settings(&merge(layers.iter().copied()))?;
+/// Validates the settings and logs any warnings.
+pub fn configure(settings: &Settings) -> Result<BrokerConfig> {
+    let (config, warnings) = BrokerConfig::from_settings(settings)?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }

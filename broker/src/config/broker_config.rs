@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use controller::config::Redacted;
@@ -253,6 +253,18 @@ impl BrokerConfig {
     pub fn from_settings(
         settings: &BTreeMap<String, String>,
     ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
+        #[cfg(feature = "host")]
+        if settings.contains_key("config.providers") {
+            let resolved = super::providers::resolve(settings, &|name| std::env::var(name).ok())?;
+            return BrokerConfig::from_resolved(&resolved)
+                .map_err(|errors| super::providers::hide_values(errors, settings, &resolved));
+        }
+        BrokerConfig::from_resolved(settings)
+    }
+
+    fn from_resolved(
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
         let settings = with_synonyms(settings);
         let mut reader = Reader::new(&settings);
         let config = BrokerConfig::read(&mut reader, settings.clone());
@@ -435,11 +447,13 @@ fn read_log(reader: &mut Reader<'_>) -> LogConfig {
     for dir in if reader.is_set("log.dirs") { set } else { fallback } {
         // As in Kafka, a directory that is listed twice counts once.
         let dir = PathBuf::from(dir);
-        if !dirs.contains(&dir) {
+        if !dirs.iter().any(|known| is_same_dir(known, &dir)) {
             dirs.push(dir);
         }
     }
     let metadata_dir = reader.text("metadata.log.dir").map(PathBuf::from);
+    let metadata_dir = metadata_dir
+        .map(|dir| dirs.iter().find(|known| is_same_dir(known, &dir)).cloned().unwrap_or(dir));
     LogConfig {
         metadata_dir: metadata_dir.or_else(|| dirs.first().cloned()).unwrap_or_default(),
         dirs,
@@ -456,6 +470,11 @@ fn read_log(reader: &mut Reader<'_>) -> LogConfig {
             .millis("producer.id.expiration.check.interval.ms"),
         dir_failure_timeout: reader.millis("log.dir.failure.timeout.ms"),
     }
+}
+
+fn is_same_dir(first: &Path, second: &Path) -> bool {
+    let resolved = |dir: &Path| dir.canonicalize().or_else(|_| std::path::absolute(dir)).ok();
+    first == second || resolved(first).is_some_and(|first| Some(first) == resolved(second))
 }
 
 fn read_topics(reader: &mut Reader<'_>) -> TopicCreationConfig {

@@ -1,6 +1,6 @@
 //! Maps `KAFKA_` environment variables to configuration keys as the official Docker image does:
 //! drop the prefix, convert to lower case, and replace `___` with `-`, `__` with `_` and `_` with
-//! `.`. The image's JVM and logging variables are ignored.
+//! `.`. Bitnami's `KAFKA_CFG_` prefix works too, and wins. The images' own variables are not keys.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,6 +10,8 @@ use controller::config::{ConfigError, Redacted, Support};
 
 /// Variables used by the official image or Kafka's start scripts rather than by the broker.
 const NOT_CONFIGURATION: &[&str] = &[
+    "KAFKA_DEBUG",
+    "KAFKA_ENABLE_KRAFT",
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JMX_HOSTNAME",
@@ -21,15 +23,45 @@ const NOT_CONFIGURATION: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Variables with this prefix configure log4j.
-const LOG4J_PREFIX: &str = "KAFKA_LOG4J_";
+/// Variables that an image turns into other settings. Bitnami also reads each from the file that
+/// `<name>_FILE` names.
+pub(super) const IMAGE_VARIABLES: &[&str] = &[
+    "KAFKA_CERTIFICATE_PASSWORD",
+    "KAFKA_CLIENT_LISTENER_NAME",
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CLIENT_SASL_MECHANISM",
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CLUSTER_ID",
+    "KAFKA_CONTROLLER_PASSWORD",
+    "KAFKA_CONTROLLER_USER",
+    "KAFKA_INITIAL_CONTROLLERS",
+    "KAFKA_INTER_BROKER_PASSWORD",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_KRAFT_CLUSTER_ID",
+    "KAFKA_MOUNTED_CONF_DIR",
+    "KAFKA_SKIP_KRAFT_STORAGE_INIT",
+    "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+    "KAFKA_SSL_KEYSTORE_FILENAME",
+    "KAFKA_SSL_KEY_CREDENTIALS",
+    "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
+    "KAFKA_SSL_TRUSTSTORE_FILENAME",
+];
+
+/// Variables with these prefixes configure log4j, and TLS in Bitnami's image.
+const OTHER_PREFIXES: [&str; 2] = ["KAFKA_LOG4J_", "KAFKA_TLS_"];
+
+pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+
+/// The variables that name the cluster id, in order of precedence.
+const CLUSTER_ID_VARIABLES: [&str; 3] =
+    ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
 /// Configuration read from the environment.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct EnvironmentConfig {
     /// Keys in their dotted form with their values.
     pub settings: BTreeMap<String, String>,
-    /// `CLUSTER_ID`, which the official image formats its storage with.
+    /// `CLUSTER_ID`, or else Bitnami's `KAFKA_CLUSTER_ID` or `KAFKA_KRAFT_CLUSTER_ID`.
     pub cluster_id: Option<String>,
 }
 
@@ -49,12 +81,19 @@ impl fmt::Debug for EnvironmentConfig {
 pub fn from_os_variables(
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<EnvironmentConfig, ConfigError> {
+    Ok(from_variables(as_text(variables)?))
+}
+
+/// Converts variables to text, and rejects those that matter if they are not UTF-8.
+pub(super) fn as_text(
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut readable = Vec::new();
     for (name, value) in variables {
         let name = name.to_string_lossy().into_owned();
         match value.into_string() {
             Ok(value) => readable.push((name, value)),
-            Err(_) if name == "CLUSTER_ID" || is_known_key(&name) => {
+            Err(_) if is_configuration(&name) => {
                 return Err(ConfigError::Conflict(format!(
                     "the environment variable {name} is not valid UTF-8; re-encode or unset it"
                 )));
@@ -63,34 +102,51 @@ pub fn from_os_variables(
             Err(value) => readable.push((name, value.to_string_lossy().into_owned())),
         }
     }
-    Ok(from_variables(readable))
+    Ok(readable.into_iter().collect())
 }
 
-fn is_known_key(variable: &str) -> bool {
-    key_of_variable(variable).is_some_and(|key| Support::of_broker_key(&key).is_some())
+fn is_configuration(variable: &str) -> bool {
+    CLUSTER_ID_VARIABLES.contains(&variable)
+        || IMAGE_VARIABLES.contains(&variable)
+        || key_of_variable(variable).is_some_and(|key| Support::of_broker_key(&key).is_some())
 }
 
 /// Extracts the configuration from environment variables.
 pub fn from_variables(variables: impl IntoIterator<Item = (String, String)>) -> EnvironmentConfig {
-    let mut config = EnvironmentConfig::default();
-    for (name, value) in variables {
-        if name == "CLUSTER_ID" {
-            config.cluster_id = Some(value).filter(|value| !value.is_empty());
-        } else if let Some(key) = key_of_variable(&name) {
-            config.settings.insert(key, value);
-        }
+    let mut variables: BTreeMap<String, String> = variables.into_iter().collect();
+    if variables.contains_key("KAFKA_CFG_NODE_ID") {
+        // Bitnami ignores this name, so files keep it from ZooKeeper mode with another value.
+        variables.remove("KAFKA_BROKER_ID");
     }
-    config
+    let (bitnami, plain): (Vec<_>, Vec<_>) =
+        variables.iter().partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
+    let entries = plain.into_iter().chain(bitnami);
+    let settings =
+        entries.filter_map(|(name, value)| Some((key_of_variable(name)?, value.clone())));
+    let mut ids = CLUSTER_ID_VARIABLES.iter().filter_map(|name| variables.get(*name));
+    EnvironmentConfig {
+        settings: settings.collect(),
+        cluster_id: ids.find(|id| !id.is_empty()).cloned(),
+    }
 }
 
 /// The configuration key for a variable, if it maps to one.
 pub fn key_of_variable(name: &str) -> Option<String> {
-    let rest = name.strip_prefix("KAFKA_").filter(|rest| !rest.is_empty())?;
-    if NOT_CONFIGURATION.contains(&name) || name.starts_with(LOG4J_PREFIX) {
+    let bitnami = name.strip_prefix(BITNAMI_PREFIX);
+    let rest = bitnami.or(name.strip_prefix("KAFKA_")).filter(|rest| !rest.is_empty())?;
+    if NOT_CONFIGURATION.contains(&name)
+        || IMAGE_VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
+        || OTHER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    {
         return None;
     }
     let dotted = rest.to_lowercase().replace("___", "-").replace("__", "\0").replace('_', ".");
-    Some(dotted.replace('\0', "_"))
+    let key = dotted.replace('\0', "_");
+    Some(match bitnami {
+        // Bitnami has no escape for an underscore, and restores it in these listener names.
+        Some(_) => key.replace("sasl.ssl", "sasl_ssl").replace("sasl.plaintext", "sasl_plaintext"),
+        None => key,
+    })
 }
 
 #[cfg(test)]
@@ -104,6 +160,8 @@ mod tests {
             ("KAFKA_ADVERTISED_LISTENERS", "advertised.listeners"),
             ("KAFKA_LISTENER_NAME_A__B_SSL___X", "listener.name.a_b.ssl-x"),
             ("KAFKA_A____B", "a-.b"),
+            ("KAFKA_CFG_NODE_ID", "node.id"),
+            ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_X", "listener.name.sasl_ssl.ssl.x"),
         ] {
             assert_eq!(key_of_variable(name).as_deref(), Some(key), "{name}");
         }

@@ -163,6 +163,7 @@ fn every_key_marked_as_effective_reaches_code_that_uses_it() {
     let mut reader = Reader::new(&given);
     let config = BrokerConfig::read(&mut reader, given.clone());
     connections::read(&mut reader, &config.properties);
+    providers::declared(&mut reader);
     let is_named = |def: &ConfigDef| users.contains(&format!("\"{}\"", def.name));
     let is_used = |def: &ConfigDef| match field_of(def) {
         Some(field) => users.contains(&format!(".{field}")),

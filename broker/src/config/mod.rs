@@ -31,8 +31,12 @@ mod listeners;
 mod network;
 mod observability;
 pub mod properties;
+#[cfg(feature = "host")]
+mod providers;
 mod reader;
 mod report;
+#[cfg(feature = "host")]
+mod sources;
 mod tls;
 mod transactions;
 mod warnings;
@@ -50,6 +54,10 @@ pub use listeners::ListenersConfig;
 pub use network::{ConnectionLimits, ListenerAddress, NetworkSettings};
 pub use observability::ObservabilityConfig;
 pub use report::{ConfigErrors, ConfigWarning};
+#[cfg(feature = "host")]
+pub use sources::{Assembled, Sources};
+#[cfg(feature = "host")]
+pub use tls::client_tls_settings;
 #[cfg(feature = "host")]
 pub(crate) use tls::{listener_prefix, reload_tls_settings};
 

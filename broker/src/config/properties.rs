@@ -34,12 +34,18 @@ pub enum PropertiesError {
 
 /// Reads a properties file as UTF-8 or UTF-16, falling back to Java's Latin-1.
 pub fn read_file(path: &Path) -> Result<BTreeMap<String, String>, PropertiesError> {
-    let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
-    parse(&text.map_err(|source| PropertiesError::Unreadable { path: path.to_path_buf(), source })?)
+    parse(&read_text(path)?)
+}
+
+/// Reads a text file in any encoding that a properties file may have.
+pub(super) fn read_text(path: &Path) -> Result<String, PropertiesError> {
+    std::fs::read(path)
+        .and_then(|bytes| decode(&bytes))
+        .map_err(|source| PropertiesError::Unreadable { path: path.to_path_buf(), source })
 }
 
 /// Detects UTF-16, which Windows PowerShell writes, by its byte order mark or its first character.
-fn decode(bytes: &[u8]) -> io::Result<String> {
+pub(super) fn decode(bytes: &[u8]) -> io::Result<String> {
     let invalid = || {
         let reason = "it is not text in UTF-8, UTF-16 or Latin-1; save it as UTF-8";
         io::Error::new(io::ErrorKind::InvalidData, reason)
@@ -69,6 +75,33 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, PropertiesError> {
         entries.insert(unescape(key, line)?, unescape(value, line)?);
     }
     Ok(entries)
+}
+
+/// Formats settings as a properties file that [`parse`] reads back unchanged.
+///
+/// ```
+/// use broker::config::properties::{format, parse};
+///
+/// let settings = parse("rack = a\\tb")?;
+/// assert_eq!(format(&settings), "rack=a\\tb\n");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub fn format(settings: &BTreeMap<String, String>) -> String {
+    let escape = |text: &str, special: &str| {
+        let mut escaped = String::new();
+        for (at, character) in text.char_indices() {
+            match character {
+                '\\' | '\n' | '\r' | '\t' => escaped.extend(character.escape_default()),
+                _ if special.contains(character) || at == 0 && is_blank(character) => {
+                    escaped.extend(['\\', character]);
+                }
+                _ => escaped.push(character),
+            }
+        }
+        escaped
+    };
+    let lines = settings.iter().map(|(key, value)| (escape(key, " \x0c=:#!"), escape(value, "")));
+    lines.map(|(key, value)| key + "=" + &value + "\n").collect()
 }
 
 /// Joins continuation lines and skips blank lines and comments. Each result has its 1-based
@@ -204,6 +237,12 @@ mod tests {
         ] {
             assert_eq!(one(text), pair("node.id", "1"), "{text:?}");
         }
+    }
+
+    #[test]
+    fn formatted_settings_are_read_back() {
+        let settings = BTreeMap::from([pair("#a b=c", " x\\\r\n=\u{e9}\\"), pair("empty", "")]);
+        assert_eq!(parse(&format(&settings)).expect("well-formed"), settings);
     }
 
     #[test]

@@ -364,6 +364,8 @@ fn errors_point_out_quotes_and_invisible_characters() {
 #[test]
 fn a_log_directory_listed_twice_counts_once() {
     assert_eq!(loaded(&[("log.dirs", "/var/a,/var/b,/var/a/")]).0.log.dirs.len(), 2);
+    let log = loaded(&[("log.dirs", "a,./a"), ("metadata.log.dir", "./a/")]).0.log;
+    assert_eq!(log.dirs, [log.metadata_dir]);
 }
 
 #[test]

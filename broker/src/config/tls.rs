@@ -1,5 +1,5 @@
 //! Reads the `ssl.*` keys of each TLS listener. As in Kafka, `listener.name.<name>.<key>` overrides
-//! `<key>`. Only PEM stores are supported (KIP-651); other types prevent startup.
+//! `<key>`. Stores are PEM (KIP-651), JKS or PKCS12.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,13 @@ use super::reader::Reader;
 use crate::tls::{ClientAuth, KeyStore, TlsSettings};
 
 const PEM: &str = "PEM";
-/// Maximum size of a store file.
-const MAX_STORE_BYTES: u64 = 16 * 1024 * 1024;
-const CONVERT_HINT: &str = "only PEM is supported; convert JKS to PKCS12 with `keytool -importkeystore` and \
-                       PKCS12 to PEM with `openssl pkcs12`, then set the type to PEM";
+const STORE_TYPES: [&str; 3] = ["JKS", "PKCS12", PEM];
 
 /// Appended to errors about a missing store.
 #[cfg(feature = "host")]
-const MISSING_STORE_HINT: &str = ". For the key, set ssl.keystore.type=PEM and ssl.keystore.location (or ssl.keystore.key \
-                    and ssl.keystore.certificate.chain). For trusted CAs, set ssl.truststore.type=PEM and \
-                    ssl.truststore.location (or ssl.truststore.certificates)";
+const MISSING_STORE_HINT: &str = ". For the key, set ssl.keystore.location (or ssl.keystore.key \
+    and ssl.keystore.certificate.chain). For trusted CAs, set ssl.truststore.location (or \
+    ssl.truststore.certificates)";
 
 /// Reads the settings of every TLS listener that this node accepts on or connects to. With the
 /// `host` feature the keys and certificates are also validated, so that startup does not fail
@@ -78,7 +75,11 @@ pub(crate) fn reload_tls_settings(
             settings.insert(key.clone(), value.clone());
         }
     }
-    let mut reader = Reader::new(&settings);
+    read_checked(Reader::new(&settings), listener)
+}
+
+#[cfg(feature = "host")]
+fn read_checked(mut reader: Reader<'_>, listener: &str) -> Result<TlsSettings, String> {
     let read = read_one(&mut reader, listener);
     match reader.errors.is_empty() {
         true => Ok(read),
@@ -87,6 +88,21 @@ pub(crate) fn reload_tls_settings(
             Err(errors.join("; "))
         }
     }
+}
+
+/// Reads the `ssl.*` keys of a client's properties, and the stores that they name.
+///
+/// # Errors
+/// All problems found, joined into one message.
+#[cfg(feature = "host")]
+pub fn client_tls_settings(properties: &BTreeMap<String, String>) -> Result<TlsSettings, String> {
+    let mut reader = Reader::new(properties);
+    // The other keys are not a broker's, so the catalogue does not apply to them.
+    reader.errors.retain(|error| match error {
+        controller::config::ConfigError::Invalid { key, .. } => key.starts_with("ssl."),
+        _ => false,
+    });
+    read_checked(reader, "client")
 }
 
 /// The prefix of a listener's override keys.
@@ -154,10 +170,7 @@ fn read_key_store(reader: &mut Reader<'_>, listener: &str) -> Option<KeyStore> {
     }
     match (location, key, chain) {
         (None, None, None) => None,
-        (Some(path), None, None) => {
-            let text = read_file(reader, "ssl.keystore.location", &path)?;
-            Some(KeyStore { key: text.clone(), chain: text, password })
-        }
+        (Some(path), None, None) => files::key_store(reader, listener, &path, password),
         (None, Some(key), Some(chain)) => Some(KeyStore { key, chain, password }),
         (Some(_), _, _) => {
             reader.conflict(
@@ -188,13 +201,13 @@ fn read_trusted(reader: &mut Reader<'_>, listener: &str) -> Option<String> {
             );
             None
         }
-        (Some(path), None) => read_file(reader, "ssl.truststore.location", &path),
+        (Some(path), None) => files::trust_store(reader, listener, &path),
         (None, text) => text,
     }
 }
 
-/// Checks that a configured store is PEM and has no store password. Returns false for other types,
-/// which are not read.
+/// Checks the type of a configured store, and that a PEM store has no password. Returns false for an
+/// unsupported type.
 fn check_store_type(
     reader: &mut Reader<'_>,
     listener: &str,
@@ -203,43 +216,76 @@ fn check_store_type(
 ) -> bool {
     let kind = reader.listener_text(listener, kind_key).unwrap_or_default();
     let password = reader.listener_text(listener, password_key);
-    if is_given && !kind.eq_ignore_ascii_case(PEM) {
-        reader.reject(kind_key, kind, CONVERT_HINT);
+    if is_given && !STORE_TYPES.iter().any(|known| kind.eq_ignore_ascii_case(known)) {
+        let reason =
+            "it must be JKS, PKCS12 or PEM; convert the store with `keytool -importkeystore`";
+        reader.reject(kind_key, kind, reason);
         return false;
     }
-    if is_given && password.is_some() {
+    if is_given && password.is_some() && kind.eq_ignore_ascii_case(PEM) {
         let reason = "a PEM store has no password; use ssl.key.password for an encrypted key";
         reader.reject(password_key, HIDDEN, reason);
     }
     true
 }
 
-fn read_file(reader: &mut Reader<'_>, key: &'static str, path: &str) -> Option<String> {
-    // Clients can set this path at run time, so reject devices, pipes and oversized files.
-    match std::fs::metadata(path) {
-        Ok(found) if !found.is_file() || found.len() > MAX_STORE_BYTES => {
-            reader.reject(key, path, "it must be a regular file of at most 16 MiB");
-            return None;
-        }
-        // If `metadata` failed, the read below reports the error.
-        _ => {}
+#[cfg(feature = "host")]
+mod files {
+    use security::stores::{StoreError, read_key_store, read_trust_store};
+
+    use super::{KeyStore, Reader};
+
+    pub(super) fn key_store(
+        reader: &mut Reader<'_>,
+        listener: &str,
+        path: &str,
+        password: Option<String>,
+    ) -> Option<KeyStore> {
+        let keys @ [_, password_key] = ["ssl.keystore.location", "ssl.keystore.password"];
+        let store_password = reader.listener_text(listener, password_key);
+        read_key_store(path.as_ref(), store_password.as_deref(), password.as_deref())
+            .map(|found| KeyStore { key: found.key, chain: found.chain, password })
+            .map_err(|error| reject(reader, keys, path, &error))
+            .ok()
     }
-    match std::fs::read(path).map(String::from_utf8) {
-        Ok(Ok(text)) => Some(text),
-        Ok(Err(error)) => {
-            // Tools write names outside the PEM blocks in the system's encoding.
-            let text = String::from_utf8_lossy(error.as_bytes());
-            if text.contains("-----BEGIN ") {
-                return Some(text.into_owned());
-            }
-            let reason = "the file is not PEM text in ASCII or UTF-8; JKS and PKCS12 stores must \
-                          be converted";
-            reader.reject(key, path, reason);
-            None
-        }
-        Err(error) => {
-            reader.reject(key, path, format!("the file cannot be read: {error}"));
-            None
-        }
+
+    pub(super) fn trust_store(
+        reader: &mut Reader<'_>,
+        listener: &str,
+        path: &str,
+    ) -> Option<String> {
+        let keys @ [_, password_key] = ["ssl.truststore.location", "ssl.truststore.password"];
+        let password = reader.listener_text(listener, password_key);
+        read_trust_store(path.as_ref(), password.as_deref())
+            .map_err(|error| reject(reader, keys, path, &error))
+            .ok()
+    }
+
+    fn reject(reader: &mut Reader<'_>, keys: [&str; 2], path: &str, error: &StoreError) {
+        let [location_key, password_key] = keys;
+        let reason = match error {
+            StoreError::StorePassword => format!("{error}; check {password_key}"),
+            _ => error.to_string(),
+        };
+        reader.reject(location_key, path, reason);
+    }
+}
+
+/// The simulator has no files and no TLS.
+#[cfg(not(feature = "host"))]
+mod files {
+    use super::{KeyStore, Reader};
+
+    pub(super) fn key_store(
+        _: &mut Reader<'_>,
+        _: &str,
+        _: &str,
+        _: Option<String>,
+    ) -> Option<KeyStore> {
+        None
+    }
+
+    pub(super) fn trust_store(_: &mut Reader<'_>, _: &str, _: &str) -> Option<String> {
+        None
     }
 }

@@ -74,16 +74,12 @@ fn invalid_tls_settings_prevent_startup_and_name_the_remedy() {
     let cases: &[(Pairs<'_>, &[&str])] = &[
         (&[], &["OUT", "needs a private key", "ssl.keystore.location"]),
         (
-            &[("ssl.keystore.location", "/a.jks")],
-            &["ssl.keystore.type", "JKS", "only PEM is supported"],
+            &[("ssl.keystore.type", "BCFKS"), ("ssl.keystore.location", "/a.bcfks")],
+            &["ssl.keystore.type", "BCFKS", "JKS, PKCS12 or PEM", "keytool"],
         ),
         (&[pem, ("ssl.keystore.location", "/none.pem")], &["/none.pem", "cannot be read"]),
         (&[pem, ("ssl.keystore.location", "/dev/zero")], &["/dev/zero", "must be a regular file"]),
-        (
-            &[pem, ("ssl.keystore.location", store)],
-            &["ssl.keystore.location", "not PEM text", "JKS"],
-        ),
-        (&[pem, ("ssl.keystore.location", store), ("ssl.keystore.type", "JKS")], &["keytool"]),
+        (&[("ssl.keystore.location", store)], &["ssl.keystore.location", "JKS file is truncated"]),
         (&[pem, key], &["ssl.keystore.certificate.chain", "together"]),
         (
             &[pem, ("ssl.keystore.key", other.as_str()), chain],
@@ -184,5 +180,68 @@ fn errors_about_a_damaged_key_quote_none_of_it() {
         // A quotation would be base64 or a list of byte values.
         let has_bytes = error.chars().filter(char::is_ascii_digit).count() > 3;
         assert!(!has_bytes && !error.contains(&key[40..50]), "{error}");
+    }
+}
+
+fn fixture(name: &str) -> String {
+    format!("{}/../testdata/tls/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+#[test]
+fn jks_and_pkcs12_stores_are_read_under_either_type() {
+    for (kind, keys, trust, key_password) in [
+        ("JKS", "node.jks", "trust.jks", "key-secret"),
+        ("pkcs12", "node.p12", "trust.p12", ""),
+        ("JKS", "node-java.p12", "trust.p12", "store-secret"),
+    ] {
+        let (keys, trust) = (fixture(keys), fixture(trust));
+        let stores = [
+            ("inter.broker.listener.name", "OUT"),
+            ("ssl.keystore.type", kind),
+            ("ssl.keystore.location", &keys),
+            ("ssl.keystore.password", "store-secret"),
+            ("ssl.key.password", key_password),
+            ("ssl.truststore.type", kind),
+            ("ssl.truststore.location", &trust),
+            ("ssl.truststore.password", "store-secret"),
+        ];
+        assert_eq!(loaded(&[SSL, &stores].concat()).1, [], "{keys}");
+        for key in ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"] {
+            let text = refused(&[SSL, &stores, &[(key, "hush")]].concat());
+            assert!(text.contains(&format!("check {key}")), "{text}");
+            assert!(!text.contains("hush") && !text.contains("-secret"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_key_under_pbe_sha1_3des_is_read() {
+    let [key, chain] = ["node-pbe-3des.key", "node.crt"]
+        .map(|name| std::fs::read_to_string(fixture(name)).expect("a fixture"));
+    let inline = [
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.key", &key),
+        ("ssl.keystore.certificate.chain", &chain),
+        ("ssl.key.password", "key-secret"),
+    ];
+    loaded(&[SSL, &inline].concat());
+}
+
+#[test]
+fn old_protocols_and_cipher_suites_beside_served_ones_are_left_out_with_a_warning() {
+    let (key, certificate) = key_and_certificate();
+    let given = [
+        ("ssl.keystore.key", key.as_str()),
+        ("ssl.keystore.certificate.chain", &certificate),
+        ("ssl.enabled.protocols", "TLSv1.2,TLSv1.1,TLSv1"),
+        ("ssl.cipher.suites", "TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+    ];
+    let (_, warnings) = loaded(&[SSL, &given].concat());
+    let warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+    let expected = "listener OUT does not offer TLSv1.1, TLSv1, TLS_RSA_WITH_AES_128_CBC_SHA,";
+    assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+    for (protocols, named) in [("TLSv1.1,TLSv1", "TLSv1.1 is"), ("TLSv1.2,TLS1.3", "TLS1.3 is")] {
+        let text = refused(&[SSL, &given, &[("ssl.enabled.protocols", protocols)]].concat());
+        assert!(text.contains(named), "{text}");
     }
 }

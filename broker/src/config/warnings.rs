@@ -29,6 +29,8 @@ pub(super) fn collect(config: &BrokerConfig) -> Vec<ConfigWarning> {
              to continue a value on the next line, end the line with a backslash"
         )));
     }
+    #[cfg(feature = "host")]
+    warnings.extend(config.listeners.tls.iter().filter_map(about_tls_options));
     warnings.extend(about_heartbeat(config));
     warnings.extend(about_controller_listeners(config));
     warnings
@@ -42,6 +44,13 @@ pub(super) fn explain(settings: &BTreeMap<String, String>, errors: &mut Vec<Conf
         {
             reason.push_str(&format!(". The value is read literally, including {what}"));
         }
+    }
+    if settings.contains_key("zookeeper.connect") && !settings.contains_key("process.roles") {
+        errors.push(ConfigError::Conflict(
+            "zookeeper.connect is set, but ZooKeeper mode is not supported, as in Kafka 4; set \
+             process.roles and the controller.* keys of KRaft mode"
+                .to_owned(),
+        ));
     }
     let meant: BTreeSet<&str> = settings.keys().filter_map(|key| intended_key(key)).collect();
     let unset = meant.into_iter().filter(|meant| !settings.contains_key(*meant));
@@ -71,6 +80,10 @@ fn about_key(config: &BrokerConfig, key: &str, value: &str) -> Option<ConfigWarn
     let advice = |text: String| ConfigWarning::Advice(format!("configuration {key} {text}"));
     if let Some(reason) = why_inapplicable(config, key, value) {
         return Some(advice(format!("has no effect: {reason}")));
+    }
+    #[cfg(feature = "host")]
+    if super::providers::uses_key(&config.properties, key) {
+        return None;
     }
     match Support::of_broker_key(key) {
         Some(support) if support.is_implemented() => stray_syntax(key, value)
@@ -129,12 +142,24 @@ fn stray_syntax(key: &str, value: &str) -> Option<&'static str> {
     } else if value.contains(" #") || value.contains("\t#") {
         Some("the text after #; put a comment on its own line")
     } else if value.contains("${") {
-        Some("${...}; variables are not expanded")
+        Some("${...}; variables are not expanded unless config.providers names their provider")
     } else if value.ends_with(';') {
         Some("the final semicolon")
     } else {
         None
     }
+}
+
+#[cfg(feature = "host")]
+fn about_tls_options(
+    (listener, settings): (&String, &crate::tls::TlsSettings),
+) -> Option<ConfigWarning> {
+    let names = crate::tls::unavailable_options(settings).join(", ");
+    (!names.is_empty()).then(|| {
+        ConfigWarning::Advice(format!(
+            "listener {listener} does not offer {names}, which Highwater does not implement"
+        ))
+    })
 }
 
 fn about_heartbeat(config: &BrokerConfig) -> Option<ConfigWarning> {

@@ -27,6 +27,7 @@ use super::observability::Observability;
 use super::options::NodeOptions;
 use super::peers::{RealPeerLink, RealPeers};
 use super::quorum::client_config;
+use super::readiness::{is_unfenced, poll_until};
 use super::security::NodeSecurity;
 use super::service::CoreService;
 use super::{disk, drive};
@@ -45,8 +46,8 @@ const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long in-flight requests get to complete during shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
-/// Maximum interval between checks of whether the broker has caught up with the metadata.
-const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a broker that has caught up waits to be unfenced before it serves requests anyway.
+const UNFENCE_GRACE: Duration = Duration::from_secs(1);
 
 /// Node-level services that the broker uses.
 #[derive(Clone, Copy)]
@@ -221,11 +222,10 @@ async fn serve_once_caught_up(
     listeners: BoundListeners,
     observer: Arc<Observer>,
 ) -> NetworkServer {
-    let mut pause = Duration::from_millis(1);
-    while !service.0.lifecycle.has_caught_up() {
-        tokio::time::sleep(pause).await;
-        pause = (pause + pause / 4).min(MAX_POLL_INTERVAL);
-    }
+    let core = service.0.broker();
+    poll_until(|| core.lifecycle.has_caught_up()).await;
+    // A client that connected early would otherwise get metadata without this broker.
+    let _ = tokio::time::timeout(UNFENCE_GRACE, poll_until(|| is_unfenced(core))).await;
     listeners.serve_with(Arc::new(service), Some(observer))
 }
 

@@ -11,6 +11,8 @@ use siphasher::sip::SipHasher13;
 use storage::{LogError, RealDisk, checkpoint};
 
 use super::errors::StartError;
+use super::founding::{log_if_joining, with_initial_voters};
+use super::kafka_data;
 use super::quorum::{bind_controller, formation_grace, host_and_port};
 use super::security::NodeSecurity;
 use crate::config::BrokerConfig;
@@ -25,7 +27,7 @@ pub fn cluster_id_of(config: &BrokerConfig) -> Result<String, LogError> {
 }
 
 /// Like [`cluster_id_of`], but a node without a stored ID takes that of the controllers, and waits
-/// for them if necessary. Only the voters of a new cluster derive one.
+/// for them if necessary. Only the lowest running voter of a new cluster derives one.
 ///
 /// # Errors
 /// A `meta.properties` file is malformed, or the controller listener or its TLS keys are unusable.
@@ -34,9 +36,10 @@ pub fn find_cluster_id(
     config: &BrokerConfig,
 ) -> Pin<Box<dyn Future<Output = Result<String, StartError>> + Send + '_>> {
     Box::pin(async move {
-        if let Some(id) = stored_id(config)? {
+        if let Some(id) = stored_cluster_id(config)? {
             return Ok(id);
         }
+        let config = &with_initial_voters(config.clone()).await?;
         let quorum = &config.quorum;
         let is_voter =
             config.roles.controller && quorum.voters.iter().any(|voter| voter.id == config.node_id);
@@ -51,13 +54,26 @@ pub fn find_cluster_id(
             let security = NodeSecurity::of(config)?.control.clone();
             let mut discovery = Discovery::new(config.node_id, controllers, security);
             if is_voter {
-                discovery =
-                    discovery.for_voter(bind_controller(config).await?, formation_grace(config));
+                let lower = quorum.voters.iter().filter(|voter| voter.id < config.node_id);
+                discovery = discovery
+                    .for_voter(bind_controller(config).await?, formation_grace(config))
+                    .deferring_to(lower.map(|voter| host_and_port(&voter.address)).collect());
+            } else {
+                log_if_joining(config);
             }
             found = discovery.run().await;
         }
         Ok(found.unwrap_or_else(|| derive_cluster_id(&initial_quorum(config))))
     })
+}
+
+/// The cluster ID in the node's directories, if one of them is formatted.
+///
+/// # Errors
+/// A directory holds Apache Kafka's data, or a `meta.properties` file is malformed.
+pub fn stored_cluster_id(config: &BrokerConfig) -> Result<Option<String>, StartError> {
+    kafka_data::reject_in(config)?;
+    Ok(stored_id(config)?)
 }
 
 /// The ID of a new cluster whose sorted voters or bootstrap servers are spelled `quorum`.

@@ -7,6 +7,7 @@ use storage::{DynDisk, Identity, LogDir};
 
 use super::disk_faults::open_disk;
 use super::errors::StartError;
+use super::kafka_data;
 use crate::config::BrokerConfig;
 use crate::core::log_manager::{DirToLoad, StartupError, open_dirs};
 
@@ -40,6 +41,7 @@ impl LockedDirs {
 pub(super) fn lock_dirs(config: &BrokerConfig, cluster_id: &str) -> Result<LockedDirs, StartError> {
     let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     let metadata = &config.log.metadata_dir;
+    kafka_data::reject_in(config)?;
     let (disk, write_hook) = open_disk(config)?;
     let logs = open_dirs(&disk, &config.log.dirs, &identity, new_uuid);
     let mut logs = logs.map_err(StartupError::from)?;
@@ -58,6 +60,9 @@ pub(super) fn lock_dirs(config: &BrokerConfig, cluster_id: &str) -> Result<Locke
                 locked.push(dir.map_err(StartupError::from)?);
             }
         }
+    }
+    for dir in logs.iter().filter_map(|dir| dir.opened.as_ref().ok()).chain(&locked) {
+        kafka_data::adopt(dir.path())?;
     }
     if !config.roles.broker {
         locked.extend(logs.drain(..).filter_map(|dir| dir.opened.ok()));

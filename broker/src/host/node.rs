@@ -112,6 +112,8 @@ impl Node {
         Box::pin(TaskGroup::current().scope(async move {
             replication::bugs::disable();
             open_files::raise_limit();
+            let config = super::founding::with_initial_voters(config).await?;
+            super::founding::log_if_joining(&config);
             let clock = MonotonicClock::start();
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
             let security = Arc::new(NodeSecurity::of(&config)?);

@@ -2,20 +2,18 @@
 
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme,
-    SupportedProtocolVersion,
-};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use security::stores::pem;
+use security::trust::{Trust, certified_key};
 
 use super::error::TlsError;
-use super::pem;
-use super::settings::{ClientAuth, TlsSettings};
+use super::settings::{ClientAuth, KeyStore, TlsSettings};
+
+/// Protocol versions that Java knows and rustls does not implement.
+const OLD_VERSIONS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// Builds the server configuration for a listener.
 ///
@@ -26,22 +24,13 @@ pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsErr
     let provider = provider(settings)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings)?)?;
-    let roots = || -> Result<_, TlsError> {
-        let text = settings.trusted.as_deref().ok_or(TlsError::NothingTrusted)?;
-        Ok(Arc::new(pem::trusted(text)?))
-    };
-    let verifier = |allow_none: bool| -> Result<_, TlsError> {
-        let builder = WebPkiClientVerifier::builder_with_provider(roots()?, provider.clone());
-        let builder = if allow_none { builder.allow_unauthenticated() } else { builder };
-        builder.build().map_err(|error| TlsError::Pem(error.to_string()))
-    };
     let builder = match settings.client_auth {
         ClientAuth::None => builder.with_no_client_auth(),
-        ClientAuth::Requested => builder.with_client_cert_verifier(verifier(true)?),
-        ClientAuth::Required => builder.with_client_cert_verifier(verifier(false)?),
+        mode => builder.with_client_cert_verifier(
+            trust(settings, &provider)?.clients(mode == ClientAuth::Required)?,
+        ),
     };
-    let chain = pem::certificates(&store.chain, pem::KEY_STORE)?;
-    let mut config = builder.with_single_cert(chain, pem::private_key(store)?)?;
+    let mut config = builder.with_cert_resolver(identity(store, &provider)?);
     // Needed only to hand the session keys to kernel TLS.
     config.enable_secret_extraction = true;
     Ok(Arc::new(config))
@@ -54,26 +43,29 @@ pub fn server_config(settings: &TlsSettings) -> Result<Arc<ServerConfig>, TlsErr
 /// The trust store is missing, or the keys and certificates are invalid.
 pub fn client_config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider(settings)?;
-    let text = settings.trusted.as_deref().ok_or(TlsError::NothingTrusted)?;
-    let roots = Arc::new(pem::trusted(text)?);
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
-        .build()
-        .map_err(|error| TlsError::Pem(error.to_string()))?;
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions(settings)?)?;
-    let builder = if settings.checks_host_names {
-        builder.with_webpki_verifier(verifier)
-    } else {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHostName { verifier }))
-    };
-    let config = match &settings.key_store {
-        Some(store) => {
-            let chain = pem::certificates(&store.chain, pem::KEY_STORE)?;
-            builder.with_client_auth_cert(chain, pem::private_key(store)?)?
-        }
+    let verifier = trust(settings, &provider)?.servers(settings.checks_host_names)?;
+    let builder = ClientConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(&versions(settings)?)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    Ok(Arc::new(match &settings.key_store {
+        Some(store) => builder.with_client_cert_resolver(identity(store, &provider)?),
         None => builder.with_no_client_auth(),
-    };
-    Ok(Arc::new(config))
+    }))
+}
+
+fn trust(settings: &TlsSettings, provider: &Arc<CryptoProvider>) -> Result<Trust, TlsError> {
+    let text = settings.trusted.as_deref().ok_or(TlsError::NothingTrusted)?;
+    Ok(Trust::new(pem::certificates(text, pem::TRUST_STORE)?, provider.clone())?)
+}
+
+fn identity(
+    store: &KeyStore,
+    provider: &CryptoProvider,
+) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let chain = pem::certificates(&store.chain, pem::KEY_STORE)?;
+    let key = pem::private_key(&store.key, store.password.as_deref())?;
+    Ok(certified_key(chain, key, provider)?)
 }
 
 /// Checks that `settings` can be used to accept connections, to open them, or both.
@@ -102,85 +94,46 @@ fn java_name(suite: rustls::CipherSuite) -> String {
     name.strip_prefix("TLS13_").map_or(name.clone(), |rest| format!("TLS_{rest}"))
 }
 
+/// The configured protocol versions and cipher suites that Java has and rustls lacks. They are left
+/// out as long as another remains.
+pub(crate) fn unavailable_options(settings: &TlsSettings) -> Vec<&str> {
+    let suites = cipher_suite_names();
+    let versions = settings.protocols.iter().filter(|name| is_old_version(name));
+    let others = settings.cipher_suites.iter().filter(|name| !suites.contains(name));
+    versions.chain(others).map(String::as_str).collect()
+}
+
+fn is_old_version(name: &str) -> bool {
+    OLD_VERSIONS.contains(&name)
+}
+
+/// Rejects a name that Java does not know either, and a list without any `allowed` name.
+fn check_names(
+    names: &[String],
+    allowed: Vec<String>,
+    is_known_to_java: fn(&str) -> bool,
+) -> Result<(), TlsError> {
+    let has_allowed = names.iter().any(|name| allowed.contains(name));
+    let is_usable = |name: &String| allowed.contains(name) || has_allowed && is_known_to_java(name);
+    match names.iter().find(|name| !is_usable(name)) {
+        Some(name) => Err(TlsError::Unknown { name: name.clone(), allowed }),
+        None => Ok(()),
+    }
+}
+
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
-    let mut provider = ring::default_provider();
-    if !settings.cipher_suites.is_empty() {
-        let allowed = cipher_suite_names();
-        if let Some(name) = settings.cipher_suites.iter().find(|name| !allowed.contains(name)) {
-            return Err(TlsError::Unknown { name: name.clone(), allowed });
-        }
-        let wanted = &settings.cipher_suites;
+    let (mut provider, wanted) = (ring::default_provider(), &settings.cipher_suites);
+    if !wanted.is_empty() {
+        let is_suite = |name: &str| name.starts_with("TLS_") || name.starts_with("SSL_");
+        check_names(wanted, cipher_suite_names(), is_suite)?;
         provider.cipher_suites.retain(|suite| wanted.contains(&java_name(suite.suite())));
     }
     Ok(Arc::new(provider))
 }
 
 fn versions(settings: &TlsSettings) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
-    let known = [("TLSv1.2", &TLS12), ("TLSv1.3", &TLS13)];
-    if settings.protocols.is_empty() {
-        return Ok(known.map(|(_, version)| version).to_vec());
-    }
-    let find = |name: &String| {
-        let found = known.iter().find(|(own, _)| own == name).map(|(_, version)| *version);
-        found.ok_or_else(|| TlsError::Unknown {
-            name: name.clone(),
-            allowed: known.map(|(own, _)| own.to_owned()).to_vec(),
-        })
-    };
-    settings.protocols.iter().map(find).collect()
-}
-
-/// Verifies the certificate chain but not the host name, as an empty
-/// `ssl.endpoint.identification.algorithm` requires.
-#[derive(Debug)]
-struct AnyHostName {
-    verifier: Arc<WebPkiServerVerifier>,
-}
-
-impl ServerCertVerifier for AnyHostName {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let verified = self.verifier.verify_server_cert(
-            end_entity,
-            intermediates,
-            server_name,
-            ocsp_response,
-            now,
-        );
-        match verified {
-            // rustls checks the name last, so every other check has passed.
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
-    }
+    let (known, wanted) = ([("TLSv1.2", &TLS12), ("TLSv1.3", &TLS13)], &settings.protocols);
+    check_names(wanted, known.map(|(name, _)| name.to_owned()).to_vec(), is_old_version)?;
+    let is_wanted = |name: &str| wanted.is_empty() || wanted.iter().any(|own| own == name);
+    Ok(known.iter().filter(|(name, _)| is_wanted(name)).map(|(_, version)| *version).collect())
 }

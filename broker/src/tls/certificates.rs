@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use security::stores::pem;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -9,7 +10,6 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::time::Time;
 
 use super::error::TlsError;
-use super::pem;
 use super::settings::TlsSettings;
 
 /// Certificates that expire within this period cause a warning.

@@ -1,6 +1,7 @@
 //! Errors from loading keys and certificates.
 
 use controller::handshake::explain_error;
+use security::stores::StoreError;
 
 /// An error in the TLS settings.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +32,15 @@ pub enum TlsError {
     /// rustls rejected the combination of key, certificates and options.
     #[error("{}", explain_error(.0))]
     Rustls(#[from] rustls::Error),
+}
+
+impl From<StoreError> for TlsError {
+    fn from(error: StoreError) -> TlsError {
+        match error {
+            StoreError::KeyPassword(reason) => TlsError::Password(reason),
+            other => TlsError::Pem(other.to_string()),
+        }
+    }
 }
 
 impl TlsError {

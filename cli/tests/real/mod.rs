@@ -14,6 +14,7 @@ mod connections;
 mod control_api;
 mod describe;
 mod disk_faults;
+mod drop_in;
 mod eligible_leaders;
 mod event_log;
 mod failover;

@@ -51,11 +51,6 @@ fn explain_certificate_error(reason: &CertificateError, text: String) -> String 
              subjectAltName, or set ssl.endpoint.identification.algorithm to an empty value"
             )
         }
-        _ if text.contains("UnsupportedCertVersion") => {
-            "a certificate is X.509 version 1, but only version 3 is supported: reissue it with an \
-             extension such as subjectAltName"
-                .into()
-        }
         _ => text,
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The request is a DescribeCluster call without a cluster id. A voter that is itself still asking
 //! responds with an empty id, so that the voters of a new cluster find out that none has one.
+//! The lowest of them then chooses the id, and the others learn it from that voter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -25,6 +26,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 /// How long peers get to close their connections before the controller takes over the port.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long a lower voter may stay silent while it formats its directories and starts its controller.
+const MIN_DEFERRAL: Duration = Duration::from_secs(10);
 
 /// A search for the cluster id.
 #[derive(Debug)]
@@ -34,18 +37,26 @@ pub struct Discovery {
     security: ControlSecurity,
     /// On an initial voter, its controller listener and the formation grace period.
     voter: Option<(TcpListener, Duration)>,
+    /// The voters that choose the id in preference to this one.
+    lower_voters: BTreeSet<String>,
 }
 
 impl Discovery {
     /// Prepares to ask the `controllers`, given as `host:port`, until one of them has an id.
     pub fn new(node: NodeId, controllers: BTreeSet<String>, security: ControlSecurity) -> Self {
-        Self { node, controllers, security, voter: None }
+        Self { node, controllers, security, voter: None, lower_voters: BTreeSet::new() }
     }
 
     /// Makes this node an initial voter, and the controllers its fellow voters. It responds to them
     /// on `listener`, and gives up once none has an id, or once a majority has had none for `grace`.
     pub fn for_voter(self, listener: TcpListener, grace: Duration) -> Self {
         Self { voter: Some((listener, grace)), ..self }
+    }
+
+    /// Makes a voter keep asking for as long as one of `lower_voters` responds. Voters that spell
+    /// the quorum's addresses differently would otherwise derive different ids.
+    pub fn deferring_to(self, lower_voters: BTreeSet<String>) -> Self {
+        Self { lower_voters, ..self }
     }
 
     /// Returns the cluster's id, or `None` if the cluster is new. The listener is closed by then.
@@ -79,18 +90,25 @@ impl Discovery {
         }
         let voters = self.controllers.len() + 1;
         let (mut log, mut majority_since) = (WaitLog::new(self.node, "node"), None);
+        let mut lower_responded_at: Option<Instant> = None;
         loop {
             if let Some(grace) = grace
                 && (voters - silent.len()) * 2 > voters
                 && (silent.is_empty()
                     || majority_since.get_or_insert_with(Instant::now).elapsed() >= grace)
+                && lower_responded_at.is_none_or(|at| at.elapsed() >= grace.max(MIN_DEFERRAL))
             {
                 return None;
             }
             log.observe(Some(describe_wait(&silent)));
             match timeout(MAX_BACKOFF, responses.recv()).await {
                 Ok(Some((_, Ok(cluster_id)))) if !cluster_id.is_empty() => return Some(cluster_id),
-                Ok(Some((address, Ok(_)))) => drop(silent.remove(&address)),
+                Ok(Some((address, Ok(_)))) => {
+                    if self.lower_voters.contains(&address) {
+                        lower_responded_at = Some(Instant::now());
+                    }
+                    silent.remove(&address);
+                }
                 Ok(Some((address, Err(error)))) => {
                     silent.entry(address).and_modify(|last| *last = error);
                 }

@@ -176,6 +176,28 @@ async fn configured_protocols_and_cipher_suites_are_enforced() {
 }
 
 #[tokio::test]
+async fn version_1_certificates_work_for_servers_and_clients() {
+    let read = |name: &str| {
+        let path = format!("{}/../testdata/tls/{name}", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read_to_string(path).expect("a fixture")
+    };
+    let with = |key: &str, protocol: &str| TlsSettings {
+        key_store: Some(KeyStore { key: read(key), chain: read("v1.crt"), password: None }),
+        trusted: Some(read("ca.crt")),
+        client_auth: ClientAuth::Required,
+        protocols: vec![protocol.to_owned()],
+        checks_host_names: true,
+        ..TlsSettings::default()
+    };
+    for protocol in ["TLSv1.2", "TLSv1.3"] {
+        let node = with("v1.key", protocol);
+        assert!(can_connect(&node, &node).await, "{protocol}");
+    }
+    let error = server_config(&with("node.key", "TLSv1.3")).expect_err("another key");
+    assert!(error.to_string().contains("does not match the first certificate"), "{error}");
+}
+
+#[tokio::test]
 async fn encrypted_key_needs_the_correct_password() {
     let ours = Authority::new("ours");
     let plain = ours.node("localhost");

@@ -1,0 +1,217 @@
+//! Tests of the images' conventions, in a temporary root directory.
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::config::BrokerConfig;
+use crate::tls::ClientAuth;
+
+const DEFAULT_NODE: &str =
+    include_str!("../../../../docker/compatible/root/etc/kafka/docker/server.properties");
+
+const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,broker";
+const APACHE: &str = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_LISTENER_NAMES=C \
+                      KAFKA_CONTROLLER_QUORUM_VOTERS=2@c:9093";
+
+struct Image(TempDir);
+
+impl Image {
+    fn new() -> Image {
+        let image = Image(tempfile::tempdir().unwrap());
+        image.write("etc/kafka/docker/server.properties", DEFAULT_NODE);
+        image
+    }
+
+    fn write(&self, path: &str, content: impl AsRef<[u8]>) {
+        let path = self.0.path().join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content).unwrap();
+    }
+
+    fn copy(&self, fixture: &str, path: &str) {
+        let fixture = format!("{}/../testdata/tls/{fixture}", env!("CARGO_MANIFEST_DIR"));
+        self.write(path, std::fs::read(fixture).unwrap());
+    }
+
+    fn mount(&self, points: &str) {
+        let line = |point| format!("36 35 98:0 /volume {point} rw - ext4 /dev/root rw\n");
+        let lines = ["/", "/etc/hosts"].into_iter().chain(points.split_whitespace()).map(line);
+        self.write("proc/self/mountinfo", lines.collect::<String>());
+    }
+
+    /// `variables` are `NAME=value` pairs, separated by spaces.
+    fn sources(&self, variables: &str) -> Sources {
+        let pairs = variables.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+        let sources = Sources::new(pairs.map(|(name, value)| (name.into(), value.into()))).unwrap();
+        Sources { is_container: true, root: self.0.path().to_owned(), ..sources }
+    }
+
+    fn assemble(&self, variables: &str) -> Assembled {
+        self.sources(variables).assemble().unwrap()
+    }
+
+    /// The configuration, which must be valid and cause no warning.
+    #[track_caller]
+    fn config(&self, variables: &str) -> BrokerConfig {
+        let read = BrokerConfig::from_settings(&self.assemble(variables).settings);
+        let (config, warnings) = read.unwrap_or_else(|errors| panic!("{errors}"));
+        assert_eq!(warnings, []);
+        config
+    }
+}
+
+#[test]
+fn an_image_without_settings_is_one_node() {
+    let config = Image::new().config("KAFKA_HEAP_OPTS=-Xmx1g KAFKA_NUM_PARTITIONS=3");
+    assert!(config.roles.broker && config.roles.controller);
+    assert_eq!(config.listeners.advertised[0].to_string(), "PLAINTEXT://localhost:9092");
+    assert_eq!((config.topics.offsets_replication_factor, config.topics.partitions), (1, 3));
+}
+
+#[test]
+fn zookeeper_mode_is_rejected_by_name() {
+    for variables in ["KAFKA_ZOOKEEPER_CONNECT=z:2181", "KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181"] {
+        let settings = Image::new().assemble(variables).settings;
+        let error = BrokerConfig::from_settings(&settings).unwrap_err().to_string();
+        assert!(error.contains("ZooKeeper mode is not supported"), "{error}");
+    }
+}
+
+#[test]
+fn bitnami_names_win_and_bring_the_cluster_id_and_defaults() {
+    let image = Image::new();
+    let variables = format!(
+        "{BITNAMI} KAFKA_BROKER_ID=1 KAFKA_LOG_DIRS=/a KAFKA_CFG_LOG_DIRS=/b KAFKA_ENABLE_KRAFT=yes \
+         KAFKA_KRAFT_CLUSTER_ID=old"
+    );
+    let config = image.config(&variables);
+    assert_eq!((config.node_id.0, config.log.dirs), (0, vec![PathBuf::from("/b")]));
+    assert_eq!(config.quorum.bootstrap_servers[0].to_string(), "localhost:9093");
+    assert_eq!(config.topics.offsets_replication_factor, 1);
+    assert_eq!(image.assemble(&variables).cluster_id.unwrap(), "old");
+    image.write("run/id", "new\n");
+    let variables = format!("{variables} KAFKA_CLUSTER_ID_FILE=/run/id");
+    assert_eq!(image.assemble(&variables).cluster_id.unwrap(), "new");
+}
+
+#[test]
+fn a_node_id_alone_is_enough() {
+    for (variables, id) in [
+        ("KAFKA_ENABLE_KRAFT=yes KAFKA_BROKER_ID= KAFKA_CFG_ZOOKEEPER_CONNECT=", 1),
+        ("ALLOW_PLAINTEXT_LISTENER=yes KAFKA_BROKER_ID=2", 2),
+        ("KAFKA_CFG_BROKER_ID=3 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=3@kafka:9093", 3),
+        ("KAFKA_BROKER_ID=4", 4),
+    ] {
+        let config = Image::new().config(variables);
+        assert_eq!((config.node_id.0, config.roles.controller), (id, true), "{variables}");
+    }
+}
+
+#[test]
+fn an_empty_variable_still_turns_off_host_name_checks() {
+    let settings = Image::new().assemble("KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM=").settings;
+    assert_eq!(settings["ssl.endpoint.identification.algorithm"], "");
+}
+
+#[test]
+fn bitnami_initial_controllers_are_the_initial_voters() {
+    let image = Image::new();
+    let variables = format!("{BITNAMI} KAFKA_INITIAL_CONTROLLERS=0@a:9093:idA,1@[::1]:9093:idB");
+    let settings = image.assemble(&variables).settings;
+    assert_eq!(settings["controller.quorum.voters"], "0@a:9093,1@[::1]:9093");
+    let error = image.sources(&variables.replace(":idA", "")).assemble().err().unwrap();
+    assert!(error.to_string().contains("id@host:port:directory-id"), "{error}");
+}
+
+#[test]
+fn bitnami_finds_its_certificates() {
+    let listeners = format!(
+        "{BITNAMI} KAFKA_CFG_LISTENERS=IN://:1,CONTROLLER://:2 KAFKA_CFG_INTER_BROKER_LISTENER_NAME=IN \
+         KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=IN:SSL,CONTROLLER:SSL KAFKA_TLS_IN_CLIENT_AUTH=none"
+    );
+    let image = Image::new();
+    image.copy("node.p12", "opt/bitnami/kafka/config/certs/kafka.keystore.jks");
+    image.copy("trust.jks", "opt/bitnami/kafka/config/certs/kafka.truststore.jks");
+    image.copy("node-pbe-3des.key", "bitnami/kafka/config/certs/kafka.keystore.key");
+    image.copy("node.crt", "bitnami/kafka/config/certs/kafka.keystore.pem");
+    image.copy("ca.crt", "bitnami/kafka/config/certs/kafka.truststore.pem");
+    for tls in [
+        "KAFKA_CERTIFICATE_PASSWORD=store-secret",
+        "KAFKA_CERTIFICATE_PASSWORD=key-secret KAFKA_TLS_TYPE=PEM",
+    ] {
+        let tls = image.config(&format!("{listeners} {tls}")).listeners.tls;
+        assert_eq!(tls["IN"].client_auth, ClientAuth::None);
+        assert_eq!(tls["CONTROLLER"].client_auth, ClientAuth::Required);
+    }
+}
+
+#[test]
+fn confluent_names_stores_and_password_files_and_binds_the_advertised_ports() {
+    let image = Image::new();
+    image.copy("node.jks", "etc/kafka/secrets/keys");
+    image.copy("trust.jks", "etc/kafka/secrets/trust");
+    image.write("etc/kafka/secrets/store", "store-secret\n");
+    image.write("etc/kafka/secrets/key", "\u{feff}key-secret\r\n");
+    let variables = format!(
+        "{APACHE} KAFKA_ADVERTISED_LISTENERS=SSL://k:19093 KAFKA_SECURITY_INTER_BROKER_PROTOCOL=SSL \
+         KAFKA_SSL_KEYSTORE_FILENAME=keys KAFKA_SSL_KEYSTORE_CREDENTIALS=store \
+         KAFKA_SSL_TRUSTSTORE_FILENAME=trust KAFKA_SSL_TRUSTSTORE_CREDENTIALS=store"
+    );
+    let config = image.config(&format!("{variables} KAFKA_SSL_KEY_CREDENTIALS=key"));
+    assert_eq!(config.listeners.broker[0].to_string(), "SSL://0.0.0.0:19093");
+    let sources = image.sources(&format!("{variables} KAFKA_SSL_KEY_CREDENTIALS=hush"));
+    let error = sources.assemble().err().unwrap().to_string();
+    assert!(error.contains("KAFKA_SSL_KEY_CREDENTIALS") && !error.contains("hush"), "{error}");
+}
+
+#[test]
+fn outside_an_image_a_plaintext_listener_keeps_its_default_port() {
+    let image = Image::new();
+    let sources = image.sources(&format!("{APACHE} KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://k:1"));
+    assert_eq!(sources.clone().assemble().unwrap().settings["listeners"], "PLAINTEXT://0.0.0.0:1");
+    let settings = Sources { is_container: false, ..sources }.assemble().unwrap().settings;
+    assert!(!settings.contains_key("listeners") && !settings.contains_key("log.dirs"));
+}
+
+#[test]
+fn variables_override_apaches_mounted_file_but_not_bitnamis() {
+    let file = format!("{DEFAULT_NODE}log.dirs=/from/file\nnum.partitions=2");
+    for (path, partitions) in [("mnt/shared/config", 3), ("bitnami/kafka/config", 2)] {
+        let image = Image::new();
+        image.write(&format!("{path}/server.properties"), &file);
+        let config = image.config("KAFKA_NUM_PARTITIONS=3");
+        assert_eq!(config.log.dirs, [PathBuf::from("/from/file")]);
+        assert_eq!(config.topics.partitions, partitions, "{path}");
+    }
+}
+
+#[test]
+fn data_goes_to_the_mounted_volume() {
+    let image = Image::new();
+    for (mounts, variables, expected) in [
+        ("", "", "/var/lib/kafka/data"),
+        ("", BITNAMI, "/bitnami/kafka/data"),
+        ("/bitnami", "", "/bitnami/kafka/data"),
+        ("/tmp /var/lib/kafka", BITNAMI, "/var/lib/kafka/data"),
+        ("/bitnami/kafka/config /var/lib/highwater", BITNAMI, "/var/lib/highwater"),
+        ("/tmp /tmp/kafka-logs", "", "/tmp/kafka-logs"),
+        ("/tmp", "", "/tmp/kraft-combined-logs"),
+        ("/var/lib/kafka/data /bitnami/kafka", BITNAMI, "/bitnami/kafka/data"),
+    ] {
+        image.mount(mounts);
+        let assembled = image.assemble(variables);
+        assert_eq!((&*assembled.settings["log.dirs"], assembled.warnings.len()), (expected, 0));
+    }
+    image.write("var/lib/kafka/data/meta.properties", "");
+    assert_eq!(image.assemble(BITNAMI).settings["log.dirs"], "/var/lib/kafka/data");
+}
+
+#[test]
+fn log_dirs_beside_the_volume_is_kept_with_a_warning() {
+    let image = Image::new();
+    image.mount("/var/lib/kafka/data");
+    let assembled = image.assemble("KAFKA_LOG_DIRS=/tmp/logs");
+    assert_eq!(assembled.settings["log.dirs"], "/tmp/logs");
+    assert!(assembled.warnings[0].ends_with("/var/lib/kafka/data"), "{:?}", assembled.warnings);
+    assert!(image.assemble("KAFKA_LOG_DIRS=/var/lib/kafka/data/1").warnings.is_empty());
+}
