@@ -1,10 +1,12 @@
-# A static binary on an empty base: no shell, no libraries, no root.
+# Two images from one static binary:
 #
-#   docker build .                             builds with the Rust image below
-#   docker build --build-arg BINARY=prebuilt . takes target/docker/highwater, built by docker/prebuild
+#   docker build .                      the minimal image: no shell, no libraries, no root
+#   docker build --target compatible .  a replacement for the Apache, Confluent and Bitnami images
 #
-# BuildKit, the default of today's Docker, leaves out the stage that is not used.
+# With --build-arg BINARY=prebuilt, the binary is target/docker/highwater, from docker/prebuild.
+# BuildKit, the default of today's Docker, leaves out the stages that are not used.
 ARG BINARY=build
+ARG BASE=debian:bookworm-slim
 
 FROM rust:1-slim-bookworm AS build
 WORKDIR /source
@@ -18,7 +20,21 @@ COPY LICENSE target/docker* /out/
 
 FROM ${BINARY} AS binary
 
-FROM scratch
+FROM ${BASE} AS compatible
+COPY docker/compatible/root/ /
+COPY docker/compatible/install /tmp/install
+RUN /tmp/install && rm /tmp/install
+COPY --from=binary /out/highwater /usr/bin/highwater
+COPY LICENSE /LICENSE
+USER 1000
+EXPOSE 9092
+STOPSIGNAL SIGTERM
+# No ENTRYPOINT, because `command:` names a program in the images that this one replaces. No VOLUME,
+# because the node keeps its data on whichever volume the user mounts.
+CMD ["highwater", "serve", "--container"]
+
+# The last stage is the default target.
+FROM scratch AS minimal
 COPY --from=binary /out/highwater /highwater
 # An empty directory that the user below owns, so that a new volume mounted on it is writable.
 COPY --from=binary --chown=65532:65532 /out/data /var/lib/highwater

@@ -1,0 +1,3 @@
+#!/bin/sh
+# Bitnami's entry point. `run.sh` needs no preparation.
+exec "$@"
