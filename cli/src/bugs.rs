@@ -18,10 +18,7 @@ impl BugArgument {
     pub fn bugs(&self) -> Result<Vec<Bug>> {
         let mut bugs = Vec::new();
         for name in &self.names {
-            let Some(bug) = Bug::ALL
-                .into_iter()
-                .find(|bug| bug.name() == name || bug.description().name == name)
-            else {
+            let Some(bug) = scenarios::file::bug_named(name) else {
                 let known: Vec<String> = Bug::ALL
                     .iter()
                     .map(|bug| (bug.name(), bug.description()))

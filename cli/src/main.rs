@@ -8,6 +8,7 @@ mod describe;
 mod fault;
 mod health;
 mod history_file;
+mod lesson;
 mod logging;
 mod run_files;
 mod scenario;
@@ -55,6 +56,9 @@ enum Command {
     /// List, create and run failure scenarios.
     #[command(subcommand)]
     Scenario(scenario::ScenarioCommand),
+    /// Learn how replication works, by predicting what a simulated cluster does.
+    #[command(subcommand)]
+    Lesson(lesson::LessonCommand),
     /// Run the deterministic simulator with random faults.
     Sim(sim::SimArguments),
 }
@@ -73,6 +77,7 @@ fn run() -> anyhow::Result<()> {
         Some(Command::Action(arguments)) => action::run(&arguments),
         Some(Command::Trace(arguments)) => trace::run(&arguments),
         Some(Command::Scenario(command)) => scenario::run(&command),
+        Some(Command::Lesson(command)) => lesson::run(&command),
         Some(Command::Sim(arguments)) => sim::run(&arguments),
     }
 }

@@ -22,7 +22,6 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::Bug;
 use scenarios::file::RunOptions;
-use testkit::sim::bugs::switch_on;
 use testkit::sim::{Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink};
 
 use crate::run_files::RunFiles;
@@ -113,9 +112,12 @@ impl Workload {
 
 fn run_scenario(scenario: &Runnable, bugs: &[Bug], seed: u64) -> Result<RunStats, RunFailure> {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        let mut backend = scenario.start_simulated(seed)?;
-        switch_on(bugs)?;
-        scenario.run(&mut backend, &RunOptions::default(), &mut |_| {})?;
+        let mut last = None;
+        for run in scenario.runs() {
+            let backend = last.insert(run.start_simulated(Some(seed), bugs)?);
+            run.run(backend, &RunOptions::default(), &mut |_| {})?;
+        }
+        let mut backend = last.ok_or_else(|| anyhow::anyhow!("the scenario has no run"))?;
         let simulation = backend.simulation();
         let led =
             simulation.cluster().partitions().filter(|(topic, ..)| !topic.name.starts_with("__"));

@@ -136,20 +136,20 @@ fn suggestion(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the text of `highwater scenario list`: one line per scenario, grouped by subject, with
-/// its id, name, rules and title.
+/// its id, rules, name and title. Scripts rely on the positions of the first two columns.
 pub fn listing() -> String {
-    let columns = |it: &Scenario| [it.name.to_owned(), it.full_name().into(), it.rules.join(",")];
-    // A scenario without an id has its name in both columns, and must not widen the first.
+    let columns = |it: &Scenario| [it.name.to_owned(), it.rules.join(","), it.full_name().into()];
     let rows: Vec<[String; 3]> = list().iter().map(columns).collect();
-    let [ids, names, rules] = [0, 1, 2].map(|at| {
-        rows.iter().filter(|row| row[0] != row[1]).map(|row| row[at].len()).max().unwrap_or(0)
+    // A scenario without an id has its name in both columns, and must not widen the first.
+    let [ids, rules, names] = [0, 1, 2].map(|at| {
+        rows.iter().filter(|row| row[0] != row[2]).map(|row| row[at].len()).max().unwrap_or(0)
     });
     let mut text = String::new();
-    for ([id, name, cited], scenario) in rows.iter().zip(list()) {
-        let label = if id == name { name.clone() } else { format!("{id:<ids$}  {name}") };
-        let (width, title) = (ids + 2 + names, scenario.title);
+    for ([id, cited, name], scenario) in rows.iter().zip(list()) {
+        let label = format!("{id:<ids$}  {cited}");
+        let (width, title) = (ids + 2 + rules, scenario.title);
         let note = if unsupported_on_real(scenario).is_some() { " (simulator only)" } else { "" };
-        text.push_str(&format!("{label:<width$}  {cited:<rules$}  {title}{note}\n"));
+        text.push_str(&format!("{label:<width$}  {name:<names$}  {title}{note}\n"));
     }
     text
 }

@@ -14,147 +14,40 @@
 //! The built-in scenarios are grouped by subject. Most are [files](mod@file) in `library/`, and the
 //! others are scripts in `src/library/`. Their expected transcripts are in `transcripts/`. See
 //! `docs/scenarios.md` for the transcript format.
+//!
+//! A [`lesson`] is a scenario file with narration and questions. Without the default `host` feature,
+//! the crate has only the file format and the lessons, and compiles for WebAssembly.
 
+#[cfg(feature = "host")]
 mod catalog;
+#[cfg(feature = "host")]
 mod compat;
+#[cfg(feature = "host")]
 mod embedded;
 pub mod file;
+pub mod lesson;
+#[cfg(feature = "host")]
 mod library;
+#[cfg(feature = "host")]
 mod runner;
+#[cfg(feature = "host")]
+mod scenario;
+#[cfg(feature = "host")]
 mod steps;
 
-use anyhow::{Result, bail};
-use testkit::backend::{
-    Backend, Capability, ClusterRequirements, KafkaBackend, RealBackend, SimBackend,
-};
-
+#[cfg(feature = "host")]
 pub use catalog::{find, list, listing, select, source};
+#[cfg(feature = "host")]
 #[doc(hidden)]
 pub use compat::*;
+#[cfg(feature = "host")]
 pub use runner::{Failure, Runner, Transcript};
-
-/// A script and the cluster it runs on.
-#[derive(Clone, Copy)]
-pub struct Scenario {
-    /// The short id, such as `T01`. See also [`Scenario::full_name`].
-    pub name: &'static str,
-    /// Ids of the rules it demonstrates (see `docs/replication-rules.md`).
-    pub rules: &'static [&'static str],
-    /// One-line summary.
-    pub title: &'static str,
-    /// Replica assignment of the topic's single partition, preferred leader first.
-    pub replicas: &'static [i32],
-    /// Additional brokers that get a transcript column, such as reassignment targets.
-    pub also_shown: &'static [i32],
-    /// Topic configuration.
-    pub configs: &'static [(&'static str, &'static str)],
-    /// Cluster size and configuration.
-    pub needs: ClusterRequirements,
-    /// Capabilities that the backend must have.
-    pub demands: &'static [Capability],
-    /// Steps and assertions, run after the topic is created.
-    pub script: fn(&mut Runner<'_>) -> Result<()>,
-}
-
-impl std::fmt::Debug for Scenario {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.name, self.title)
-    }
-}
-
-/// Defaults for library scenarios: three nodes and no required capabilities.
-const DEFAULTS: Scenario = Scenario {
-    name: "",
-    rules: &[],
-    title: "",
-    replicas: &[],
-    also_shown: &[],
-    configs: &[],
-    needs: ClusterRequirements::nodes(3),
-    demands: &[],
-    script: |_| Ok(()),
+#[cfg(feature = "host")]
+use scenario::DEFAULTS;
+#[cfg(feature = "host")]
+pub use scenario::{
+    Scenario, run, run_kafka, run_portable, run_real, run_simulated, unsupported_on_real,
 };
 
 /// The seed of the transcripts in `transcripts/`.
 pub const TRANSCRIPT_SEED: u64 = 1;
-
-/// Returns the first required capability that prevents `scenario` from running on a real cluster.
-pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
-    // A file states its backends. The scripts that hold messages depend on trace events or on
-    // states that last for a single message.
-    let holds_work = source(scenario.name).is_ok();
-    let mut demands = scenario.demands.iter().copied();
-    demands.find(|capability| match capability {
-        Capability::Cut
-        | Capability::FailDisk
-        | Capability::LosePower
-        | Capability::Connections => false,
-        Capability::Hold => !holds_work,
-        Capability::AskController
-        | Capability::Events
-        | Capability::ExactMoments
-        | Capability::ChangeVoters => true,
-    })
-}
-
-/// Runs a scenario on a backend started with its [`Scenario::needs`], passing each transcript line
-/// to `listener` as it is produced.
-///
-/// # Errors
-/// Fails if the backend lacks a required capability. If a step or assertion fails, the error can be
-/// downcast to [`Failure`].
-pub fn run(
-    scenario: &Scenario,
-    backend: &mut dyn Backend,
-    listener: &mut dyn FnMut(&str),
-) -> Result<Transcript> {
-    if let Some(capability) = scenario.demands.iter().find(|capability| !backend.can(**capability))
-    {
-        let (name, backend) = (scenario.name, backend.name());
-        bail!("{name} requires {capability}, which the {backend} backend does not support");
-    }
-    Runner::run(scenario, backend, true, listener)
-}
-
-/// Runs a scenario with client requests and process control only, so that Highwater and Apache
-/// Kafka take the same path through the script.
-///
-/// # Errors
-/// As [`run`], and if the scenario requires any capability.
-pub fn run_portable(
-    scenario: &Scenario,
-    backend: &mut dyn Backend,
-    listener: &mut dyn FnMut(&str),
-) -> Result<Transcript> {
-    if let Some(capability) = scenario.demands.first() {
-        bail!("{} requires {capability}", scenario.name);
-    }
-    Runner::run(scenario, backend, false, listener)
-}
-
-/// Runs the named scenario in the simulator.
-///
-/// # Errors
-/// As [`find`] and [`run`].
-pub fn run_simulated(name: &str, seed: u64, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
-    let scenario = find(name)?;
-    run(scenario, &mut SimBackend::start(scenario.needs, seed)?, listener)
-}
-
-/// Runs the named scenario on Highwater child processes.
-///
-/// # Errors
-/// As [`find`] and [`run`].
-pub fn run_real(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
-    let scenario = find(name)?;
-    run(scenario, &mut RealBackend::start(scenario.needs)?, listener)
-}
-
-/// Runs the named scenario on Apache Kafka.
-///
-/// # Errors
-/// As [`find`] and [`run`], and if Kafka or Java is not installed.
-pub fn run_kafka(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
-    let scenario = find(name)?;
-    run(scenario, &mut KafkaBackend::start_kafka(scenario.needs)?, listener)
-}

@@ -2,6 +2,9 @@
 //!
 //! `HIGHWATER_UPDATE_TRANSCRIPTS=1` rewrites the schema.
 
+#[path = "files/lessons.rs"]
+mod lessons;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -64,7 +67,8 @@ fn template_passes() -> Result<()> {
 
 #[test]
 fn examples_in_the_manual_pass() -> Result<()> {
-    let page = fs::read_to_string(path("../docs/scenario-files.md"))?;
+    let page = fs::read_to_string(path("../docs/scenario-files.md"))?
+        + &fs::read_to_string(path("../docs/teaching.md"))?;
     let blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
     let files: Vec<&str> = blocks.filter(|block| block.starts_with("version")).collect();
     assert!(!files.is_empty());

@@ -37,14 +37,19 @@
 //!
 //! [`backend`] lets one scenario run on the simulator, a real cluster or Apache Kafka.
 //!
+//! Without the default `host` feature, the crate has no real clusters or networked clients, and
+//! compiles for WebAssembly.
+//!
 //! # Historical bugs
 //!
 //! `SimConfig::bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
 //! checkers detect them. Real nodes never have them. The `historical-bugs` feature is not needed.
 
 pub mod backend;
+#[cfg(feature = "host")]
 mod compat;
 
+#[cfg(feature = "host")]
 #[doc(hidden)]
 pub use compat::stage;
 
@@ -53,7 +58,11 @@ pub use replication::bugs::Bug;
 #[doc(inline)]
 pub use testkit_checker::{history, invariants, online, trace};
 #[doc(inline)]
-pub use testkit_client::{self as client, group, producer};
+pub use testkit_client as client;
+#[cfg(feature = "host")]
+#[doc(inline)]
+pub use testkit_client::{group, producer};
+#[cfg(feature = "host")]
 #[doc(inline)]
 pub use testkit_cluster::{self as real, metrics};
 #[doc(inline)]

@@ -10,12 +10,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use replication::bugs::Bug;
+use scenarios::Failure;
 use scenarios::file::{RunOptions, UserCommand};
-use scenarios::{Failure, TRANSCRIPT_SEED};
 use testkit::history::Recorder;
 use testkit::model::BackendKind;
 use testkit::real::RealCluster;
-use testkit::sim::bugs::switch_on;
 
 use super::junit::{self, Case, Verdict, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
@@ -52,9 +51,9 @@ pub struct RunArguments {
     /// With several scenarios, print every transcript instead of only those that fail.
     #[arg(long)]
     verbose: bool,
-    /// Random seed; the same seed reproduces the same run.
-    #[arg(long, default_value_t = TRANSCRIPT_SEED)]
-    seed: u64,
+    /// Random seed; the same seed reproduces the same run. The default is the file's, or else 1.
+    #[arg(long)]
+    seed: Option<u64>,
     #[command(flatten)]
     bug: BugArgument,
     /// The longest wait for COMMAND to exit.
@@ -69,7 +68,7 @@ pub struct RunArguments {
 /// How each scenario is run.
 struct Plan {
     backend: BackendKind,
-    seed: u64,
+    seed: Option<u64>,
     bugs: Vec<Bug>,
     files: RunFiles,
     command: Option<UserCommand>,
@@ -79,7 +78,8 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let plan = arguments.plan()?;
     let mut selected = Vec::new();
     for argument in &arguments.scenarios {
-        selected.extend(select(argument, plan.backend, plan.command.is_some())?);
+        let found = select(argument, plan.backend, plan.command.is_some())?;
+        selected.extend(found.into_iter().flat_map(Selected::with_variants));
     }
     ensure!(
         selected.len() == 1 || !plan.files.any_requested(),
@@ -287,8 +287,7 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
             result
         }
         _ => {
-            let mut backend = runnable.start_simulated(plan.seed)?;
-            switch_on(&plan.bugs)?;
+            let mut backend = runnable.start_simulated(plan.seed, &plan.bugs)?;
             backend.record_history(history.clone());
             let result = runnable.run(&mut backend, &RunOptions::default(), listener);
             let simulation = backend.simulation();
@@ -335,7 +334,7 @@ mod tests {
         let path = dir.path().join("trace.jsonl");
         let files = RunFiles { trace: Some(path.clone()), history: None };
         let backend = BackendKind::Simulated;
-        let plan = Plan { backend, seed: 1, bugs: Vec::new(), files, command: None };
+        let plan = Plan { backend, seed: None, bugs: Vec::new(), files, command: None };
         let state = Readiness::Ready(Runnable::BuiltIn(scenario));
         let (selected, mut out) = ([Selected { label: "H01".into(), state }], Vec::new());
         let error = run_all(&plan, &selected, false, &mut Vec::new(), &mut out)

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
-use scenarios::{Scenario, unsupported_on_real};
+use scenarios::{Scenario, TRANSCRIPT_SEED, unsupported_on_real};
+use testkit::Bug;
 use testkit::backend::{Backend, KafkaBackend, RealBackend, SimBackend};
 use testkit::model::BackendKind;
 use testkit::real::Cluster;
+use testkit::sim::bugs::switch_on;
 
 /// A built-in scenario or a file.
 #[derive(Debug)]
@@ -43,11 +45,27 @@ impl Runnable {
         }
     }
 
-    pub fn start_simulated(&self, seed: u64) -> Result<SimBackend> {
+    /// One runnable for each variant of a file.
+    pub fn runs(&self) -> Vec<Self> {
         match self {
-            Self::BuiltIn(scenario) => SimBackend::start(scenario.needs, seed),
-            Self::File(file) => file.start_simulated(seed),
+            Self::BuiltIn(scenario) => vec![Self::BuiltIn(*scenario)],
+            Self::File(file) => file.runs().into_iter().map(Self::File).collect(),
         }
+    }
+
+    /// The nodes have `bugs` in addition to those of a file. The default seed is the file's.
+    pub fn start_simulated(&self, seed: Option<u64>, bugs: &[Bug]) -> Result<SimBackend> {
+        let (backend, own) = match self {
+            Self::BuiltIn(scenario) => {
+                (SimBackend::start(scenario.needs, seed.unwrap_or(TRANSCRIPT_SEED))?, &[][..])
+            }
+            Self::File(file) => {
+                let seed = seed.or(file.seed).unwrap_or(TRANSCRIPT_SEED);
+                (file.start_simulated(seed)?, &file.bugs[..])
+            }
+        };
+        switch_on(&[own, bugs].concat())?;
+        Ok(backend)
     }
 
     pub(super) fn start_real(&self) -> Result<RealBackend> {
@@ -77,6 +95,30 @@ impl Runnable {
             Self::File(file) => file.run_with(backend, options, listener).map(drop),
         }
     }
+}
+
+impl Selected {
+    /// Each variant of a file is a scenario of its own.
+    pub(super) fn with_variants(self) -> Vec<Self> {
+        let Readiness::Ready(Runnable::File(file)) = &self.state else { return vec![self] };
+        let run = |file: ScenarioFile| Self {
+            label: match &file.variant {
+                Some(variant) => format!("{} ({variant})", self.label),
+                None => self.label.clone(),
+            },
+            state: Readiness::Ready(Runnable::File(file)),
+        };
+        file.runs().into_iter().map(run).collect()
+    }
+}
+
+/// Reads a scenario file. One byte more than the limit is enough for the parser to reject it.
+pub fn read_file(path: &Path) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| anyhow!("cannot read {}: {error}", printable(&path.to_string_lossy())))?;
+    Ok(bytes)
 }
 
 /// Resolves a name or a file for the simulator.
@@ -138,12 +180,7 @@ fn built_in(scenario: &Scenario, backend: BackendKind, is_named: bool) -> Select
 fn file(path: &Path, backend: BackendKind, has_command: bool, is_named: bool) -> Selected {
     let label = printable(&path.to_string_lossy());
     let load = || -> Result<Readiness> {
-        // One byte more than the limit is enough for the parser to reject the file.
-        let mut bytes = Vec::new();
-        File::open(path)
-            .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
-            .map_err(|error| anyhow!("cannot read {label}: {error}"))?;
-        let file = ScenarioFile::parse_for(&label, &bytes, backend, has_command)?;
+        let file = ScenarioFile::parse_for(&label, &read_file(path)?, backend, has_command)?;
         if !is_named && !file.runs_on(backend) {
             return Ok(Readiness::Skipped(format!("its `only` excludes the {backend} backend")));
         }
@@ -173,7 +210,7 @@ fn find_files(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn has_yaml_extension(path: &Path) -> bool {
+pub fn has_yaml_extension(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default();
     extension.eq_ignore_ascii_case("yaml") || extension.eq_ignore_ascii_case("yml")
 }

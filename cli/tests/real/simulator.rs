@@ -15,8 +15,8 @@ fn scenario_list_prints_every_scenario_with_its_rules_and_title() {
     for (line, scenario) in rows.into_iter().zip(scenarios::list()) {
         let columns: Vec<&str> = line.split_whitespace().collect();
         assert_eq!(columns[0], scenario.name);
-        assert!(columns.contains(&scenario.full_name()), "{line}");
-        assert!(columns.contains(&scenario.rules.join(",").as_str()), "{line}");
+        assert_eq!(columns[1], scenario.rules.join(","), "{line}");
+        assert_eq!(columns[2], scenario.full_name(), "{line}");
         assert!(line.contains(scenario.title), "{line}");
     }
 }

@@ -1,10 +1,14 @@
 //! Checks that a backend can run a file, and starts that backend.
 
 use anyhow::Result;
-use testkit::backend::{ClusterRequirements, KafkaBackend, RealBackend, SimBackend};
+use testkit::backend::{ClusterRequirements, SimBackend};
+#[cfg(feature = "host")]
+use testkit::backend::{KafkaBackend, RealBackend};
 use testkit::invariants::FaultModel;
 use testkit::model::{Action, BackendKind};
+#[cfg(feature = "host")]
 use testkit::real::ClusterBuilder;
+use testkit::sim::Simulation;
 
 use super::mistake::{Mistakes, Report};
 use super::{CommandStep, EventStep, ScenarioFile, StepAction};
@@ -18,6 +22,9 @@ impl ScenarioFile {
         let mut report = Report::default();
         if self.runs_on(backend) {
             self.check_steps(backend, has_command, &mut report);
+        } else if self.needs_simulator() && backend != BackendKind::Simulated {
+            let message = "historical bugs and `expect_violation` exist only in the simulator";
+            report.add(self.only_position, message, format!("omit --{backend}"));
         } else {
             let message = format!("the scenario does not run on the {backend} backend");
             let help = "choose another backend: --real, --kafka, or neither for the simulator";
@@ -41,7 +48,7 @@ impl ScenarioFile {
                     let help = "add `only: [simulated, real]` to the step or to the file";
                     report.add(step.position, "the kafka backend reports no events", help);
                 }
-                StepAction::Events(_) => {}
+                StepAction::Events(_) | StepAction::Lesson(_) => {}
                 StepAction::Command(_) if !has_command => report.add(
                     step.position,
                     "this step needs a command",
@@ -109,13 +116,31 @@ impl ScenarioFile {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn start_simulated(&self, seed: u64) -> Result<SimBackend> {
-        SimBackend::from_setup(&self.cluster, self.fault_model(), seed)
+        SimBackend::on(self.simulation(seed)?)
+    }
+
+    /// Like [`ScenarioFile::start_simulated`], for a [`super::Playback`]. The cluster has the file's
+    /// bugs, and no topics yet.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not start.
+    pub fn simulation(&self, seed: u64) -> Result<Simulation> {
+        let mut config = SimBackend::config_for(&self.cluster, self.fault_model(), seed)?;
+        config.bugs.clone_from(&self.bugs);
+        let controllers = self.cluster.dedicated_controllers();
+        let mut simulation = Simulation::with_controllers(config, controllers)?;
+        if self.expect_violation {
+            simulation.continue_after_violations();
+        }
+        simulation.wait_until_all_live()?;
+        Ok(simulation)
     }
 
     /// Starts the file's cluster on Highwater nodes. `builder` selects how they are run.
     ///
     /// # Errors
     /// Fails if the cluster does not start.
+    #[cfg(feature = "host")]
     pub fn start_real(&self, builder: ClusterBuilder) -> Result<RealBackend> {
         RealBackend::from_setup(&self.cluster, builder)
     }
@@ -124,6 +149,7 @@ impl ScenarioFile {
     ///
     /// # Errors
     /// Fails if Kafka or Java is not installed, or the cluster does not start.
+    #[cfg(feature = "host")]
     pub fn start_kafka(&self) -> Result<KafkaBackend> {
         KafkaBackend::kafka_from_setup(&self.cluster)
     }

@@ -11,7 +11,8 @@ use super::schema::{list, reference, resolve};
 use super::yaml::{Kind, Node, typography_help};
 
 /// The keys whose text is only displayed, so that typographic quotes in it are harmless.
-const PROSE: [&str; 3] = ["title", "description", "note"];
+const PROSE: [&str; 8] =
+    ["title", "description", "note", "explain", "reveal", "question", "text", "feedback"];
 
 /// Converts the value of the key `name`. Returns `None` after reporting at least one mistake.
 pub(super) fn convert(

@@ -1,19 +1,10 @@
 //! Steps that assert on the events of a transcript, which only a scenario has.
 
-use std::time::Duration;
-
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
-use testkit::backend::{Capability, Node};
+use testkit::backend::Node;
 use utoipa::ToSchema;
-
-use super::mistake::printable;
-use crate::Runner;
-
-/// Real nodes report their events through a file, with a delay.
-const ATTEMPTS_ON_REAL: usize = 40;
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A step that refers to the transcript's events.
 #[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
@@ -84,31 +75,24 @@ impl EventStep {
 }
 
 impl ExpectEvents {
-    /// Compares the events since `mark` with the expected ones.
-    pub(super) fn check(
-        &self,
-        runner: &mut Runner<'_>,
-        mark: usize,
-        note: Option<&str>,
-    ) -> Result<()> {
-        let names: Vec<String> = self.kinds.iter().map(|kind| format!("{kind:?}")).collect();
-        let kinds: Vec<&str> = names.iter().map(String::as_str).collect();
+    pub(super) fn kind_names(&self) -> Vec<String> {
+        self.kinds.iter().map(|kind| format!("{kind:?}")).collect()
+    }
+
+    /// Describes the selected events, and the expected ones.
+    pub(super) fn describe(&self) -> (String, String) {
         let column = self.node.map_or("the controller".to_owned(), |node| format!("b{node}"));
-        let subject = format!("{} events of {column}", kinds.join(" and "));
-        let expected = format!("{:?}{}", self.events, if self.more { " at first" } else { "" });
-        let what = note.map_or_else(|| printable(&format!("{subject}: {expected}")), String::from);
-        let mut attempts = if runner.can(Capability::Events) { 1 } else { ATTEMPTS_ON_REAL };
-        loop {
-            let actual = runner.events_since(mark, self.node.unwrap_or(0), &kinds)?;
-            if actual == self.events || (self.more && actual.starts_with(&self.events)) {
-                return runner.assert(&what, true);
-            }
-            attempts -= 1;
-            if attempts == 0 {
-                runner.line(&format!("   FAILED: {what}"));
-                bail!("{subject}: expected {expected}, actual {actual:?}");
-            }
-            runner.backend.pass(POLL_INTERVAL)?;
-        }
+        let subject = format!("{} events of {column}", self.kind_names().join(" and "));
+        (subject, format!("{:?}{}", self.events, if self.more { " at first" } else { "" }))
+    }
+
+    /// Compares the text of the selected events with the expected text.
+    pub(super) fn compare(&self, actual: &[String]) -> Result<()> {
+        let (subject, expected) = self.describe();
+        ensure!(
+            actual == self.events || (self.more && actual.starts_with(&self.events)),
+            "{subject}: expected {expected}, actual {actual:?}"
+        );
+        Ok(())
     }
 }

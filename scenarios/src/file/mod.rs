@@ -29,39 +29,65 @@
 //! | `references` | checks topics, nodes, faults and configuration |
 //! | `parse` | assembles the [`ScenarioFile`] |
 //! | `backends` | checks that a backend supports the steps, and starts it |
-//! | `run`, `events`, `command` | run the steps and the user's program |
+//! | `run`, `events`, `command` | run the steps and the user's program, with a transcript |
+//! | `playback` | runs the steps one at a time in the simulator |
+//!
+//! `narration`, `variants` and `answer` add what [lessons](crate::lesson) need. `draft` writes a file.
 
+mod answer;
 mod backends;
+#[cfg(feature = "host")]
 mod command;
+mod command_step;
 mod convert;
+mod draft;
 mod events;
 mod mistake;
+mod narration;
 mod parse;
+mod playback;
 mod references;
+#[cfg(feature = "host")]
 mod run;
 mod schema;
 mod source;
 #[cfg(test)]
 mod tests;
+mod variants;
 mod yaml;
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use testkit::Bug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 
-pub use command::{BOOTSTRAP_VARIABLE, CommandStep, UserCommand, WaitForCommand};
+pub use answer::Answer;
+#[cfg(feature = "host")]
+pub(crate) use answer::checks_response;
+#[cfg(feature = "host")]
+pub use command::{BOOTSTRAP_VARIABLE, UserCommand};
+pub use command_step::{CommandStep, WaitForCommand};
+pub use draft::Draft;
 pub use events::{EventKind, EventStep, ExpectEvents};
 pub use mistake::{Mistake, Mistakes, printable};
+pub use narration::{Choice, LessonStep, Observable, Panel, Question, Term};
+pub use playback::{Performer, Playback, Played};
+#[cfg(feature = "host")]
 pub use run::RunOptions;
 pub use schema::json_schema;
 use source::{Position, Source};
+pub use variants::{Variant, bug_named};
 
 /// The newest version of the format.
 pub const VERSION: u32 = 1;
 /// The size limit of a file, and of its text once aliases are expanded.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 const MAX_STEPS: usize = 1000;
+const MAX_TERMS: usize = 100;
+/// A transcript shows the events and replica states of this many partitions, starting with the first.
+const MAX_WATCHED: usize = 6;
 const MAX_DEPTH: usize = 16;
 /// The limit on keys, scalars, lists and maps, counting each use of an alias in full.
 const MAX_VALUES: usize = 50_000;
@@ -91,6 +117,18 @@ pub struct ScenarioFile {
     pub aliases: Vec<String>,
     /// The backends that it runs on, or `None` for all.
     pub only: Option<Vec<BackendKind>>,
+    /// The simulator's seed, unless the user chooses another.
+    pub seed: Option<u64>,
+    /// The historical bugs that the nodes have.
+    pub bugs: Vec<Bug>,
+    /// Whether the run must violate an invariant. It then continues after the violation.
+    pub expect_violation: bool,
+    /// The words that a lesson defines.
+    pub terms: Vec<Term>,
+    /// The runs that the file describes, if there are several. See [`ScenarioFile::runs`].
+    pub variants: Vec<Variant>,
+    /// The variant's title, if this is one of another file's [runs](ScenarioFile::runs).
+    pub variant: Option<String>,
     /// The cluster.
     pub cluster: ClusterSetup,
     /// The topics that are created before the first step.
@@ -111,6 +149,8 @@ pub struct Step {
     pub note: Option<String>,
     /// The backends that it runs on, or `None` for all. The others skip it.
     pub only: Option<Vec<BackendKind>>,
+    /// The variants that it belongs to, or `None` for all.
+    pub variants: Option<Vec<String>>,
     position: Position,
 }
 
@@ -124,6 +164,8 @@ pub enum StepAction {
     Command(CommandStep),
     /// Refers to the transcript's events.
     Events(EventStep),
+    /// Addresses the reader of a lesson.
+    Lesson(LessonStep),
 }
 
 impl ScenarioFile {
@@ -159,13 +201,26 @@ impl ScenarioFile {
         &self.source.origin
     }
 
-    /// Whether the file's `only` allows a backend.
+    /// Whether the file's `only` and its bugs allow a backend.
     pub fn runs_on(&self, backend: BackendKind) -> bool {
         self.only.as_ref().is_none_or(|only| only.contains(&backend))
+            && (backend == BackendKind::Simulated || !self.needs_simulator())
     }
 }
 
+fn partitions_of(topic: &CreateTopic) -> Range<i32> {
+    let listed = topic.replicas.as_ref().map(|replicas| replicas.len() as i32);
+    0..listed.or(topic.partitions).unwrap_or(1)
+}
+
 impl Step {
+    /// The step that an entry of `topics` stands for.
+    fn creating(topic: &CreateTopic) -> Self {
+        let action = StepAction::Cluster(Action::CreateTopic(topic.clone()));
+        let position = Position { line: 0, column: 0 };
+        Self { action, note: None, only: None, variants: None, position }
+    }
+
     /// The line on which the step starts, counted from 1.
     pub fn line(&self) -> usize {
         self.position.line

@@ -10,14 +10,18 @@ use testkit::model::{Action, BackendKind, ClusterSetup};
 
 use super::convert::{check_keys, check_length, convert, unknown_name_help, wrong_type};
 use super::mistake::{Mistakes, Report, quoted};
+use super::narration::prose;
 use super::references::{ConfigKind, Scope, check_config};
 use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
-use super::{CommandStep, EventStep, ScenarioFile, Step, StepAction, VERSION};
+use super::{
+    CommandStep, EventStep, LessonStep, MAX_TERMS, Question, ScenarioFile, Step, StepAction, Term,
+    VERSION, bug_named, variants,
+};
 
 /// The keys that a step can have besides its action.
-const STEP_OPTIONS: [&str; 2] = ["note", "only"];
+const STEP_OPTIONS: [&str; 3] = ["note", "only", "variants"];
 const SEE_DOCS: &str = "see docs/scenario-files.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
@@ -34,6 +38,8 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
     let cluster = cluster(&root, &mut report);
     let mut scope = Scope::new(cluster.clone());
     let file_name = origin.rsplit('/').next().unwrap_or(origin);
+    let limits = ["only", "bugs", "expect_violation", "variants"];
+    let limit = limits.into_iter().find_map(|key| root.get(key));
     let file = ScenarioFile {
         name: file_name.rsplit_once('.').map_or(file_name, |(stem, _)| stem).to_owned(),
         title: one_line(&header.title),
@@ -41,12 +47,22 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
         rules: header.rules,
         aliases: header.aliases,
         only: backends(&root, &mut report),
+        seed: header.seed,
+        bugs: header.bugs.iter().filter_map(|name| bug_named(name)).collect(),
+        expect_violation: header.expect_violation,
+        terms: terms(&root, &mut report),
+        variants: variants::parse(&root, &mut report),
+        variant: None,
         cluster: cluster.unwrap_or_default(),
         topics: topics(&root, &mut scope, &mut report),
         steps: steps(&root, &mut scope, &mut report),
         source: Arc::new(source),
-        only_position: root.get("only").map_or(Position::START, |only| only.position),
+        only_position: limit.map_or(Position::START, |limit| limit.position),
     };
+    // An invalid step is missing from the list, so its partner would be reported as well.
+    if report.count() == 0 {
+        variants::check_questions(&file, &mut report);
+    }
     Ok((file, report))
 }
 
@@ -76,16 +92,30 @@ fn is_readable(root: &Node, report: &mut Report) -> bool {
 }
 
 /// Converts a top-level value, if it is present and valid.
-fn top_level(root: &Node, key: &str, report: &mut Report) -> Option<Value> {
+pub(super) fn top_level(root: &Node, key: &str, report: &mut Report) -> Option<Value> {
     convert(root.get(key)?, &SCHEMA["properties"][key], key, report)
 }
 
 fn header(root: &Node, report: &mut Report) -> Header {
     let mut fields = Map::new();
-    for key in ["title", "description", "rules", "aliases"] {
+    for key in ["title", "description", "rules", "aliases", "seed", "bugs", "expect_violation"] {
         fields.extend(top_level(root, key, report).map(|value| (key.to_owned(), value)));
     }
     serde_json::from_value(Value::Object(fields)).unwrap_or_default()
+}
+
+fn terms(root: &Node, report: &mut Report) -> Vec<Term> {
+    let entries = root.get("terms").map_or(&[][..], Node::entries);
+    if let Some((excess, _)) = entries.get(MAX_TERMS) {
+        let message = format!("`terms` has more than the limit of {MAX_TERMS} entries");
+        report.add(excess.position, message, "split the file into several lessons");
+    }
+    top_level(root, "terms", report);
+    let term = |(term, text): &(Node, Node)| Term {
+        term: prose(term.name()),
+        definition: prose(text.name()),
+    };
+    entries.iter().map(term).collect()
 }
 
 fn one_line(text: &str) -> String {
@@ -163,6 +193,10 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     let text = json!({ "type": "string" });
     let note = node.get("note").and_then(|note| convert(note, &text, "note", report));
     let only = backends(node, report);
+    let names = &SCHEMA["$defs"]["VariantNames"];
+    let variants = node.get("variants").and_then(|it| convert(it, names, "variants", report));
+    let variants = variants.and_then(|names| serde_json::from_value(names).ok());
+    let is_conditional = node.get("only").or(node.get("variants")).is_some();
     let (key, arguments, schema) = find_action(node, report)?;
     let name = key.name();
     if matches!(arguments.kind, Kind::Null) && !schema::is_bare_step(name) {
@@ -171,16 +205,47 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     }
     let before = report.count();
     let value = convert(&arguments, schema, name, report);
-    scope.check_step(name, &arguments, schema, node.get("only").is_some(), report);
+    scope.check_step(name, &arguments, schema, is_conditional, report);
     let value = value.filter(|_| report.count() == before)?;
     let action = match (CommandStep::from_parts(name, &value), EventStep::from_parts(name, &value))
     {
         (Some(command), _) => StepAction::Command(command),
         (_, Some(step)) => StepAction::Events(step),
-        _ => StepAction::Cluster(action(name, value, key, &arguments, report)?),
+        _ => match LessonStep::from_parts(name, &value) {
+            Some(LessonStep::Predict(mut question)) => {
+                check_question(&mut question, &arguments, scope, report);
+                StepAction::Lesson(LessonStep::Predict(question))
+            }
+            Some(step) => StepAction::Lesson(step),
+            None => StepAction::Cluster(action(name, value, key, &arguments, report)?),
+        },
     };
     let note = note.as_ref().and_then(Value::as_str).map(one_line);
-    Some(Step { action, note, only, position: key.position })
+    Some(Step { action, note, only, variants, position: key.position })
+}
+
+/// Checks the choices, and fills in the default topic.
+fn check_question(question: &mut Question, node: &Node, scope: &Scope, report: &mut Report) {
+    if question.topic.is_none() && !question.observe.is_about_response() {
+        question.topic = scope.first_topic().map(String::from);
+        if question.topic.is_none() {
+            report.add(node.position, "the question has no topic to observe", "add `topic`");
+        }
+    }
+    let Some(list) = node.get("choices") else { return };
+    let choices = &question.choices;
+    for (index, (choice, node)) in choices.iter().zip(list.items()).enumerate() {
+        if choices[..index].iter().any(|earlier| earlier.overlaps(choice)) {
+            let message = format!("an earlier choice also covers {}", quoted(&choice.value.0));
+            let position = node.get("value").unwrap_or(node).position;
+            report.add(position, message, "give each choice its own value");
+        }
+    }
+    let correct = choices.iter().filter(|choice| choice.correct).count();
+    if correct != 1 {
+        let message = format!("{correct} choices are marked as correct");
+        report.add(list.position, message, "write `correct: true` in exactly one");
+    }
 }
 
 /// Returns a step's action name, its arguments and their schema.

@@ -29,6 +29,7 @@ pub(super) struct Scope {
     cluster: Option<ClusterSetup>,
     /// The partition count of each topic.
     topics: BTreeMap<String, i64>,
+    first_topic: Option<String>,
     faults: Vec<String>,
     total_partitions: i64,
     total_ms: u64,
@@ -37,6 +38,10 @@ pub(super) struct Scope {
 impl Scope {
     pub(super) fn new(cluster: Option<ClusterSetup>) -> Self {
         Self { cluster, ..Self::default() }
+    }
+
+    pub(super) fn first_topic(&self) -> Option<&str> {
+        self.first_topic.as_deref()
     }
 
     pub(super) fn has_too_many_partitions(&self) -> bool {
@@ -49,6 +54,7 @@ impl Scope {
         let listed = replicas.map(|replicas| replicas.items().len() as i64);
         let count = listed.or_else(|| arguments.get("partitions")?.number()).unwrap_or(1).max(1);
         self.topics.insert(name.name().to_owned(), count);
+        self.first_topic.get_or_insert_with(|| name.name().to_owned());
         let before = self.total_partitions;
         self.total_partitions = before.saturating_add(count);
         if before <= MAX_PARTITIONS && self.total_partitions > MAX_PARTITIONS {
@@ -112,7 +118,9 @@ impl Scope {
                 ("controller", _) => self.check_controller(value, report),
                 (_, Some("Who")) => self.check_brokers(value, report),
                 (key, _) if BROKER_ARGUMENTS.contains(&key) => self.check_brokers(value, report),
-                ("node", _) if action == "expect-events" => self.check_brokers(value, report),
+                ("node", _) if matches!(action, "expect-events" | "predict") => {
+                    self.check_brokers(value, report)
+                }
                 ("to", _) if action == "move-leader" => self.check_brokers(value, report),
                 ("config", _) => check_config(value, ConfigKind::Topic, report),
                 ("timeout_ms", _) => self.add_time(value, report),

@@ -5,21 +5,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use testkit::backend::{Backend, Node};
+use testkit::backend::{Backend, Capability, Node};
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, Condition, ErrorKind};
 
+use super::answer::{Checker, Evidence};
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
 use super::mistake::{excerpt, printable};
-use super::{CommandStep, EventStep, ScenarioFile, Step, StepAction, UserCommand};
+use super::{
+    CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, ScenarioFile, Step, StepAction,
+    UserCommand, partitions_of,
+};
 use crate::runner::{Heading, Runner, Transcript};
 
 /// The default timeout of a wait on real nodes.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A wait on real nodes pauses this often to notice an interruption or a failed command.
 const WAIT_SLICE: Duration = Duration::from_millis(250);
-/// The transcript shows the replica states of this many partitions, starting with the first.
-const MAX_WATCHED: usize = 6;
+/// Real nodes report their events through a file, with a delay.
+const EVENT_ATTEMPTS_ON_REAL: usize = 40;
+const EVENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What accompanies a run on real nodes.
 #[derive(Clone, Debug, Default)]
@@ -61,18 +66,28 @@ impl ScenarioFile {
             options.command.is_none() || kind != BackendKind::Simulated,
             "a command cannot connect to a simulated cluster; use a real backend"
         );
+        ensure!(self.variants.is_empty(), "the file has variants; run each of its `runs()`");
         self.check_backend(kind, options.command.is_some())?;
         let rules: Vec<String> = self.rules.iter().map(|rule| printable(rule)).collect();
         let heading = Heading {
             name: &printable(&self.name),
             full_name: None,
-            title: &printable(&self.title),
+            title: &match &self.variant {
+                Some(variant) => format!("{} ({variant})", printable(&self.title)),
+                None => printable(&self.title),
+            },
             rules: &rules.iter().map(String::as_str).collect::<Vec<_>>(),
             columns: &self.columns(),
         };
         Runner::run_with(&heading, backend, true, listener, &mut |runner| {
             self.create_topics(runner)?;
-            self.run_steps(runner, options)
+            self.run_steps(runner, options)?;
+            let Some(simulation) = runner.backend.as_simulation() else { return Ok(()) };
+            self.check_violations(simulation)?;
+            match simulation.violations().first().map(|it| format!("ok: violated {it}")) {
+                Some(line) => runner.report(&printable(&line), ()),
+                None => Ok(()),
+            }
         })
     }
 
@@ -114,8 +129,15 @@ impl ScenarioFile {
         let backend =
             if runner.is_portable() { BackendKind::Kafka } else { kind_of(runner.backend)? };
         let steps: Vec<&Step> = self.steps.iter().filter(|step| step.runs_on(backend)).collect();
-        let mut session =
-            Session { runner, options, running: None, ahead: &steps, watched: 0, mark: 0 };
+        let mut session = Session {
+            runner,
+            options,
+            running: None,
+            ahead: &steps,
+            watched: 0,
+            mark: 0,
+            checker: Checker::default(),
+        };
         for topic in &self.topics {
             session.watch(topic);
         }
@@ -154,6 +176,7 @@ struct Session<'s, 'r> {
     watched: usize,
     /// The position in the event stream of the last `mark` step.
     mark: usize,
+    checker: Checker,
 }
 
 impl Session<'_, '_> {
@@ -171,16 +194,16 @@ impl Session<'_, '_> {
                 self.sleep(Duration::from_millis(*ms))
             }
             StepAction::Cluster(action) => {
-                self.runner.perform(action, note)?;
+                let outcome = self.runner.perform(action, note)?;
+                self.checker.on_outcome(action, &outcome);
                 if let Action::CreateTopic(topic) = action {
                     self.watch(topic);
                 }
                 Ok(())
             }
             StepAction::Events(EventStep::Mark) => self.runner.mark().map(|mark| self.mark = mark),
-            StepAction::Events(EventStep::Expect(expected)) => {
-                expected.check(self.runner, self.mark, note)
-            }
+            StepAction::Events(EventStep::Expect(expected)) => self.expect_events(expected, note),
+            StepAction::Lesson(step) => self.narrate(step),
             StepAction::Command(CommandStep::Start) => self.start_command(note),
             StepAction::Command(CommandStep::Wait(wait)) => {
                 self.wait_for_command(wait.status, wait.timeout_ms, note)
@@ -189,10 +212,49 @@ impl Session<'_, '_> {
         }
     }
 
+    /// Compares the events since the last `mark` with the expected ones.
+    fn expect_events(&mut self, expected: &ExpectEvents, note: Option<&str>) -> Result<()> {
+        let (runner, names) = (&mut *self.runner, expected.kind_names());
+        let kinds: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (subject, events) = expected.describe();
+        let what = note.map_or_else(|| printable(&format!("{subject}: {events}")), String::from);
+        let mut attempts = if runner.can(Capability::Events) { 1 } else { EVENT_ATTEMPTS_ON_REAL };
+        loop {
+            let actual = runner.events_since(self.mark, expected.node.unwrap_or(0), &kinds)?;
+            let Err(error) = expected.compare(&actual) else { return runner.assert(&what, true) };
+            attempts -= 1;
+            if attempts == 0 {
+                runner.line(&format!("   FAILED: {what}"));
+                return Err(error);
+            }
+            runner.backend.pass(EVENT_POLL_INTERVAL)?;
+        }
+    }
+
+    /// Prints a lesson's text as comments, and checks its answers as assertions.
+    fn narrate(&mut self, step: &LessonStep) -> Result<()> {
+        let text = match step {
+            LessonStep::Explain(text) => text,
+            LessonStep::Predict(question) => {
+                self.checker.ask(question);
+                &question.question
+            }
+            LessonStep::Reveal(text) => {
+                let backend = &mut *self.runner.backend;
+                let engine = backend.engine().context("the backend has no actions")?.clone();
+                let snapshot = backend.snapshot(true)?;
+                let read = &mut |action: &Action| backend.perform(action);
+                let answer = self.checker.reveal(&mut Evidence { snapshot, engine, read })?;
+                self.runner.assert(&answer.observed, true)?;
+                text
+            }
+            LessonStep::Panel(_) => return Ok(()),
+        };
+        text.lines().try_for_each(|line| self.runner.report(&format!("# {line}"), ()))
+    }
+
     fn watch(&mut self, topic: &CreateTopic) {
-        let listed = topic.replicas.as_ref().map(|replicas| replicas.len() as i32);
-        let partitions = 0..listed.or(topic.partitions).unwrap_or(1);
-        for partition in partitions.take(MAX_WATCHED - self.watched) {
+        for partition in partitions_of(topic).take(MAX_WATCHED - self.watched) {
             self.runner.watch(&topic.topic, partition);
             self.watched += 1;
         }

@@ -5,10 +5,12 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use testkit::Bug;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::{CommandStep, EventStep, MAX_STEPS, VERSION};
+use super::variants::MAX_VARIANTS;
+use super::{CommandStep, EventStep, LessonStep, MAX_STEPS, MAX_TERMS, VERSION, Variant};
 
 /// The top-level keys that describe a scenario.
 #[derive(Default, Deserialize, ToSchema)]
@@ -25,6 +27,15 @@ pub(super) struct Header {
     /// Other names of a built-in scenario.
     #[serde(default)]
     pub(super) aliases: Vec<String>,
+    /// The simulator's seed, unless the user chooses another.
+    #[serde(default)]
+    pub(super) seed: Option<u64>,
+    /// Historical bugs that the simulated nodes have.
+    #[serde(default)]
+    pub(super) bugs: Vec<String>,
+    /// Whether the run must violate an invariant. It then continues after the violation.
+    #[serde(default)]
+    pub(super) expect_violation: bool,
 }
 
 pub(super) static SCHEMA: LazyLock<Value> = LazyLock::new(generate);
@@ -67,6 +78,8 @@ fn generate() -> Value {
     Action::schemas(&mut named);
     CommandStep::schemas(&mut named);
     EventStep::schemas(&mut named);
+    LessonStep::schemas(&mut named);
+    named.push((Variant::name().into_owned(), Variant::schema()));
     let mut definitions: Map<String, Value> =
         named.into_iter().map(|(name, schema)| (name, json!(schema))).collect();
 
@@ -82,6 +95,15 @@ fn generate() -> Value {
         "minItems": 1,
     });
     definitions.insert("Backends".into(), backends);
+    definitions.insert("Bug".into(), json!({ "type": "string", "enum": Bug::ALL.map(Bug::name) }));
+    definitions["Variant"]["properties"]["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
+    let variants = json!({
+        "type": "array",
+        "description": "The variants that the step belongs to. The default is all.",
+        "items": { "type": "string" },
+        "minItems": 1,
+    });
+    definitions.insert("VariantNames".into(), variants);
     definitions.values_mut().for_each(simplify);
     definitions.insert("Step".into(), step());
     definitions["Topic"]["type"] = json!(["object", "null"]);
@@ -93,6 +115,19 @@ fn generate() -> Value {
     properties["version"] =
         json!({ "type": "integer", "description": "The version of the format.", "const": VERSION });
     properties["only"] = json!({ "$ref": "#/$defs/Backends" });
+    properties["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
+    properties["variants"] = json!({
+        "type": "array",
+        "description": "Runs of this file that differ in their bugs or in some steps.",
+        "items": { "$ref": "#/$defs/Variant" },
+        "maxItems": MAX_VARIANTS,
+    });
+    properties["terms"] = json!({
+        "type": "object",
+        "description": "Definitions, by term. A lesson shows each where it first uses the term.",
+        "additionalProperties": { "type": "string" },
+        "maxProperties": MAX_TERMS,
+    });
     properties["cluster"] = json!({ "$ref": "#/$defs/ClusterSetup" });
     properties["topics"] = json!({
         "type": "object",
@@ -117,12 +152,15 @@ fn generate() -> Value {
     })
 }
 
-/// A step is the name of an action without arguments, or a map with one action, `note` and `only`.
+/// A step is the name of an action without arguments, or a map with one action and its options.
 fn step() -> Value {
     let (mut bare, mut forms) = (vec![json!(CommandStep::WAIT)], Vec::new());
-    for mut variants in
-        [json!(Action::schema()), json!(EventStep::schema()), json!(CommandStep::schema())]
-    {
+    for mut variants in [
+        json!(Action::schema()),
+        json!(EventStep::schema()),
+        json!(LessonStep::schema()),
+        json!(CommandStep::schema()),
+    ] {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {
             let is_unit = variant["enum"].is_array();
@@ -141,6 +179,7 @@ fn step() -> Value {
                     key: arguments,
                     "note": { "type": "string", "description": "Text for the transcript." },
                     "only": { "$ref": "#/$defs/Backends" },
+                    "variants": { "$ref": "#/$defs/VariantNames" },
                 },
                 "additionalProperties": false,
             }));

@@ -4,21 +4,7 @@ use anyhow::Result;
 use testkit::model::{Action, ErrorKind, Outcome, Target};
 
 use crate::Runner;
-use crate::file::printable;
-
-/// Whether an action compares a response with the expected one, which makes its note an assertion.
-fn checks_response(action: &Action) -> bool {
-    match action {
-        Action::Produce(produce) => !produce.pending,
-        Action::AwaitProduce
-        | Action::Consume(_)
-        | Action::ListOffsets(_)
-        | Action::EpochEnd(_)
-        | Action::Elect(_)
-        | Action::DeleteRecords(_) => true,
-        _ => false,
-    }
-}
+use crate::file::{checks_response, printable};
 
 /// Whether an action's outcome would only repeat the step.
 fn has_obvious_outcome(action: &Action) -> bool {

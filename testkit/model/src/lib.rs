@@ -37,7 +37,7 @@ pub use engine::{Engine, Observer};
 pub use error::{Error, ErrorKind};
 pub use ledger::{Ledger, Tally};
 pub use message::MessageType;
-pub use outcome::{Outcome, Record};
+pub use outcome::{FetchSummary, Outcome, Record};
 pub use preset::Preset;
 pub use setup::ClusterSetup;
 pub use snapshot::Snapshot;

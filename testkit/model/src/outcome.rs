@@ -19,6 +19,18 @@ pub struct Record {
     pub value: Option<String>,
 }
 
+/// The size and duration of a `poll`.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct FetchSummary {
+    /// Number of partitions that the request listed.
+    pub requested_partitions: usize,
+    /// Number of partitions that the response listed.
+    pub returned_partitions: usize,
+    /// The time from sending the request to reading the response.
+    pub waited_ms: u64,
+}
+
 /// The result of an action that succeeded. Fields that do not apply are omitted.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -40,4 +52,7 @@ pub struct Outcome {
     /// The records that were read or lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Vec<Record>>,
+    /// The Fetch request of a `poll`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fetch: Option<FetchSummary>,
 }

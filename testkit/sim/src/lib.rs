@@ -30,7 +30,7 @@
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
 //! | `client_faults` | faults in the requests of those clients |
-//! | `observe` | feeds node state to the invariant checker |
+//! | `observe`, `violations` | feed node state to the invariant checker; list its findings |
 //! | `run` | generates, executes and shrinks random runs |
 //! | `trace_lines` | writes the trace as JSON Lines |
 //! | `probe` | lets a recorder watch every message and step |
@@ -61,6 +61,7 @@ mod settle;
 mod snapshot;
 mod timer;
 mod trace_lines;
+mod violations;
 mod volumes;
 mod world;
 

@@ -146,6 +146,7 @@ pub struct Simulation {
     pub(super) cluster: ClusterImage,
     pub(super) active_controller: Option<(NodeId, i32)>,
     pub(super) checker: Checker,
+    pub(super) tolerates_violations: bool,
     pub(super) observer: Observer,
     pub(super) faults: SimRandom,
     pub(super) client_faults: super::client_faults::SimClientFaults,
@@ -207,6 +208,7 @@ impl Simulation {
             cluster: ClusterImage::default(),
             active_controller: None,
             checker: Checker::new(config.model),
+            tolerates_violations: false,
             observer: Observer::default(),
             faults: random.fork(),
             client_faults: Default::default(),
@@ -342,7 +344,8 @@ impl Simulation {
 
     /// Returns the first invariant violation as an error.
     pub(super) fn fail_on_violation(&self) -> Result<()> {
-        let Some(violation) = self.checker.violations().first() else {
+        let first = self.checker.violations().first();
+        let Some(violation) = first.filter(|_| !self.tolerates_violations) else {
             return Ok(());
         };
         Err(self.failure(violation.clone()))

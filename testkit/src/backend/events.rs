@@ -10,7 +10,7 @@ use super::{BackendEvent, Node};
 
 /// Selects and formats the events that a transcript shows.
 #[derive(Debug, Default)]
-pub(super) struct EventFormatter {
+pub struct EventFormatter {
     partition: Option<TopicPartition>,
     /// Further partitions to show. Their events are labelled.
     others: Vec<TopicPartition>,
@@ -18,22 +18,18 @@ pub(super) struct EventFormatter {
 }
 
 impl EventFormatter {
-    pub(super) fn watch(&mut self, topic: &str, partition: i32) {
+    /// Shows the events of a further partition.
+    pub fn watch(&mut self, topic: &str, partition: i32) {
         self.others.push(TopicPartition::new(topic, partition));
     }
 
     /// Partition 0 of the first topic that a scenario creates is always shown.
-    pub(super) fn on_topic(&mut self, topic: &str) {
+    pub fn on_topic(&mut self, topic: &str) {
         self.partition.get_or_insert_with(|| TopicPartition::new(topic, 0));
     }
 
     /// Returns the event's summary, or `None` if transcripts omit it.
-    pub(super) fn format(
-        &mut self,
-        at: Duration,
-        node: Node,
-        event: &Event,
-    ) -> Option<BackendEvent> {
+    pub fn format(&mut self, at: Duration, node: Node, event: &Event) -> Option<BackendEvent> {
         let other =
             event.partition().filter(|its| self.partition.as_ref().is_some_and(|own| *its != own));
         if other.is_some_and(|its| !self.others.contains(its)) {

@@ -14,13 +14,16 @@ mod control;
 mod describe;
 mod events;
 mod idempotence;
+#[cfg(feature = "host")]
 mod kafka;
+#[cfg(feature = "host")]
 mod real;
 mod recording;
 mod requests;
 mod sessions;
 mod setup;
 mod sim;
+#[cfg(feature = "host")]
 mod trace_tail;
 mod transactions;
 
@@ -34,9 +37,13 @@ use crate::model::{self, Action, BackendKind, Engine, ErrorKind, Outcome, Snapsh
 
 pub use control::{Proposal, QuorumMembers, QuorumView};
 pub use describe::PartitionDescription;
+#[doc(hidden)]
+pub use events::EventFormatter;
 pub use idempotence::Stamp;
+#[cfg(feature = "host")]
 pub use kafka::KafkaBackend;
 pub use protocol::{ErrorCode, Uuid};
+#[cfg(feature = "host")]
 pub use real::RealBackend;
 pub use requests::{CONSUMER, FetchParams, FetchResult, ProduceResult, TIMESTAMP_MS, one_fetch};
 pub use sessions::{SessionFetchParams, SessionFetchResult};
@@ -346,6 +353,7 @@ pub trait Backend {
     }
 
     /// Scrapes a node's metrics, if the backend exposes them.
+    #[cfg(feature = "host")]
     fn metrics(&self, _node: Node) -> Option<crate::real::metrics::MetricsPage> {
         None
     }
@@ -408,6 +416,11 @@ pub trait Backend {
     /// Counts the acknowledged, lost and duplicated records in the engine's ledger.
     fn tally(&mut self) -> Result<Tally, model::Error> {
         Err(no_actions(self.name()))
+    }
+
+    /// Returns the simulation behind a simulated cluster.
+    fn as_simulation(&self) -> Option<&crate::sim::Simulation> {
+        None
     }
 
     /// Returns the engine behind [`Backend::perform`].

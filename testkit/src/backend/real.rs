@@ -15,6 +15,7 @@ use super::actions::ActionObserver;
 use super::events::EventFormatter;
 use super::recording::HistoryWriter;
 use super::requests::as_text;
+use super::setup::{RACK_AWARE, SHORT_TIMEOUTS};
 use super::trace_tail::TraceTail;
 use super::{
     Backend, BackendEvent, Between, Capability, ClusterRequirements, Hold, Message, Node,
@@ -34,20 +35,6 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Polling backs off between these bounds, so that concurrent scenarios leave CPU for the nodes.
 const MIN_POLL: Duration = Duration::from_millis(5);
 const MAX_POLL: Duration = Duration::from_millis(50);
-/// Short timeouts, so that a scenario finishes in seconds.
-pub(super) const SHORT_TIMEOUTS: &[(&str, &str)] = &[
-    ("broker.session.timeout.ms", "1500"),
-    ("broker.heartbeat.interval.ms", "200"),
-    ("replica.lag.time.max.ms", "2000"),
-    ("replica.fetch.wait.max.ms", "200"),
-    ("replica.fetch.backoff.ms", "50"),
-    ("replica.high.watermark.checkpoint.interval.ms", "200"),
-    ("controller.quorum.election.timeout.ms", "300"),
-    ("controller.quorum.fetch.timeout.ms", "600"),
-];
-/// Enables fetching from the replica in the consumer's rack.
-pub(super) const RACK_AWARE: &[(&str, &str)] =
-    &[("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector")];
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
 /// A backend that runs real processes, by default Highwater's.

@@ -5,13 +5,29 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::real::{RACK_AWARE, SHORT_TIMEOUTS};
-use super::{RealBackend, SimBackend, rack_of};
+use super::SimBackend;
+#[cfg(feature = "host")]
+use super::{RealBackend, rack_of};
 use crate::invariants::FaultModel;
 use crate::model::ClusterSetup;
+#[cfg(feature = "host")]
 use crate::real::{Cluster, ClusterBuilder, KafkaCluster};
 use crate::sim::{NodeSettings, SimConfig, Simulation};
 
+/// Short timeouts, so that a scenario finishes in seconds.
+pub(super) const SHORT_TIMEOUTS: &[(&str, &str)] = &[
+    ("broker.session.timeout.ms", "1500"),
+    ("broker.heartbeat.interval.ms", "200"),
+    ("replica.lag.time.max.ms", "2000"),
+    ("replica.fetch.wait.max.ms", "200"),
+    ("replica.fetch.backoff.ms", "50"),
+    ("replica.high.watermark.checkpoint.interval.ms", "200"),
+    ("controller.quorum.election.timeout.ms", "300"),
+    ("controller.quorum.fetch.timeout.ms", "600"),
+];
+/// Enables fetching from the replica in the consumer's rack.
+pub(super) const RACK_AWARE: &[(&str, &str)] =
+    &[("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector")];
 /// The replication factors that keep groups and transactions from working on fewer than three
 /// brokers.
 const INTERNAL_TOPIC_KEYS: [&str; 3] = [
@@ -26,6 +42,15 @@ impl SimBackend {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn from_setup(setup: &ClusterSetup, model: FaultModel, seed: u64) -> Result<Self> {
+        let config = Self::config_for(setup, model, seed)?;
+        Self::on(Simulation::with_controllers(config, setup.dedicated_controllers())?)
+    }
+
+    /// The simulator's configuration for `setup`, apart from its dedicated controllers.
+    ///
+    /// # Errors
+    /// Fails if a timeout is not a number.
+    pub fn config_for(setup: &ClusterSetup, model: FaultModel, seed: u64) -> Result<SimConfig> {
         let mut config = SimConfig::new(seed);
         config.nodes = setup.brokers;
         config.settings.log_dirs = setup.log_dirs;
@@ -34,10 +59,11 @@ impl SimBackend {
         for (key, value) in setup.settings() {
             config = configure(config, key, value)?;
         }
-        Self::on(Simulation::with_controllers(config, setup.dedicated_controllers())?)
+        Ok(config)
     }
 }
 
+#[cfg(feature = "host")]
 impl RealBackend<Cluster> {
     /// Starts a Highwater cluster. `builder` selects how the nodes are run.
     ///
@@ -58,6 +84,7 @@ impl RealBackend<Cluster> {
     }
 }
 
+#[cfg(feature = "host")]
 impl RealBackend<KafkaCluster> {
     /// Starts an Apache Kafka cluster, with one log directory per broker.
     ///

@@ -58,7 +58,11 @@ impl SimBackend {
         Self::on(Simulation::new(config)?)
     }
 
-    pub(super) fn on(mut simulation: Simulation) -> Result<Self> {
+    /// Wraps a simulation, and waits until every broker is live.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not start.
+    pub fn on(mut simulation: Simulation) -> Result<Self> {
         simulation.wait_until_all_live()?;
         let events_read = simulation.event_count();
         Ok(Self {
@@ -382,6 +386,10 @@ impl Backend for SimBackend {
 
     fn tally(&mut self) -> Result<Tally, model::Error> {
         self.simulation.engine().clone().tally(&mut self.simulation.driver())
+    }
+
+    fn as_simulation(&self) -> Option<&Simulation> {
+        Some(&self.simulation)
     }
 
     fn engine(&self) -> Option<&Engine> {

@@ -9,6 +9,7 @@ mod checkpoints;
 mod messages;
 mod metadata;
 mod properties;
+mod scenario_files;
 mod traces;
 
 use std::path::{Path, PathBuf};
@@ -29,6 +30,7 @@ fn target() -> Target {
         "metadata" => (metadata::run, metadata::seeds),
         "properties" => (properties::run, properties::seeds),
         "checkpoints" => (checkpoints::run, checkpoints::seeds),
+        "scenarios" => (scenario_files::run, scenario_files::seeds),
         "traces" => (traces::run, traces::seeds),
         other => panic!("FUZZ_TARGET is {other:?}; tools/fuzz/src/main.rs lists the targets"),
     }

@@ -4,6 +4,7 @@
 //! (`{"kill": 1}`).
 
 mod build;
+mod clients;
 mod display;
 mod faults;
 mod names;
@@ -14,6 +15,7 @@ mod validate;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use clients::{Poll, Transaction};
 pub use faults::*;
 pub use requests::*;
 pub use topics::*;
@@ -79,6 +81,14 @@ pub enum Action {
     Produce(Produce),
     /// Waits for the response to a pending `produce`, and checks it.
     AwaitProduce,
+    /// Commits a producer's open transaction.
+    Commit(Transaction),
+    /// Aborts a producer's open transaction.
+    Abort(Transaction),
+    /// Sends one Fetch request as a consumer that keeps its positions, and checks the response.
+    Poll(Poll),
+    /// Waits for the response to a pending `poll`, and checks it.
+    AwaitPoll,
     /// Fetches as a consumer, and checks the response.
     Consume(Consume),
     /// Looks up an offset, and checks the response.

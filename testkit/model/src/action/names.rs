@@ -63,6 +63,10 @@ names! {
     SetConfig "set-config",
     Produce "produce",
     AwaitProduce "await-produce",
+    Commit "commit",
+    Abort "abort",
+    Poll "poll",
+    AwaitPoll "await-poll",
     Consume "consume",
     ListOffsets "list-offsets",
     EpochEnd "epoch-end",
@@ -95,7 +99,8 @@ impl Action {
             let hint = suggestion(name, Self::NAMES.iter().copied());
             return Err(invalid(format!("unknown action {}{hint}", quote(name))));
         }
-        let takes_none = matches!(name, "await-produce" | "heal" | "reset" | "rolling-restart");
+        let takes_none =
+            matches!(name, "await-produce" | "await-poll" | "heal" | "reset" | "rolling-restart");
         let arguments = match arguments {
             Value::Object(mut fields) if takes_none || NODE_ACTIONS.contains(&name) => {
                 let node = if takes_none { Some(Value::Null) } else { fields.remove("node") };

@@ -254,7 +254,7 @@ fn version(version: Option<i16>, supported: &RangeInclusive<i16>) -> Result<()> 
 }
 
 /// Rejects an expectation that would never be checked.
-fn error_alone(error: &Option<String>, expects_result: bool) -> Result<()> {
+pub(super) fn error_alone(error: &Option<String>, expects_result: bool) -> Result<()> {
     if error.is_some() && expects_result {
         let message = "a request that fails has no other result; expect either `error` or a result";
         return Err(Error::invalid("error", message));

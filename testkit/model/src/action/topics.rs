@@ -126,6 +126,9 @@ pub struct Produce {
     /// The broker to send to. The default is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Target>,
+    /// A `transactional.id`. The batch joins that producer's open transaction, or starts one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<String>,
     /// The Kafka error that is expected instead of an acknowledgement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

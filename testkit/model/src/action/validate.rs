@@ -2,6 +2,7 @@
 
 use protocol::ErrorCode;
 
+use super::clients::client_name;
 use super::{Acks, Action, CreateTopic, Intercept, Plane, Produce, Slow};
 use crate::error::{Error, ErrorKind, Result};
 use crate::text::{quote, suggestion};
@@ -85,6 +86,8 @@ impl Action {
                 partition(&set.topic, 0)
             }
             Self::Produce(produce) => produce.validate(),
+            Self::Commit(end) | Self::Abort(end) => client_name("transaction", &end.transaction),
+            Self::Poll(poll) => poll.validate(),
             Self::Consume(request) => request.validate(),
             Self::ListOffsets(request) => request.validate(),
             Self::EpochEnd(request) => request.validate(),
@@ -100,12 +103,16 @@ impl Action {
             Self::Sleep(ms) => {
                 within("sleep", *ms, 0, MAX_WAIT_MS).map_err(|error| Error { field: None, ..error })
             }
-            Self::AwaitProduce | Self::Heal | Self::RollingRestart | Self::Reset => Ok(()),
+            Self::AwaitProduce
+            | Self::AwaitPoll
+            | Self::Heal
+            | Self::RollingRestart
+            | Self::Reset => Ok(()),
         }
     }
 }
 
-fn within(field: &'static str, value: u64, min: u64, max: u64) -> Result<()> {
+pub(super) fn within(field: &'static str, value: u64, min: u64, max: u64) -> Result<()> {
     require!((min..=max).contains(&value), field, "{field} is {value}; expected {min} to {max}");
     Ok(())
 }
@@ -258,6 +265,10 @@ impl CreateTopic {
 impl Produce {
     pub(crate) fn validate(&self) -> Result<()> {
         partition(&self.topic, self.partition)?;
+        if let Some(id) = &self.transaction {
+            client_name("transaction", id)?;
+            require!(self.acks == Acks::All, "acks", "a transaction needs acks=all; omit `acks`");
+        }
         target("node", self.node.as_ref())?;
         let (count, bytes) =
             (self.values.len(), self.values.iter().map(|value| value.0.len()).sum::<usize>());

@@ -7,6 +7,7 @@
 //! | `faults` | network and client faults, and their names |
 //! | `topics` | `create-topic`, `set-config`, `produce` and `read-replica` |
 //! | `requests` | `consume`, offset lookups, `elect`, `reassign` and deletions |
+//! | `poll`, `transactions` | consumers and transactional producers that keep state |
 //! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
 //! | `conditions` | `wait` and `expect` |
@@ -16,9 +17,11 @@ mod faults;
 mod leaders;
 mod metadata;
 mod nodes;
+mod poll;
 mod requests;
 mod state;
 mod topics;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -75,6 +78,9 @@ struct Injected {
     wiped: BTreeSet<NodeId>,
     /// The `produce` actions that `await-produce` completes, oldest first.
     pending: VecDeque<topics::InFlight>,
+    consumers: poll::Consumers,
+    /// The transactional producers, by transactional id.
+    producers: BTreeMap<String, transactions::Producer>,
 }
 
 /// Performs actions on one cluster, and remembers its named faults and produced records.
@@ -185,6 +191,10 @@ impl Run<'_> {
             Action::SetConfig(set) => self.set_config(set),
             Action::Produce(produce) => self.produce(produce),
             Action::AwaitProduce => self.await_produce(),
+            Action::Commit(end) => self.end_transaction(&end.transaction, true),
+            Action::Abort(end) => self.end_transaction(&end.transaction, false),
+            Action::Poll(poll) => self.send_poll(poll),
+            Action::AwaitPoll => self.await_poll(),
             Action::Consume(request) => self.consume(request),
             Action::ListOffsets(request) => self.list_offsets(request),
             Action::EpochEnd(request) => self.epoch_end(request),

@@ -27,7 +27,7 @@ use crate::text::{count, list};
 use crate::{NodeId, Outcome, Record, Target};
 
 /// Longer than the timeout within any of these requests, so that the broker responds first.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Fails if there is an expected value and `actual` differs from it.
 fn expect<T: PartialEq + Display>(field: &str, expected: Option<T>, actual: T) -> Result<()> {
@@ -37,13 +37,13 @@ fn expect<T: PartialEq + Display>(field: &str, expected: Option<T>, actual: T) -
     }
 }
 
-fn mismatch(field: &str, expected: &dyn Display, actual: &dyn Display) -> Error {
+pub(super) fn mismatch(field: &str, expected: &dyn Display, actual: &dyn Display) -> Error {
     let message = format!("{field}: expected {expected}, actual {actual}");
     Error::new(ErrorKind::ExpectationFailed, message)
 }
 
 /// Checks a response's error code. Returns the outcome if it is an expected error.
-fn expect_error(expected: &Option<String>, code: i16) -> Result<Option<Outcome>> {
+pub(super) fn expect_error(expected: &Option<String>, code: i16) -> Result<Option<Outcome>> {
     let expected = expected.as_deref().map(error_code).transpose()?.unwrap_or(ErrorCode::None);
     let actual = ErrorCode::from_code(code);
     expect("error", Some(expected), actual)?;
@@ -56,7 +56,11 @@ fn epoch_text(end: Option<EpochOffset>) -> String {
 }
 
 /// Appends the data records at or after `from`, and returns the offset after the last batch.
-fn decode(data: &PartitionData, from: i64, records: &mut Vec<Record>) -> anyhow::Result<i64> {
+pub(super) fn decode(
+    data: &PartitionData,
+    from: i64,
+    records: &mut Vec<Record>,
+) -> anyhow::Result<i64> {
     let (read, next) = read_records(data, from)?;
     let bytes = data.records.clone().unwrap_or_default().read()?;
     let batches = BatchViews::new(&bytes).map_while(Result::ok);
@@ -77,7 +81,12 @@ fn decode(data: &PartitionData, from: i64, records: &mut Vec<Record>) -> anyhow:
 
 impl Run<'_> {
     /// The running broker that a request goes to: `node`, or else the leader once it is serving.
-    fn recipient(&mut self, node: &Option<Target>, topic: &str, index: i32) -> Result<NodeId> {
+    pub(super) fn recipient(
+        &mut self,
+        node: &Option<Target>,
+        topic: &str,
+        index: i32,
+    ) -> Result<NodeId> {
         let node = match node {
             Some(target) => self.resolve(target)?,
             None => self.serving_leader(topic, index)?.leader,
@@ -275,6 +284,7 @@ impl Run<'_> {
             result.check(&what)?;
         }
         self.engine.ledger().forget(topic);
+        self.engine.injected().consumers.forget(topic);
         self.await_brokers(12, metadata_request(Some(&[topic])).into(), &|body| {
             matches!(body, ResponseBody::Metadata(it)
                 if it.topics.iter().all(|topic| topic.error_code != 0))

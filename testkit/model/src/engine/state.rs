@@ -16,7 +16,7 @@ use crate::{BackendKind, NodeId, Role, Snapshot, Target};
 
 /// Longer than the timeout within an administrative request, so that the broker responds first.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(6);
-const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A value, or a description of the state that was observed instead.
 pub(super) type Observed<T> = Result<T, String>;

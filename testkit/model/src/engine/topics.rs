@@ -12,6 +12,7 @@ use testkit_client::{
 };
 
 use super::state::{Observed, partition, serving, state_name};
+use super::transactions::TRANSACTIONAL_PRODUCE_VERSION;
 use super::{Run, outcome};
 use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, error_code};
 use crate::config::{Rejection, check_topic_setting};
@@ -210,10 +211,15 @@ impl Run<'_> {
         check_produced(&produce, node, result)
     }
 
-    fn produce_request(&mut self, produce: &Produce, node: NodeId) -> anyhow::Result<Request> {
+    fn produce_request(&mut self, produce: &Produce, node: NodeId) -> Result<Request> {
         let (mut builder, now) = (BatchBuilder::new(Offset::ZERO), self.driver.wall_clock_ms());
+        let mut version = 12;
+        if let Some(id) = &produce.transaction {
+            builder = builder.producer(self.join_transaction(id, produce)?).transactional();
+            version = TRANSACTIONAL_PRODUCE_VERSION;
+        }
         for value in &produce.values {
-            builder.append(now, None, Some(value.0.as_bytes()), [])?;
+            builder.append(now, None, Some(value.0.as_bytes()), []).map_err(anyhow::Error::from)?;
         }
         let acks = match produce.acks {
             Acks::None => 0,
@@ -221,10 +227,11 @@ impl Run<'_> {
             Acks::All => -1,
         };
         let timeout = produce.timeout_ms.map_or(PRODUCE_TIMEOUT, Duration::from_millis);
-        let body: RequestBody =
-            produce_request(&produce.topic, produce.partition, acks, builder.build()?, timeout)
-                .into();
-        Ok(Request { node, is_client: true, version: 12, body, timeout: timeout + RESPONSE_MARGIN })
+        let batch = builder.build().map_err(anyhow::Error::from)?;
+        let mut request = produce_request(&produce.topic, produce.partition, acks, batch, timeout);
+        request.transactional_id.clone_from(&produce.transaction);
+        let body: RequestBody = request.into();
+        Ok(Request { node, is_client: true, version, body, timeout: timeout + RESPONSE_MARGIN })
     }
 
     pub(super) fn read_replica(&mut self, read: &ReadReplica) -> Result<Outcome> {

@@ -1,0 +1,86 @@
+//! `highwater lesson`: lists the lessons, and shows one in a terminal, page by page.
+
+mod picture;
+mod reader;
+
+use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use scenarios::file::{ScenarioFile, printable};
+use scenarios::{TRANSCRIPT_SEED, lesson};
+
+use crate::scenario::{has_yaml_extension, read_file};
+use reader::Reader;
+
+/// Subcommands of `lesson`.
+#[derive(Debug, Subcommand)]
+pub enum LessonCommand {
+    /// List the built-in lessons.
+    List,
+    /// Take a built-in lesson, or one from a file.
+    Run(RunArguments),
+    /// Print a built-in lesson's file, as a starting point for your own.
+    Show {
+        /// A name or number from `lesson list`.
+        name: String,
+    },
+}
+
+/// Options of `lesson run`.
+#[derive(Debug, Args)]
+pub struct RunArguments {
+    /// A name or number from `lesson list`, or a lesson file.
+    lesson: PathBuf,
+    /// Print the whole lesson with its answers. Otherwise, answers are read from standard input.
+    #[arg(long)]
+    no_input: bool,
+    /// Random seed; the same seed reproduces the same run. The default is the file's, or else 1.
+    #[arg(long)]
+    seed: Option<u64>,
+}
+
+/// Runs the subcommand. A wrong prediction is not an error, but a lesson whose run fails is.
+pub fn run(command: &LessonCommand) -> Result<()> {
+    let out = &mut io::stdout().lock();
+    let result = match command {
+        LessonCommand::List => list(out).map_err(Into::into),
+        LessonCommand::Run(arguments) => take(arguments, out),
+        LessonCommand::Show { name } => {
+            out.write_all(lesson::built_in(name)?.source.as_bytes()).map_err(Into::into)
+        }
+    };
+    // A pager or `head` may stop reading.
+    result.or_else(|error| match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+        Some(ErrorKind::BrokenPipe) => Ok(()),
+        _ => Err(error),
+    })
+}
+
+fn list(out: &mut dyn Write) -> io::Result<()> {
+    let width = lesson::list().iter().map(|it| it.name.len()).max().unwrap_or(0);
+    for (number, lesson) in (1..).zip(lesson::list()) {
+        writeln!(out, "{number:>2}  {:<width$}  {}", lesson.name, lesson.title)?;
+    }
+    Ok(())
+}
+
+fn take(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
+    let file = load(&arguments.lesson)?;
+    let seed = arguments.seed.or(file.seed).unwrap_or(TRANSCRIPT_SEED);
+    let (stdin, nothing) = (&mut io::stdin().lock(), &mut io::empty());
+    let is_interactive = !arguments.no_input && stdin.is_terminal() && io::stdout().is_terminal();
+    let input: &mut dyn io::BufRead = if arguments.no_input { nothing } else { stdin };
+    Reader { input, out, is_interactive }.take(file, seed)
+}
+
+/// A built-in name takes precedence over a path, as in `scenario run`.
+fn load(argument: &Path) -> Result<ScenarioFile> {
+    let name = argument.to_string_lossy();
+    let is_path = argument.exists() || has_yaml_extension(argument) || name.contains('/');
+    if !is_path || lesson::built_in(&name).is_ok() {
+        return lesson::find(&name);
+    }
+    Ok(ScenarioFile::parse(&printable(&name), &read_file(argument)?)?)
+}

@@ -1,0 +1,39 @@
+//! `highwater lesson` without a terminal, and lesson files in `scenario run` and `sim`.
+
+use std::fs;
+
+use crate::support::process::{highwater, text};
+
+#[test]
+fn lessons_are_listed_and_run_by_number_without_input() {
+    let listed = text(&highwater(&["lesson", "list"]).stdout);
+    assert_eq!(listed.lines().count(), 12, "{listed}");
+    assert!(listed.starts_with(" 1  pull-replication "), "{listed}");
+    let output = highwater(&["lesson", "run", "1"]);
+    let shown = text(&output.stdout);
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let rows: Vec<String> =
+        shown.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    assert!(rows.iter().any(|row| row == "broker 1 leader a:0 | b:0"), "{shown}");
+    assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");
+    let unknown = highwater(&["lesson", "run", "long-poling"]);
+    assert!(!unknown.status.success());
+    assert!(text(&unknown.stderr).contains("did you mean long-polling?"));
+}
+
+#[test]
+fn a_copy_of_a_lesson_runs_each_variant_and_fails_once_its_bug_is_removed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("mine.yaml");
+    let name = path.to_str().expect("a path");
+    let source = text(&highwater(&["lesson", "show", "kip-101"]).stdout);
+    fs::write(&path, &source).expect("write the lesson");
+    let results = text(&highwater(&["scenario", "run", name]).stdout);
+    assert!(results.contains("(Old rule)") && results.contains("2 passed, 0 failed"), "{results}");
+    assert!(highwater(&["sim", "--scenario", name, "--seeds", "1"]).status.success());
+    fs::write(&path, source.replace("[truncate-to-high-watermark]", "[]")).expect("write it");
+    let output = highwater(&["lesson", "run", name, "--no-input"]);
+    let error = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("mine.yaml:") && error.contains("log of broker 3: a, b"), "{error}");
+}

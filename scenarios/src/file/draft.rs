@@ -1,0 +1,132 @@
+//! Writes a scenario file.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use testkit::Bug;
+use testkit::model::action::CreateTopic;
+use testkit::model::{Action, ClusterSetup};
+
+use super::VERSION;
+use super::mistake::printable;
+
+/// The contents of a scenario file that is to be written.
+///
+/// ```
+/// use scenarios::file::{Draft, ScenarioFile};
+/// use testkit::model::{Action, ClusterSetup};
+///
+/// let mut draft = Draft::new("A broker crashes", ClusterSetup::default());
+/// draft.steps.push(Action::kill(2));
+/// let file = ScenarioFile::parse("crash.yaml", draft.to_yaml().as_bytes())?;
+/// assert!(file.actions().eq(&draft.steps));
+/// # Ok::<(), anyhow::Error>(())
+/// ```
+#[derive(Clone, PartialEq, Debug, Default)]
+#[non_exhaustive]
+pub struct Draft {
+    /// One-line summary.
+    pub title: String,
+    /// A longer explanation.
+    pub description: Option<String>,
+    /// The simulator's seed.
+    pub seed: Option<u64>,
+    /// The historical bugs that the nodes have.
+    pub bugs: Vec<Bug>,
+    /// Whether the run violates an invariant.
+    pub expect_violation: bool,
+    /// The cluster.
+    pub cluster: ClusterSetup,
+    /// The topics to create before the first step.
+    pub topics: Vec<CreateTopic>,
+    /// The steps.
+    pub steps: Vec<Action>,
+}
+
+impl Draft {
+    /// A file without topics or steps.
+    pub fn new(title: &str, cluster: ClusterSetup) -> Self {
+        Self { title: title.to_owned(), cluster, ..Self::default() }
+    }
+
+    /// Returns the file's text, with one line per topic and step. It is not checked against the
+    /// format's limits; [`super::ScenarioFile::parse`] does that.
+    pub fn to_yaml(&self) -> String {
+        let bugs: Vec<&str> = self.bugs.iter().map(|bug| bug.name()).collect();
+        let header = [
+            ("version", json!(VERSION)),
+            ("title", json!(self.title)),
+            ("description", json!(self.description)),
+            ("seed", json!(self.seed)),
+            ("bugs", json!((!bugs.is_empty()).then_some(bugs))),
+            ("expect_violation", json!(self.expect_violation.then_some(true))),
+            ("cluster", json!(self.cluster)),
+        ];
+        let present = header.iter().filter(|(_, value)| !value.is_null());
+        let mut lines: Vec<String> = present.map(|(key, value)| entry(key, value)).collect();
+        if !self.topics.is_empty() {
+            lines.push("topics:".into());
+        }
+        for topic in &self.topics {
+            let mut arguments = json!(topic);
+            arguments["topic"] = Value::Null;
+            lines.push(format!("  {}", entry(&topic.topic, &arguments)));
+        }
+        lines.push("steps:".into());
+        // A file needs at least one step.
+        let steps = if self.steps.is_empty() { &[Action::Sleep(0)][..] } else { &self.steps };
+        lines.extend(steps.iter().map(|action| format!("  - {}", step(action))));
+        lines.join("\n") + "\n"
+    }
+}
+
+fn step(action: &impl Serialize) -> String {
+    match json!(action) {
+        Value::Object(fields) => fields.iter().map(|(name, value)| entry(name, value)).collect(),
+        name => flow(&name),
+    }
+}
+
+fn entry(key: &str, value: &Value) -> String {
+    format!("{}: {}", scalar(key), flow(value))
+}
+
+fn flow(value: &Value) -> String {
+    match value {
+        Value::String(text) => scalar(text),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(flow).collect::<Vec<_>>().join(", "))
+        }
+        Value::Object(fields) => {
+            let is_default = |key: &str, value: &Value| {
+                value.is_null() || (key == "partition" && *value == 0 && is_action(fields))
+            };
+            let entries = fields.iter().filter(|(key, value)| !is_default(key, value));
+            let entries: Vec<String> = entries.map(|(key, value)| entry(key, value)).collect();
+            format!("{{{}}}", entries.join(", "))
+        }
+        other => other.to_string(),
+    }
+}
+
+/// In a client fault, partition 0 is a filter and not the default.
+fn is_action(fields: &serde_json::Map<String, Value>) -> bool {
+    !fields.contains_key("action")
+}
+
+/// Quotes all text that any YAML parser could take for something else.
+fn scalar(text: &str) -> String {
+    const KEYWORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
+    if text.starts_with(|c: char| c.is_ascii_alphabetic())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && !KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(text))
+    {
+        return text.to_owned();
+    }
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        // All characters that are not printable as they are have four hexadecimal digits.
+        _ if printable(&c.to_string()).len() > c.len_utf8() => format!("\\u{:04x}", u32::from(c)),
+        _ => c.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(escape).collect::<String>())
+}

@@ -1,0 +1,146 @@
+//! The parts of a file that make it a lesson: narration, terms and questions.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use testkit::backend::Node;
+use testkit::model::action::Text;
+use utoipa::ToSchema;
+
+use super::mistake::printable;
+
+/// A step that addresses the reader and leaves the cluster alone.
+#[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LessonStep {
+    /// Shows text next to the cluster's current state.
+    Explain(String),
+    /// Asks what the steps up to the next `reveal` will lead to.
+    Predict(Question),
+    /// Checks the open question against the run, and explains the answer.
+    Reveal(String),
+    /// Opens a panel of the lab, until another `panel` step.
+    Panel(Panel),
+}
+
+/// A panel of the lab.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Panel {
+    None,
+    Epochs,
+    Purgatory,
+    Sessions,
+    Messages,
+}
+
+/// A multiple-choice question about one value of the run.
+#[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Question {
+    /// The text of the question.
+    pub question: String,
+    /// The value that decides the answer, at the time of the `reveal` step.
+    pub observe: Observable,
+    /// The topic to observe. The default is the first in `topics`.
+    #[serde(default)]
+    pub topic: Option<String>,
+    /// Partition index. The default is 0.
+    #[serde(default)]
+    pub partition: i32,
+    /// The broker whose own view is observed. The default is the controller's view of the leader,
+    /// the epoch and the ISR, and the leader's view of everything else.
+    #[serde(default)]
+    pub node: Option<Node>,
+    /// The possible answers. Exactly one is `correct`.
+    #[schema(min_items = 2, max_items = 6)]
+    pub choices: Vec<Choice>,
+}
+
+/// A possible answer.
+#[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Choice {
+    /// What the reader sees.
+    pub text: String,
+    /// The observed value that makes it true: a word, a number, a range such as `0..50`, a list
+    /// such as `a, b`, or `none`.
+    pub value: Text,
+    /// Whether the author expects this answer. The lesson fails if the run disagrees.
+    #[serde(default)]
+    pub correct: bool,
+    /// Shown to a reader who chose it, usually to address the misconception behind it.
+    #[serde(default)]
+    pub feedback: Option<String>,
+}
+
+/// A value that a question can be about. Those from `error` on describe the last response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Observable {
+    Leader,
+    LeaderEpoch,
+    Isr,
+    Elr,
+    Role,
+    LogStart,
+    LogEnd,
+    HighWatermark,
+    LastStableOffset,
+    Values,
+    Lost,
+    Error,
+    Offset,
+    Records,
+    WaitedMs,
+    RequestedPartitions,
+    ReturnedPartitions,
+}
+
+/// A word that a lesson defines.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Term {
+    /// The word or phrase.
+    pub term: String,
+    /// Its meaning.
+    pub definition: String,
+}
+
+impl LessonStep {
+    /// Returns `None` if `name` is not a lesson step. The arguments must match the schema.
+    pub(super) fn from_parts(name: &str, arguments: &Value) -> Option<Self> {
+        let text = || arguments.as_str().map(paragraphs);
+        match name {
+            "explain" => text().map(Self::Explain),
+            "reveal" => text().map(Self::Reveal),
+            "panel" => Panel::deserialize(arguments).ok().map(Self::Panel),
+            "predict" => {
+                let mut question = Question::deserialize(arguments).ok()?;
+                question.question = paragraphs(&question.question);
+                for choice in &mut question.choices {
+                    choice.text = prose(&choice.text);
+                    choice.feedback = choice.feedback.as_deref().map(prose);
+                }
+                Some(Self::Predict(question))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Text on one line that cannot control a terminal.
+pub(super) fn prose(text: &str) -> String {
+    printable(&text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+/// Like [`prose`], with one line per paragraph.
+fn paragraphs(text: &str) -> String {
+    text.lines().map(prose).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+}

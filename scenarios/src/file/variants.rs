@@ -1,0 +1,120 @@
+//! Historical bugs, and variants: runs of one file that differ in their bugs or in some steps.
+
+use serde::Deserialize;
+use testkit::Bug;
+use utoipa::ToSchema;
+
+use super::mistake::{Report, quoted, suggest};
+use super::narration::{LessonStep, prose};
+use super::parse::top_level;
+use super::source::Position;
+use super::yaml::Node;
+use super::{ScenarioFile, Step, StepAction};
+
+pub(super) const MAX_VARIANTS: usize = 4;
+
+/// One run of a file.
+#[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Variant {
+    /// The name by which steps refer to it.
+    pub name: String,
+    /// What the reader sees. The default is the name.
+    #[serde(default)]
+    pub title: Option<String>,
+    /// Historical bugs that the nodes have, in addition to those of the file.
+    #[serde(default)]
+    pub bugs: Vec<String>,
+    /// Whether this run must violate an invariant. It then continues after the violation.
+    #[serde(default)]
+    pub expect_violation: bool,
+}
+
+/// Finds a historical bug by its current or released name.
+pub fn bug_named(name: &str) -> Option<Bug> {
+    Bug::ALL.into_iter().find(|bug| bug.name() == name || bug.description().name == name)
+}
+
+impl ScenarioFile {
+    /// Returns one file without variants for each variant, or else a copy of this file.
+    pub fn runs(&self) -> Vec<ScenarioFile> {
+        if self.variants.is_empty() {
+            return vec![self.clone()];
+        }
+        let run = |variant: &Variant| {
+            let mut file = Self { variants: Vec::new(), ..self.clone() };
+            file.variant = Some(prose(variant.title.as_ref().unwrap_or(&variant.name)));
+            file.bugs.extend(variant.bugs.iter().filter_map(|name| bug_named(name)));
+            file.expect_violation |= variant.expect_violation;
+            file.steps.retain(|step| step.is_in(variant));
+            file
+        };
+        self.variants.iter().map(run).collect()
+    }
+
+    /// Whether any run has a bug or expects a violation.
+    pub(super) fn needs_simulator(&self) -> bool {
+        let has_faults = |it: &Variant| it.expect_violation || !it.bugs.is_empty();
+        self.expect_violation || !self.bugs.is_empty() || self.variants.iter().any(has_faults)
+    }
+}
+
+impl Step {
+    fn is_in(&self, variant: &Variant) -> bool {
+        self.variants.as_ref().is_none_or(|names| names.contains(&variant.name))
+    }
+}
+
+pub(super) fn parse(root: &Node, report: &mut Report) -> Vec<Variant> {
+    let entries = root.get("variants").map_or(&[][..], Node::items);
+    let mut names = Vec::new();
+    for name in entries.iter().take(MAX_VARIANTS).filter_map(|entry| entry.get("name")) {
+        if names.contains(&name.name()) {
+            let message = format!("duplicate variant {}", quoted(name.name()));
+            report.add(name.position, message, "choose another name");
+        }
+        names.push(name.name());
+    }
+    for step in root.get("steps").map_or(&[][..], Node::items) {
+        let used = step.get("variants").map_or(&[][..], Node::items);
+        for name in used.iter().filter(|it| it.text().is_some_and(|it| !names.contains(&it))) {
+            if report.is_full() {
+                break;
+            }
+            let help = match names.as_slice() {
+                [] => "declare it in the file's `variants`".to_owned(),
+                names => suggest(name.name(), names),
+            };
+            report.add(name.position, format!("unknown variant {}", quoted(name.name())), help);
+        }
+    }
+    let variants = top_level(root, "variants", report);
+    variants.and_then(|value| serde_json::from_value(value).ok()).unwrap_or_default()
+}
+
+/// Checks that `predict` and `reveal` steps alternate in every run.
+pub(super) fn check_questions(file: &ScenarioFile, report: &mut Report) {
+    const NO_REVEAL: &str = "add `- reveal: TEXT` after the steps that decide it";
+    for run in file.runs() {
+        let within = run.variant.map_or(String::new(), |it| format!(" in {}", quoted(&it)));
+        let mut open: Option<Position> = None;
+        for step in &run.steps {
+            let unanswered = match &step.action {
+                StepAction::Lesson(LessonStep::Predict(_)) => open.replace(step.position),
+                StepAction::Lesson(LessonStep::Reveal(_)) if open.take().is_none() => {
+                    let message = format!("no question is open{within}");
+                    report.add(step.position, message, "add a `predict` step before it");
+                    None
+                }
+                _ => None,
+            };
+            if let Some(position) = unanswered {
+                report.add(position, format!("the question has no `reveal`{within}"), NO_REVEAL);
+            }
+        }
+        if let Some(position) = open {
+            report.add(position, format!("the question has no `reveal`{within}"), NO_REVEAL);
+        }
+    }
+}

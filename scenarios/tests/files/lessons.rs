@@ -1,0 +1,221 @@
+//! Lessons, variants, stepwise playback and the writer.
+
+use std::fs;
+
+use anyhow::{Context, Result};
+use scenarios::file::{Draft, Panel, Playback, ScenarioFile};
+use scenarios::lesson::{self, Lesson, Page, PageKind};
+use testkit::Bug;
+use testkit::model::{Action, BackendKind, ClusterSetup};
+
+use super::{path, run, run_seeds, sample};
+
+const SEEDS: u64 = 4;
+
+fn parse(text: &str) -> Result<ScenarioFile> {
+    Ok(ScenarioFile::parse("test.yaml", text.as_bytes())?)
+}
+
+/// Reads a lesson to its end, always with the first choice.
+fn read(file: &ScenarioFile, seed: u64) -> Result<Vec<Page>> {
+    let mut cluster = file.simulation(seed)?;
+    let (mut lesson, mut pages) = (Lesson::start(file.clone(), seed, &mut cluster)?, Vec::new());
+    while let Some(page) = lesson.advance(&mut cluster)? {
+        assert_eq!(lesson.answer(0).is_ok(), page.kind == PageKind::Question);
+        pages.push(page);
+    }
+    let reveals = || pages.iter().filter_map(|page| page.reveal.as_ref());
+    assert_eq!(lesson.score(), (reveals().filter(|it| it.answer == 0).count(), reveals().count()));
+    Ok(pages)
+}
+
+#[test]
+fn every_lesson_has_the_stated_answers_with_several_seeds() -> Result<()> {
+    assert_eq!(lesson::list().len(), fs::read_dir(path("lessons"))?.count());
+    for built_in in lesson::list() {
+        let (name, file) = (built_in.name, lesson::find(built_in.name)?);
+        assert_eq!(file.title, built_in.title);
+        assert_eq!(file.description.as_deref(), Some(built_in.summary));
+        for seed in 1..=SEEDS {
+            let pages = read(&file, seed).with_context(|| format!("{name}, seed {seed}"))?;
+            assert!(pages.iter().all(|page| page.count == pages.len()), "{name}");
+            assert!(pages.iter().filter(|page| page.reveal.is_some()).count() >= 4, "{name}");
+            let terms = pages.iter().flat_map(|page| &page.terms);
+            assert_eq!(terms.count(), file.terms.len(), "{name}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_old_truncation_rule_loses_an_acknowledged_record_and_the_new_one_keeps_it() -> Result<()> {
+    let runs = lesson::find("kip-101")?.runs();
+    assert!(runs[0].actions().take(10).eq(runs[1].actions().take(10)));
+    let mut ends = Vec::new();
+    for file in &runs {
+        let text = file.run(&mut file.start_simulated(1)?, &mut |_| {})?.text;
+        let count = text.lines().find(|line| line.starts_with("records:")).context("no count")?;
+        ends.push((count.to_owned(), text.contains("ok: violated INV-I3")));
+    }
+    let count = |lost| format!("records: 2 acknowledged, {lost} lost, 0 duplicated");
+    assert_eq!(ends, [(count(1), true), (count(0), false)]);
+    Ok(())
+}
+
+#[test]
+fn interleaved_playbacks_keep_their_own_bugs() -> Result<()> {
+    let mut runs = Vec::new();
+    for file in lesson::find("kip-101")?.runs() {
+        runs.push((file.simulation(1)?, Playback::new(&file)));
+    }
+    while runs.iter().any(|(_, playback)| !playback.is_done()) {
+        for (cluster, playback) in &mut runs {
+            playback.step(cluster)?;
+        }
+    }
+    let is_clean: Vec<bool> = runs.iter().map(|run| run.0.violations().is_empty()).collect();
+    assert_eq!(is_clean, [false, true]);
+    Ok(())
+}
+
+#[test]
+fn pages_define_each_term_where_it_is_first_used() -> Result<()> {
+    let pages = read(&parse(&sample("lesson.yaml")?)?, 1)?;
+    let terms = |page: &Page| page.terms.iter().map(|it| it.term.clone()).collect::<Vec<_>>();
+    assert_eq!(
+        pages.iter().map(terms).collect::<Vec<_>>(),
+        [&["leader", "unused"][..], &["ISR"], &[]]
+    );
+    assert_eq!((pages[0].panel, pages[1].panel), (None, Some(Panel::Epochs)));
+    assert_eq!(pages[2].steps, ["stop 3"]);
+    let reveal = pages[2].reveal.as_ref().context("no reveal")?;
+    assert_eq!((reveal.chosen, reveal.answer, reveal.correct), (Some(0), 1, false));
+    assert_eq!(reveal.observed, "ISR: 1, 2");
+    assert_eq!(reveal.feedback.as_deref(), Some("It leaves before it stops."));
+    Ok(())
+}
+
+#[test]
+fn a_stated_answer_that_the_run_contradicts_fails_in_both_runners() -> Result<()> {
+    let text = sample("lesson.yaml")?.replace(", correct: true", "");
+    let text = text.replace("stops.}", "stops., correct: true}");
+    let expected = "test.yaml:20: the stated answer is \"All three\", but the run shows ISR: 1, 2, \
+                    which matches \"The others\"";
+    for error in [read(&parse(&text)?, 1).map(drop), run(&text, 1).map(drop)] {
+        let error = format!("{:#}", error.expect_err("the answer is wrong"));
+        assert!(error.contains(expected), "{error}");
+    }
+    Ok(())
+}
+
+#[test]
+fn mistakes_in_a_lesson_are_found_before_it_runs() -> Result<()> {
+    let text = sample("lesson.yaml")?;
+    for (from, to, expected) in [
+        (", correct: true", "", "0 choices are marked as correct"),
+        ("\"1,2\"", "\"1,2,3\"", "an earlier choice also covers"),
+        ("observe: isr", "observe: irs", "invalid value `irs`"),
+        ("observe: isr", "observe: role\n      node: 7", "there is no broker 7"),
+        ("- reveal:", "- explain:", "the question has no `reveal`"),
+        ("- explain:", "- reveal:", "no question is open"),
+        ("- stop: 3", "- {stop: 3, variants: [old]}", "unknown variant `old`"),
+        ("terms:", "variants: [{name: a}, {name: a}]\nterms:", "duplicate variant `a`"),
+        ("terms:", "bugs: [no-epoch-fencin]\nterms:", "did you mean `no-epoch-fencing`?"),
+        ("ISR: The in-sync replicas.", "ISR:", "expected text for `ISR`"),
+    ] {
+        let error = parse(&text.replace(from, to)).expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_expected_violation_must_happen_and_needs_the_simulator() -> Result<()> {
+    let text = format!("expect_violation: true\n{}", sample("lesson.yaml")?);
+    for error in [read(&parse(&text)?, 1).map(drop), run(&text, 1).map(drop)] {
+        let error = format!("{:#}", error.expect_err("the run is correct"));
+        assert!(error.contains("no invariant was violated"), "{error}");
+    }
+    let error = parse(&text)?.check_backend(BackendKind::Real, false).expect_err("simulator only");
+    assert!(error.to_string().contains("exist only in the simulator"), "{error}");
+    Ok(())
+}
+
+#[test]
+fn consumers_keep_their_positions_and_producers_their_transactions() -> Result<()> {
+    let text = sample("clients.yaml")?;
+    run_seeds(&text, 3)?;
+    for (from, to, expected) in [
+        ("  - await-poll", "  - await-poll\n  - await-poll", "no poll is pending"),
+        ("abort: {transaction: tx}", "abort: {transaction: other}", "has no open transaction"),
+        ("[d], transaction", "[d], acks: 1, transaction", "a transaction needs acks=all"),
+        ("values: [a, b, c, d]", "values: [a]", "expected [a], actual [a, b, c, d]"),
+    ] {
+        let error = format!("{:#}", run(&text.replace(from, to), 1).expect_err(expected));
+        assert!(error.contains(expected), "{error}");
+    }
+    Ok(())
+}
+
+#[test]
+fn playback_compares_events_like_a_transcript() -> Result<()> {
+    let play = |text: &str| -> Result<()> {
+        let file = parse(text)?;
+        let (mut cluster, mut playback) = (file.simulation(1)?, Playback::new(&file));
+        while playback.step(&mut cluster)?.is_some() {}
+        Ok(())
+    };
+    let text = sample("requests.yaml")?;
+    play(&text)?;
+    let error = play(&text.replace("append [0,1)", "append [0,2)")).expect_err("one record");
+    assert!(format!("{error:#}").contains("actual [\"t-1: append [0,1)\"]"), "{error:#}");
+    Ok(())
+}
+
+#[test]
+fn written_files_parse_back_to_the_same_actions() -> Result<()> {
+    for entry in fs::read_dir(path("../testdata/scenarios"))? {
+        let file = parse(&fs::read_to_string(entry?.path())?)?;
+        let mut draft = Draft::new(&file.title, file.cluster.clone());
+        (draft.topics, draft.steps) = (file.topics.clone(), file.actions().cloned().collect());
+        let copy = parse(&draft.to_yaml())?;
+        assert_eq!((&copy.cluster, &copy.topics), (&file.cluster, &file.topics));
+        assert_eq!(copy.actions().cloned().collect::<Vec<_>>(), draft.steps);
+    }
+    Ok(())
+}
+
+#[test]
+fn any_text_survives_the_writer() -> Result<()> {
+    let values = [
+        "",
+        "null",
+        "~",
+        "123",
+        "1.10",
+        "no",
+        " a ",
+        "a: b",
+        "# c",
+        "[x]",
+        "\"'\\",
+        "a\nb\r\t\0",
+        "\u{7f}\u{85}\u{a0}\u{2028}\u{202e}\u{feff}\u{fffe}",
+        "“é😀”",
+        "<<",
+        "*a",
+        "---",
+    ];
+    let mut draft = Draft::new("a: \"title\"", ClusterSetup::default());
+    draft.steps = vec![
+        testkit::model::action::CreateTopic::new("null").into(),
+        Action::produce("null", &values),
+    ];
+    (draft.seed, draft.bugs) = (Some(u64::MAX), vec![Bug::UncleanLeaderUnasked]);
+    draft.expect_violation = true;
+    let file = parse(&draft.to_yaml())?;
+    assert_eq!(file.actions().cloned().collect::<Vec<_>>(), draft.steps);
+    assert_eq!((file.title, file.seed, file.bugs), (draft.title, draft.seed, draft.bugs));
+    assert!(file.expect_violation);
+    Ok(())
+}

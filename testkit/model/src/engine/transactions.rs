@@ -1,0 +1,162 @@
+//! Transactional producers, for `produce` with a `transaction`, `commit` and `abort`. They add
+//! partitions explicitly, as before KIP-890.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use protocol::records::ProducerStamp;
+use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody, ResponseBody};
+use testkit_client::{
+    CoordinatorType, add_partitions_to_txn_request, end_txn_request, find_coordinator_request,
+    init_producer_id_request,
+};
+
+use super::state::{Observed, RETRY_BACKOFF, timed_out};
+use super::{Run, outcome};
+use crate::Outcome;
+use crate::action::Produce;
+use crate::error::{Error, Result};
+use crate::text::quote;
+
+/// The last Produce version in which the producer adds a partition to its transaction explicitly.
+pub(super) const TRANSACTIONAL_PRODUCE_VERSION: i16 = 11;
+/// Kafka's default `transaction.max.timeout.ms`, so that a transaction stays open until a step ends
+/// it.
+const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
+
+/// The state of one transactional id.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Producer {
+    /// The producer id and epoch.
+    identity: (i64, i16),
+    /// The next sequence number in each partition.
+    sequences: BTreeMap<(String, i32), i32>,
+    /// The partitions of the open transaction.
+    added: BTreeSet<(String, i32)>,
+}
+
+fn error_of(response: &ResponseBody) -> Option<i16> {
+    match response {
+        ResponseBody::InitProducerId(response) => Some(response.error_code),
+        ResponseBody::EndTxn(response) => Some(response.error_code),
+        ResponseBody::AddPartitionsToTxn(response) => {
+            let topic = response.results_by_topic_v3_and_below.first()?;
+            Some(topic.results_by_partition.first()?.partition_error_code)
+        }
+        _ => None,
+    }
+}
+
+impl Run<'_> {
+    /// Adds the partition to the transaction `id`, starting one if necessary, and reserves the
+    /// batch's sequence numbers.
+    pub(super) fn join_transaction(&mut self, id: &str, batch: &Produce) -> Result<ProducerStamp> {
+        let known = self.engine.injected().producers.get(id).cloned();
+        let mut producer = match known {
+            Some(producer) => producer,
+            None => self.init_producer(id)?,
+        };
+        let partition = (batch.topic.clone(), batch.partition);
+        if producer.added.insert(partition.clone()) {
+            let request =
+                add_partitions_to_txn_request(id, producer.identity, &batch.topic, &[partition.1]);
+            self.call_coordinator(id, 3, &request.into())?;
+        }
+        let next = producer.sequences.entry(partition).or_default();
+        let stamp = ProducerStamp {
+            id: ProducerId(producer.identity.0),
+            epoch: ProducerEpoch(producer.identity.1),
+            base_sequence: *next,
+        };
+        *next = next.saturating_add(batch.values.len() as i32);
+        self.engine.injected().producers.insert(id.to_owned(), producer);
+        Ok(stamp)
+    }
+
+    fn init_producer(&mut self, id: &str) -> Result<Producer> {
+        let request = InitProducerIdRequest {
+            transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
+            ..init_producer_id_request(Some(id))
+        };
+        let response = self.call_coordinator(id, 4, &request.into())?;
+        let response = InitProducerIdResponse::try_from(response).map_err(anyhow::Error::from)?;
+        let identity = (response.producer_id, response.producer_epoch);
+        Ok(Producer { identity, ..Producer::default() })
+    }
+
+    /// Returns once the coordinator has decided. It writes the markers afterwards.
+    pub(super) fn end_transaction(&mut self, id: &str, commits: bool) -> Result<Outcome> {
+        // After an abort or a failure, the next transaction starts with a new epoch, because a
+        // rejected batch leaves a gap in the sequence numbers.
+        let open = self.engine.injected().producers.remove(id).filter(|it| !it.added.is_empty());
+        let Some(mut producer) = open else {
+            let id = quote(id);
+            let message = format!("{id} has no open transaction; produce with `transaction: {id}`");
+            return Err(Error::wrong_state(message).at("transaction"));
+        };
+        let request = end_txn_request(id, producer.identity, commits).into();
+        self.observer.on_request(self.driver.now(), &request);
+        let response = self.call_coordinator(id, 4, &request);
+        let observed = response.clone().map_err(anyhow::Error::from);
+        self.observer.on_response(self.driver.now(), &observed);
+        response?;
+        if commits {
+            producer.added.clear();
+            self.engine.injected().producers.insert(id.to_owned(), producer);
+        }
+        Ok(outcome(format!("{} {}", if commits { "committed" } else { "aborted" }, quote(id))))
+    }
+
+    /// Retries a request to the transaction coordinator until it succeeds or is rejected for good.
+    fn call_coordinator(
+        &mut self,
+        id: &str,
+        version: i16,
+        request: &RequestBody,
+    ) -> Result<ResponseBody> {
+        let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        loop {
+            let state = match self.try_coordinator(id, version, request)? {
+                Ok(response) => return Ok(response),
+                Err(state) => state,
+            };
+            if self.driver.now().saturating_sub(start) >= timeout {
+                return Err(timed_out(timeout, "the transaction coordinator", &state));
+            }
+            self.driver.sleep(RETRY_BACKOFF)?;
+        }
+    }
+
+    fn try_coordinator(
+        &mut self,
+        id: &str,
+        version: i16,
+        request: &RequestBody,
+    ) -> Result<Observed<ResponseBody>> {
+        let Some(&broker) = self.reachable_brokers()?.first() else {
+            return Ok(Err("no broker is running and live".to_owned()));
+        };
+        let lookup = find_coordinator_request(CoordinatorType::Transaction, id);
+        let found = match self.call(broker, 4, lookup.into()) {
+            Ok(ResponseBody::FindCoordinator(found)) => found.coordinators.into_iter().next(),
+            _ => None,
+        };
+        let Some(node) = found.filter(|it| it.error_code == 0).map(|it| it.node_id) else {
+            return Ok(Err(format!("node {broker} knows no coordinator")));
+        };
+        let response = match self.call(node, version, request.clone()) {
+            Ok(response) => response,
+            Err(error) => return Ok(Err(format!("node {node}: {error:#}"))),
+        };
+        match ErrorCode::from_code(error_of(&response).unwrap_or(-1)) {
+            ErrorCode::None => Ok(Ok(response)),
+            error if error.is_retriable() || error == ErrorCode::ConcurrentTransactions => {
+                Ok(Err(format!("node {node} returned {error}")))
+            }
+            error => {
+                let (api, id) = (request.api_key(), quote(id));
+                Err(Error::wrong_state(format!("{api:?} for transaction {id} failed: {error}")))
+            }
+        }
+    }
+}
