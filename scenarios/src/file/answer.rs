@@ -104,7 +104,8 @@ impl Choice {
     }
 
     fn accepts(&self, value: &str) -> bool {
-        let is_within = self.range().zip(value.parse().ok()).is_some_and(|(r, n)| r.contains(&n));
+        let is_within =
+            self.range().zip(value.parse::<i64>().ok()).is_some_and(|(r, n)| r.contains(&n));
         is_within || self.value.0.split(',').map(str::trim).eq(value.split(',').map(str::trim))
     }
 

@@ -123,7 +123,7 @@ impl Scope {
                 }
                 ("to", _) if action == "move-leader" => self.check_brokers(value, report),
                 ("config", _) => check_config(value, ConfigKind::Topic, report),
-                ("timeout_ms", _) => self.add_time(value, report),
+                ("timeout_ms" | "max_wait_ms", _) => self.add_time(value, report),
                 ("fault", _) if value.number().is_none() => self.check_fault(value, report),
                 ("name", _) if action == "release" => self.check_fault(value, report),
                 ("name", _) => self.faults.extend(value.text().map(String::from)),

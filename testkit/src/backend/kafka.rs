@@ -4,7 +4,8 @@
 use anyhow::{Context, Result, ensure};
 use protocol::messages::DeleteTopicsRequest;
 
-use super::{Backend, ClusterRequirements, Process, RealBackend, real};
+use super::setup::{RACK_AWARE, SHORT_TIMEOUTS};
+use super::{Backend, ClusterRequirements, Process, RealBackend};
 use crate::client::{delete_topics_request, error_name};
 use crate::real::{KafkaCluster, RealCluster};
 
@@ -18,9 +19,9 @@ impl RealBackend<KafkaCluster> {
     /// Fails if Kafka or Java is not installed, or the cluster does not start.
     pub fn start_kafka(needs: ClusterRequirements) -> Result<Self> {
         let script = KafkaCluster::script()?;
-        let selector = if needs.racks { real::RACK_AWARE } else { &[] };
+        let selector = if needs.racks { RACK_AWARE } else { &[] };
         let settings: Vec<(&str, &str)> =
-            real::SHORT_TIMEOUTS.iter().chain(needs.settings).chain(selector).copied().collect();
+            SHORT_TIMEOUTS.iter().chain(needs.settings).chain(selector).copied().collect();
         Ok(Self::on(KafkaCluster::start(&script, needs.nodes, needs.racks, &settings)?))
     }
 
