@@ -1,3 +1,40 @@
 //! The lab: watch replication, break it and rewind it in a browser.
 //!
-//! `lab/web/api.d.ts` is the JSON contract between the page and its sources.
+//! A source feeds a [`Recording`], from which a frame can be drawn for any moment. A frame holds
+//! everything that the page shows, so the page has no replication logic. [`Lab::handle`] answers
+//! the page's requests, and `lab/web/api.d.ts` is their contract. Without the default `host`
+//! feature, the crate compiles for WebAssembly.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `api`, `request`, `responses`, `error` | the JSON API |
+//! | `recording` | the bounded history of a run, from any source |
+//! | `frame` | cells, arrows, counters, panels and the explanation at one moment |
+//! | `timeline`, `rules`, `pace` | events with their causes, rule texts, and slow motion |
+//! | `actions` | where a button's action goes, and its text |
+//! | `sim` | simulated runs: act, fork, compare, share, export and lessons |
+//! | `live`, `archive` | a real cluster, and the data of an offline page |
+
+mod actions;
+mod api;
+mod archive;
+mod error;
+mod frame;
+mod live;
+mod pace;
+mod recording;
+mod request;
+mod responses;
+mod rules;
+mod sim;
+#[cfg(test)]
+mod tests;
+mod text;
+mod timeline;
+
+pub use api::Lab;
+pub use live::LiveCluster;
+pub use recording::Recording;
+
+/// The size limit of a request. It leaves room for the largest scenario file as a JSON string.
+pub const MAX_REQUEST_BYTES: usize = 4 << 20;

@@ -1,0 +1,499 @@
+//! Says in one sentence what is happening to a partition, and why.
+//!
+//! Each method recognizes one situation. The first one that applies, in the order of
+//! [`Scene::explain`], is what a viewer most needs to know.
+
+use testkit::model::Role;
+
+use super::scene::{Moment, Scene};
+use super::types::{Counters, Explanation, Tone};
+use crate::recording::replica::ReplicaState;
+use crate::text::{brokers, capitalized, count, duration, offsets, plural, set};
+
+impl Explanation {
+    fn new(tone: Tone, text: String) -> Self {
+        Self { text, detail: None, tone, nodes: Vec::new(), rule: None }
+    }
+
+    fn because(self, rule: &'static str, detail: impl Into<String>) -> Self {
+        Self { rule: Some(rule), detail: Some(detail.into()), ..self }
+    }
+
+    fn about(self, nodes: &[i32]) -> Self {
+        Self { nodes: nodes.to_vec(), ..self }
+    }
+
+    pub(super) fn without_partition(moment: Moment<'_>) -> Self {
+        let text = match moment.cluster.lacks_quorum {
+            true => "There is no active controller yet, so no topic can be created.",
+            false => "The cluster has no topic yet, so there is nothing to replicate.",
+        };
+        Self::new(Tone::Info, text.to_owned())
+    }
+}
+
+const NEEDS_MAJORITY: &str = "Only the active controller elects leaders and changes ISRs, and it needs a majority of the controllers.";
+
+impl Scene<'_> {
+    pub(super) fn explain(&self, counters: Counters) -> Explanation {
+        let Some(id) = self.decided.leader else { return self.no_leader() };
+        if let Some(explanation) = self.leader_unavailable(id).or_else(|| self.two_leaders(id)) {
+            return explanation;
+        }
+        let Some((_, leader)) = self.leader() else { return self.leader_uninformed(id) };
+        (self.stuck(id, leader))
+            .or_else(|| self.below_min_isr(leader))
+            .or_else(|| self.no_controller())
+            .or_else(|| self.leader_cut_off(id))
+            .or_else(|| self.lost_records(id, counters))
+            .or_else(|| self.diverged())
+            .or_else(|| self.open_transaction(leader))
+            .or_else(|| self.troubled_member(leader))
+            .or_else(|| self.out_of_sync(leader))
+            .or_else(|| self.duplicates(counters))
+            .or_else(|| self.followers_uninformed(leader))
+            .unwrap_or_else(|| self.healthy(id, leader))
+    }
+
+    fn no_leader(&self) -> Explanation {
+        let (moment, decided) = (self.moment, self.decided);
+        let danger = |text| Explanation::new(Tone::Danger, text);
+        if moment.cluster.lacks_quorum {
+            let text = "There is no leader, and no active controller to elect one.".to_owned();
+            return danger(text).because("Q03", NEEDS_MAJORITY);
+        }
+        let all = decided.replicas.iter().copied();
+        let usable = |node: &i32| {
+            moment.is_running(*node) && self.replica(*node).role != Some(Role::Offline)
+        };
+        let running: Vec<i32> = all.filter(usable).collect();
+        let eligible: Vec<i32> = decided.isr.iter().chain(&decided.elr).copied().collect();
+        if running.is_empty() {
+            let text =
+                "There is no leader: no replica is available, so nothing can be written or read.";
+            return danger(text.to_owned()).about(&decided.replicas).because(
+                "C04",
+                match eligible.is_empty() {
+                    true => "Start a broker to bring the partition back.".to_owned(),
+                    false => format!("All committed records are on {}.", brokers(&eligible)),
+                },
+            );
+        }
+        if self.allows_unclean_election() {
+            let text = format!(
+                "There is no leader: the controller is about to elect one from {}.",
+                brokers(&running)
+            );
+            let detail = "Unclean election is on, so the new leader may lack committed records.";
+            return danger(text).about(&running).because("C05", detail);
+        }
+        let behind: Vec<i32> =
+            running.iter().copied().filter(|it| !eligible.contains(it)).collect();
+        if eligible.is_empty() {
+            let text = "There is no leader: no replica is known to have every committed record.";
+            let detail = "The controller waits for the last known leader, or compares the logs of the replicas that return.";
+            return danger(text.to_owned()).because("C09", detail);
+        }
+        let has = plural(eligible.len(), "has", "have");
+        let text = format!(
+            "There is no leader: waiting for {}, which {has} every committed record.",
+            brokers(&eligible)
+        );
+        danger(text).about(&eligible).because(
+            "C06",
+            match behind.is_empty() {
+                true => "An eligible replica is elected once the controller unfences its broker."
+                    .to_owned(),
+                false => format!(
+                    "{} may lack some, and unclean election is off.",
+                    capitalized(&brokers(&behind))
+                ),
+            },
+        )
+    }
+
+    fn leader_unavailable(&self, id: i32) -> Option<Explanation> {
+        let is_offline = self.replica(id).role == Some(Role::Offline);
+        let outage =
+            self.moment.outage(id).or(is_offline.then_some("has a failed log directory"))?;
+        let (rule, rest, detail) = match self.moment.fenced_in_ms(id) {
+            _ if self.moment.cluster.lacks_quorum => {
+                ("Q03", "there is no active controller to replace it".to_owned(), NEEDS_MAJORITY)
+            }
+            _ if self.moment.is_running(id) => (
+                "C08",
+                "the controller is about to replace it".to_owned(),
+                "A broker reports a failed log directory with its next heartbeat.",
+            ),
+            left => (
+                "C01",
+                match left {
+                    Some(ms) => format!("the controller notices in {}", duration(ms)),
+                    None => "the controller has not noticed yet".to_owned(),
+                },
+                "Nothing can be written until its session expires and another replica is elected.",
+            ),
+        };
+        let text = format!("The leader, broker {id}, {outage}: {rest}.");
+        Some(Explanation::new(Tone::Danger, text).about(&[id]).because(rule, detail))
+    }
+
+    /// Every handover has a moment with two leaders. It lasts only if the old one is out of touch.
+    fn two_leaders(&self, id: i32) -> Option<Explanation> {
+        let (zombie, _) = self.zombie()?;
+        let epoch = self.decided.leader_epoch;
+        let text = format!(
+            "Broker {zombie} still believes that it leads, but the controller has elected broker {id} in epoch {epoch}."
+        );
+        let detail = "Its followers have moved on, so it cannot commit: a write that it accepts with acks=1 will be lost.";
+        let tone = if self.moment.misses_controller(zombie) { Tone::Danger } else { Tone::Waiting };
+        Some(Explanation::new(tone, text).about(&[zombie]).because("C01", detail))
+    }
+
+    fn leader_uninformed(&self, id: i32) -> Explanation {
+        let epoch = self.decided.leader_epoch;
+        let text =
+            format!("Broker {id} is the leader for epoch {epoch}, but has not learned of it yet.");
+        let detail = "Brokers learn of the controller's decisions by reading its metadata log.";
+        Explanation::new(Tone::Waiting, text).about(&[id]).because("C04", detail)
+    }
+
+    /// The followers that have not fetched beyond the high watermark.
+    fn awaited(&self, id: i32, leader: &ReplicaState) -> Vec<i32> {
+        let own = &leader.leadership;
+        let isr = if own.isr.is_empty() { &self.decided.isr } else { &own.isr };
+        let mut awaited: Vec<i32> =
+            isr.iter().chain(own.pending_isr.iter().flatten()).copied().collect();
+        awaited.retain(|node| {
+            *node != id
+                && leader.follower(*node).and_then(|it| it.log_end) <= Some(leader.high_watermark)
+        });
+        awaited.sort_unstable();
+        awaited.dedup();
+        if awaited.is_empty() { own.awaited.clone() } else { awaited }
+    }
+
+    /// The leader has records that it cannot commit yet.
+    fn stuck(&self, id: i32, leader: &ReplicaState) -> Option<Explanation> {
+        let (high_watermark, own) = (leader.high_watermark, &leader.leadership);
+        if high_watermark >= leader.log_end {
+            return None;
+        }
+        let waiting = |rest: String| {
+            Explanation::new(Tone::Waiting, format!("High watermark is {high_watermark}: {rest}."))
+        };
+        let uncommitted = offsets(high_watermark, leader.log_end);
+        if let Some(min) = self.min_isr().filter(|min| self.decided.isr.len() < *min) {
+            let rest = format!(
+                "the ISR has {}, but min.insync.replicas is {min}",
+                count(self.decided.isr.len() as i64, "member")
+            );
+            let detail = format!(
+                "Until a follower rejoins, {uncommitted} cannot be committed, and acks=all writes are rejected."
+            );
+            return Some(
+                Explanation { tone: Tone::Danger, ..waiting(rest) }
+                    .about(&self.outside_isr())
+                    .because("H06", detail),
+            );
+        }
+        let awaited = self.awaited(id, leader);
+        let troubled: Vec<i32> =
+            awaited.iter().copied().filter(|it| self.trouble(*it).is_some()).collect();
+        let leaving = own.pending_isr.as_ref().map(|pending| {
+            awaited.iter().copied().filter(|node| !pending.contains(node)).collect::<Vec<_>>()
+        });
+        if let Some(leaving) = leaving.filter(|leaving| !leaving.is_empty()) {
+            let who = brokers(&leaving);
+            let rest = match (self.moment.cluster.lacks_quorum, self.moment.misses_controller(id)) {
+                (true, _) => format!("there is no active controller to remove {who} from the ISR"),
+                (_, true) => {
+                    format!("the leader cannot reach the controller to remove {who} from the ISR")
+                }
+                _ => format!("waiting for the controller to remove {who} from the ISR"),
+            };
+            let detail = "Until the change is confirmed, the controller could elect any member of the old ISR.";
+            return Some(waiting(rest).about(&leaving).because("H03", detail));
+        }
+        if awaited.is_empty() {
+            let rest = format!("the leader has not committed {uncommitted} yet");
+            return Some(waiting(rest).because(
+                "H04",
+                "It re-evaluates the high watermark after each fetch and ISR change.",
+            ));
+        }
+        if troubled.is_empty() && !self.is_overdue(leader) {
+            return Some(self.replicating(leader, &awaited));
+        }
+        let blamed = if troubled.is_empty() { &awaited } else { &troubled };
+        let left = blamed.iter().filter_map(|node| self.lag(*node)).map(|it| it.remaining_ms).max();
+        let can_shrink = !self.moment.cluster.lacks_quorum && !self.moment.misses_controller(id);
+        let until = left.filter(|_| can_shrink).map_or(String::new(), |ms| {
+            format!(
+                ", which {} the ISR in {}",
+                plural(blamed.len(), "leaves", "leave"),
+                duration(ms.max(1))
+            )
+        });
+        let causes = blamed.iter().take(3).map(|node| {
+            format!("Broker {node} {}. ", self.trouble(*node).unwrap_or("has not caught up"))
+        });
+        let detail = causes.collect::<String>()
+            + "A record is committed only when every in-sync replica (ISR) has it.";
+        Some(
+            waiting(format!("waiting for {}{until}", brokers(blamed)))
+                .about(blamed)
+                .because("H09", detail),
+        )
+    }
+
+    /// Healthy replication, which takes two fetches.
+    fn replicating(&self, leader: &ReplicaState, awaited: &[i32]) -> Explanation {
+        let high_watermark = leader.high_watermark;
+        let lacks = |node: &i32| self.replica(*node).log_end <= high_watermark;
+        let lacking: Vec<i32> = awaited.iter().copied().filter(lacks).collect();
+        let (text, detail) = match lacking.is_empty() {
+            false => (
+                format!(
+                    "waiting for {} to fetch {}",
+                    brokers(&lacking),
+                    offsets(high_watermark, leader.log_end)
+                ),
+                "The leader never pushes records: followers pull them with Fetch requests.",
+            ),
+            true => (
+                format!(
+                    "{} {} offset {high_watermark}, but the leader does not know it yet",
+                    brokers(awaited),
+                    plural(awaited.len(), "has", "have")
+                ),
+                "A follower's next fetch offset tells the leader what it has.",
+            ),
+        };
+        let text = format!("High watermark is {high_watermark}: {text}.");
+        Explanation::new(Tone::Info, text).about(awaited).because("H01", detail)
+    }
+
+    fn outside_isr(&self) -> Vec<i32> {
+        self.followers().map(|(node, _)| node).filter(|it| !self.decided.isr.contains(it)).collect()
+    }
+
+    fn below_min_isr(&self, leader: &ReplicaState) -> Option<Explanation> {
+        let min = self.min_isr().filter(|min| self.decided.isr.len() < *min)?;
+        let isr = set(&self.decided.isr);
+        let text = format!(
+            "Writes with acks=all are rejected: the ISR is {isr}, but min.insync.replicas is {min}."
+        );
+        let detail = format!(
+            "The high watermark stays at {} until a follower rejoins.",
+            leader.high_watermark
+        );
+        Some(Explanation::new(Tone::Danger, text).about(&self.outside_isr()).because("H06", detail))
+    }
+
+    fn no_controller(&self) -> Option<Explanation> {
+        let text = "There is no active controller: replication continues, but a failed broker cannot be replaced.";
+        let explanation = Explanation::new(Tone::Waiting, text.to_owned());
+        self.moment.cluster.lacks_quorum.then(|| explanation.because("Q03", NEEDS_MAJORITY))
+    }
+
+    fn leader_cut_off(&self, id: i32) -> Option<Explanation> {
+        let when = self
+            .moment
+            .fenced_in_ms(id)
+            .map_or("when its session expires".to_owned(), |ms| format!("in {}", duration(ms)));
+        let text = format!(
+            "The leader, broker {id}, cannot reach the controller, which replaces it {when}."
+        );
+        let detail = "Nobody can tell it so, and it will go on acting as the leader.";
+        let explanation = Explanation::new(Tone::Waiting, text).about(&[id]);
+        self.moment.misses_controller(id).then(|| explanation.because("C01", detail))
+    }
+
+    fn lost_records(&self, id: i32, counters: Counters) -> Option<Explanation> {
+        let lost = self.lost();
+        let (from, end) = (lost.first()?.0, lost.iter().map(|(_, end)| *end).max()?);
+        let (records, are) = (
+            count(counters.lost, "acknowledged record"),
+            plural(counters.lost as usize, "is", "are"),
+        );
+        let place = if end - from == counters.lost {
+            offsets(from, end)
+        } else {
+            format!("offset {from} and later")
+        };
+        let text = format!(
+            "{records} {are} lost: the leader, broker {id}, does not have what was written at {place}."
+        );
+        let was_committed = self.replicas.iter().any(|(_, replica)| {
+            replica
+                .ghosts
+                .iter()
+                .any(|ghost| ghost.from <= from && from < ghost.high_watermark.min(ghost.end))
+                || self.divergence(replica).is_some_and(|offset| offset < replica.high_watermark)
+        });
+        let violations = &self.moment.recording.violations;
+        let (rule, detail) = match was_committed {
+            _ if violations.iter().any(|violation| violation.at_us <= self.moment.at_us) => {
+                ("INV-I2", "A broker broke the replication rules; see the violated invariant.")
+            }
+            true => (
+                "C05",
+                "The new leader lacked committed records, which takes an unclean election or a lost disk.",
+            ),
+            false => (
+                "H07",
+                "With acks=1 the leader acknowledges a write before any follower has it; acks=all waits for the ISR.",
+            ),
+        };
+        Some(Explanation::new(Tone::Danger, text).because(rule, detail))
+    }
+
+    fn diverged(&self) -> Option<Explanation> {
+        let (node, replica, from) =
+            self.followers().find_map(|(node, it)| Some((node, it, self.divergence(it)?)))?;
+        let records = offsets(from, replica.log_end);
+        let text = format!(
+            "Broker {node} has diverged: the leader does not have its {} at {records}.",
+            plural((replica.log_end - from) as usize, "record", "records")
+        );
+        let detail = match self.trouble(node) {
+            Some(trouble) => format!(
+                "It {trouble}. Its next fetch will reveal that, and it will truncate its log to offset {from}."
+            ),
+            None => format!(
+                "The leader's fetch response says where their last common epoch ends, and it truncates to offset {from}."
+            ),
+        };
+        Some(Explanation::new(Tone::Waiting, text).about(&[node]).because("T05", detail))
+    }
+
+    fn open_transaction(&self, leader: &ReplicaState) -> Option<Explanation> {
+        let (stable, high_watermark) = (leader.last_stable(), leader.high_watermark);
+        let text = format!(
+            "Last stable offset is {stable}: the transaction that starts there is still open."
+        );
+        let detail = format!(
+            "A read_committed consumer stops there, although the high watermark is {high_watermark}."
+        );
+        (stable < high_watermark)
+            .then(|| Explanation::new(Tone::Waiting, text).because("X03", detail))
+    }
+
+    /// An ISR member has a fault, but there is nothing to replicate.
+    fn troubled_member(&self, leader: &ReplicaState) -> Option<Explanation> {
+        let mut members = self.followers().filter(|(node, _)| self.decided.isr.contains(node));
+        let (node, trouble) = members.find_map(|(node, _)| {
+            let is_silent =
+                self.moment.misses_controller(node).then_some("cannot reach the controller");
+            Some((node, self.trouble(node).or(is_silent)?))
+        })?;
+        let (rule, detail) = match self.moment.fenced_in_ms(node) {
+            Some(ms) => (
+                "C01",
+                format!(
+                    "The controller fences it in {}, which removes it from the ISR.",
+                    duration(ms)
+                ),
+            ),
+            None => (
+                "H09",
+                format!(
+                    "It has all {}, so it is not lagging. Produce a record to see the high watermark wait for it.",
+                    count(leader.log_end - leader.log_start, "record")
+                ),
+            ),
+        };
+        let text = format!("Broker {node} {trouble}, but is still in the ISR.");
+        Some(Explanation::new(Tone::Waiting, text).about(&[node]).because(rule, detail))
+    }
+
+    fn out_of_sync(&self, leader: &ReplicaState) -> Option<Explanation> {
+        let outside = self.outside_isr();
+        let node = outside.iter().copied().min_by_key(|node| self.trouble(*node).is_some())?;
+        let behind = leader.log_end - self.replica(node).log_end;
+        let is_proposed =
+            leader.leadership.pending_isr.as_ref().is_some_and(|isr| isr.contains(&node));
+        let (rule, text) = match self.trouble(node) {
+            _ if is_proposed => (
+                "H03",
+                "has caught up: the leader has asked the controller to add it to the ISR"
+                    .to_owned(),
+            ),
+            Some(trouble) => (
+                "H09",
+                format!("{trouble} and is out of the ISR, so records are committed without it"),
+            ),
+            None if self.moment.is_fenced(node) => (
+                "H10",
+                "is fenced, and cannot rejoin the ISR until the controller unfences it".to_owned(),
+            ),
+            None if behind > 0 => (
+                "H05",
+                format!(
+                    "is {} behind, and rejoins the ISR when it has caught up",
+                    count(behind, "record")
+                ),
+            ),
+            None => ("H05", "has every record, and rejoins the ISR with its next fetch".to_owned()),
+        };
+        let detail = format!(
+            "The ISR is {}, and the high watermark is {}.",
+            set(&self.decided.isr),
+            leader.high_watermark
+        );
+        Some(
+            Explanation::new(Tone::Waiting, format!("Broker {node} {text}."))
+                .about(&outside)
+                .because(rule, detail),
+        )
+    }
+
+    fn duplicates(&self, counters: Counters) -> Option<Explanation> {
+        let (records, are) = (
+            count(counters.duplicated, "record"),
+            plural(counters.duplicated as usize, "is", "are"),
+        );
+        let text = format!(
+            "{records} {are} duplicated: a write reached the log without an acknowledgement, and was sent again."
+        );
+        let detail =
+            "An idempotent producer numbers its batches, so that the leader can drop a retry.";
+        (counters.duplicated > 0)
+            .then(|| Explanation::new(Tone::Waiting, text).because("X01", detail))
+    }
+
+    fn followers_uninformed(&self, leader: &ReplicaState) -> Option<Explanation> {
+        let high_watermark = leader.high_watermark;
+        let behind =
+            self.followers().filter(|(_, follower)| follower.high_watermark < high_watermark);
+        let behind: Vec<i32> = behind.map(|(node, _)| node).collect();
+        let (who, does) = (brokers(&behind), plural(behind.len(), "does", "do"));
+        let text = format!(
+            "High watermark is {high_watermark} on the leader, but {who} {does} not know it yet."
+        );
+        let detail = "A follower learns the high watermark from its next fetch response, which waits for new records first.";
+        (!behind.is_empty())
+            .then(|| Explanation::new(Tone::Info, text).about(&behind).because("H01", detail))
+    }
+
+    fn healthy(&self, id: i32, leader: &ReplicaState) -> Explanation {
+        let (high_watermark, replicas) = (leader.high_watermark, self.replicas.len());
+        let text = match (leader.log_end - leader.log_start, replicas) {
+            (0, _) => format!("The log is empty: broker {id} leads and waits for a producer."),
+            (_, 1) => format!(
+                "High watermark is {high_watermark}: broker {id} is the only replica, so it commits each record at once."
+            ),
+            _ => format!(
+                "High watermark is {high_watermark}: all {replicas} replicas have every record, so all are committed."
+            ),
+        };
+        let detail = match self.decided.is_unclean {
+            true => {
+                "This leader was elected from outside the ISR, so records of earlier leaders may be gone."
+            }
+            false => "Consumers can read the records below the high watermark.",
+        };
+        Explanation::new(Tone::Ok, text).because("F03", detail)
+    }
+}

@@ -1,0 +1,98 @@
+//! Projects one moment of a recording into a frame: everything that the page draws.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `types` | the frame's JSON form |
+//! | `scene` | the state at that moment, and the questions that the others ask about it |
+//! | `counters` | acknowledged, committed, lost and duplicated records |
+//! | `replicas` | the rows of cells and ghosts |
+//! | `nodes` | nodes, the quorum and faults |
+//! | `arrows`, `decode`, `clients` | messages, their text, and the clients that exchange them |
+//! | `explain` | the sentence that says what is happening, and why |
+//! | `choices` | node menus and suggested actions |
+//! | `panels` | messages, epoch caches, purgatories and fetch sessions |
+
+mod arrows;
+mod choices;
+mod clients;
+mod counters;
+mod decode;
+mod explain;
+mod nodes;
+mod panels;
+mod replicas;
+mod scene;
+mod types;
+
+use crate::recording::{PartitionIndex, Recording};
+use crate::{rules, timeline};
+use scene::{Moment, Scene};
+use types::{Counters, Explanation, ViolationView};
+
+pub(crate) use types::{Frame, PartitionSummary, Tone, View};
+
+/// Draws the frame at `at_us`, or at the nearest recorded moment. `can_act` adds the buttons.
+pub(crate) fn draw(recording: &Recording, at_us: u64, view: &View, can_act: bool) -> Frame {
+    let at_us = recording.clamp(at_us);
+    let moment = Moment::at(recording, at_us);
+    let index = recording.select(view.partition.as_deref(), at_us);
+    let scene = index.and_then(|index| Scene::of(moment, index));
+    let violations = recording.violations.iter().filter(|violation| violation.at_us <= at_us);
+    let violations = violations.map(|violation| ViolationView {
+        at_us: violation.at_us,
+        id: violation.id.clone(),
+        title: rules::find(&violation.id).map_or_else(|| violation.id.clone(), |rule| rule.title),
+        text: violation.text.clone(),
+    });
+    let mut frame = Frame {
+        at_us,
+        explanation: Explanation::without_partition(moment),
+        counters: Counters::default(),
+        violations: violations.collect(),
+        partition: None,
+        partition_count: recording.partitions.iter().filter(|it| it.exists_at(at_us)).count(),
+        nodes: moment.node_views(scene.as_ref(), can_act),
+        quorum: moment.quorum_view(),
+        clients: Vec::new(),
+        arrows: Vec::new(),
+        faults: moment.fault_views(can_act),
+        recent: timeline::recent(recording, index, at_us),
+        suggestions: if can_act { moment.suggestions(scene.as_ref()) } else { Vec::new() },
+        panels: view.panels.then(|| panels::draw(scene.as_ref())),
+    };
+    if let Some(scene) = &scene {
+        frame.counters = scene.counters();
+        frame.explanation = scene.explain(frame.counters);
+        frame.arrows = scene.arrows();
+        frame.clients = scene.clients(&frame.arrows);
+        frame.partition = Some(scene.partition_view(view, &frame.arrows));
+    }
+    frame
+}
+
+/// A partition's row in the list of partitions, if it exists at `at_us`.
+pub(crate) fn summary(
+    recording: &Recording,
+    index: PartitionIndex,
+    at_us: u64,
+) -> Option<PartitionSummary> {
+    let scene = Scene::of(Moment::at(recording, at_us), index)?;
+    let decided = scene.decided;
+    let (health, tone) = if decided.leader.is_none() {
+        ("no leader", Tone::Danger)
+    } else if scene.min_isr().is_some_and(|min| decided.isr.len() < min) {
+        ("below min ISR", Tone::Danger)
+    } else if decided.isr.len() < decided.replicas.len() {
+        ("under-replicated", Tone::Waiting)
+    } else {
+        ("healthy", Tone::Ok)
+    };
+    Some(PartitionSummary {
+        name: scene.history.name.to_string(),
+        leader: decided.leader,
+        isr: decided.isr.clone(),
+        replicas: decided.replicas.clone(),
+        health,
+        tone,
+    })
+}

@@ -1,0 +1,108 @@
+//! The responses of `lab/web/api.d.ts` that surround a frame.
+
+use scenarios::file::MAX_FILE_BYTES;
+use scenarios::lesson::{self, Page};
+use serde::Serialize;
+use serde_json::{Value, json};
+use testkit::Bug;
+
+use crate::frame::Frame;
+use crate::recording::{MAX_EVENTS, Recording};
+use crate::sim::{COMPARISONS, MAX_LINK_BYTES, MAX_RUN_US, MAX_RUNS};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Source {
+    Simulator,
+    Live,
+    Trace,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Shown {
+    pub(crate) run: RunInfo,
+    pub(crate) frame: Frame,
+    pub(crate) busy: Option<Busy>,
+    pub(crate) notice: Option<&'static str>,
+    pub(crate) lesson: Option<LessonView>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Busy {
+    pub(crate) target_us: u64,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct RunInfo {
+    pub(crate) id: u64,
+    pub(crate) title: String,
+    pub(crate) description: Option<String>,
+    pub(crate) variant: Option<String>,
+    pub(crate) seed: Option<u64>,
+    pub(crate) bugs: Vec<&'static str>,
+    pub(crate) start_us: u64,
+    pub(crate) end_us: u64,
+    pub(crate) open_ended: bool,
+    pub(crate) scripted: bool,
+    pub(crate) halted: Option<String>,
+    pub(crate) event_count: u64,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct LessonView {
+    pub(crate) title: String,
+    pub(crate) page: Page,
+    pub(crate) ready: bool,
+    pub(crate) chosen: Option<usize>,
+    pub(crate) done: bool,
+    pub(crate) score: Score,
+    pub(crate) previous_run: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Score {
+    pub(crate) right: usize,
+    pub(crate) asked: usize,
+}
+
+impl RunInfo {
+    pub(crate) fn of(recording: &Recording, id: u64, title: &str) -> Self {
+        Self {
+            id,
+            title: title.to_owned(),
+            start_us: recording.start_us(),
+            end_us: recording.end_us,
+            event_count: recording.event_count(),
+            ..Self::default()
+        }
+    }
+}
+
+pub(crate) fn hello(source: Source) -> Value {
+    let simulates = source == Source::Simulator;
+    let entry = |id, title, summary| json!({ "id": id, "title": title, "summary": summary });
+    let lessons = lesson::list().iter().map(|it| entry(it.name, it.title, it.summary));
+    let comparisons = COMPARISONS.iter().map(|it| entry(it.id, it.title, it.summary));
+    let bugs = Bug::ALL.into_iter().map(|bug| {
+        let description = bug.description();
+        json!({ "name": bug.name(), "origin": description.origin, "summary": description.what })
+    });
+    json!({
+        "source": source,
+        "capabilities": {
+            "act": source != Source::Trace,
+            "simulate": simulates,
+            "follow": source == Source::Live,
+        },
+        "lessons": lessons.filter(|_| simulates).collect::<Vec<_>>(),
+        "comparisons": comparisons.filter(|_| simulates).collect::<Vec<_>>(),
+        "bugs": bugs.filter(|_| simulates).collect::<Vec<_>>(),
+        "limits": {
+            "runs": if simulates { MAX_RUNS } else { 1 },
+            "file_bytes": MAX_FILE_BYTES,
+            "link_bytes": MAX_LINK_BYTES,
+            "run_us": MAX_RUN_US,
+            "events": MAX_EVENTS,
+        },
+    })
+}

@@ -1,0 +1,208 @@
+//! Decodes the simulator's requests and responses into recorded messages.
+
+use controller::node::{MetadataRead, Reply};
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::records::BatchViews;
+use protocol::{ErrorCode, Records, RequestBody, ResponseBody, TopicPartition, Uuid};
+use replication::trace::FetchInfo;
+use testkit::sim::{Address, RpcRequest, RpcResponse, Simulation};
+
+use crate::recording::Recording;
+use crate::recording::messages::{Api, Client, Endpoint, Fetched, Message, Part};
+
+/// Resolves the partitions that messages name.
+pub(super) struct Decoder<'a> {
+    pub(super) simulation: &'a Simulation,
+    pub(super) recording: &'a Recording,
+    pub(super) now_us: u64,
+}
+
+/// The offsets that a set of batches covers, with an exclusive end.
+fn offsets_of(records: Option<&Records>) -> Option<(i64, i64)> {
+    let Some(Records::Bytes(bytes)) = records else { return None };
+    let batches = BatchViews::new(bytes).map_while(Result::ok);
+    let ranges = batches.map(|batch| (batch.base_offset().get(), batch.next_offset().get()));
+    ranges.reduce(|first, last| (first.0, last.1))
+}
+
+/// The result that a producer sees if its request fails without a response.
+pub(super) fn failed(request: &Message, error: ErrorCode, now_us: u64) -> Message {
+    let mut response = request.response(now_us);
+    let produced = request.parts.iter().filter_map(|(index, part, _)| match part {
+        Part::ProduceRequest { acks, .. } => Some((
+            *index,
+            Part::ProduceResponse { error: error.code(), acks: *acks, written: None },
+            true,
+        )),
+        _ => None,
+    });
+    response.parts = produced.collect();
+    response
+}
+
+impl Decoder<'_> {
+    fn add(&self, message: &mut Message, topic: (&str, Uuid), partition: i32, part: Part) {
+        let name = match topic {
+            ("", id) => self.simulation.cluster().topic_name(id).cloned(),
+            (name, _) => Some(name.into()),
+        };
+        let index =
+            name.and_then(|name| self.recording.names.get(&TopicPartition::new(name, partition)));
+        message.parts.extend(index.map(|index| (*index, part, true)));
+    }
+
+    /// Returns `None` for a request that the lab does not show.
+    pub(super) fn request(
+        &self,
+        from: Address,
+        to: Address,
+        request: &RpcRequest,
+    ) -> Option<Message> {
+        let Address::Node(server) = to else { return None };
+        let start = |api, client: Client| {
+            let sender = match from {
+                Address::Node(node) => Endpoint::Node(node.get()),
+                Address::Client(_) => Endpoint::Client(client),
+            };
+            Message::request(sender, Endpoint::Node(server.get()), api, self.now_us)
+        };
+        let plain = |api| start(api, Client::producer(None));
+        let (RpcRequest::Kafka { body, .. } | RpcRequest::Call { body, .. }) = request else {
+            return Some(plain(Api::Metadata));
+        };
+        Some(match body {
+            RequestBody::Fetch(fetch) => self.fetch_request(
+                start(Api::Fetch, Client::consumer(None, fetch.isolation_level == 1)),
+                fetch,
+            ),
+            RequestBody::Produce(produce) => {
+                let mut message = plain(Api::Produce);
+                message.max_wait_ms = Some(produce.timeout_ms.max(0) as u64);
+                for topic in &produce.topic_data {
+                    for data in &topic.partition_data {
+                        let records =
+                            offsets_of(data.records.as_ref()).map(|(from, end)| end - from);
+                        let part = Part::ProduceRequest { acks: Some(produce.acks), records };
+                        self.add(&mut message, (&topic.name, topic.topic_id), data.index, part);
+                    }
+                }
+                message
+            }
+            RequestBody::AlterPartition(alter) => {
+                let mut message = plain(Api::AlterPartition);
+                for topic in &alter.topics {
+                    for data in &topic.partitions {
+                        let with_epochs = data.new_isr_with_epochs.iter().map(|it| it.broker_id);
+                        let isr = data.new_isr.iter().copied().chain(with_epochs).collect();
+                        let part = Part::AlterPartition { isr, error: None };
+                        self.add(&mut message, ("", topic.topic_id), data.partition_index, part);
+                    }
+                }
+                message
+            }
+            RequestBody::BrokerHeartbeat(_) => plain(Api::BrokerHeartbeat),
+            RequestBody::EndTxn(_) => plain(Api::EndTxn),
+            RequestBody::WriteTxnMarkers(_) => plain(Api::WriteTxnMarkers),
+            _ => return None,
+        })
+    }
+
+    fn fetch_request(&self, mut message: Message, fetch: &FetchRequest) -> Message {
+        for topic in &fetch.topics {
+            for data in &topic.partitions {
+                let part = Part::FetchRequest {
+                    offset: data.fetch_offset,
+                    last_epoch: Some(data.last_fetched_epoch),
+                    leader_epoch: Some(data.current_leader_epoch),
+                };
+                self.add(&mut message, (&topic.topic, topic.topic_id), data.partition, part);
+            }
+        }
+        let mut info = FetchInfo::default();
+        (info.session_id, info.session_epoch) = (fetch.session_id, fetch.session_epoch);
+        (info.min_bytes, info.max_wait_ms) = (fetch.min_bytes, fetch.max_wait_ms);
+        info.read_committed = fetch.isolation_level == 1;
+        info.listed_partitions = fetch.topics.iter().map(|topic| topic.partitions.len()).sum();
+        (message.fetch, message.max_wait_ms) = (Some(info), Some(fetch.max_wait_ms.max(0) as u64));
+        message
+    }
+
+    /// Returns `None` for a response that the lab does not show.
+    pub(super) fn response(&self, request: &Message, response: &RpcResponse) -> Option<Message> {
+        let mut message = request.response(self.now_us);
+        match response {
+            RpcResponse::Read { read: MetadataRead::Batches(batches), .. } => {
+                return (!batches.is_empty()).then_some(message);
+            }
+            RpcResponse::Read { .. } => {}
+            _ if matches!(request.api, Api::Metadata | Api::BrokerHeartbeat) => return None,
+            RpcResponse::Silent => return None,
+            RpcResponse::Broken => {
+                message = failed(request, ErrorCode::NetworkException, self.now_us);
+                message.failure = Some("Connection closed");
+            }
+            RpcResponse::Kafka(ResponseBody::Fetch(fetch)) => {
+                self.fetch_response(&mut message, request, fetch)
+            }
+            RpcResponse::Kafka(ResponseBody::Produce(produce)) => {
+                let results = produce.responses.iter().flat_map(|it| &it.partition_responses);
+                for (result, (index, part, _)) in results.zip(&request.parts) {
+                    let Part::ProduceRequest { acks, records } = *part else { continue };
+                    let (error, from) = (result.error_code, result.base_offset);
+                    let written = records.filter(|_| error == 0).map(|count| (from, from + count));
+                    message.parts.push((
+                        *index,
+                        Part::ProduceResponse { error, acks, written },
+                        true,
+                    ));
+                }
+            }
+            RpcResponse::Call(Reply::Answer(ResponseBody::AlterPartition(alter))) => {
+                let mut results = alter.topics.iter().flat_map(|topic| &topic.partitions);
+                for (index, part, _) in &request.parts {
+                    let Part::AlterPartition { isr, .. } = part else { continue };
+                    let error = Some(results.next().map_or(alter.error_code, |it| it.error_code));
+                    message.parts.push((
+                        *index,
+                        Part::AlterPartition { isr: isr.clone(), error },
+                        true,
+                    ));
+                }
+            }
+            RpcResponse::Kafka(_) | RpcResponse::Call(_) => {}
+        }
+        Some(message)
+    }
+
+    fn fetch_response(&self, message: &mut Message, request: &Message, fetch: &FetchResponse) {
+        for topic in &fetch.responses {
+            for data in &topic.partitions {
+                let diverging = &data.diverging_epoch;
+                let fetched = Fetched {
+                    error: data.error_code,
+                    records: offsets_of(data.records.as_ref()),
+                    high_watermark: Some(data.high_watermark),
+                    last_stable: Some(data.last_stable_offset),
+                    diverging: (diverging.end_offset >= 0)
+                        .then_some((diverging.epoch, diverging.end_offset)),
+                };
+                let topic = (topic.topic.as_str(), topic.topic_id);
+                self.add(message, topic, data.partition_index, Part::FetchResponse(fetched));
+            }
+        }
+        // A consumer drops the part of the first batch that precedes its position.
+        for (index, part, _) in message.parts.iter_mut().filter(|_| request.from.node().is_none()) {
+            if let Part::FetchResponse(Fetched { records: Some((from, _)), .. }) = part
+                && let Some(Part::FetchRequest { offset, .. }) = request.part(*index)
+            {
+                *from = (*from).max(*offset);
+            }
+        }
+        if let Some(info) = &mut message.fetch {
+            info.returned_partitions = fetch.responses.iter().map(|it| it.partitions.len()).sum();
+        }
+        if fetch.error_code != 0 {
+            message.failure = Some(ErrorCode::from_code(fetch.error_code).kafka_name());
+        }
+    }
+}
