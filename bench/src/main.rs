@@ -5,6 +5,7 @@ mod disk;
 mod failover;
 #[cfg(target_os = "linux")]
 mod fetch;
+mod lab;
 mod load;
 mod machine;
 mod partitions;
@@ -27,6 +28,8 @@ enum Command {
     /// The fetch path of one node, compared with a bare sendfile loop
     #[cfg(target_os = "linux")]
     Fetch(fetch::Options),
+    /// Response times of the lab's engine, with 100,000 events and with 1,000 partitions
+    Lab,
     /// Creation, idle cost and restart with thousands of partitions
     Partitions(partitions::Options),
     /// The purgatory and its timing wheel
@@ -46,6 +49,7 @@ fn main() -> Result<()> {
         Command::Disk(options) => disk::run(&options)?,
         Command::Failover(options) => failover::run(&options)?,
         Command::Partitions(options) => partitions::run(&options)?,
+        Command::Lab => lab::run()?,
         Command::Purgatory => purgatory::run(),
         #[cfg(target_os = "linux")]
         Command::ServeFile { arguments } => fetch::sendfile::serve(&arguments)?,
