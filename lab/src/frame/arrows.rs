@@ -89,7 +89,9 @@ impl<'a> Scene<'a> {
             }
         }
         arrows.reverse();
-        self.add_parked(&mut arrows);
+        if !self.moment.recording.sees_messages {
+            self.add_parked(&mut arrows);
+        }
         arrows
     }
 

@@ -82,7 +82,7 @@ pub struct Recording {
     pub(crate) sessions: BTreeMap<i32, History<u64>>,
     pub(crate) violations: Vec<Violation>,
     /// Whether the source reports messages itself. Otherwise they are derived from events.
-    sees_messages: bool,
+    pub(crate) sees_messages: bool,
     has_snapshots: bool,
     /// Counts major events and messages, so that a source can stop at the next one.
     pub(crate) majors: u64,

@@ -237,9 +237,7 @@ impl Run {
     fn run_script_step(&mut self) -> Result<()> {
         match self.script.take() {
             Some(Script::File(mut playback)) => {
-                if playback.step(self)?.is_some() {
-                    self.script = Some(Script::File(playback));
-                }
+                self.script = playback.step(self)?.map(|_| Script::File(playback));
             }
             Some(Script::Timed(mut entries)) => {
                 let Some(entry) = entries.pop_front() else { return Ok(()) };
