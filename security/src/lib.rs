@@ -3,7 +3,11 @@
 //! The default `host` feature adds what needs certificates or the operating system's randomness.
 
 pub mod acl;
+pub mod jaas;
+#[cfg(feature = "host")]
+pub mod mtls;
 mod principal;
+pub mod sasl;
 pub mod scram;
 #[cfg(feature = "host")]
 pub mod stores;

@@ -1,0 +1,283 @@
+//! JAAS configuration: the value of `sasl.jaas.config`, and files with named sections.
+//!
+//! Any token may be part of a password, so errors give a line number and never quote the text.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+/// Maximum size of a JAAS file.
+#[cfg(feature = "host")]
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+/// A syntax error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid JAAS configuration at line {line}: expected {expected}")]
+pub struct JaasError {
+    line: usize,
+    expected: &'static str,
+}
+
+/// A login module and its options. `Debug` prints neither.
+#[derive(Clone, PartialEq, Eq)]
+pub struct LoginModule {
+    class: String,
+    options: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for LoginModule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoginModule").finish_non_exhaustive()
+    }
+}
+
+impl LoginModule {
+    /// Parses the value of `sasl.jaas.config`, which has exactly one module.
+    pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
+        let mut parser = Parser::new(text);
+        let module = parser.module()?;
+        match parser.skip_blanks()? {
+            "" => Ok(module),
+            _ => Err(parser.error("nothing after the login module's semicolon")),
+        }
+    }
+
+    /// Whether this is the class with the given name, in any package.
+    pub(crate) fn is(&self, simple_name: &str) -> bool {
+        self.class.rsplit('.').next() == Some(simple_name)
+    }
+
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        self.options.get(name).map(String::as_str)
+    }
+
+    /// The names and passwords of the `user_NAME` options.
+    pub(crate) fn users(&self) -> impl Iterator<Item = (&str, &str)> {
+        let options = self.options.iter();
+        options.filter_map(|(key, value)| Some((key.strip_prefix("user_")?, value.as_str())))
+    }
+}
+
+/// The sections of a JAAS file, such as `KafkaServer`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
+
+impl JaasFile {
+    /// Parses the contents of a file.
+    pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
+        let (mut parser, mut sections) = (Parser::new(text), BTreeMap::new());
+        while !parser.skip_blanks()?.is_empty() {
+            let name = parser.value("a section name such as KafkaServer")?;
+            if sections.contains_key(&name) {
+                return Err(parser.error("each section only once"));
+            }
+            parser.require('{', "{ after the section name")?;
+            let mut modules = Vec::new();
+            while !parser.take('}')? {
+                modules.push(parser.module()?);
+            }
+            parser.take(';')?;
+            sections.insert(name, modules);
+        }
+        Ok(JaasFile(sections))
+    }
+
+    /// Reads a file in UTF-8. The error names the path.
+    #[cfg(feature = "host")]
+    pub fn read(path: &str) -> Result<JaasFile, String> {
+        let failed = |cause: &dyn fmt::Display| format!("JAAS file {path}: {cause}");
+        let found = std::fs::metadata(path).map_err(|error| failed(&error))?;
+        if !found.is_file() || found.len() > MAX_FILE_BYTES {
+            return Err(failed(&"it must be a regular file of at most 16 MiB"));
+        }
+        let bytes = std::fs::read(path).map_err(|error| failed(&error))?;
+        if bytes.contains(&0) {
+            return Err(failed(&"it is UTF-16 or binary; save it as UTF-8"));
+        }
+        JaasFile::parse(&String::from_utf8_lossy(&bytes)).map_err(|error| failed(&error))
+    }
+
+    /// The login modules of a section.
+    pub fn section(&self, name: &str) -> Option<&[LoginModule]> {
+        self.0.get(name).map(Vec::as_slice)
+    }
+}
+
+/// The JAAS file that JVM options such as `KAFKA_OPTS` name. As in Java, the last one counts.
+///
+/// ```
+/// let options = "-Xmx1g -Djava.security.auth.login.config=/etc/kafka/jaas.conf";
+/// assert_eq!(security::jaas::file_in_jvm_options(options), Some("/etc/kafka/jaas.conf"));
+/// ```
+pub fn file_in_jvm_options(options: &str) -> Option<&str> {
+    const QUOTES: [char; 2] = ['"', '\''];
+    let path = options.split_whitespace().rev().find_map(|option| {
+        option.trim_matches(QUOTES).strip_prefix("-Djava.security.auth.login.config=")
+    })?;
+    // Java accepts a second `=` and a URL.
+    let path = path.trim_start_matches('=').trim_matches(QUOTES);
+    Some(path.strip_prefix("file:").unwrap_or(path)).filter(|path| !path.is_empty())
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    rest: &'a str,
+}
+
+impl<'a> Parser<'a> {
+    fn new(text: &'a str) -> Self {
+        Parser { text, rest: text.trim_start_matches('\u{feff}') }
+    }
+
+    fn error(&self, expected: &'static str) -> JaasError {
+        let read = &self.text[..self.text.len() - self.rest.len()];
+        JaasError { line: 1 + read.matches('\n').count(), expected }
+    }
+
+    /// Skips white space and comments, and returns what is left. Environment variables often keep
+    /// the line continuations of a properties file, so those are skipped too.
+    fn skip_blanks(&mut self) -> Result<&'a str, JaasError> {
+        loop {
+            self.rest = self.rest.trim_start();
+            self.rest = if let Some(comment) = self.rest.strip_prefix("//") {
+                comment.trim_start_matches(|char| char != '\n' && char != '\r')
+            } else if let Some(comment) = self.rest.strip_prefix("/*") {
+                comment.split_once("*/").ok_or_else(|| self.error("*/ to end the comment"))?.1
+            } else if let Some(rest) = self.rest.strip_prefix('\\')
+                && rest.starts_with(char::is_whitespace)
+            {
+                rest
+            } else {
+                return Ok(self.rest);
+            };
+        }
+    }
+
+    fn take(&mut self, symbol: char) -> Result<bool, JaasError> {
+        let rest = self.skip_blanks()?.strip_prefix(symbol);
+        self.rest = rest.unwrap_or(self.rest);
+        Ok(rest.is_some())
+    }
+
+    fn require(&mut self, symbol: char, expected: &'static str) -> Result<(), JaasError> {
+        if self.take(symbol)? { Ok(()) } else { Err(self.error(expected)) }
+    }
+
+    /// Reads a word or a quoted string.
+    fn value(&mut self, expected: &'static str) -> Result<String, JaasError> {
+        let rest = self.skip_blanks()?;
+        // Quotes that were escaped for a properties file count as quotes.
+        if let Some(quote) = ["\"", "'", "\\\""].into_iter().find(|quote| rest.starts_with(quote)) {
+            return self.quoted(quote);
+        }
+        let ends_word = |char: char| char.is_whitespace() || "=;{}\"'\\".contains(char);
+        let (word, after) = rest.split_at(rest.find(ends_word).unwrap_or(rest.len()));
+        self.rest = after;
+        if word.is_empty() { Err(self.error(expected)) } else { Ok(word.to_owned()) }
+    }
+
+    fn quoted(&mut self, quote: &str) -> Result<String, JaasError> {
+        let (mut chars, mut value) = (self.rest[quote.len()..].chars(), String::new());
+        loop {
+            if let Some(rest) = chars.as_str().strip_prefix(quote) {
+                self.rest = rest;
+                return Ok(value);
+            }
+            let next = match chars.next() {
+                Some('\\') => chars.next().map(|char| match char {
+                    'n' => '\n',
+                    'r' => '\r',
+                    't' => '\t',
+                    other => other,
+                }),
+                other => other.filter(|char| !matches!(char, '\n' | '\r')),
+            };
+            value.push(next.ok_or_else(|| self.error("a closing quote"))?);
+        }
+    }
+
+    fn module(&mut self) -> Result<LoginModule, JaasError> {
+        const FLAG: &str = "`required` after the login module's class name";
+        const OPTION: &str = "name=\"value\", or a semicolon after the last option";
+        let class = self.value("the class name of a login module")?;
+        if !CONTROL_FLAGS.contains(&self.value(FLAG)?.to_lowercase().as_str()) {
+            return Err(self.error(FLAG));
+        }
+        let mut options = BTreeMap::new();
+        while !self.take(';')? {
+            let name = self.value(OPTION)?;
+            self.require('=', OPTION)?;
+            options.insert(name, self.value(OPTION)?);
+        }
+        Ok(LoginModule { class, options })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "// Users.\nKafkaServer {\n  a.PlainLoginModule required /* node */\n  \
+        username=\"admin\"\n  user_a=\"x;}//\\\"y\";\n  a.ScramLoginModule Optional;\n};\n\
+        internal.KafkaServer { };\n";
+
+    #[test]
+    fn file_is_read_with_any_line_ending_and_a_byte_order_mark() {
+        let file = JaasFile::parse(FILE).unwrap();
+        let [plain, scram] = file.section("KafkaServer").unwrap() else { panic!("two modules") };
+        assert!(plain.is("PlainLoginModule") && scram.is("ScramLoginModule"));
+        assert_eq!(plain.users().collect::<Vec<_>>(), [("a", "x;}//\"y")]);
+        assert_eq!(file.section("internal.KafkaServer"), Some(&[][..]));
+        for text in
+            [FILE.replace('\n', "\r\n"), FILE.replace('\n', "\r"), format!("\u{feff}{FILE}")]
+        {
+            assert_eq!(JaasFile::parse(&text).as_ref(), Ok(&file));
+        }
+    }
+
+    #[test]
+    fn inline_value_may_be_spelled_in_several_ways() {
+        for text in [
+            r#"M required username="a" password="b-1";"#,
+            "M required username = 'a' password=b-1 ;\n",
+            "M required \\\n username=\"a\" \\ \"password\"=\"b-1\";",
+            r#"M required username=\"a\" password=\"b-1\";"#,
+        ] {
+            let module = LoginModule::parse(text).expect(text);
+            assert_eq!(
+                (module.option("username"), module.option("password")),
+                (Some("a"), Some("b-1"))
+            );
+        }
+    }
+
+    #[test]
+    fn errors_give_the_line_and_never_the_text() {
+        for (text, line) in [
+            ("", 1),
+            ("M hush;", 1),
+            ("M required\npassword=\"hush\"", 2),
+            ("M required\npassword=\"hush\n\";", 2),
+            ("M required password=\"a\"hush\";", 1),
+            ("M required;\nhush required;", 2),
+            ("M required /* hush", 1),
+        ] {
+            let error = LoginModule::parse(text).expect_err(text);
+            assert_eq!(error.line, line, "{text}");
+            assert!(!error.to_string().contains("hush"));
+        }
+        for end in 12..FILE.find("\n}").unwrap() {
+            assert!(JaasFile::parse(&FILE[..end]).is_err(), "truncated at {end}");
+        }
+        assert!(JaasFile::parse("A {}; A {};").is_err());
+    }
+
+    #[test]
+    fn jvm_options_name_the_file() {
+        let flag = "-Djava.security.auth.login.config";
+        for options in ["FLAG=/a", "'FLAG=/a' -Dx=y", "FLAG=/b FLAG==\"/a\"", "FLAG=file:/a"] {
+            assert_eq!(file_in_jvm_options(&options.replace("FLAG", flag)), Some("/a"));
+        }
+        assert_eq!(file_in_jvm_options("-Xmx1g"), None);
+    }
+}

@@ -1,0 +1,144 @@
+//! The supported mechanisms, and the credentials with which a client authenticates.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use crate::jaas::{JaasError, LoginModule};
+use crate::scram::{ScramCredential, ScramMechanism};
+
+/// A supported SASL mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Mechanism {
+    /// PLAIN (RFC 4616), which sends the password itself.
+    Plain,
+    /// SCRAM-SHA-256.
+    ScramSha256,
+    /// SCRAM-SHA-512.
+    ScramSha512,
+}
+
+impl Mechanism {
+    /// Every mechanism.
+    pub const ALL: [Mechanism; 3] =
+        [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512];
+
+    /// The name used in configuration and on the wire.
+    pub fn name(self) -> &'static str {
+        self.scram().map_or("PLAIN", ScramMechanism::name)
+    }
+
+    /// The hash function, for a SCRAM mechanism.
+    pub fn scram(self) -> Option<ScramMechanism> {
+        match self {
+            Mechanism::Plain => None,
+            Mechanism::ScramSha256 => Some(ScramMechanism::Sha256),
+            Mechanism::ScramSha512 => Some(ScramMechanism::Sha512),
+        }
+    }
+
+    /// The name of its JAAS login module, without the package.
+    pub(super) fn module(self) -> &'static str {
+        if self == Mechanism::Plain { "PlainLoginModule" } else { "ScramLoginModule" }
+    }
+}
+
+impl fmt::Display for Mechanism {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Mechanism {
+    type Err = LoginError;
+
+    fn from_str(name: &str) -> Result<Self, LoginError> {
+        let found = Self::ALL.into_iter().find(|mechanism| mechanism.name() == name);
+        found.ok_or_else(|| LoginError::Mechanism(name.to_owned()))
+    }
+}
+
+/// Invalid SASL settings.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LoginError {
+    /// The mechanism with this name is not supported.
+    #[error(
+        "the SASL mechanism {} is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+        .0.escape_debug()
+    )]
+    Mechanism(String),
+    /// The JAAS configuration is malformed.
+    #[error(transparent)]
+    Jaas(#[from] JaasError),
+    /// No login module has both credentials.
+    #[error("the JAAS configuration needs the options username and password")]
+    NoCredentials,
+}
+
+/// A mechanism, user name and password. `Debug` omits the password.
+///
+/// ```
+/// use security::sasl::{Login, Mechanism};
+///
+/// let jaas = r#"ScramLoginModule required username="alice" password="secret";"#;
+/// let login = Login::from_jaas("SCRAM-SHA-512", jaas)?;
+/// assert_eq!(login, Login::new(Mechanism::ScramSha512, "alice", "secret"));
+/// # Ok::<(), security::sasl::LoginError>(())
+/// ```
+#[derive(Clone, PartialEq, Eq)]
+pub struct Login {
+    pub(super) mechanism: Mechanism,
+    pub(super) user: Arc<str>,
+    pub(super) password: Arc<str>,
+}
+
+impl Login {
+    /// Creates a login.
+    pub fn new(mechanism: Mechanism, user: &str, password: &str) -> Login {
+        Login { mechanism, user: user.into(), password: password.into() }
+    }
+
+    /// Creates a login from the values of `sasl.mechanism` and `sasl.jaas.config`.
+    pub fn from_jaas(mechanism: &str, jaas_config: &str) -> Result<Login, LoginError> {
+        Login::from_modules(mechanism.parse()?, &[LoginModule::parse(jaas_config)?])
+    }
+
+    /// Takes the credentials from the mechanism's own login module, or else from any that has them.
+    pub fn from_modules(
+        mechanism: Mechanism,
+        modules: &[LoginModule],
+    ) -> Result<Login, LoginError> {
+        let own = modules.iter().filter(|module| module.is(mechanism.module()));
+        let login = own.chain(modules).find_map(|module| {
+            Some(Login::new(mechanism, module.option("username")?, module.option("password")?))
+        });
+        login.ok_or(LoginError::NoCredentials)
+    }
+
+    /// The mechanism.
+    pub fn mechanism(&self) -> Mechanism {
+        self.mechanism
+    }
+
+    /// The user name.
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// The credential with which a server accepts this login, if it uses SCRAM.
+    pub fn scram_credential(&self, salt: &[u8]) -> Option<ScramCredential> {
+        let (mechanism, iterations) = (self.mechanism.scram()?, ScramMechanism::MIN_ITERATIONS);
+        Some(ScramCredential::from_password(mechanism, &self.password, salt, iterations))
+    }
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login")
+            .field("mechanism", &self.mechanism)
+            .field("user", &self.user)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,14 @@
+//! SASL authentication in the Kafka protocol (KIP-43, KIP-152, KIP-368), as state machines that
+//! consume and produce frames. Frames that they take have no size prefix; those they return do.
+
+mod client;
+mod login;
+mod server;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+pub use client::{ClientHandshake, ClientStep, SaslError};
+pub use login::{Login, LoginError, Mechanism};
+pub use server::{ServerSession, ServerStep};
+pub use settings::SaslSettings;
