@@ -1,13 +1,15 @@
 //! `highwater health`: checks that one node serves requests and follows the metadata quorum.
 
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use broker::config::properties;
 use broker::host::HEALTH_TAG;
 use clap::Args;
 use protocol::UnknownTaggedField;
 use protocol::messages::DescribeClusterRequest;
-use testkit::client::Client;
+use testkit::client::{Client, ClientSecurity};
 
 use crate::tls::TlsArguments;
 
@@ -24,6 +26,9 @@ pub struct HealthArguments {
     bootstrap: String,
     #[command(flatten)]
     tls: TlsArguments,
+    /// Kafka client properties file with `security.protocol` and the `ssl.*` and `sasl.*` settings.
+    #[arg(long, value_name = "FILE", conflicts_with = "ca")]
+    command_config: Option<PathBuf>,
     /// Minimum number of live brokers that it must report.
     #[arg(long, default_value_t = 1)]
     brokers: usize,
@@ -39,10 +44,16 @@ pub fn run(arguments: &HealthArguments) -> Result<()> {
         "--bootstrap {}: expected HOST:PORT of one broker",
         arguments.bootstrap
     );
-    let tls = arguments.tls.read()?;
+    let security = arguments.command_config.as_deref().map(read_security).transpose()?;
+    let security = security.unwrap_or_default();
+    let tls = arguments.tls.read()?.or(security.tls);
     let mut client = Client::connect_over(&arguments.bootstrap, TIMEOUT, tls.as_ref())
         .map(Client::internal)
         .with_context(|| not_serving(&arguments.bootstrap))?;
+    if let Some(login) = &security.login {
+        let authenticated = client.authenticate(login);
+        authenticated.with_context(|| format!("cannot authenticate to {}", arguments.bootstrap))?;
+    }
     check_quorum(&mut client, &arguments.bootstrap)?;
     let live = client.metadata()?.brokers.len();
     let (address, requested) = (&arguments.bootstrap, arguments.brokers);
@@ -53,6 +64,11 @@ pub fn run(arguments: &HealthArguments) -> Result<()> {
     );
     println!("{address} sees {}", live_brokers(live));
     Ok(())
+}
+
+fn read_security(path: &Path) -> Result<ClientSecurity> {
+    let read = || ClientSecurity::from_properties(&properties::read_file(path)?);
+    read().with_context(|| format!("--command-config {}", path.display()))
 }
 
 /// Fails if the node's broker or controller is waiting for the quorum.

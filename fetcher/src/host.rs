@@ -10,7 +10,7 @@
 use crate::access::ReplicaAccess;
 use crate::core::{FetcherCore, FetcherRequest, FetcherResponse};
 use crate::partition::{FetchState, FollowAssignment};
-use crate::wire::{Dial, RoundTripError, Wire, connect, exchange};
+use crate::wire::{Dial, RoundTripError, Session, exchange};
 use protocol::messages::FetchResponse;
 use protocol::{BrokerEpoch, NodeId, Records, TopicIdPartition};
 use replication::time::Instant;
@@ -46,7 +46,7 @@ pub struct ConnectionConfig {
     pub timeout: Duration,
     /// The maximum response size.
     pub max_frame_bytes: usize,
-    /// The TLS connector, if the inter-broker listener uses TLS.
+    /// The connector, if the inter-broker listener uses TLS or SASL.
     pub tls: Option<Arc<dyn Dial>>,
 }
 
@@ -165,7 +165,7 @@ where
 
     /// Runs until `shutdown` becomes true or its sender is dropped.
     pub async fn run(self: Arc<Self>, mut shutdown: watch::Receiver<bool>) {
-        let mut stream: Option<Box<dyn Wire>> = None;
+        let mut stream: Option<Session> = None;
         let mut correlation_id: i32 = 0;
         while !*shutdown.borrow() {
             let now = self.environment.now();
@@ -250,7 +250,7 @@ where
 
     async fn round_trip(
         &self,
-        stream: &mut Option<Box<dyn Wire>>,
+        stream: &mut Option<Session>,
         request: FetcherRequest,
         correlation_id: i32,
     ) -> Result<FetcherResponse, RoundTripError> {
@@ -260,7 +260,7 @@ where
             let client_id = format!("broker-{}-fetcher-{}", config.replica_id, core.fetcher_id());
             (core.leader(), client_id, config.max_wait)
         };
-        if stream.is_none() {
+        if !stream.as_ref().is_some_and(Session::is_usable) {
             *stream = Some(self.connect(leader).await?);
         }
         let Some(connected) = stream.as_mut() else {
@@ -268,7 +268,7 @@ where
         };
         let limit = self.connection.timeout.saturating_add(max_wait);
         let exchange = exchange(
-            &mut **connected,
+            connected.stream(),
             request,
             correlation_id,
             &client_id,
@@ -277,9 +277,9 @@ where
         tokio::time::timeout(limit, exchange).await.map_err(|_| RoundTripError::TimedOut)?
     }
 
-    async fn connect(&self, leader: NodeId) -> Result<Box<dyn Wire>, RoundTripError> {
+    async fn connect(&self, leader: NodeId) -> Result<Session, RoundTripError> {
         let (host, port) = self.environment.endpoint(leader).ok_or(RoundTripError::NoEndpoint)?;
-        let connecting = connect(&host, port, self.connection.tls.as_deref());
+        let connecting = Session::open(&host, port, self.connection.tls.as_deref());
         let connected = tokio::time::timeout(self.connection.timeout, connecting).await;
         connected.map_err(|_| RoundTripError::TimedOut)?
     }

@@ -45,7 +45,9 @@ pub use core::{FetcherConfig, FetcherCore, FetcherRequest, FetcherResponse};
 pub use manager::{FetcherKey, FetcherManager, Follow, Plan};
 pub use partition::{FetchState, FollowAssignment, Phase};
 #[cfg(feature = "host")]
-pub use wire::{Caller, Dial, Dialing, RoundTripError, Wire, connect, send_request};
+pub use wire::{
+    Caller, Dial, Dialing, Opening, RoundTripError, Session, Wire, connect, send_request,
+};
 
 #[cfg(feature = "host")]
 #[doc(hidden)]

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::frame::{self, FrameError, SIZE_PREFIX_BYTES};
@@ -51,10 +52,60 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 /// A connection attempt in progress.
 pub type Dialing<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Wire>>> + Send + 'a>>;
 
-/// A TLS connector supplied by the host.
+/// An attempt to open a [`Session`].
+pub type Opening<'a> = Pin<Box<dyn Future<Output = io::Result<Session>> + Send + 'a>>;
+
+/// A connector for TLS, SASL or both, supplied by the host.
 pub trait Dial: fmt::Debug + Send + Sync {
-    /// Connects to a broker and completes the TLS handshake.
+    /// Connects to a broker and completes the handshakes.
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> Dialing<'a>;
+
+    /// Like [`Dial::dial`], and also reports how long the connection may be used.
+    fn open<'a>(&'a self, host: &'a str, port: u16) -> Opening<'a> {
+        Box::pin(async move { Ok(Session::new(self.dial(host, port).await?, None)) })
+    }
+}
+
+/// A connection to a broker. One whose SASL session is about to expire is replaced, which costs a
+/// follower nothing: its fetch session does not belong to a connection.
+pub struct Session {
+    stream: Box<dyn Wire>,
+    renew_at: Option<Instant>,
+}
+
+impl Session {
+    /// Wraps a connection that must be replaced after `renew_after`, if that is set.
+    pub fn new(stream: Box<dyn Wire>, renew_after: Option<Duration>) -> Session {
+        Session {
+            stream,
+            renew_at: renew_after.and_then(|after| Instant::now().checked_add(after)),
+        }
+    }
+
+    /// Connects to a broker, through `dialer` if it is set.
+    ///
+    /// # Errors
+    /// Fails if the connection or a handshake fails.
+    pub async fn open(
+        host: &str,
+        port: u16,
+        dialer: Option<&dyn Dial>,
+    ) -> Result<Session, RoundTripError> {
+        match dialer {
+            Some(dialer) => Ok(dialer.open(host, port).await?),
+            None => Ok(Session::new(connect(host, port, None).await?, None)),
+        }
+    }
+
+    /// Whether another request may be sent.
+    pub fn is_usable(&self) -> bool {
+        self.renew_at.is_none_or(|at| Instant::now() < at)
+    }
+
+    /// The connection.
+    pub fn stream(&mut self) -> &mut dyn Wire {
+        &mut *self.stream
+    }
 }
 
 /// Connects to a broker, over TLS if `tls` is set.

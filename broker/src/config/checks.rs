@@ -13,6 +13,8 @@ pub(super) fn check(config: &BrokerConfig, reader: &mut Reader<'_>) {
     if let Err(invalid) = security::acl::Authorizer::from_properties(&config.properties) {
         reader.reject(invalid.key, invalid.value, invalid.reason);
     }
+    #[cfg(feature = "host")]
+    super::authentication::read(reader, &config.listeners);
 }
 
 /// The agent link is not encrypted, so it must not leave the machine.

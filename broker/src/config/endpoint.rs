@@ -46,6 +46,16 @@ impl SecurityProtocol {
         }
     }
 
+    /// Whether connections are encrypted.
+    pub fn uses_tls(self) -> bool {
+        matches!(self, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    }
+
+    /// Whether clients authenticate with SASL.
+    pub fn uses_sasl(self) -> bool {
+        matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    }
+
     /// Parses a name, ignoring case.
     pub fn from_name(name: &str) -> Option<SecurityProtocol> {
         SecurityProtocol::ALL

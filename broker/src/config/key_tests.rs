@@ -25,6 +25,7 @@ fn sample(key: &str, kind: ConfigType, default: Option<&'static str>) -> String 
         "num.replica.alter.log.dirs.threads" => "1",
         "controller.quorum.bootstrap.servers" => "h:9093",
         "replica.selector.class" => "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+        "highwater.initial.scram.users" => "SCRAM-SHA-256=[name=a,password=b]",
         "metadata.log.dir" => "/var/m",
         "advertised.listeners" => "PLAINTEXT://h:9092",
         "inter.broker.listener.name" => "PLAINTEXT",
@@ -56,8 +57,10 @@ fn a_static_key_warns_exactly_if_it_has_no_effect() {
         if !def.honoured {
             assert_eq!(warnings, [ConfigWarning::NoEffect { key: def.name.to_owned() }]);
         } else {
-            // No listener uses TLS here.
-            let expected = usize::from(def.name.starts_with("ssl."));
+            // No listener uses TLS or SASL here.
+            let expected = usize::from(
+                def.name.starts_with("ssl.") || authentication_keys::is_sasl_key(def.name),
+            );
             assert_eq!(warnings.len(), expected, "{}: {warnings:?}", def.name);
         }
     }
@@ -162,6 +165,13 @@ fn every_key_marked_as_effective_reaches_code_that_uses_it() {
     ]);
     let mut reader = Reader::new(&given);
     let config = BrokerConfig::read(&mut reader, given.clone());
+    authentication::read(&mut reader, &config.listeners);
+    let with_sasl = with(&[
+        ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+    ]);
+    let mut sasl_reader = Reader::new(&with_sasl);
+    authentication::read(&mut sasl_reader, &config.listeners);
     connections::read(&mut reader, &config.properties);
     providers::declared(&mut reader);
     let is_named = |def: &ConfigDef| users.contains(&format!("\"{}\"", def.name));
@@ -169,7 +179,7 @@ fn every_key_marked_as_effective_reaches_code_that_uses_it() {
         Some(field) => users.contains(&format!(".{field}")),
         // A key without a field may have an accessor of the same name.
         None if users.contains(&format!(".{}()", def.name.replace('.', "_"))) => true,
-        None => reader.read_keys().contains(def.name),
+        None => [&reader, &sasl_reader].iter().any(|reader| reader.read_keys().contains(def.name)),
     };
     let mut wrong = Vec::new();
     for def in ConfigCatalogue::broker().iter() {

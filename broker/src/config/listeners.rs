@@ -136,17 +136,10 @@ impl ListenersConfig {
         else {
             return;
         };
-        let reason = match protocols.get(name) {
-            Some(SecurityProtocol::Plaintext | SecurityProtocol::Ssl) => return,
-            Some(other) => {
-                format!(
-                    "its protocol is {}, but only PLAINTEXT and SSL are supported",
-                    other.name()
-                )
-            }
-            None => format!("listener.security.protocol.map has no protocol for {name}"),
-        };
-        reader.reject("controller.listener.names", name, reason);
+        if !protocols.contains_key(name) {
+            let reason = format!("listener.security.protocol.map has no protocol for {name}");
+            reader.reject("controller.listener.names", name, reason);
+        }
     }
 
     fn check_advertised(&self, reader: &mut Reader<'_>) {
@@ -207,7 +200,7 @@ fn text_of(endpoints: &[Endpoint]) -> String {
 
 /// Maps listener names to protocols. If the map is not set, controller listeners default to
 /// PLAINTEXT.
-fn read_protocols(
+pub(super) fn read_protocols(
     reader: &mut Reader<'_>,
     controller_names: &[String],
 ) -> BTreeMap<String, SecurityProtocol> {
@@ -264,14 +257,6 @@ fn read_endpoints(
             );
             continue;
         };
-        if !matches!(protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
-            let name = protocol.name();
-            reader.reject(
-                key,
-                &text,
-                format!("its protocol is {name}, but only PLAINTEXT and SSL are supported"),
-            );
-        }
         endpoints.push(Endpoint { listener, protocol, host: address.host, port: address.port });
     }
     endpoints

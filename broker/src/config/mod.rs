@@ -21,6 +21,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#[cfg(feature = "host")]
+mod authentication;
+#[cfg(feature = "host")]
+mod authentication_environment;
+mod authentication_keys;
 mod broker_config;
 mod checks;
 mod connections;
@@ -41,6 +46,8 @@ mod tls;
 mod transactions;
 mod warnings;
 
+#[cfg(feature = "host")]
+pub(crate) use authentication::parse_initial_users;
 pub use broker_config::{
     BrokerConfig, FetchConfig, LivenessConfig, LogConfig, QuorumConfig, ReplicationConfig, Roles,
     TopicCreationConfig,
@@ -78,6 +85,8 @@ pub fn merge<'a>(
     merged
 }
 
+#[cfg(all(test, feature = "host"))]
+mod authentication_tests;
 #[cfg(test)]
 mod key_tests;
 #[cfg(test)]

@@ -39,6 +39,11 @@ impl<'a> Reader<'a> {
         self.settings.contains_key(key)
     }
 
+    /// The text of a key whose name is built at run time.
+    pub(super) fn raw(&self, key: &str) -> Option<&'a str> {
+        self.settings.get(key).map(String::as_str)
+    }
+
     fn value(&mut self, key: &'static str) -> Option<ConfigValue> {
         let def = definition(key);
         self.read.insert(def.name);

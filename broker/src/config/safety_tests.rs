@@ -14,7 +14,6 @@ fn restrictions_that_are_not_enforced_prevent_startup() {
         ("listener.name.plaintext.principal.builder.class", "com.example.Builder"),
         ("principal.builder.class", "com.example.Builder"),
         ("ssl.engine.factory.class", "com.example.Factory"),
-        ("ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=ops$/$1/"),
         ("ssl.trustmanager.algorithm", "SPIFFE"),
     ] {
         let error = refused(&[(key, value)]);
@@ -53,7 +52,8 @@ fn connection_limits_are_not_silently_ignored_by_controllers() {
 #[test]
 fn a_broker_does_not_fall_back_to_plaintext_towards_its_controllers() {
     for (map, reason) in [
-        ("PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL", "its protocol is SASL_SSL"),
+        ("PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL", "has the protocol SASL_SSL"),
+        ("PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol"),
         ("PLAINTEXT:PLAINTEXT", "no protocol for CONTROLLER"),
     ] {
         let error = refused(&[

@@ -267,7 +267,7 @@ fn wrong_values_name_the_key_the_value_and_what_is_allowed() {
         ),
         (
             &[("listeners", "SASL_SSL://:1,CONTROLLER://:2")],
-            &["SASL_SSL://:1", "only PLAINTEXT and SSL are supported"],
+            &["sasl.enabled.mechanisms", "GSSAPI is not supported"],
         ),
         (
             &[("listeners", "PLAINTEXT://0.0.0.0:1,CONTROLLER://:2")],

@@ -37,20 +37,26 @@ pub(super) fn read(
     }
     reached.extend(listeners.controller_names.first().map(String::as_str));
     let mut all = BTreeMap::new();
-    for (name, _) in protocols.iter().filter(|(_, protocol)| **protocol == SecurityProtocol::Ssl) {
+    for (name, protocol) in protocols.iter().filter(|(_, protocol)| protocol.uses_tls()) {
         let (accepts, connects) = (own.contains(&name.as_str()), reached.contains(&name.as_str()));
         if !accepts && !connects {
             continue;
         }
         let errors = reader.errors.len();
-        let settings = read_one(reader, name);
+        let mut settings = read_one(reader, name);
+        // As in Kafka, SASL_SSL requests a certificate only under the listener's own key (KIP-684).
+        let own_key = format!("{}ssl.client.auth", listener_prefix(name));
+        if protocol.uses_sasl() && reader.raw(&own_key).is_none() {
+            settings.client_auth = ClientAuth::None;
+        }
         if reader.errors.len() > errors {
             continue;
         }
         #[cfg(feature = "host")]
         if let Err(error) = crate::tls::validate(&settings, accepts, connects) {
             let keys = if error.is_missing() { MISSING_STORE_HINT } else { "" };
-            reader.conflict(format!("listener {name} has the protocol SSL: {error}{keys}"));
+            let protocol = protocol.name();
+            reader.conflict(format!("listener {name} has the protocol {protocol}: {error}{keys}"));
         }
         all.insert(name.clone(), settings);
     }

@@ -114,6 +114,9 @@ fn why_inapplicable(config: &BrokerConfig, key: &str, value: &str) -> Option<Str
             return Some(format!("no such listener; use the prefix {known}"));
         }
     }
+    if let Some(reason) = super::authentication_keys::why_unused(config, key) {
+        return Some(reason.to_owned());
+    }
     let base = without_listener_prefix(key);
     if base.unwrap_or(key).starts_with("ssl.") {
         let applies_to = |name: &String| base.is_none() || key.starts_with(&listener_prefix(name));

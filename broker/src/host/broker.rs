@@ -87,7 +87,7 @@ impl RunningBroker {
         let NodeServices { security, observability, controller, .. } = services;
         let mut listeners =
             BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
-        security.encrypt(&mut listeners);
+        security.secure(&mut listeners);
         listeners.limit_queued_bytes(config.queued_max_request_bytes());
         let connections = ConnectionLimitUpdater::new(config.node_id, listeners.quota());
         let client = client_config(config, &options.cluster_id, security);

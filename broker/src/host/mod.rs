@@ -15,7 +15,7 @@
 //! | `disk_faults.rs` | the choice between the plain disk and one with injected faults |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
 //! | `connection_limits.rs` | applies dynamic connection limits |
-//! | `security.rs` | TLS configuration and certificate reloading |
+//! | `security.rs`, `users.rs` | TLS, SASL and certificate reloading; the first SCRAM users |
 //! | `observability.rs` | metrics, the request log and the trace file |
 //! | `agent/`, `client_faults.rs` | the link to the supervisor of a test cluster; faults sent over it |
 
@@ -43,6 +43,7 @@ mod quorum;
 mod readiness;
 mod security;
 mod service;
+mod users;
 
 pub use cluster_id::{cluster_id_of, derive_cluster_id, find_cluster_id, stored_cluster_id};
 #[doc(hidden)]
@@ -53,6 +54,7 @@ pub use health::HEALTH_TAG;
 pub use kafka_data::reject_kafka_data;
 pub use node::Node;
 pub use options::NodeOptions;
+pub use users::write_bootstrap_credentials;
 
 #[doc(hidden)]
 pub use crate::compat::host::NodeFailure;

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use controller::tasks::TaskGroup;
-use fetcher::{Caller, Dial, RoundTripError, Wire, connect, send_request};
+use fetcher::{Caller, Dial, RoundTripError, Session, send_request};
 use parking_lot::Mutex;
 use protocol::{NodeId, RequestBody, ResponseBody};
 
@@ -27,17 +27,17 @@ pub(super) type Endpoints = Box<dyn Fn(NodeId) -> Option<(String, u16)> + Send +
 pub(super) struct RealPeers {
     tasks: TaskGroup,
     client_id: String,
-    tls: Option<Arc<dyn Dial>>,
+    dialer: Option<Arc<dyn Dial>>,
     endpoints: OnceLock<Endpoints>,
-    idle: Mutex<BTreeMap<NodeId, Vec<Box<dyn Wire>>>>,
+    idle: Mutex<BTreeMap<NodeId, Vec<Session>>>,
 }
 
 impl RealPeers {
-    pub(super) fn new(node: NodeId, tls: Option<Arc<dyn Dial>>) -> Arc<Self> {
+    pub(super) fn new(node: NodeId, dialer: Option<Arc<dyn Dial>>) -> Arc<Self> {
         Arc::new(Self {
             tasks: TaskGroup::current(),
             client_id: format!("broker-{node}-transactions"),
-            tls,
+            dialer,
             endpoints: OnceLock::new(),
             idle: Mutex::default(),
         })
@@ -55,21 +55,21 @@ impl RealPeers {
         request: &RequestBody,
     ) -> Result<ResponseBody, RoundTripError> {
         let pooled = self.idle.lock().get_mut(&peer).and_then(Vec::pop);
-        if let Some(stream) = pooled
+        if let Some(stream) = pooled.filter(Session::is_usable)
             && let Ok(response) = self.send(peer, stream, version, request).await
         {
             return Ok(response);
         }
         let endpoint = self.endpoints.get().and_then(|find| find(peer));
         let (host, port) = endpoint.ok_or(RoundTripError::NoEndpoint)?;
-        let stream = connect(&host, port, self.tls.as_deref()).await?;
+        let stream = Session::open(&host, port, self.dialer.as_deref()).await?;
         self.send(peer, stream, version, request).await
     }
 
     async fn send(
         &self,
         peer: NodeId,
-        mut stream: Box<dyn Wire>,
+        mut stream: Session,
         version: i16,
         request: &RequestBody,
     ) -> Result<ResponseBody, RoundTripError> {
@@ -78,7 +78,7 @@ impl RealPeers {
             correlation_id: 1,
             max_frame_bytes: MAX_FRAME_BYTES,
         };
-        let response = send_request(&mut *stream, version, request, caller).await?;
+        let response = send_request(stream.stream(), version, request, caller).await?;
         let mut idle = self.idle.lock();
         let pooled = idle.entry(peer).or_default();
         if pooled.len() < MAX_IDLE_CONNECTIONS {

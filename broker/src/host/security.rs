@@ -1,4 +1,4 @@
-//! A node's TLS configuration, for its listeners and for connections to other nodes.
+//! A node's TLS and SASL configuration, for its listeners and for connections to other nodes.
 //!
 //! As in Kafka, key and trust stores are reloaded whenever this broker's dynamic configuration is
 //! altered, even to the same value (KIP-226). Only new connections are affected.
@@ -12,39 +12,44 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use controller::config::{ConfigResource, STORE_KEYS};
-use controller::handshake::{Acceptor, Connector};
+use controller::handshake::{Acceptor, Authentication, Connector};
 use controller::image::ConfigMap;
 use controller::rpc::ControlSecurity;
 use controller::{ClusterImage, ImageDelta};
-use fetcher::{Dial, Dialing, Wire};
+use fetcher::{Dial, Dialing, Opening, Session, Wire};
 use parking_lot::Mutex;
 use protocol::NodeId;
 use rustls::{ClientConfig, ServerConfig};
+use security::scram::UserCredential;
 use tokio::sync::watch;
 
-use crate::config::{
-    BrokerConfig, Endpoint, SecurityProtocol, listener_prefix, reload_tls_settings,
-};
+use super::errors::StartError;
+use super::users;
+use crate::config::{BrokerConfig, Endpoint, listener_prefix, reload_tls_settings};
 use crate::core::host::Certificates;
 use crate::network::{BoundListeners, KernelTls};
 use crate::tls::{
     TlsError, TlsSettings, check_names_kept, client_config, date_warnings, server_config,
 };
 
-/// The TLS state of a node. Empty if all listeners are plaintext.
+/// The security state of a node. Empty if all listeners are PLAINTEXT.
 pub(super) struct NodeSecurity {
     node: NodeId,
     /// The static configuration.
     properties: BTreeMap<String, String>,
     /// The TLS listeners that this node accepts on or connects to, by name.
     listeners: BTreeMap<String, ListenerTls>,
+    /// How the listeners that are not PLAINTEXT identify their clients, by name.
+    authentication: BTreeMap<String, Arc<Authentication>>,
+    /// `highwater.initial.scram.users`.
+    pub(super) initial_users: Vec<UserCredential>,
     /// The broker's listeners with TLS.
     broker_listeners: Vec<String>,
     /// Kernel TLS capabilities for the broker's listeners.
     kernel: Option<Arc<KernelTls>>,
     /// The connector for inter-broker connections.
     to_brokers: Option<Connector>,
-    /// TLS for the controller listener and for connections to controllers.
+    /// The handshakes for the controller listener and for connections to controllers.
     pub(super) control: ControlSecurity,
 }
 
@@ -70,13 +75,22 @@ struct Prepared {
 }
 
 impl NodeSecurity {
-    pub(super) fn of(config: &BrokerConfig) -> Result<Self, TlsError> {
+    pub(super) fn of(config: &BrokerConfig) -> Result<Self, StartError> {
         let listeners = &config.listeners;
-        let is_ssl = |endpoint: &&Endpoint| endpoint.protocol == SecurityProtocol::Ssl;
+        let is_ssl = |endpoint: &&Endpoint| endpoint.protocol.uses_tls();
+        let mut settings =
+            config.authentication().map_err(|error| StartError::Properties(error.to_string()))?;
+        let control = listeners.controller.first().map(|own| &own.listener);
+        if let Some(control) = control.and_then(|name| settings.listeners.get_mut(name)) {
+            control.initial_users = users::stored_or(config, &settings.initial_users)?;
+        }
+        let authentication = settings.listeners.into_iter();
         let mut security = NodeSecurity {
             node: config.node_id,
             properties: config.properties.clone(),
             listeners: BTreeMap::new(),
+            authentication: authentication.map(|(name, own)| (name, Arc::new(own))).collect(),
+            initial_users: settings.initial_users,
             broker_listeners: Vec::new(),
             kernel: None,
             to_brokers: None,
@@ -101,8 +115,10 @@ impl NodeSecurity {
         }
         security.to_brokers = to_brokers.and_then(|name| security.connector(name));
         security.control.client = to_controllers.and_then(|name| security.connector(name));
-        let control = listeners.controller.first();
-        security.control.server = control.and_then(|own| security.acceptor(&own.listener));
+        security.control.server = control.and_then(|name| {
+            let authentication = Arc::clone(security.authentication.get(name)?);
+            Some(Acceptor::authenticating(security.acceptor(name), authentication))
+        });
         Ok(security)
     }
 
@@ -131,17 +147,26 @@ impl NodeSecurity {
     }
 
     fn connector(&self, listener: &str) -> Option<Connector> {
-        let client = self.listeners.get(listener)?.client.as_ref()?;
-        Some(Connector::new(client.subscribe()))
+        let client = self.listeners.get(listener).and_then(|tls| tls.client.as_ref());
+        let tls = client.map(|client| Connector::new(client.subscribe()));
+        let Some(login) = self.authentication.get(listener).and_then(|own| own.login.clone())
+        else {
+            return tls;
+        };
+        // The fault proxy identifies a node by the client id of its first request.
+        Some(Connector::authenticating(tls, login, &format!("broker-{}-sasl", self.node)))
     }
 
-    /// The dialer for inter-broker connections, if they use TLS.
+    /// The dialer for inter-broker connections, if they use TLS or SASL.
     pub(super) fn inter_broker_dialer(&self) -> Option<Arc<dyn Dial>> {
-        self.to_brokers.clone().map(|connector| Arc::new(TlsDialer(connector)) as Arc<dyn Dial>)
+        self.to_brokers.clone().map(|connector| Arc::new(Dialer(connector)) as Arc<dyn Dial>)
     }
 
-    /// Enables TLS on the listeners configured for it.
-    pub(super) fn encrypt(&self, bound: &mut BoundListeners) {
+    /// Enables TLS and authentication on the listeners configured for them.
+    pub(super) fn secure(&self, bound: &mut BoundListeners) {
+        for (name, authentication) in &self.authentication {
+            bound.authenticate(name, authentication);
+        }
         for name in &self.broker_listeners {
             if let Some(acceptor) = self.acceptor(name) {
                 bound.encrypt(name, &acceptor, self.kernel.as_ref());
@@ -190,13 +215,21 @@ impl NodeSecurity {
     }
 }
 
-/// Adapts a TLS connector to the fetcher's [`Dial`] trait.
+/// Adapts a connector to the fetcher's [`Dial`] trait.
 #[derive(Debug)]
-struct TlsDialer(Connector);
+struct Dialer(Connector);
 
-impl Dial for TlsDialer {
+impl Dial for Dialer {
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> Dialing<'a> {
         Box::pin(async move { Ok(Box::new(self.0.connect(host, port).await?) as Box<dyn Wire>) })
+    }
+
+    fn open<'a>(&'a self, host: &'a str, port: u16) -> Opening<'a> {
+        Box::pin(async move {
+            let stream = self.0.connect(host, port).await?;
+            let renew_after = stream.renew_after();
+            Ok(Session::new(Box::new(stream), renew_after))
+        })
     }
 }
 
@@ -235,8 +268,10 @@ impl ListenerTls {
         configs: &ConfigMap,
         listener: &str,
     ) -> Result<Option<Prepared>, String> {
-        let settings = reload_tls_settings(properties, configs, listener)?;
+        let mut settings = reload_tls_settings(properties, configs, listener)?;
         let active = self.active.lock().clone();
+        // This is not dynamic, and startup has applied the listener's protocol to it.
+        settings.client_auth = active.client_auth;
         if active == settings {
             return Ok(None);
         }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use fetcher::host::{MAX_INLINE_PARTITIONS, run_blocking};
 use protocol::{ApiKey, FileRegion, RequestBody};
+use security::Principal;
+use security::scram::{ScramCredential, ScramMechanism};
 use storage::RealDisk;
 
 use super::health::Health;
@@ -17,11 +19,15 @@ use crate::network::{Cancellation, Reply, RequestContext, RequestService};
 /// Exposes the broker as a [`RequestService`].
 pub(super) struct CoreService(pub(super) Arc<BrokerCore<RealDisk>>, pub(super) Arc<Health>);
 
-struct ConnectionGone(Cancellation);
+struct ClientConnection(Cancellation, Principal);
 
-impl ClientGone for ConnectionGone {
+impl ClientGone for ClientConnection {
     fn on_gone(&self, callback: Box<dyn FnOnce() + Send>) {
         self.0.on_cancel(callback);
+    }
+
+    fn principal(&self) -> &Principal {
+        &self.1
     }
 }
 
@@ -47,6 +53,20 @@ impl RequestService for CoreService {
     }
 
     fn call(&self, context: RequestContext, body: RequestBody, reply: Reply) {
+        self.call_as(&Principal::ANONYMOUS, context, body, reply);
+    }
+
+    fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
+        self.0.broker().metadata().image.scram_credential(user, mechanism).cloned()
+    }
+
+    fn call_as(
+        &self,
+        principal: &Principal,
+        context: RequestContext,
+        body: RequestBody,
+        reply: Reply,
+    ) {
         if let Some(response) = self.1.respond(self.0.broker(), &body) {
             return reply.send(response);
         }
@@ -57,7 +77,7 @@ impl RequestService for CoreService {
             peer: context.connection.peer.ip().to_string(),
             request_bytes: context.size_bytes,
             meter: None,
-            gone: Box::new(ConnectionGone(context.cancellation)),
+            gone: Box::new(ClientConnection(context.cancellation, principal.clone())),
         };
         // A delayed request keeps the handle alive, so that a `Weak` taken from `Node::core` can
         // still reach the broker and drop its pending requests after the node is killed.

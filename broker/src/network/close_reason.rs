@@ -1,17 +1,24 @@
-//! Why a connection closes, worded for the log.
+//! Why a connection closes, and how that is logged.
 
 use std::io;
+use std::time::Instant;
 
 use protocol::frame::FrameError;
 use protocol::{ApiKey, EncodeError};
 
+use super::connection::Connection;
+use super::log_limiter::LogPermit;
 use super::writer::SendError;
+
+/// Maximum unread bytes to discard before closing. Closing with unread bytes sends a TCP reset,
+/// which can overtake the responses that must precede the close (P02).
+const DRAIN_BYTES: usize = 1024 * 1024;
 
 /// Recognizes other protocols from the four bytes that were misread as a frame size.
 fn protocol_hint(error: &FrameError) -> &'static str {
     match error {
         FrameError::TooLarge { size: 0x1603_0000..=0x1603_04ff, .. } => {
-            "; this looks like a TLS handshake, but the listener is PLAINTEXT"
+            "; this looks like a TLS handshake, but the listener is PLAINTEXT or SASL_PLAINTEXT"
         }
         FrameError::TooLarge { size, .. } if matches!(*size, HTTP_GET | HTTP_POST) => {
             "; this looks like an HTTP request"
@@ -46,6 +53,8 @@ pub(super) enum CloseReason {
          bytes; send fewer or shorter entries per request, or raise socket.request.max.bytes"
     )]
     OverBudget { api_key: ApiKey, size_bytes: usize, budget_bytes: usize },
+    #[error("authentication failed: {0}")]
+    Unauthenticated(String),
     #[error("closed by the {api_key} handler")]
     ByHandler { api_key: ApiKey },
     #[error("cannot encode the {api_key} response in version {version}: {error}")]
@@ -54,4 +63,58 @@ pub(super) enum CloseReason {
     Read(io::Error),
     #[error(transparent)]
     Send(#[from] SendError),
+}
+
+impl Connection {
+    /// Logs and counts the close.
+    pub(super) fn finish(&self, reason: &CloseReason) {
+        let (info, counters) = (&self.handle.info, &self.shared.counters);
+        match reason {
+            CloseReason::InvalidRequest(_)
+            | CloseReason::Unsupported { .. }
+            | CloseReason::OverBudget { .. }
+            | CloseReason::Unauthenticated(_) => {
+                let is_request = !matches!(reason, CloseReason::Unauthenticated(_));
+                counters.requests_refused.add(u64::from(is_request));
+                let (peer, listener) = (info.peer, &info.listener);
+                if let Some(LogPermit { suppressed }) =
+                    self.shared.log_limiter.try_acquire(Instant::now())
+                {
+                    tracing::info!(%peer, %listener, suppressed, "closing connection: {reason}");
+                } else {
+                    tracing::debug!(%peer, %listener, "closing connection: {reason}");
+                }
+            }
+            CloseReason::Send(SendError::Disk { region, error }) => {
+                counters.disk_errors.add(1);
+                tracing::error!(peer = %info.peer, "closing connection: {reason}");
+                self.shared.service.on_disk_error(region, error);
+            }
+            CloseReason::Encode { .. } => {
+                if let Some(LogPermit { suppressed }) =
+                    self.shared.log_limiter.try_acquire(Instant::now())
+                {
+                    tracing::error!(peer = %info.peer, suppressed, "closing connection: {reason}");
+                }
+            }
+            CloseReason::Idle => {
+                counters.connections_expired.add(1);
+                tracing::debug!(peer = %info.peer, "closing connection: {reason}");
+            }
+            _ => tracing::debug!(peer = %info.peer, "closing connection: {reason}"),
+        }
+        self.drain();
+    }
+
+    /// Discards unread input so that closing the socket does not send a reset.
+    fn drain(&self) {
+        let mut scratch = [0; 4096];
+        let mut left = DRAIN_BYTES;
+        while let Ok(read @ 1..) = self.stream.socket().try_read(&mut scratch) {
+            left = left.saturating_sub(read);
+            if left == 0 {
+                return;
+            }
+        }
+    }
 }

@@ -24,11 +24,12 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
+use super::authentication::Identity;
 use super::close_reason::CloseReason;
 use super::counters::NetworkCounters;
 use super::inbound::{Inbound, SMALL_FRAME_BYTES};
 use super::limits::ConnectionPermit;
-use super::log_limiter::{LogLimiter, LogPermit};
+use super::log_limiter::LogLimiter;
 use super::memory::RequestMemory;
 use super::observer::{CompletedRequest, RequestObserver, ServerObserver};
 use super::request_slot::{Outcome, RequestSlot};
@@ -36,12 +37,9 @@ use super::service::{ConnectionInfo, RequestContext, RequestService};
 use super::stream::Stream;
 use super::streaming::{Streak, Streams};
 use super::timing::RequestTimer;
-use super::writer::{SendError, Sent};
+use super::writer::Sent;
 use crate::platform;
 
-/// Maximum unread bytes to discard before closing. Closing with unread bytes sends a TCP reset,
-/// which can overtake the responses that must precede the close (P02).
-const DRAIN_BYTES: usize = 1024 * 1024;
 /// How often to check for a disconnect while the socket is not being read.
 const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Larger requests may take long to process; see [`run_request_work`].
@@ -77,6 +75,7 @@ pub(super) struct ConnectionShared {
 pub(super) struct Connection {
     pub(super) stream: Stream,
     pub(super) inbound: Inbound,
+    pub(super) identity: Identity,
     pub(super) handle: Arc<ConnectionHandle>,
     pub(super) shared: Arc<ConnectionShared>,
     pub(super) streak: Streak,
@@ -89,7 +88,7 @@ pub(super) struct Connection {
     reservation: Option<OwnedSemaphorePermit>,
     /// Held while an expensive request is decoded, handled and encoded.
     expensive: Option<OwnedSemaphorePermit>,
-    /// An expensive request that a streaming thread left to the task.
+    /// An expensive request or a SASL handshake that a streaming thread left to the task.
     pub(super) deferred: Option<Bytes>,
     /// Counts against the connection limits until dropped.
     _permit: ConnectionPermit,
@@ -125,6 +124,7 @@ pub(super) struct Call {
 impl Connection {
     pub(super) fn new(
         stream: Stream,
+        identity: Identity,
         handle: Arc<ConnectionHandle>,
         shared: Arc<ConnectionShared>,
         permit: ConnectionPermit,
@@ -132,7 +132,8 @@ impl Connection {
         let last_active = Instant::now();
         Connection {
             stream,
-            inbound: Inbound::new(shared.max_request_bytes),
+            inbound: Inbound::new(identity.max_frame_bytes(shared.max_request_bytes)),
+            identity,
             idle: Box::pin(tokio::time::sleep(shared.max_idle)),
             handle,
             streak: Streak::new(&shared.streams),
@@ -160,55 +161,6 @@ impl Connection {
             self.stream.close_notify().await;
         }
         self.finish(&reason);
-    }
-
-    fn finish(&self, reason: &CloseReason) {
-        let (info, counters) = (&self.handle.info, &self.shared.counters);
-        match reason {
-            CloseReason::InvalidRequest(_)
-            | CloseReason::Unsupported { .. }
-            | CloseReason::OverBudget { .. } => {
-                counters.requests_refused.add(1);
-                let (peer, listener) = (info.peer, &info.listener);
-                if let Some(LogPermit { suppressed }) =
-                    self.shared.log_limiter.try_acquire(StdInstant::now())
-                {
-                    tracing::info!(%peer, %listener, suppressed, "closing connection: {reason}");
-                } else {
-                    tracing::debug!(%peer, %listener, "closing connection: {reason}");
-                }
-            }
-            CloseReason::Send(SendError::Disk { region, error }) => {
-                counters.disk_errors.add(1);
-                tracing::error!(peer = %info.peer, "closing connection: {reason}");
-                self.shared.service.on_disk_error(region, error);
-            }
-            CloseReason::Encode { .. } => {
-                if let Some(LogPermit { suppressed }) =
-                    self.shared.log_limiter.try_acquire(StdInstant::now())
-                {
-                    tracing::error!(peer = %info.peer, suppressed, "closing connection: {reason}");
-                }
-            }
-            CloseReason::Idle => {
-                counters.connections_expired.add(1);
-                tracing::debug!(peer = %info.peer, "closing connection: {reason}");
-            }
-            _ => tracing::debug!(peer = %info.peer, "closing connection: {reason}"),
-        }
-        self.drain();
-    }
-
-    /// Discards unread input so that closing the socket does not send a reset.
-    fn drain(&self) {
-        let mut scratch = [0; 4096];
-        let mut left = DRAIN_BYTES;
-        while let Ok(read @ 1..) = self.stream.socket().try_read(&mut scratch) {
-            left = left.saturating_sub(read);
-            if left == 0 {
-                return;
-            }
-        }
     }
 
     /// Returns the next frame, reading from the socket if necessary. An empty frame has no header
@@ -239,7 +191,10 @@ impl Connection {
     }
 
     /// Runs `wait` unless the server shuts down first.
-    async fn unless_stopped<T>(&self, wait: impl Future<Output = T>) -> Result<T, CloseReason> {
+    pub(super) async fn unless_stopped<T>(
+        &self,
+        wait: impl Future<Output = T>,
+    ) -> Result<T, CloseReason> {
         tokio::select! {
             biased;
             value = wait => Ok(value),
@@ -300,13 +255,18 @@ impl Connection {
 
     /// Serves the next request, and any that follow it on a dedicated streaming thread.
     async fn serve_next(&mut self) -> Result<(), CloseReason> {
+        let is_deferred = self.deferred.is_some();
         let frame = match self.deferred.take() {
-            Some(frame) => {
-                self.acquire_expensive_permit().await?;
-                frame
-            }
+            Some(frame) => frame,
             None => self.next_frame().await?,
         };
+        if !self.admits(&frame) && !Box::pin(self.authenticate(&frame)).await? {
+            self.reservation = None;
+            return Ok(());
+        }
+        if is_deferred {
+            self.acquire_expensive_permit().await?;
+        }
         let (call, outcome) = loop {
             match self.call(&frame)? {
                 Some(called) => break called,
@@ -380,7 +340,8 @@ impl Connection {
             observer.begin(&context, &body);
         }
         timer.times.queue = timer.end_phase();
-        run_request_work(is_large, || self.shared.service.call(context, body, reply));
+        let (service, principal) = (&self.shared.service, &self.identity.principal);
+        run_request_work(is_large, || service.call_as(principal, context, body, reply));
         timer.times.local = timer.end_phase();
         Ok(Some((Call { pending, timer, is_observed }, self.handle.slot.try_take())))
     }
@@ -472,7 +433,7 @@ impl Connection {
         self.report(call, response, sent.bytes);
     }
 
-    fn record_sent(&mut self, sent: &Sent) {
+    pub(super) fn record_sent(&mut self, sent: &Sent) {
         self.shared.counters.bytes_sent_by_write.add(sent.bytes - sent.by_sendfile);
         self.shared.counters.bytes_sent_by_sendfile.add(sent.by_sendfile);
         self.streak.record(sent.by_sendfile);

@@ -49,6 +49,11 @@ impl Inbound {
         Inbound { buffer: BytesMut::new(), mapped: None, max_frame_bytes, ended: false }
     }
 
+    /// Changes the size limit, starting with the frame being received.
+    pub(super) fn set_max_frame_bytes(&mut self, max_frame_bytes: usize) {
+        self.max_frame_bytes = max_frame_bytes;
+    }
+
     /// Removes the next complete frame, without its size prefix. Returns `None` if it is
     /// incomplete.
     pub(super) fn take_frame(&mut self) -> Result<Option<Bytes>, FrameError> {

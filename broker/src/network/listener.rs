@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use controller::handshake::Acceptor as TlsAcceptor;
+use controller::handshake::{Acceptor as TlsAcceptor, Authentication};
 use controller::tasks::{TaskGroup, propagate_panic};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+use super::authentication::Identity;
 use super::bind::bind_with;
 use super::connection::{Connection, ConnectionHandle, ConnectionShared};
 use super::counters::{ListenerCounters, NetworkCounters};
@@ -65,6 +66,7 @@ struct BoundListener {
     socket: TcpListener,
     limited: QuotaListener,
     tls: Option<ListenerTls>,
+    authentication: Arc<Authentication>,
 }
 
 impl BoundListeners {
@@ -88,6 +90,7 @@ impl BoundListeners {
                 socket,
                 limited: QuotaListener::new(&address.name, address.is_protected),
                 tls: None,
+                authentication: Arc::default(),
             });
         }
         let quota = ConnectionQuota::new(settings.limits.clone());
@@ -116,6 +119,13 @@ impl BoundListeners {
         let tls = ListenerTls { acceptor: acceptor.clone(), kernel: kernel.cloned() };
         for bound in self.listeners.iter_mut().filter(|bound| &*bound.name == listener) {
             bound.tls = Some(tls.clone());
+        }
+    }
+
+    /// Sets how a listener identifies its clients. The default is by certificate subject, if any.
+    pub(crate) fn authenticate(&mut self, listener: &str, authentication: &Arc<Authentication>) {
+        for bound in self.listeners.iter_mut().filter(|bound| &*bound.name == listener) {
+            bound.authentication = Arc::clone(authentication);
         }
     }
 
@@ -442,14 +452,20 @@ impl Acceptor {
             handle.slot.request_stop();
         }
         let (shared, tls) = (Arc::clone(&server.shared), self.bound.tls.clone());
+        let authentication = Arc::clone(&self.bound.authentication);
         tasks.spawn(async move {
             let _registration = registration;
             let accepted = tokio::select! {
                 accepted = Stream::accept(stream, tls) => accepted,
                 () = handle.slot.stop_requested() => return,
             };
-            match accepted {
-                Ok(stream) => Connection::new(stream, handle, shared, permit).run().await,
+            let identified = accepted.and_then(|(stream, certificate)| {
+                Ok((stream, Identity::new(&authentication, certificate.as_deref())?))
+            });
+            match identified {
+                Ok((stream, identity)) => {
+                    Connection::new(stream, identity, handle, shared, permit).run().await;
+                }
                 Err(error) => {
                     shared.counters.handshakes_failed.add(1);
                     let listener = &handle.info.listener;

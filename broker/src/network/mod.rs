@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `bind.rs`, `listener.rs`, `limits.rs` | bind; accept and shut down; connection limits |
 //! | `connection.rs`, `close_reason.rs` | the request loop; why it ends |
+//! | `authentication.rs` | the client's principal: SASL and client certificates |
 //! | `inbound.rs`, `memory.rs` | framing and buffers; limits on request memory |
 //! | `service.rs`, `request_slot.rs` | the handler interface; completion and cancellation |
 //! | `writer.rs`, `streaming.rs` | vectored writes and `sendfile`; threads for bulk readers |
@@ -17,6 +18,7 @@
 //! | `observer.rs`, `timing.rs`, `counters.rs` | hooks, timings and counters for metrics |
 //! | `log_limiter.rs` | rate limit for client-triggered log messages |
 
+mod authentication;
 mod bind;
 mod close_reason;
 mod connection;

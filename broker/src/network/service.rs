@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use protocol::messages::RequestBody;
 use protocol::{ApiKey, FileRegion};
+use security::Principal;
+use security::scram::{ScramCredential, ScramMechanism};
 
 use super::request_slot::{Cancellation, Reply};
 
@@ -52,6 +54,23 @@ pub trait RequestService: Send + Sync + 'static {
     /// Handles one request. Replying inline avoids a task switch, but the reply may also be sent
     /// later from any thread. Dropping the [`Reply`] closes the connection.
     fn call(&self, context: RequestContext, body: RequestBody, reply: Reply);
+
+    /// Like [`RequestService::call`], with the connection's principal. This is what the network
+    /// layer calls; a service that does not identify its clients need not implement it.
+    fn call_as(
+        &self,
+        _principal: &Principal,
+        context: RequestContext,
+        body: RequestBody,
+        reply: Reply,
+    ) {
+        self.call(context, body, reply);
+    }
+
+    /// The stored credential of a SCRAM user.
+    fn scram_credential(&self, _user: &str, _mechanism: ScramMechanism) -> Option<ScramCredential> {
+        None
+    }
 
     /// Applies the connection rate quota (KIP-612). Returns zero to accept the connection, or the
     /// delay after which it is closed without being served.

@@ -10,6 +10,7 @@ use controller::handshake::Acceptor;
 use protocol::Part;
 use rustix::io::Errno;
 use rustix::net::RecvFlags;
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -31,6 +32,9 @@ pub(super) struct ListenerTls {
     pub(super) kernel: Option<Arc<KernelTls>>,
 }
 
+/// A stream, and the verified leaf certificate of its client.
+pub(super) type Accepted = (Stream, Option<CertificateDer<'static>>);
+
 /// An accepted connection, ready for requests.
 #[derive(Debug)]
 pub(super) enum Stream {
@@ -40,9 +44,13 @@ pub(super) enum Stream {
 }
 
 impl Stream {
-    /// Performs the TLS handshake, if any, and switches to kernel TLS when possible.
-    pub(super) async fn accept(socket: TcpStream, tls: Option<ListenerTls>) -> io::Result<Stream> {
-        let Some(tls) = tls else { return Ok(Stream::Plain(socket)) };
+    /// Performs the TLS handshake, if any, and switches to kernel TLS when possible. Also returns
+    /// the client's certificate.
+    pub(super) async fn accept(
+        socket: TcpStream,
+        tls: Option<ListenerTls>,
+    ) -> io::Result<Accepted> {
+        let Some(tls) = tls else { return Ok((Stream::Plain(socket), None)) };
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
             Ok(stream) => stream,
             Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut)),
@@ -107,16 +115,19 @@ impl Stream {
 }
 
 impl ListenerTls {
-    async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
-        let Some(kernel) = &self.kernel else {
-            let stream = self.acceptor.accept(RecordReader::unbounded(socket)).await?;
-            return Ok(Stream::Tls(Box::new(stream)));
+    async fn accept(&self, socket: TcpStream) -> io::Result<Accepted> {
+        let reader = match self.kernel {
+            Some(_) => RecordReader::by_records(socket),
+            None => RecordReader::unbounded(socket),
         };
-        let stream = self.acceptor.accept(RecordReader::by_records(socket)).await?;
-        Ok(match kernel.take_over(stream).await? {
-            Ok(stream) => Stream::KernelTls(stream),
-            Err(stream) => Stream::Tls(Box::new(stream)),
-        })
+        let stream = self.acceptor.accept(reader).await?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+        let stream = match &self.kernel {
+            Some(kernel) => kernel.take_over(stream).await?,
+            None => Err(stream),
+        };
+        let stream = stream.map_or_else(|stream| Stream::Tls(Box::new(stream)), Stream::KernelTls);
+        Ok((stream, certificate))
     }
 }
 

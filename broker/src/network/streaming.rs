@@ -130,7 +130,8 @@ impl Connection {
                 self.streak.end();
                 break;
             };
-            let Some((call, outcome)) = self.call(&frame)? else {
+            let called = if self.admits(&frame) { self.call(&frame)? } else { None };
+            let Some((call, outcome)) = called else {
                 self.deferred = Some(frame);
                 self.streak.end();
                 break;

@@ -5,6 +5,7 @@ mod accept_backoff;
 mod actions;
 mod advertise;
 mod amplification;
+mod authentication;
 mod check;
 mod client_faults;
 mod clients;

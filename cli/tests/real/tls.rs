@@ -224,7 +224,7 @@ fn certificates_are_reloaded_at_run_time_and_invalid_ones_are_rejected() {
     wait_for_log(&cluster, two, untrusting);
     files.write("both.pem", &(read("ours.pem") + &read("theirs.pem")));
     assert_eq!(set_store(&cluster, two, "truststore", &files.path("both.pem")).0, 0);
-    wait_for_log(&cluster, two, "TLS connection to another node recovered");
+    wait_for_log(&cluster, two, "secured connection to another node recovered");
     cluster.wait_for_isr("ledger", 0, &[1, 2, 3]).expect("all in sync again");
     let printed = cluster.output(two);
     assert_eq!(printed.matches(untrusting).count(), 1, "must be logged once: {printed}");

@@ -5,6 +5,7 @@ pub mod clients;
 pub mod kafka;
 pub mod permit;
 pub mod process;
+pub mod secured;
 pub mod topics;
 pub mod volume;
 

@@ -5,17 +5,29 @@
 
 use super::broker_rules::{QUOTAS, STORE_KEYS, listener_key};
 use super::secrets::printable;
-use super::{ConfigCatalogue, ConfigError, ConfigResourceType, split_list};
+use super::{ConfigCatalogue, ConfigError, ConfigResourceType};
 
 /// The TLS keys, besides [`STORE_KEYS`], that a listener can override at startup.
-const LISTENER_TLS_KEYS: [&str; 6] = [
+const LISTENER_TLS_KEYS: [&str; 7] = [
     "ssl.allow.dn.changes",
     "ssl.allow.san.changes",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
+    "ssl.principal.mapping.rules",
 ];
+
+/// Whether a listener can override this SASL key at startup. Some follow a mechanism's name.
+fn is_listener_sasl_key(base: &str) -> bool {
+    const REAUTH: &str = "connections.max.reauth.ms";
+    match base.split_once('.') {
+        Some(("plain" | "scram-sha-256" | "scram-sha-512", key)) => {
+            ["sasl.jaas.config", REAUTH].contains(&key)
+        }
+        _ => ["sasl.enabled.mechanisms", "sasl.server.max.receive.size", REAUTH].contains(&base),
+    }
+}
 
 /// The connection limits that a listener can have, besides those of the broker.
 const LISTENER_LIMITS: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
@@ -58,7 +70,7 @@ impl Support {
             Some(Support::Rejected) => Support::Rejected,
             Some(support) if LISTENER_LIMITS.contains(&base) => support,
             _ if STORE_KEYS.contains(&base) => Support::Effective,
-            _ if LISTENER_TLS_KEYS.contains(&base) => Support::Fixed,
+            _ if LISTENER_TLS_KEYS.contains(&base) || is_listener_sasl_key(base) => Support::Fixed,
             _ => Support::Ignored,
         })
     }
@@ -105,8 +117,6 @@ fn restricts_nothing(key: &str, value: &str) -> bool {
         "ssl.engine.factory.class" => {
             value == "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"
         }
-        // Kafka disconnects a client whose name matches no rule. `DEFAULT` matches every name.
-        "ssl.principal.mapping.rules" => split_list(value).last().is_some_and(|r| r == "DEFAULT"),
         // Java's built-in trust managers verify the chain, as Highwater does.
         "ssl.trustmanager.algorithm" => {
             ["PKIX", "SunPKIX", "SunX509", "X509"].iter().any(|own| own.eq_ignore_ascii_case(value))

@@ -36,6 +36,8 @@ fn dynamic_restrictions_that_would_not_be_enforced_are_rejected() {
     for (key, value) in [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("listener.name.out.principal.builder.class", "com.example.Builder"),
+        ("listener.name.out.plain.sasl.jaas.config", "PlainLoginModule required;"),
+        ("listener.name.out.sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.out.ssl.client.auth", "required"),
         ("listener.name.out.ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=ops$/$1/"),
         ("listener.security.protocol.map", "PLAINTEXT:SSL"),
@@ -49,11 +51,9 @@ fn dynamic_restrictions_that_would_not_be_enforced_are_rejected() {
         assert!(alter(key, Some(value)).expect_err(key).contains(key), "{key}");
         assert_eq!(alter(key, None), Ok(()), "a stored {key} can be removed");
     }
-    for (key, value) in [
-        ("ssl.engine.factory.class", ""),
-        ("ssl.trustmanager.algorithm", "SunX509"),
-        ("listener.name.out.ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=ops$/$1/, DEFAULT"),
-    ] {
+    for (key, value) in
+        [("ssl.engine.factory.class", ""), ("ssl.trustmanager.algorithm", "SunX509")]
+    {
         assert_eq!(alter(key, Some(value)), Ok(()), "{key}={value} restricts nothing");
     }
 }

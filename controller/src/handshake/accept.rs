@@ -1,10 +1,13 @@
-//! Inbound TLS handshakes.
+//! Inbound TLS handshakes, and the settings with which a listener identifies its clients.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use security::mtls::PrincipalMapper;
+use security::sasl::{Login, SaslSettings};
+use security::scram::UserCredential;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -14,17 +17,42 @@ use tokio_rustls::server::TlsStream;
 use super::explain::explain_io_error;
 use super::reported::ReportedFailures;
 
-/// Accepts TLS connections. Clones share log deduplication state.
+/// How a listener identifies its clients.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Authentication {
+    /// SASL, if the listener requires it.
+    pub sasl: Option<Arc<SaslSettings>>,
+    /// Maps client certificates to principals on a listener without SASL.
+    pub mapper: PrincipalMapper,
+    /// The credentials with which this node connects to the same listener of other nodes.
+    pub login: Option<Login>,
+    /// On a controller listener, the SCRAM users that are valid until there is metadata.
+    pub initial_users: Vec<UserCredential>,
+}
+
+/// Accepts secured connections. Clones share log deduplication state.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
-    config: watch::Receiver<Arc<ServerConfig>>,
+    /// `None` for SASL_PLAINTEXT.
+    config: Option<watch::Receiver<Arc<ServerConfig>>>,
+    pub(crate) authentication: Arc<Authentication>,
     reported: Arc<ReportedFailures>,
 }
 
 impl Acceptor {
     /// Creates an acceptor that uses the latest `config` for each connection.
     pub fn new(config: watch::Receiver<Arc<ServerConfig>>) -> Self {
-        Self { config, reported: Arc::default() }
+        Self { config: Some(config), authentication: Arc::default(), reported: Arc::default() }
+    }
+
+    /// Makes a controller listener identify its callers, after the handshake of `tls` if it is set.
+    pub fn authenticating(tls: Option<Self>, authentication: Arc<Authentication>) -> Self {
+        Self { config: tls.and_then(|tls| tls.config), authentication, reported: Arc::default() }
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.config.is_some()
     }
 
     /// Performs the handshake. Failures are not logged, since there may be many clients.
@@ -35,7 +63,8 @@ impl Acceptor {
         &self,
         socket: S,
     ) -> io::Result<TlsStream<S>> {
-        let config = Arc::clone(&self.config.borrow());
+        let config = self.config.as_ref().map(|config| Arc::clone(&config.borrow()));
+        let config = config.ok_or_else(|| io::Error::other("the listener does not use TLS"))?;
         let accepted = TlsAcceptor::from(config).accept(socket).await;
         accepted.map_err(|error| io::Error::new(error.kind(), explain_io_error(&error)))
     }

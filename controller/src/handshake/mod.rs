@@ -1,4 +1,4 @@
-//! TLS handshakes with actionable errors. Each connection uses the latest configuration, so
+//! TLS and SASL handshakes with actionable errors. Each connection uses the latest configuration, so
 //! certificates can be rotated at run time.
 //!
 //! Nodes reconnect continuously, so a failure is logged at WARN once per peer and cause until the
@@ -9,11 +9,13 @@ mod accept;
 mod connect;
 mod explain;
 mod reported;
+mod transport;
 
-pub use accept::Acceptor;
+pub use accept::{Acceptor, Authentication};
 pub use connect::{Connected, Connector};
 pub use explain::explain_error;
 pub use reported::ReportedFailures;
+pub(crate) use transport::Transport;
 
 #[doc(hidden)]
 pub use crate::compat::handshake::*;

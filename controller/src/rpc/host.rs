@@ -417,7 +417,8 @@ fn open(
     hook: WriteHook,
 ) -> Result<(ControllerNode<FileQuorumStorage>, bool), NodeError> {
     let storage = FileQuorumStorage::open(&config.folder)?.with_write_hook(hook);
-    let node = ControllerNode::new(config.node.clone(), storage, config.clock.now())?;
+    let mut node = ControllerNode::new(config.node.clone(), storage, config.clock.now())?;
+    node.set_bootstrap_credentials(super::initial_users::credentials(&config.folder)?);
     let voters = &node.quorum().config().voters;
     let must_record = node.quorum().voter_set().is_empty()
         && !check_voters(&config.folder, voters)?

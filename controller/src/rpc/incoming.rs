@@ -4,32 +4,25 @@
 //! most. HTTP/2 keep-alive pings detect peers that go silent later.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::handshake::Acceptor;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Sleep;
 use tokio_stream::Stream;
 
-use super::tls::ControlStream;
+use super::admission::{Admission, ControlStream};
 
-/// The HTTP/2 client connection preface.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Time allowed for the preface or the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Polling interval while the preface is incomplete.
-const PEEK_INTERVAL: Duration = Duration::from_millis(10);
 /// Pause after a failed accept. The connection stays in the backlog, so a retry would fail at once.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A stream of established connections. Dropping it closes the listener.
 pub(super) struct Incoming {
     listener: TcpListener,
-    tls: Option<Acceptor>,
+    admission: Arc<Admission>,
     handshakes: JoinSet<Option<ControlStream>>,
     backoff: Option<Pin<Box<Sleep>>>,
     /// Whether the current run of failed accepts has been logged.
@@ -37,8 +30,8 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn new(listener: TcpListener, tls: Option<Acceptor>) -> Self {
-        Self { listener, tls, handshakes: JoinSet::new(), backoff: None, is_failing: false }
+    pub(super) fn new(listener: TcpListener, admission: Arc<Admission>) -> Self {
+        Self { listener, admission, handshakes: JoinSet::new(), backoff: None, is_failing: false }
     }
 
     /// Starts a handshake for every waiting connection, and arranges to be woken for the next.
@@ -50,7 +43,7 @@ impl Incoming {
                 Poll::Pending => return,
                 Poll::Ready(Ok((stream, peer))) => {
                     self.is_failing = false;
-                    self.handshakes.spawn(await_handshake(stream, peer, self.tls.clone()));
+                    self.handshakes.spawn(Arc::clone(&self.admission).admit(stream, peer));
                 }
                 // The peer gave up while it was in the backlog.
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -77,40 +70,6 @@ impl Stream for Incoming {
                 // With no handshake in progress, the listener wakes this task.
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,
             }
-        }
-    }
-}
-
-/// Waits for the TLS handshake or, on a plaintext listener, the HTTP/2 preface.
-async fn await_handshake(
-    stream: TcpStream,
-    peer: SocketAddr,
-    tls: Option<Acceptor>,
-) -> Option<ControlStream> {
-    stream.set_nodelay(true).ok()?;
-    match tls {
-        None => {
-            let is_http2 =
-                tokio::time::timeout(HANDSHAKE_TIMEOUT, has_http2_preface(&stream)).await;
-            is_http2.unwrap_or(false).then_some(ControlStream::Plain(stream))
-        }
-        Some(acceptor) => {
-            let accepting = acceptor.accept_node(stream, peer);
-            let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.ok()??;
-            Some(ControlStream::Tls(Box::new(stream)))
-        }
-    }
-}
-
-/// Checks for the preface without consuming it.
-async fn has_http2_preface(stream: &TcpStream) -> bool {
-    let mut first = [0; PREFACE.len()];
-    loop {
-        match stream.peek(&mut first).await {
-            Ok(0) | Err(_) => return false,
-            Ok(count) if first[..count] != PREFACE[..count] => return false,
-            Ok(count) if count == PREFACE.len() => return true,
-            Ok(_) => tokio::time::sleep(PEEK_INTERVAL).await,
         }
     }
 }

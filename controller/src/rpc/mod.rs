@@ -4,12 +4,14 @@
 //! writes. `server` implements the Control service and `peers` maintains the outbound Raft streams.
 //! None of them contains consensus logic. Brokers connect through [`crate::client`].
 
+mod admission;
 mod authorization;
 mod caller;
 mod clock;
 mod discovery;
 pub mod host;
 mod incoming;
+mod initial_users;
 pub(crate) mod peers;
 mod server;
 pub(crate) mod tls;
@@ -20,6 +22,7 @@ pub use host::{
     CallFailure, ControllerHandle, ControllerHost, HANDOVER_TIMEOUT, HostConfig, HostError,
     MonotonicClock,
 };
+pub use initial_users::{read_initial_users, write_initial_users};
 pub use tls::ControlSecurity;
 pub use wait_log::WaitLog;
 

@@ -12,6 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::admission::Admission;
 use super::authorization::CallerCheck;
 use super::host::{CallFailure, ControllerHandle, Input};
 use super::incoming::Incoming;
@@ -60,13 +61,14 @@ async fn serve(
     tls: Option<crate::handshake::Acceptor>,
     stop: oneshot::Receiver<()>,
 ) -> Result<(), tonic::transport::Error> {
+    let incoming = Incoming::new(listener, Admission::new(tls, handle.clone()));
     let service = ControlServer::new(Service { handle })
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
     Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
-        .serve_with_incoming_shutdown(service, Incoming::new(listener, tls), async {
+        .serve_with_incoming_shutdown(service, incoming, async {
             let _ = stop.await;
         })
         .await

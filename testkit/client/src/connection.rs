@@ -2,15 +2,16 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{FetchRequest, MetadataResponse};
 use protocol::{ApiKey, Request, RequestBody, ResponseBody, Uuid};
+use security::sasl::Login;
 
 use crate::tls::{ClientTls, Socket};
 use crate::{
@@ -27,7 +28,24 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 pub struct Client {
     stream: Socket,
     correlation_id: i32,
-    client_id: String,
+    pub(crate) client_id: String,
+    /// If the SASL session expires, when and how to authenticate again.
+    pub(crate) renewal: Option<(Instant, Login)>,
+}
+
+/// Tries each address of a host, since `localhost` may resolve to one that the broker did not bind.
+fn connect_any(address: &str, timeout: Duration) -> Result<TcpStream> {
+    let mut result = Err(anyhow!("{address} resolves to no address"));
+    for resolved in
+        address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?
+    {
+        result = TcpStream::connect_timeout(&resolved, timeout)
+            .with_context(|| format!("cannot connect to {address}"));
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
 }
 
 impl Client {
@@ -42,13 +60,7 @@ impl Client {
         timeout: Duration,
         tls: Option<&ClientTls>,
     ) -> Result<Client> {
-        let resolved = address
-            .to_socket_addrs()
-            .with_context(|| format!("cannot resolve {address}"))?
-            .next()
-            .with_context(|| format!("{address} resolves to no address"))?;
-        let stream = TcpStream::connect_timeout(&resolved, timeout)
-            .with_context(|| format!("cannot connect to {address}"))?;
+        let stream = connect_any(address, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
@@ -59,13 +71,16 @@ impl Client {
                 tls.connect(host, stream).with_context(|| format!("cannot connect to {address}"))?
             }
         };
-        Ok(Client { stream, correlation_id: 0, client_id: crate::CLIENT_ID.to_owned() })
+        Ok(Client::over(stream))
     }
 
     /// Wraps a connected plaintext socket, keeping its options.
     pub fn from_stream(stream: TcpStream) -> Client {
-        let client_id = crate::CLIENT_ID.to_owned();
-        Client { stream: Socket::Plain(stream), correlation_id: 0, client_id }
+        Client::over(Socket::Plain(stream))
+    }
+
+    fn over(stream: Socket) -> Client {
+        Client { stream, correlation_id: 0, client_id: crate::CLIENT_ID.to_owned(), renewal: None }
     }
 
     /// Sets the `client.id` of later requests. The default is [`crate::CLIENT_ID`].
@@ -87,6 +102,7 @@ impl Client {
 
     /// The non-generic part of [`Client::call`], compiled once for all request types.
     pub(crate) fn exchange(&mut self, version: i16, request: RequestBody) -> Result<ResponseBody> {
+        self.renew_session()?;
         let key = request.api_key();
         let correlation_id = self.send(version, request)?;
         self.receive_body(key, version, correlation_id)

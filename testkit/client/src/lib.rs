@@ -16,6 +16,8 @@
 
 mod aborted;
 #[cfg(feature = "host")]
+mod authentication;
+#[cfg(feature = "host")]
 mod compat;
 #[cfg(feature = "host")]
 mod connection;
@@ -31,10 +33,14 @@ mod tls;
 
 pub use aborted::Aborted;
 #[cfg(feature = "host")]
+pub use authentication::ClientSecurity;
+#[cfg(feature = "host")]
 pub use connection::Client;
 pub use records::{ReadRecord, batch_of, read_batches, read_records};
 pub use requests::*;
 pub use responses::{error_name, fetch_partition, produce_partition};
+#[cfg(feature = "host")]
+pub use security::sasl::{Login, Mechanism, SaslError};
 #[cfg(feature = "host")]
 pub use tls::ClientTls;
 

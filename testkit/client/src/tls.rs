@@ -40,10 +40,17 @@ impl ClientTls {
             checks_host_names: true,
             ..TlsSettings::default()
         };
-        let config = client_config(&settings).with_context(|| {
+        ClientTls::from_settings(&settings).with_context(|| {
             format!("invalid TLS configuration with CA file {}", trusted.display())
-        })?;
-        Ok(ClientTls { config })
+        })
+    }
+
+    /// Uses the stores, protocols and host name verification of `settings`.
+    ///
+    /// # Errors
+    /// Fails if a store is invalid.
+    pub fn from_settings(settings: &TlsSettings) -> Result<ClientTls> {
+        Ok(ClientTls { config: client_config(settings)? })
     }
 
     /// Performs the TLS handshake with `host`.
@@ -53,17 +60,17 @@ impl ClientTls {
             .with_context(|| format!("invalid TLS server name: {host}"))?;
         let mut connection = ClientConnection::new(Arc::clone(&self.config), name)?;
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(|error| handshake_error(&error))?;
+            connection.complete_io(&mut socket).map_err(handshake_error)?;
         }
         Ok(Socket::Tls(Box::new(StreamOwned::new(connection, socket))))
     }
 }
 
-fn handshake_error(error: &io::Error) -> anyhow::Error {
+fn handshake_error(error: io::Error) -> anyhow::Error {
     let tls_error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
     match tls_error {
         Some(tls_error) => anyhow::anyhow!("TLS handshake failed: {}", explain_error(tls_error)),
-        None => anyhow::anyhow!("TLS handshake failed: {error}"),
+        None => anyhow::Error::new(error).context("TLS handshake failed"),
     }
 }
 

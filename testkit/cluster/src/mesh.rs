@@ -1,11 +1,11 @@
 //! Rewrites node settings so that all traffic between nodes passes through the fault proxy. TLS
-//! links stay encrypted on both sides of it.
+//! links stay encrypted on both sides of it, and SASL exchanges pass through it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
-use broker::config::{BrokerConfig, SecurityProtocol};
+use anyhow::{Context, Result};
+use broker::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use broker::tls::TlsSettings;
 
 use super::NodeId;
@@ -27,8 +27,8 @@ pub struct Mesh {
 struct Encrypted {
     between_brokers: BTreeMap<NodeId, TlsSettings>,
     to_controllers: BTreeMap<NodeId, TlsSettings>,
-    /// The name of each node's original inter-broker listener.
-    names: BTreeMap<NodeId, String>,
+    /// Each node's original inter-broker listener, if it uses TLS or SASL.
+    listeners: BTreeMap<NodeId, Endpoint>,
 }
 
 impl Mesh {
@@ -38,7 +38,7 @@ impl Mesh {
     /// The nodes need an explicit cluster id, because each ends up with different voter addresses.
     ///
     /// # Errors
-    /// The settings are invalid, a link uses SASL, or no port is available.
+    /// The settings are invalid, or no port is available.
     pub fn install(
         nodes: &mut BTreeMap<NodeId, BTreeMap<String, String>>,
         ports: &BTreeMap<NodeId, u16>,
@@ -60,7 +60,8 @@ impl Mesh {
             if let Some(port) = ports.get(node) {
                 let own = format!("127.0.0.1:{port}");
                 let link = link(&tls.between_brokers, *node, None)?;
-                let protocol = if link.is_some() { "SSL" } else { "PLAINTEXT" };
+                let original = tls.listeners.get(node);
+                let protocol = original.map_or("PLAINTEXT", |original| original.protocol.name());
                 let proxy_address = proxy.to_broker(*node, &own, link)?;
                 let mut add = |key: &str, value: String| {
                     let all = settings.entry(key.into()).or_default();
@@ -69,9 +70,10 @@ impl Mesh {
                 add("listeners", format!("{LISTENER}://{own}"));
                 add("advertised.listeners", format!("{LISTENER}://{proxy_address}"));
                 add(MAP, format!("{LISTENER}:{protocol}"));
-                if let Some(name) = tls.names.get(node) {
-                    copy_listener_settings(settings, name);
+                if let Some(original) = original {
+                    copy_listener_settings(settings, &original.listener);
                 }
+                settings.remove("security.inter.broker.protocol");
                 settings.insert("inter.broker.listener.name".into(), LISTENER.into());
             }
         }
@@ -90,23 +92,15 @@ impl Encrypted {
         for (node, settings) in nodes {
             let config = BrokerConfig::from_settings(settings);
             let listeners = config.with_context(|| format!("node {node}"))?.0.listeners;
-            let own = listeners.broker.iter().chain(&listeners.controller);
-            let between = own.filter(|own| {
-                own.listener == listeners.inter_broker_name
-                    || listeners.controller_names.contains(&own.listener)
-            });
-            for own in between {
-                if !matches!(own.protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
-                    bail!(
-                        "node {node}: listener {} uses SASL, which the fault proxy does not support",
-                        own.listener
-                    );
-                }
+            let mut own = listeners.broker.iter();
+            if let Some(own) = own.find(|own| own.listener == listeners.inter_broker_name)
+                && own.protocol != SecurityProtocol::Plaintext
+            {
+                encrypted.listeners.insert(*node, own.clone());
             }
             let tls = |name: &String| listeners.tls.get(name).cloned();
             if let Some(tls) = tls(&listeners.inter_broker_name) {
                 encrypted.between_brokers.insert(*node, tls);
-                encrypted.names.insert(*node, listeners.inter_broker_name.clone());
             }
             if let Some(tls) = listeners.controller_names.first().and_then(tls) {
                 encrypted.to_controllers.insert(*node, tls);

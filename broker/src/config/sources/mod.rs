@@ -102,6 +102,7 @@ impl Sources {
             let key = "java.security.auth.login.config".to_owned();
             settings.entry(key).or_insert_with(|| jaas.display().to_string());
         }
+        super::authentication_environment::apply(&self.variables, &mut settings);
         let warnings = Vec::from_iter(container::place_data(&self, &mut settings));
         Ok(Assembled { settings, cluster_id, warnings })
     }

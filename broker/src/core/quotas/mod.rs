@@ -41,9 +41,6 @@ use sensors::Sensors;
 #[doc(hidden)]
 pub use crate::compat::core::quota_names::*;
 
-/// The principal of unauthenticated clients.
-const ANONYMOUS: &str = "ANONYMOUS";
-
 /// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -78,7 +75,6 @@ pub struct QuotaManager {
     window: QuotaWindow,
     is_on: Arc<AtomicBool>,
     kinds: Arc<[KindQuotas; 4]>,
-    user: Arc<str>,
 }
 
 /// The client, size and handler time of one metered request.
@@ -111,7 +107,7 @@ impl Meter {
 impl QuotaManager {
     /// Creates a manager with no quotas.
     pub fn new(window: QuotaWindow) -> Self {
-        Self { window, is_on: Arc::default(), kinds: Default::default(), user: ANONYMOUS.into() }
+        Self { window, is_on: Arc::default(), kinds: Default::default() }
     }
 
     /// Whether any client has a quota.
@@ -137,7 +133,7 @@ impl QuotaManager {
     /// Identifies the client to the controller, which enforces the mutation quota (KIP-599).
     pub fn client_identity(&self, context: &CallContext) -> ClientIdentity {
         let client_id = context.client_id.clone().unwrap_or_default();
-        ClientIdentity { user: Arc::clone(&self.user), client_id }
+        ClientIdentity { user: context.principal().name().into(), client_id }
     }
 
     fn of(&self, kind: Kind) -> &KindQuotas {
@@ -146,7 +142,7 @@ impl QuotaManager {
 
     pub(crate) fn meter(&self, context: &CallContext, now: Instant) -> Meter {
         Meter {
-            user: Arc::clone(&self.user),
+            user: context.principal().name().into(),
             client_id: context.client_id.as_deref().unwrap_or_default().into(),
             request_bytes: context.request_bytes,
             started: now,

@@ -25,7 +25,7 @@ fn manager(quotas: &ClientQuotas) -> QuotaManager {
 
 fn meter(client_id: &str, request_bytes: usize, started: Instant, took: Duration) -> Meter {
     let meter = Meter {
-        user: ANONYMOUS.into(),
+        user: "ANONYMOUS".into(),
         client_id: client_id.into(),
         request_bytes,
         started,

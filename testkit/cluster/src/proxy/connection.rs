@@ -205,7 +205,10 @@ impl Connection {
     ) {
         let read = match self.endpoints.plane {
             Plane::Data => kafka::read(self, direction, first, &mut source).await,
-            Plane::Control => http2::read(self, direction, &mut source).await,
+            Plane::Control => match kafka::read_sasl_exchange(self, direction, &mut source).await {
+                Ok(()) => http2::read(self, direction, &mut source).await,
+                Err(error) => Err(error),
+            },
         };
         if let Err(error) = read {
             tracing::debug!(?direction, endpoints = ?self.endpoints, %error, "proxy read failed");

@@ -8,7 +8,7 @@ use std::io;
 use bytes::Bytes;
 use protocol::frame::{RequestStart, SIZE_PREFIX_BYTES, check_frame_size};
 use protocol::{ApiKey, RequestBody};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt};
 
 use super::connection::{Connection, Direction, Frame, FrameRole};
 use super::message::Message;
@@ -56,6 +56,34 @@ pub(super) async fn read(
             return Ok(());
         }
     }
+}
+
+/// Forwards the SASL exchange that precedes HTTP/2 on a secured controller link, if there is one.
+pub(super) async fn read_sasl_exchange(
+    connection: &Connection,
+    direction: Direction,
+    source: &mut (impl AsyncBufRead + Unpin),
+) -> io::Result<()> {
+    while let Some(&first) = source.fill_buf().await?.first() {
+        // The HTTP/2 preface does not start with a zero, and follows the last response.
+        let is_sasl = match direction {
+            Direction::Up => first == 0,
+            Direction::Down => !connection.in_flight.lock().is_empty(),
+        };
+        if !is_sasl {
+            break;
+        }
+        let bytes = read_frame(source).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let name = match direction {
+            Direction::Up => classify_request(&bytes, &mut connection.in_flight.lock()),
+            Direction::Down => classify_response(&bytes, &mut connection.in_flight.lock()),
+        };
+        name.ok_or(io::ErrorKind::InvalidData)?;
+        let role = FrameRole::Other;
+        let frame = Frame { role, stream: 0, name: None, begins: false, window: 0, bytes };
+        connection.offer(direction, frame).await;
+    }
+    Ok(())
 }
 
 /// Reads one frame including its size prefix, or returns `None` at end of file.

@@ -1,0 +1,60 @@
+//! Which listeners use SASL, and which SASL keys therefore have no effect.
+
+use std::collections::BTreeMap;
+
+use controller::config::Support;
+
+use super::broker_config::BrokerConfig;
+use super::endpoint::SecurityProtocol;
+use super::listeners::{ListenersConfig, read_protocols};
+use super::reader::Reader;
+use super::tls::{listener_prefix, without_listener_prefix};
+
+/// The path of the JAAS file, which Kafka takes from the system property of the same name.
+pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
+/// SCRAM users for a new cluster, as `--add-scram` values separated by semicolons.
+#[cfg(feature = "host")]
+pub(super) const INITIAL_USERS: &str = "highwater.initial.scram.users";
+
+/// The protocols of the listeners that this node accepts on or connects to.
+pub(super) fn protocols_in_use(
+    reader: &mut Reader<'_>,
+    listeners: &ListenersConfig,
+) -> BTreeMap<String, SecurityProtocol> {
+    let mut protocols = read_protocols(reader, &listeners.controller_names);
+    protocols.retain(|name, _| {
+        listeners.broker.iter().any(|own| own.listener == *name)
+            || listeners.controller.first().is_some_and(|own| own.listener == *name)
+            || listeners.controller_names.first() == Some(name)
+    });
+    protocols
+}
+
+/// Whether a key, without a listener prefix, matters only to SASL listeners.
+pub(super) fn is_sasl_key(key: &str) -> bool {
+    key.contains("sasl.")
+        || key.ends_with("connections.max.reauth.ms")
+        || [JAAS_FILE, "connection.failed.authentication.delay.ms"].contains(&key)
+}
+
+/// Why a SASL key does nothing on this node, if it looks as if it would.
+pub(super) fn why_unused(config: &BrokerConfig, key: &str) -> Option<&'static str> {
+    let base = without_listener_prefix(key);
+    if !is_sasl_key(base.unwrap_or(key)) {
+        return None;
+    }
+    let protocols = protocols_in_use(&mut Reader::new(&config.properties), &config.listeners);
+    let mut affected = protocols.iter().filter(|(name, protocol)| {
+        protocol.uses_sasl() && (base.is_none() || key.starts_with(&listener_prefix(name)))
+    });
+    let Some((first, _)) = affected.next() else {
+        let is_implemented = Support::of_broker_key(key).is_some_and(Support::is_implemented);
+        return is_implemented.then_some("it applies to no SASL_PLAINTEXT or SASL_SSL listener");
+    };
+    if base.unwrap_or(key) == "sasl.jaas.config" {
+        return Some("as in Kafka, a node reads listener.name.LISTENER.MECHANISM.sasl.jaas.config");
+    }
+    let is_controller = base.is_some() && config.listeners.controller_names.contains(first);
+    (is_controller && key.ends_with("connections.max.reauth.ms"))
+        .then_some("connections to controllers authenticate only once")
+}

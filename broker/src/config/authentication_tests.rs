@@ -1,0 +1,127 @@
+//! Tests of the SASL and principal mapping keys.
+
+use std::collections::BTreeMap;
+
+use security::sasl::{Login, Mechanism};
+
+use super::tests::{combined, loaded, refused, settings};
+use super::*;
+
+const JAAS_KEY: &str = "listener.name.inside.plain.sasl.jaas.config";
+const JAAS: &str =
+    r#"x.PlainLoginModule required username="node" password="hush" user_node="hush";"#;
+
+/// A SASL inter-broker listener, with `changes`.
+fn sasl<'a>(changes: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+    let base = [
+        ("listeners", "INSIDE://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
+        ("listener.security.protocol.map", "INSIDE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+        ("inter.broker.listener.name", "INSIDE"),
+        ("sasl.enabled.mechanisms", "PLAIN, SCRAM-SHA-256"),
+        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+        (JAAS_KEY, JAAS),
+    ];
+    [&base[..], changes].concat()
+}
+
+fn login(config: &BrokerConfig, listener: &str) -> Option<Login> {
+    config.authentication().unwrap().listeners[listener].login.clone()
+}
+
+#[test]
+fn inline_jaas_wins_over_the_listener_section_and_then_the_general_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("jaas.conf");
+    let section = |name: &str| format!("{name} {{ {} }};", JAAS.replace("node", name));
+    let user = |file: &str, inline: &str| {
+        std::fs::write(&path, file).unwrap();
+        let changes =
+            [(authentication_keys::JAAS_FILE, path.to_str().unwrap()), (JAAS_KEY, inline)];
+        let (config, warnings) = loaded(&sasl(&changes));
+        assert_eq!(warnings, []);
+        assert!(!format!("{config:?} {:?}", config.authentication()).contains("hush"));
+        login(&config, "INSIDE").unwrap().user().to_owned()
+    };
+    let both = section("KafkaServer") + &section("inside.KafkaServer");
+    assert_eq!(user(&both, JAAS), "node");
+    assert_eq!(user(&both, ""), "inside.KafkaServer");
+    assert_eq!(user(&section("KafkaServer"), ""), "KafkaServer");
+}
+
+#[test]
+fn unusable_sasl_settings_prevent_startup_and_name_the_cause() {
+    let handler = "listener.name.inside.plain.sasl.server.callback.handler.class";
+    for (key, value, cause) in [
+        ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "OAUTHBEARER is not supported"),
+        ("listener.name.inside.sasl.enabled.mechanisms", "GSSAPI", "GSSAPI is not supported"),
+        ("sasl.mechanism.inter.broker.protocol", "GSSAPI", "GSSAPI is not supported"),
+        ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512", "must be in the sasl.enabled"),
+        ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256", "scram-sha-256.sasl.jaas.config"),
+        (JAAS_KEY, "", "has no JAAS configuration for PLAIN"),
+        (JAAS_KEY, r#"M required password="hush""#, "a semicolon"),
+        (JAAS_KEY, r#"M required user_a="hush";"#, "username and password"),
+        (authentication_keys::JAAS_FILE, "/no/such/file", "JAAS file /no/such/file"),
+        (handler, "com.example.Ldap", handler),
+        ("listener.name.inside.plain.connections.max.reauth.ms", "soon", "must be an integer"),
+        (
+            authentication_keys::INITIAL_USERS,
+            "SCRAM-SHA-256=[name=a,password=b];hush",
+            "user number 2",
+        ),
+    ] {
+        let error = refused(&sasl(&[(key, value)]));
+        assert!(error.contains(cause) && !error.contains("hush"), "{key}={value}: {error}");
+    }
+}
+
+#[test]
+fn sasl_keys_that_secure_nothing_warn() {
+    for (key, value, reason) in [
+        ("sasl.jaas.config", JAAS, "listener.name.LISTENER.MECHANISM.sasl.jaas.config"),
+        ("listener.name.controller.plain.sasl.jaas.config", JAAS, "applies to no SASL"),
+    ] {
+        let (_, warnings) = loaded(&sasl(&[(key, value)]));
+        assert!(matches!(&warnings[..], [one] if one.to_string().contains(reason)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn bitnami_variables_define_users_and_logins() {
+    let map = "CLIENT:SASL_PLAINTEXT,INSIDE:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT";
+    let given = settings(&[
+        ("listeners", "CLIENT://h:1,INSIDE://h:2,CONTROLLER://h:3"),
+        ("listener.security.protocol.map", map),
+        ("inter.broker.listener.name", "INSIDE"),
+    ]);
+    let variables = settings(&[
+        ("KAFKA_CLIENT_USERS", "a@b.c"),
+        ("KAFKA_CLIENT_PASSWORDS", r#"x"y\z"#),
+        ("KAFKA_CONTROLLER_PASSWORD", "hush"),
+    ]);
+    let mut merged = merge([&combined(), &given]);
+    authentication_environment::apply(&variables, &mut merged);
+    let (config, warnings) = BrokerConfig::from_settings(&merged).unwrap();
+    assert_eq!(warnings, []);
+    let plain = |user, password| Some(Login::new(Mechanism::Plain, user, password));
+    assert_eq!(login(&config, "CLIENT"), None);
+    assert_eq!(login(&config, "INSIDE"), plain("a@b.c", r#"x"y\z"#));
+    assert_eq!(login(&config, "CONTROLLER"), plain("controller_user", "hush"));
+    let authentication = config.authentication().unwrap();
+    assert_eq!(authentication.initial_users.len(), 2);
+    let has_scram = |name: &str| {
+        authentication.listeners[name].sasl.as_ref().unwrap().is_enabled(Mechanism::ScramSha256)
+    };
+    assert!(has_scram("CLIENT") && !has_scram("CONTROLLER"));
+
+    let mut plaintext = combined();
+    authentication_environment::apply(&variables, &mut plaintext);
+    assert_eq!(plaintext, combined());
+}
+
+#[test]
+fn kafka_opts_names_the_jaas_file() {
+    let variables = settings(&[("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas.conf")]);
+    let mut found = BTreeMap::new();
+    authentication_environment::apply(&variables, &mut found);
+    assert_eq!(found, settings(&[(authentication_keys::JAAS_FILE, "/jaas.conf")]));
+}

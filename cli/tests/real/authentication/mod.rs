@@ -1,0 +1,6 @@
+//! SASL and certificate principals on real nodes.
+
+mod between_nodes;
+mod clients;
+mod principals;
+mod wire;

@@ -1,0 +1,79 @@
+"""Logs in with librdkafka and kafka-python, with each mechanism and a right and a wrong password.
+
+usage: sasl_logins.py BOOTSTRAP TOPIC PROTOCOL CA_FILE
+"""
+
+import logging
+import sys
+import time
+
+import confluent_kafka
+import kafka
+
+BOOTSTRAP, TOPIC, PROTOCOL, CA_FILE = sys.argv[1:]
+TIMEOUT = 60
+
+
+def rejection(mechanism: str) -> str:
+    if mechanism == "PLAIN":
+        return "Authentication failed: Invalid username or password"
+    return f"due to invalid credentials with SASL mechanism {mechanism}"
+
+
+def with_librdkafka(mechanism: str, password: str) -> str:
+    """Produces a record. Returns "delivered" or the authentication error."""
+    results = []
+
+    def on_error(error: confluent_kafka.KafkaError) -> None:
+        if error.code() == confluent_kafka.KafkaError._AUTHENTICATION:
+            results.append(error.str())
+
+    producer = confluent_kafka.Producer(
+        {
+            "bootstrap.servers": BOOTSTRAP,
+            "security.protocol": PROTOCOL,
+            "ssl.ca.location": CA_FILE,
+            "sasl.mechanism": mechanism,
+            "sasl.username": "alice",
+            "sasl.password": password,
+            "error_cb": on_error,
+            "log_level": 0,
+        }
+    )
+    producer.produce(TOPIC, b"x", on_delivery=lambda error, _: results.append(error or "delivered"))
+    deadline = time.monotonic() + TIMEOUT
+    while not results and time.monotonic() < deadline:
+        producer.poll(0.05)
+    producer.purge()
+    return str(results[0])
+
+
+def with_kafka_python(mechanism: str, password: str) -> str:
+    """Produces a record. Returns "delivered" or the authentication error."""
+    try:
+        producer = kafka.KafkaProducer(
+            bootstrap_servers=BOOTSTRAP,
+            security_protocol=PROTOCOL,
+            ssl_cafile=CA_FILE,
+            sasl_mechanism=mechanism,
+            sasl_plain_username="alice",
+            sasl_plain_password=password,
+        )
+        producer.send(TOPIC, b"x").get(TIMEOUT)
+        producer.close()
+    except kafka.errors.SaslAuthenticationFailedError as error:
+        return str(error)
+    return "delivered"
+
+
+def main() -> None:
+    logging.disable()
+    for produce in (with_librdkafka, with_kafka_python):
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
+            for password, expected in (("alice-secret", "delivered"), ("x", rejection(mechanism))):
+                result = produce(mechanism, password)
+                assert expected in result, (produce.__name__, mechanism, result)
+    print("ok")
+
+
+main()
