@@ -4,6 +4,7 @@ mod action;
 mod advertise_file;
 mod bugs;
 mod check;
+mod completions;
 mod describe;
 mod fault;
 mod health;
@@ -17,12 +18,14 @@ mod settings;
 mod signals;
 mod sim;
 mod tls;
+mod tools;
 mod trace;
 mod up;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use kafka_tools::Invocation;
 
 /// A Kafka-compatible cluster for local development, failure testing and teaching.
 #[derive(Debug, Parser)]
@@ -61,11 +64,18 @@ enum Command {
     Lesson(lesson::LessonCommand),
     /// Run the deterministic simulator with random faults.
     Sim(sim::SimArguments),
+    /// Print a shell completion script.
+    Completions(completions::CompletionsArguments),
+}
+
+/// The whole command line, including the subcommands that `tools` runs.
+fn command() -> clap::Command {
+    Arguments::command().subcommands(Invocation::subcommands().map(Invocation::command))
 }
 
 fn run() -> anyhow::Result<()> {
     settings::reject_split_secrets(std::env::args_os())?;
-    let arguments = Arguments::parse();
+    let arguments = Arguments::from_arg_matches(&command().get_matches())?;
     match arguments.command {
         None => up::run(&arguments.up),
         Some(Command::Up(arguments)) => up::run(&arguments),
@@ -79,10 +89,14 @@ fn run() -> anyhow::Result<()> {
         Some(Command::Scenario(command)) => scenario::run(&command),
         Some(Command::Lesson(command)) => lesson::run(&command),
         Some(Command::Sim(arguments)) => sim::run(&arguments),
+        Some(Command::Completions(arguments)) => completions::run(&arguments, command()),
     }
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = tools::run_if_named() {
+        return code;
+    }
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

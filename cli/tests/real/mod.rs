@@ -42,6 +42,7 @@ mod scenarios;
 pub mod simulator;
 mod slow_disk;
 mod tls;
+mod tools;
 mod transactions;
 mod voters;
 mod wiped_node;

@@ -11,7 +11,7 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["storage", "controller", "fetcher", "coordinator"],
     &["broker"],
     &["testkit/client"],
-    &["testkit/checker", "testkit/model"],
+    &["testkit/checker", "testkit/model", "kafka-tools"],
     &["testkit/sim", "testkit/cluster"],
     &["testkit"],
     &["scenarios"],

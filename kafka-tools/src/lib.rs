@@ -1,0 +1,29 @@
+//! Kafka's command-line tools, without Java. Flags, standard output and exit codes follow Apache
+//! Kafka's; `docs/tools.md` lists the differences.
+//!
+//! Each tool has a module with its options and logic. All of them reach the brokers through
+//! `cluster`, which routes requests and retries while a cluster starts or fails over.
+//!
+//! ```
+//! use kafka_tools::{Invocation, Tool};
+//!
+//! let invocation = Invocation::of_program("kafka-topics.sh").expect("a tool");
+//! assert_eq!(invocation.tool(), Tool::Topics);
+//! ```
+
+mod api_versions;
+mod cluster;
+mod configs;
+mod consume;
+mod cub;
+mod error;
+mod format;
+mod groups;
+mod invocation;
+mod offsets;
+mod produce;
+mod settings;
+mod table;
+mod topics;
+
+pub use invocation::{Invocation, Tool};
