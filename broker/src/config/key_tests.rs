@@ -28,6 +28,7 @@ fn sample(key: &str, kind: ConfigType, default: Option<&'static str>) -> String 
         "highwater.initial.scram.users" => "SCRAM-SHA-256=[name=a,password=b]",
         "metadata.log.dir" => "/var/m",
         "advertised.listeners" => "PLAINTEXT://h:9092",
+        "authorizer.class.name" => security::acl::STANDARD_AUTHORIZER,
         "inter.broker.listener.name" => "PLAINTEXT",
         "highwater.metrics.listener" | "highwater.agent.address" => "127.0.0.1:9404",
         "listener.security.protocol.map" => "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",

@@ -52,8 +52,13 @@ impl TransactionCoordinator {
         let on_response = Box::new(move |result| {
             let mut errors = all(&partitions, ErrorCode::CoordinatorNotAvailable);
             if let Ok(ResponseBody::AddPartitionsToTxn(response)) = result {
-                if response.error_code != 0 {
-                    errors = all(&partitions, ErrorCode::from_code(response.error_code));
+                match ErrorCode::from_code(response.error_code) {
+                    ErrorCode::None => {}
+                    // This broker was denied. The producer must not take the error for its own.
+                    ErrorCode::ClusterAuthorizationFailed => {
+                        errors = all(&partitions, ErrorCode::InvalidTxnState);
+                    }
+                    error => errors = all(&partitions, error),
                 }
                 let results = response.results_by_transaction.into_iter();
                 for topic in results.flat_map(|result| result.topic_results) {

@@ -156,3 +156,14 @@ fn duplicate_partition_gets_one_marker() {
     assert_eq!(result, [(0, 0), (1, 0)]);
     assert_eq!((log_end(&broker, "t", 0), log_end(&broker, "t", 1)), (1, 1));
 }
+
+#[test]
+fn a_broker_without_cluster_action_reports_an_invalid_transaction_state() {
+    let broker = broker(2);
+    let inbox = broker.send(12, write(12, 0, batch(0, 0)));
+    let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+    let denial =
+        protocol::messages::AddPartitionsToTxnResponse { error_code, ..Default::default() };
+    broker.peer_calls().remove(0).1.respond(denial);
+    assert_eq!(error_of(&inbox, 12), ErrorCode::InvalidTxnState);
+}
