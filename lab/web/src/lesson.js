@@ -3,13 +3,20 @@
 /** @import { LessonPage, LessonView } from "../api.js" */
 import { find, h } from "./dom.js";
 import { newCluster, openLesson } from "./files.js";
-import { arrange, cursorOf, enqueue, fork, inspect, show, toEnd, viewOf } from "./session.js";
+import { arrange, cursorOf, enqueue, fork, inspect, seek, show, toEnd, viewOf } from "./session.js";
 import { activePane, preference, state, update } from "./state.js";
 import { call } from "./transport.js";
 import { button, icon, prose } from "./widgets.js";
 
-/** The last page that the cursor reached. Its text stays visible when the user rewinds. */
-let reached = "";
+/**
+ * The pages of the open lesson that the cursor has reached. Their text stays available when the
+ * user rewinds.
+ * @type {{key: string, run: number, at_us: number, lesson: LessonView}[]}
+ */
+let pages = [];
+
+/** How many pages the user has turned back. */
+let turnedBack = 0;
 
 /** The inspector panel that a page opened, which the next page closes. */
 let openedPanel = /** @type {LessonPage["panel"]} */ (null);
@@ -21,7 +28,7 @@ function pageKey({ page, done }) {
 
 /** @param {LessonView} lesson */
 function isReady(lesson) {
-  return lesson.ready || reached === pageKey(lesson);
+  return lesson.ready || pages.at(-1)?.key === pageKey(lesson);
 }
 
 /** @param {string} id */
@@ -31,6 +38,7 @@ export function isCompleted(id) {
 
 /** @param {number} choice */
 export function answer(choice) {
+  if (turnedBack > 0) return;
   enqueue(async () => {
     const pane = activePane();
     const { lesson } = pane.shown;
@@ -47,6 +55,8 @@ export function answer(choice) {
 /** Skips the animation, or turns the page. */
 export function proceed() {
   const { lesson } = activePane().shown;
+  if (lesson && turnedBack > 0 && pages.at(-1)?.key === pageKey(lesson))
+    return review(turnedBack - 1);
   if (!lesson || lesson.done) return;
   if (!isReady(lesson)) return toEnd();
   if (lesson.page.kind === "question" && lesson.chosen === null) return;
@@ -59,6 +69,17 @@ export function proceed() {
     await showVariants();
     update({ playing: true });
   });
+}
+
+/**
+ * Shows an earlier page, and the cluster as it was then.
+ * @param {number} distance The number of pages before the newest one.
+ */
+function review(distance) {
+  turnedBack = distance;
+  const { run, at_us } = pages[pages.length - 1 - distance];
+  if (run === activePane().shown.run.id) seek(at_us);
+  update();
 }
 
 /** Shows how the previous variant ended, next to the current one. */
@@ -86,9 +107,18 @@ export function resumeLesson() {
 
 /** Reacts to a page that has just become ready. */
 export function syncLesson() {
-  const { lesson } = activePane().shown;
-  if (!lesson?.ready || reached === pageKey(lesson)) return;
-  reached = pageKey(lesson);
+  const { lesson, run } = activePane().shown;
+  if (!lesson?.ready) return;
+  const page = { key: pageKey(lesson), run: run.id, at_us: run.end_us, lesson };
+  const last = pages.at(-1);
+  if (last?.key === page.key) {
+    last.lesson = lesson;
+    return;
+  }
+  const continues = last?.run === run.id || last?.run === lesson.previous_run;
+  pages = continues ? [...pages, page] : [page];
+  turnedBack = 0;
+  update();
   if (lesson.done && state.lesson?.id) preference(`lesson.${state.lesson.id}`, "done");
   if (lesson.page.panel) inspect(lesson.page.panel);
   else if (openedPanel && state.inspector === openedPanel) inspect(null);
@@ -96,8 +126,16 @@ export function syncLesson() {
   if (document.activeElement === document.body) find(".lesson .primary")?.focus();
 }
 
-/** @param {LessonView} lesson */
-export function lessonView(lesson) {
+/** @param {LessonView} newest */
+export function lessonView(newest) {
+  const isCurrent = pages.at(-1)?.key === pageKey(newest);
+  const reviewing = isCurrent && turnedBack > 0;
+  const lesson = reviewing ? pages[pages.length - 1 - turnedBack].lesson : newest;
+  const back = button("Back", () => review(turnedBack + 1), {
+    icon: "left",
+    kind: "quiet bare",
+    disabled: !isCurrent || turnedBack >= pages.length - 1,
+  });
   const { page } = lesson;
   const lessons = state.hello?.lessons ?? [];
   const index = lessons.findIndex(({ id }) => id === state.lesson?.id);
@@ -145,9 +183,13 @@ export function lessonView(lesson) {
     h(
       "div.lesson-foot",
       {},
+      back,
       lesson.done
         ? afterwards(index < 0 ? undefined : lessons[index + 1])
-        : [h("span.muted", {}, `${page.number} of ${page.count}`), mainButton(lesson, ready)],
+        : [
+            h("span.muted", {}, `${page.number} of ${page.count}`),
+            mainButton(lesson, ready, reviewing),
+          ],
     ),
   );
 }
@@ -155,10 +197,12 @@ export function lessonView(lesson) {
 /**
  * @param {LessonView} lesson
  * @param {boolean} ready
+ * @param {boolean} reviewing
  */
-function mainButton({ page, chosen }, ready) {
+function mainButton({ page, chosen }, ready, reviewing) {
   if (!ready) return button("Skip ahead", proceed, { icon: "forward" });
-  if (page.kind !== "question") return button("Continue", proceed, { kind: "primary" });
+  if (reviewing || page.kind !== "question")
+    return button("Continue", proceed, { kind: "primary" });
   return button("Run and reveal", proceed, { kind: "primary", disabled: chosen === null });
 }
 

@@ -134,12 +134,10 @@ export async function show(pane, shown) {
  * @param {boolean} [linked]
  */
 export function arrange(runs, linked = false) {
-  const panes = runs.map((run) => ({
-    ...run,
-    columns: state.panes.length === runs.length ? state.panes[0].columns : 16,
-  }));
+  const panes = runs.map((run) => ({ ...run, columns: state.panes[0]?.columns ?? 16 }));
   const active = panes.length - 1;
   update({ panes, active, linked, at_us: panes[active].shown.frame.at_us, menu: null });
+  refresh();
 }
 
 /**

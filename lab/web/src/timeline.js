@@ -94,7 +94,7 @@ function detailView({ event, rule, caused_by }) {
   return h(
     "section.event-detail",
     { key: event.id, tabindex: 0, "aria-label": "Selected event" },
-    h("p.event-title", {}, event.text),
+    h("h2.event-title", {}, event.text),
     h("h3.eyebrow", {}, "Cause"),
     h("p", {}, event.cause),
     caused_by &&
