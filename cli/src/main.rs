@@ -9,6 +9,7 @@ mod describe;
 mod fault;
 mod health;
 mod history_file;
+mod lab;
 mod lesson;
 mod logging;
 mod run_files;
@@ -42,6 +43,8 @@ struct Arguments {
 enum Command {
     /// Run a local cluster until Ctrl-C (the default command)
     Up(up::UpArguments),
+    /// Watch, break and rewind a simulated cluster in a browser.
+    Lab(lab::LabArguments),
     /// Run a single node from a Kafka properties file.
     Serve(serve::ServeArguments),
     /// Check that a broker is serving requests; exit with 0 if it is.
@@ -79,6 +82,7 @@ fn run() -> anyhow::Result<()> {
     match arguments.command {
         None => up::run(&arguments.up),
         Some(Command::Up(arguments)) => up::run(&arguments),
+        Some(Command::Lab(arguments)) => lab::run(&arguments),
         Some(Command::Serve(arguments)) => serve::run(&arguments),
         Some(Command::Health(arguments)) => health::run(&arguments),
         Some(Command::Check(arguments)) => check::run(&arguments),

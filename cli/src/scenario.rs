@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Subcommand;
 
-pub use select::{Runnable, has_yaml_extension, read_file, select_one};
+pub use select::{Runnable, has_yaml_extension, read_file, select_file, select_files, select_one};
 
 /// Subcommands of `scenario`.
 #[derive(Debug, Subcommand)]

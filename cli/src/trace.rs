@@ -1,9 +1,10 @@
 //! `highwater trace`: converts a `--trace` file to HTML, a Mermaid diagram or a client history.
 
-use std::io::{ErrorKind, Write};
+use std::fs::File;
+use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use testkit::history::line;
 use testkit::trace::{TraceLine, html, mermaid, read_operations, read_trace, truncation_warning};
@@ -11,8 +12,10 @@ use testkit::trace::{TraceLine, html, mermaid, read_operations, read_trace, trun
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A self-contained HTML page.
+    /// The lab's view of the trace, as one HTML file that works offline.
     Html,
+    /// An HTML table with a row for each event.
+    Table,
     /// A Mermaid sequence diagram.
     Mermaid,
     /// Client operations, for `check --history` or an external checker.
@@ -38,13 +41,23 @@ pub struct TraceArguments {
 /// Prints the converted trace.
 pub fn run(arguments: &TraceArguments) -> Result<()> {
     let path = arguments.file.display();
-    let file = std::fs::read(&arguments.file).with_context(|| format!("cannot read {path}"))?;
-    if let Some(warning) = truncation_warning(file.as_slice()) {
+    let unreadable = || format!("cannot read {path}");
+    // The trace is read twice, which a pipe does not allow.
+    let piped = (!arguments.file.is_file()).then(|| std::fs::read(&arguments.file));
+    let piped = piped.transpose().with_context(unreadable)?;
+    let open = || -> Result<Box<dyn BufRead + '_>> {
+        Ok(match &piped {
+            Some(bytes) => Box::new(bytes.as_slice()),
+            None => Box::new(BufReader::new(File::open(&arguments.file).with_context(unreadable)?)),
+        })
+    };
+    if let Some(warning) = truncation_warning(open()?) {
         eprintln!("highwater: warning: {path}: {warning}");
     }
-    let (file, partition) = (file.as_slice(), arguments.partition.as_deref());
+    let (file, partition) = (open()?, arguments.partition.as_deref());
     let text = match arguments.format {
-        Format::Html => events(file, partition).map(|lines| html(&lines, &path.to_string())),
+        Format::Html => lab_page(file, partition, &path.to_string()),
+        Format::Table => events(file, partition).map(|lines| html(&lines, &path.to_string())),
         Format::Mermaid => {
             events(file, partition).map(|lines| mermaid(&lines, arguments.max_events))
         }
@@ -58,7 +71,24 @@ pub fn run(arguments: &TraceArguments) -> Result<()> {
     }
 }
 
-fn events(file: &[u8], partition: Option<&str>) -> Result<Vec<TraceLine>> {
+/// Streams the file, because a real node's trace can be larger than memory.
+fn lab_page(file: impl BufRead, partition: Option<&str>, title: &str) -> Result<String> {
+    let mut exists = false;
+    let mut events = testkit::trace::events(file).filter(|event| {
+        let (Ok((line, _)), Some(wanted)) = (event, partition) else { return true };
+        let own = line.partition();
+        exists |= own.as_deref() == Some(wanted);
+        own.is_none_or(|own| own == wanted)
+    });
+    let page = lab::host::trace_page(title, &mut events)?;
+    drop(events);
+    match partition {
+        Some(wanted) if !exists => bail!("the trace has no events for partition {wanted}"),
+        _ => Ok(page),
+    }
+}
+
+fn events(file: impl BufRead, partition: Option<&str>) -> Result<Vec<TraceLine>> {
     let mut lines = read_trace(file)?;
     if let Some(wanted) = partition {
         let exists = lines.iter().any(|line| line.partition().as_deref() == Some(wanted));
@@ -68,7 +98,7 @@ fn events(file: &[u8], partition: Option<&str>) -> Result<Vec<TraceLine>> {
     Ok(lines)
 }
 
-fn history(file: &[u8], partition: Option<&str>) -> Result<String> {
+fn history(file: impl BufRead, partition: Option<&str>) -> Result<String> {
     let mut operations = read_operations(file)?;
     ensure!(
         !operations.is_empty(),

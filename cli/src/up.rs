@@ -1,7 +1,7 @@
 //! `highwater up`: turns the options into a [`ClusterSpec`] and prints the cluster's progress.
 
 use std::io::{ErrorKind, Write};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -9,7 +9,8 @@ use clap::Args;
 use controller::rpc::WaitLog;
 use serde_json::{Map, Value, json};
 use testkit::model::Preset;
-use testkit::real::control::{ControlToken, DEFAULT_ADDRESS};
+use testkit::real::control::{ControlToken, DEFAULT_ADDRESS, Site};
+use testkit::real::follow::SharedCluster;
 use testkit::real::foreground::{self, Observer, Ready};
 use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
 
@@ -87,6 +88,9 @@ pub struct UpArguments {
     /// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = DEFAULT_ADDRESS)]
     control: Option<String>,
+    /// Follow the cluster live in a browser. Implies --control, and shares its address.
+    #[arg(long)]
+    lab: bool,
     /// Print only the `ready` line and, with --processes, the process ids.
     #[arg(long)]
     quiet: bool,
@@ -108,10 +112,16 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         spec.advertised = advertised;
     }
     let mut console = Console { arguments, pids: Map::new() };
-    foreground::run(&spec, arguments.control.as_deref(), &stop, &mut console)
+    foreground::run(&spec, arguments.control(), &stop, &mut console)
 }
 
 impl UpArguments {
+    /// The address of the control API and the lab.
+    fn control(&self) -> Option<&str> {
+        let implied = if self.port == 0 { "0" } else { DEFAULT_ADDRESS };
+        self.control.as_deref().or(self.lab.then_some(implied))
+    }
+
     fn spec(&self) -> Result<ClusterSpec> {
         let controllers = self.controllers.or(self.preset.map(Preset::dedicated_controllers));
         let controllers = controllers.unwrap_or(0);
@@ -143,8 +153,8 @@ impl UpArguments {
             0 => Quorum::Combined { max_controllers: 5 },
             controllers => Quorum::Dedicated { controllers },
         };
-        spec.fault_proxy = self.control.is_some();
-        if self.control.is_some() {
+        spec.fault_proxy = self.control().is_some();
+        if spec.fault_proxy {
             spec.control_token = ControlToken::from_env()?;
         }
         spec.mode = match (self.processes, spec.fault_proxy) {
@@ -203,9 +213,17 @@ impl Observer for Console<'_> {
         print(&format!("node {node} pid {pid} port {port}\n"))
     }
 
+    fn site(&mut self, cluster: SharedCluster) -> Result<Option<Site>> {
+        self.arguments.lab.then(|| lab::host::live_site(cluster)).transpose()
+    }
+
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()> {
         let bootstrap = ready.brokers.join(",");
         let mut text = format!("ready bootstrap={bootstrap}\n");
+        let lab = ready.control.filter(|_| self.arguments.lab).map(lab_url);
+        if let Some(url) = &lab {
+            text += &format!("ready lab={url}\n");
+        }
         if self.arguments.check {
             crate::check::spawn_background(ready.local_brokers.join(","));
         }
@@ -216,6 +234,7 @@ impl Observer for Console<'_> {
             let line = json!({
                 "bootstrap": bootstrap,
                 "control": ready.control.map(|address| address.to_string()),
+                "lab": lab,
                 "metrics": ready.metrics_urls,
                 "data_dir": ready.data_dir.to_string_lossy(),
                 "pids": self.pids,
@@ -228,6 +247,9 @@ impl Observer for Console<'_> {
             text += &format!("  consume: kcat -b {first} -t greetings -C -o beginning -e\n");
             if !ready.metrics_urls.is_empty() {
                 text += &format!("  metrics: {}\n", ready.metrics_urls.join(" "));
+            }
+            if lab.is_none() {
+                text += "  lab:     add --lab to watch replication in a browser\n";
             }
             text += &format!("  data in {}, Ctrl-C stops the cluster\n", ready.data_dir.display());
             if let Some(address) = ready.control {
@@ -251,12 +273,20 @@ impl Observer for Console<'_> {
     }
 }
 
+/// A browser cannot open the wildcard address.
+fn lab_url(mut address: SocketAddr) -> String {
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    format!("http://{address}")
+}
+
 /// Unlike `eprintln!`, this does not panic if the process that read standard error has died.
 fn report(message: &str) {
     let _ = writeln!(std::io::stderr(), "highwater: {message}");
 }
 
-fn print(text: &str) -> Result<()> {
+pub fn print(text: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         // The cluster keeps running when a reader such as `head -1` exits.

@@ -14,12 +14,15 @@
 //! | `actions` | where a button's action goes, and its text |
 //! | `sim` | simulated runs: act, fork, compare, share, export and lessons |
 //! | `live`, `archive` | a real cluster, and the data of an offline page |
+//! | `host` | the embedded page, with the simulator, a real cluster or a trace file as its source |
 
 mod actions;
 mod api;
 mod archive;
 mod error;
 mod frame;
+#[cfg(feature = "host")]
+pub mod host;
 mod live;
 mod pace;
 mod recording;

@@ -132,6 +132,32 @@ pub fn select_one(argument: &str) -> Result<Runnable> {
     }
 }
 
+/// Resolves a name or a file to a scenario file for the simulator.
+pub fn select_file(argument: &str) -> Result<ScenarioFile> {
+    match select_one(argument)? {
+        Runnable::File(file) => Ok(file),
+        Runnable::BuiltIn(scenario) => {
+            let (name, text) = (scenario.full_name(), scenarios::source(scenario.full_name())?);
+            Ok(ScenarioFile::parse(&format!("{name}.yaml"), text.as_bytes())?)
+        }
+    }
+}
+
+/// Parses the scenario files below a directory, except those that exclude the simulator.
+pub fn select_files(directory: &Path) -> Result<Vec<ScenarioFile>> {
+    let (mut paths, mut files) = (Vec::new(), Vec::new());
+    find_files(directory, &mut paths)?;
+    for path in paths {
+        match file(&path, BackendKind::Simulated, false, false).state {
+            Readiness::Ready(Runnable::File(file)) => files.push(file),
+            Readiness::Invalid(reason) => bail!(reason),
+            _ => {}
+        }
+    }
+    ensure!(!files.is_empty(), "{directory:?} contains no .yaml or .yml files for the simulator");
+    Ok(files)
+}
+
 /// Resolves one argument. The name of a built-in scenario takes precedence over a path, and a path
 /// over a subject.
 pub(super) fn select(

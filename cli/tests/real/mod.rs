@@ -27,6 +27,7 @@ mod group_failover;
 mod group_kcat;
 mod groups;
 mod historical_bugs;
+mod lab;
 mod lessons;
 mod log_dirs;
 #[cfg(target_os = "linux")]

@@ -196,6 +196,11 @@ impl ScenarioFile {
         report.finish(&file.source).map(|()| file)
     }
 
+    /// The file's decoded text.
+    pub fn text(&self) -> &str {
+        &self.source.text
+    }
+
     /// The path that the file was parsed with.
     pub fn origin(&self) -> &str {
         &self.source.origin

@@ -20,9 +20,7 @@ input { font: inherit; padding: 4px 8px; width: 24em; max-width: 100%; margin-bo
 </style>
 "#;
 
-const TAIL: &str = r#"</tbody>
-</table>
-<script>
+const TAIL: &str = r#"<script>
 const field = document.querySelector("input"), rows = [...document.querySelectorAll("tbody tr")];
 field.addEventListener("input", () => {
   const words = field.value.toLowerCase().split(" ").filter(Boolean);
@@ -37,16 +35,22 @@ field.addEventListener("input", () => {
 
 /// Renders the events as an HTML page.
 pub fn html(lines: &[TraceLine], title: &str) -> String {
-    let nodes: Vec<i32> = nodes(lines).into_iter().collect();
     let mut text = String::from(HEAD);
     let title = escaped(title);
     let _ = write!(
         text,
         "<title>{title}</title>\n<h1>{title}</h1>\n<p>{} events on {} nodes. Hover over an event to see the rule that caused it.</p>\n",
         lines.len(),
-        nodes.len()
+        nodes(lines).len()
     );
-    text.push_str("<input type=\"search\" placeholder=\"Filter events, e.g. truncated t-0\" aria-label=\"filter\">\n<table>\n<thead><tr><th>seconds</th>");
+    text.push_str("<input type=\"search\" placeholder=\"Filter events, e.g. truncated t-0\" aria-label=\"filter\">\n");
+    text + &html_table(lines) + TAIL
+}
+
+/// Renders only the table of [`html`], for another page to include.
+pub fn html_table(lines: &[TraceLine]) -> String {
+    let nodes: Vec<i32> = nodes(lines).into_iter().collect();
+    let mut text = String::from("<table>\n<thead><tr><th>seconds</th>");
     for node in &nodes {
         let _ = write!(text, "<th>node {node}</th>");
     }
@@ -66,8 +70,7 @@ pub fn html(lines: &[TraceLine], title: &str) -> String {
         }
         text.push_str("</tr>\n");
     }
-    text.push_str(TAIL);
-    text
+    text + "</tbody>\n</table>\n"
 }
 
 fn escaped(text: &str) -> String {

@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::history::{self, Operation};
 use crate::json_lines::{self, Line};
 
-pub use html::html;
+pub use html::{html, html_table};
 pub use mermaid::mermaid;
 
 /// The JSON key that marks a line as a client operation.
