@@ -43,7 +43,7 @@ impl ControllerStart<'_> {
         let cluster_id = options.cluster_id.as_str();
         let endpoint = controller_endpoint(config)?;
         let listener = bind_controller(config).await?;
-        super::users::store(config, &security.initial_users)?;
+        fetcher::host::run_blocking(|| super::users::store(config, &security.initial_users))?;
         let host = HostConfig {
             cluster_id: cluster_id.to_owned(),
             node: self.node(cluster_id, &endpoint.listener)?,

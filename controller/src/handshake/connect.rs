@@ -41,6 +41,10 @@ impl Connector {
         Self { config: tls.and_then(|tls| tls.config), sasl, reported: Arc::default() }
     }
 
+    pub(crate) fn uses_sasl(&self) -> bool {
+        self.sasl.is_some()
+    }
+
     /// Connects to a node and performs the handshakes.
     ///
     /// # Errors

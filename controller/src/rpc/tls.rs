@@ -1,12 +1,16 @@
 //! Outbound control plane connections, with the TLS and SASL of the controller listener.
 
 use std::io;
+use std::time::Duration;
 
 use crate::handshake::{Acceptor, Connected as Encrypted, Connector};
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 use tower::util::BoxService;
+
+/// Replaces the usual connect timeout, since SASL adds up to three round trips.
+const SASL_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// TLS and SASL settings of the controller listener, for inbound and outbound connections.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +25,8 @@ pub struct ControlSecurity {
 pub(crate) fn connect_lazy(endpoint: Endpoint, tls: Option<&Connector>) -> Channel {
     match tls {
         None => endpoint.connect_lazy(),
-        Some(connector) => endpoint.connect_with_connector_lazy(tls_service(connector.clone())),
+        Some(connector) => with_timeout(endpoint, connector)
+            .connect_with_connector_lazy(tls_service(connector.clone())),
     }
 }
 
@@ -32,8 +37,16 @@ pub(super) async fn connect(
 ) -> Result<Channel, tonic::transport::Error> {
     match tls {
         None => endpoint.connect().await,
-        Some(connector) => endpoint.connect_with_connector(tls_service(connector.clone())).await,
+        Some(connector) => {
+            with_timeout(endpoint, connector)
+                .connect_with_connector(tls_service(connector.clone()))
+                .await
+        }
     }
+}
+
+fn with_timeout(endpoint: Endpoint, connector: &Connector) -> Endpoint {
+    if connector.uses_sasl() { endpoint.connect_timeout(SASL_CONNECT_TIMEOUT) } else { endpoint }
 }
 
 /// One service type for lazy and eager channels, so that tonic's client stack is instantiated once.
