@@ -31,6 +31,26 @@ require() {
     [ ${#missing[@]} -eq 0 ] || apt_install "${missing[@]}"
 }
 
+# Installs conda-forge packages into target/conda/$1 and puts them first on PATH.
+conda_install() {
+    local prefix=$PWD/target/conda/$1
+    shift
+    command -v micromamba >/dev/null || fail "micromamba is needed to install $*"
+    [ -d "$prefix/bin" ] || micromamba create -y -q -p "$prefix" -c conda-forge "$@"
+    PATH=$prefix/bin:$PATH
+}
+
+# Installs Rust's standard library for the target $1 if it is missing. The copy from conda-forge
+# comes with its own compiler, which is then first on PATH.
+install_target() {
+    [ ! -d "$(rustc --print target-libdir --target "$1")" ] || return 0
+    if command -v micromamba >/dev/null; then
+        conda_install rust rust=1.94.0 rust-std-{wasm32-unknown-unknown,aarch64-apple-darwin}
+    else
+        rustup target add "$1"
+    fi
+}
+
 pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$@"; }
 
 # The linters and the browser test runner of the lab's page.
