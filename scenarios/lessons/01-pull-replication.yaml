@@ -23,11 +23,27 @@ steps:
   - explain: >
       Kafka keeps several replicas of each partition, so that losing a broker loses no data. Each
       row in the picture is one replica. Broker 1 is the leader, and brokers 2 and 3 are followers.
+  - predict:
+      question: >
+        All three brokers are healthy. A producer sends record a to broker 2, a follower. What
+        happens?
+      observe: error
+      choices:
+        - text: Broker 2 accepts it and passes it on
+          value: none
+          feedback: Some databases work that way. A Kafka broker never forwards a write.
+        - {text: Broker 2 rejects it, value: NOT_LEADER_OR_FOLLOWER, correct: true}
+  - produce: {topic: orders, node: 2, values: [a], error: NOT_LEADER_OR_FOLLOWER}
+    note: a producer sends a to broker 2
+  - reveal: >
+      Only the leader accepts writes, so that a single broker decides the order of the records. The
+      producer looks up the leader and tries again.
+
   - produce: {topic: orders, values: [a]}
-    note: a producer writes a
+    note: the producer sends a to broker 1
   - wait: {topic: orders, node: 3, high_watermark: 1}
   - explain: >
-      A producer sent record a to the leader, which stored it at offset 0. Moments later both
+      The leader stored record a at offset 0. Moments later both
       followers had it too, so every log end offset is 1. But who started that copy? We can find
       out by blocking one direction.
 

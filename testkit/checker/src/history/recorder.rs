@@ -11,7 +11,8 @@ use super::{Action, Operation, Phase};
 /// Builds a history. Clones share it, and each client runs one operation at a time.
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    started: Instant,
+    /// `None` in WebAssembly, which has no clock. A simulation supplies its own times.
+    started: Option<Instant>,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -33,7 +34,8 @@ struct Process {
 
 impl Default for Recorder {
     fn default() -> Self {
-        Self { started: Instant::now(), inner: Arc::default() }
+        let started = cfg!(not(target_family = "wasm")).then(Instant::now);
+        Self { started, inner: Arc::default() }
     }
 }
 
@@ -45,7 +47,7 @@ impl Recorder {
 
     /// Returns the real time elapsed since the recorder was created.
     pub fn elapsed(&self) -> Duration {
-        self.started.elapsed()
+        self.started.map_or(Duration::ZERO, |started| started.elapsed())
     }
 
     /// Returns whether `client` has invoked any operation.
