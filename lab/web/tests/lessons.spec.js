@@ -1,0 +1,67 @@
+// Completes every built-in lesson.
+
+import { readFileSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "./fixtures.js";
+import { ROOT } from "./processes.js";
+
+const DIRECTORY = join(ROOT, "scenarios/lessons");
+const FILES = readdirSync(DIRECTORY)
+  .filter((name) => name.endsWith(".yaml"))
+  .sort();
+
+for (const [index, file] of FILES.entries()) {
+  test(`lesson ${file}`, async ({ lab, simulator }) => {
+    await lab.goto(simulator);
+    await lab.click("Lessons");
+    const tiles = lab.dialog.locator(".tile");
+    await expect(tiles).toHaveCount(12);
+    await tiles.nth(index).click();
+
+    const { asked } = await lab.completeLesson(() => lab.expectToFit());
+    expect(asked).toBe(
+      readFileSync(join(DIRECTORY, file), "utf8").match(/^\s+(- )?predict:/gm).length,
+    );
+    await lab.click("Lessons");
+    await expect(tiles.nth(index)).toContainText("Completed");
+  });
+}
+
+test("an earlier page can be read again, but its prediction stays", async ({
+  lab,
+  page,
+  simulator,
+}) => {
+  await lab.goto(simulator);
+  await lab.click("Lessons");
+  await lab.dialog.locator(".tile").first().click();
+  while ((await lab.lessonPage()) !== "question") await lab.click("Continue");
+  const [choices, time] = [lab.lesson.locator(".choice"), await lab.clock.textContent()];
+  await choices.first().click();
+  await lab.click("Run and reveal");
+  await lab.lessonPage();
+  const revealed = await lab.lesson.textContent();
+
+  await lab.click("Back");
+  await expect(lab.clock).toHaveText(time);
+  await page.keyboard.press("2");
+  await expect(choices.first()).toHaveAttribute("aria-pressed", "true");
+  await lab.click("Continue");
+  await expect(lab.lesson).toHaveText(revealed);
+});
+
+test("a student can experiment in the middle of a lesson, and return to it", async ({
+  lab,
+  simulator,
+}) => {
+  await lab.goto(simulator);
+  await lab.click("Lessons");
+  await lab.dialog.locator(".tile").first().click();
+  await lab.lessonPage();
+  const text = await lab.lesson.textContent();
+  await lab.fault(1, "Crash");
+  await expect(lab.broker(1)).toContainText("Down");
+  await lab.click("Back to the lesson");
+  await expect(lab.broker(1)).toContainText("leader");
+  await expect(lab.lesson).toHaveText(text);
+});
