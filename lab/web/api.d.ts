@@ -452,6 +452,8 @@ export interface FaultView {
   from: NodeId | null;
   to: NodeId | null;
   both_ways: boolean;
+  /** The only kind of traffic that it affects, if there is one. */
+  plane: "data" | "control" | null;
   label: string;
   /** The actions that remove it. Empty if the source cannot act. */
   remove: Action[];

@@ -157,6 +157,7 @@ function conditions(node) {
     node.state === "frozen" && badge("Frozen", "info", "frozen"),
     node.isolated && badge("Isolated", "danger", "blocked"),
     node.fenced &&
+      node.state !== "down" &&
       badge("Fenced", "plain", undefined, {
         title: "The controller has not received its heartbeats",
       }),
@@ -246,7 +247,7 @@ function clientRows(pane, partition, kind, links) {
   return shown.map((client, index) => {
     const offset = kind === "consumer" ? client.position : null;
     const { from, to } = partition.window;
-    const before = offset !== null && offset - from > (to - from) / 2;
+    const before = offset !== null && offset - from >= (to - from) / 2;
     return h(
       "div.row.client",
       { key: client.id, class: [kind], role: "group", "aria-label": client.label },
@@ -255,7 +256,7 @@ function clientRows(pane, partition, kind, links) {
         "div.card",
         { "data-row": rowOf(client.id), title: client.label },
         icon(kind),
-        h("b", {}, client.label),
+        h("b", {}, client.label.replace("Consumer (read_committed)", "read_committed")),
       ),
       h(
         "div.track",
@@ -270,7 +271,9 @@ function clientRows(pane, partition, kind, links) {
           },
           client.parked ? ring(client.parked) : client.tone !== "info" && icon(client.tone),
           h("span", {}, client.text),
-          client.read_committed && badge("read_committed", "plain"),
+          client.read_committed &&
+            !client.label.includes("read_committed") &&
+            badge("read_committed", "plain"),
         ),
         clients.length > CLIENT_ROWS &&
           index === CLIENT_ROWS - 1 &&

@@ -25,7 +25,8 @@ export const QUORUM_ROW = "quorum";
 const CONTROLLER_APIS = new Set(["AlterPartition", "BrokerHeartbeat", "Metadata"]);
 
 /** How long a delivered message stays highlighted. */
-const FRESH_US = 700_000;
+const FRESH_US = 300_000;
+const LIVE_FRESH_US = 700_000;
 
 const LANE_GAP = 9;
 const PORT_GAP = 10;
@@ -86,7 +87,9 @@ export function linksOf(frame) {
       nodes,
       request: own.findLast((arrow) => arrow.kind === "request"),
       response: own.findLast((arrow) => arrow.kind === "response"),
-      faults: frame.faults.filter((fault) => nodes && affects(fault, nodes)),
+      faults: frame.faults.filter(
+        (fault) => nodes && affects(fault, nodes, row === QUORUM_ROW ? "control" : "data"),
+      ),
     });
   };
   const control = frame.arrows.filter((arrow) => CONTROLLER_APIS.has(arrow.api));
@@ -100,7 +103,10 @@ export function linksOf(frame) {
     QUORUM_ROW,
     leader,
     frame.quorum.leader,
-    control.filter((arrow) => arrow.major),
+    control.filter(
+      (arrow) =>
+        arrow.major && (arrow.api !== "Metadata" || arrow.to === leader || isActive(arrow, frame)),
+    ),
   );
   return links;
 }
@@ -108,10 +114,11 @@ export function linksOf(frame) {
 /**
  * @param {FaultView} fault
  * @param {[NodeId, NodeId]} nodes
+ * @param {FaultView["plane"]} traffic
  */
-function affects({ kind, from, to }, [a, b]) {
+function affects({ kind, from, to, plane }, [a, b], traffic) {
   const matches = ((from ?? a) === a && (to ?? b) === b) || ((from ?? b) === b && (to ?? a) === a);
-  return matches && kind !== "client";
+  return matches && kind !== "client" && (plane ?? traffic) === traffic;
 }
 
 /**
@@ -121,18 +128,19 @@ function affects({ kind, from, to }, [a, b]) {
  */
 function isActive(arrow, frame) {
   if (arrow.state === "held") return true;
-  if (!arrow.major) return false;
+  if (!arrow.major || (arrow.api === "Metadata" && arrow.state === "delivered")) return false;
   return (
     arrow.state === "flying" ||
-    arrow.state === "parked" ||
-    frame.at_us - (arrow.arrives_us ?? arrow.sent_us) < FRESH_US
+    (arrow.state === "parked" && arrow.api === "Produce") ||
+    frame.at_us - (arrow.arrives_us ?? arrow.sent_us) < (state.following ? LIVE_FRESH_US : FRESH_US)
   );
 }
 
 /** @param {Arrow} arrow */
 function toneOf(arrow) {
   if (arrow.state === "dropped") return "danger";
-  if (arrow.state === "held" || (arrow.state === "parked" && arrow.major)) return "waiting";
+  if (arrow.state === "held" || (arrow.state === "parked" && arrow.api === "Produce"))
+    return "waiting";
   return arrow.tone === "danger" ? "danger" : "info";
 }
 
@@ -145,20 +153,25 @@ export function linkLabel(pane, link) {
   if (!link) return null;
   const { frame } = pane.shown;
   /** @param {Arrow | undefined} arrow */
-  const message = (arrow) => {
-    if (!arrow) return h("span.message");
-    const stopped = arrow.state === "parked" || arrow.state === "held" || arrow.state === "dropped";
-    return h(
+  const message = (arrow) =>
+    arrow &&
+    h(
       "span.message",
       {
         class: [isActive(arrow, frame) && `active ${toneOf(arrow)}`],
         title: arrow.fields.map((field) => field.join(": ")).join("\n"),
       },
-      h("span.message-text", {}, arrow.label),
-      stopped &&
-        h("span.message-state", {}, arrow.parked && ring(arrow.parked), h("span", {}, arrow.state)),
+      arrow.label,
     );
-  };
+  const stopped = [link.request, link.response].find(
+    (arrow) => arrow && arrow.state !== "flying" && arrow.state !== "delivered",
+  );
+  // The response to an earlier request would read as the response to the one that is waiting.
+  const outdated =
+    link.response &&
+    stopped &&
+    stopped === link.request &&
+    (stopped.api !== "Fetch" || !isActive(link.response, frame));
   const name = link.nodes ? `Link between nodes ${link.nodes.join(" and ")}` : "Messages";
   const [fault] = link.faults;
   /** @param {MouseEvent} event */
@@ -170,8 +183,19 @@ export function linkLabel(pane, link) {
     "button.link",
     { type: "button", "aria-haspopup": link.nodes && can("act") ? "menu" : null, on: { click } },
     h("span.hidden-label", {}, `${name}. `),
-    message(link.request),
-    message(link.response),
+    h("span.link-line", {}, message(link.request)),
+    h(
+      "span.link-line",
+      {},
+      !outdated && message(link.response),
+      stopped &&
+        h(
+          "span.message-state",
+          { class: [isActive(stopped, frame) && `active ${toneOf(stopped)}`] },
+          stopped.parked && ring(stopped.parked),
+          h("span", {}, stopped.state),
+        ),
+    ),
     fault &&
       h(
         "span.link-fault",
@@ -271,7 +295,10 @@ export function drawLinks(board, frame) {
   const shapes = wires.map((wire) => {
     const sharing = ports.filter((other) => other.link.peer === wire.link.peer);
     const gap = Math.min(PORT_GAP, 44 / sharing.length);
-    const end = Math.round(wire.end + (sharing.indexOf(wire) - (sharing.length - 1) / 2) * gap);
+    // A row with a link of its own uses the middle of its card for that.
+    const isTaken = wires.some((other) => other.link.row === wire.link.peer);
+    const middle = wire.end + (isTaken ? Math.sign(wire.start - wire.end) * 22 : 0);
+    const end = Math.round(middle + (sharing.indexOf(wire) - (sharing.length - 1) / 2) * gap);
     const lane = 2 + (lanes - wire.lane) * Math.min(LANE_GAP, (Math.min(wire.x, 44) - 16) / lanes);
     return wireView(wire.link, frame, { x: wire.x, lane, start: wire.start, end });
   });

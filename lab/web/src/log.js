@@ -156,6 +156,14 @@ export function logView(replica, partition, blamed) {
           { style: at(end, window) },
           h("span.callout", {}, ring(replica.lag), `Leaves the ISR in ${remaining(replica.lag)}`),
         ),
+      truncated.length === 0 &&
+        !(blamed && replica.lag) &&
+        replica.cells.some((cell) => cell.lost) &&
+        h(
+          "span.after",
+          { style: at(end, window) },
+          h("span.ghost-note.lost", {}, icon("danger"), "Missing on the leader"),
+        ),
       h("span.own-watermark", {
         style: at(replica.high_watermark, window),
         hidden: replica.high_watermark < window.from || replica.high_watermark > window.to,
@@ -252,8 +260,14 @@ function markers(replica, window) {
     { offset: replica.high_watermark, label: "HW", name: "High watermark" },
     { offset: replica.log_end, label: "end", name: "Log end offset" },
   ];
+  // At the left edge there is no room for labels before HW, which then stands for them too.
+  const isCrowded = replica.high_watermark === window.from;
   const shown = all
     .filter(({ offset }) => offset >= window.from && offset <= window.to)
+    .filter(
+      ({ offset, label }) =>
+        !isCrowded || offset > window.from || label === "HW" || label === "end",
+    )
     .sort((a, b) => a.offset - b.offset);
   const lefts = shown.map(({ offset }) => offset - window.from - LABEL_WIDTH / 2);
   for (let index = shown.findIndex(({ label }) => label === "HW") - 1; index >= 0; index--) {

@@ -42,9 +42,9 @@ test("stepping back and scrubbing restore earlier states", async ({ lab, page, s
   await lab.openPaused(simulator);
   await lab.stall();
   const stalled = await lab.picture();
-  await lab.click("Step forward");
+  for (let steps = 0; steps < 3; steps++) await lab.click("Step forward");
   expect(await lab.picture()).not.toEqual(stalled);
-  await lab.click("Step back");
+  for (let steps = 0; steps < 3; steps++) await lab.click("Step back");
   expect(await lab.picture()).toEqual(stalled);
 
   await page.getByRole("slider").click({ position: { x: 1, y: 12 } });
@@ -77,6 +77,7 @@ test("an event shows its cause and rule, and the panels show a broker's internal
     .first()
     .click();
   const detail = page.getByRole("region", { name: "Selected event" });
+  await detail.getByRole("button", { name: /^After: Broker 1 proposes the ISR/ }).click();
   await expect(detail).toContainText(/Cause.*caught up.*Rule.*H09/s);
 });
 
@@ -89,7 +90,7 @@ test("a link can be cut, and min ISR then rejects a write", async ({ lab, page, 
   await lab.stepUntil(page.getByRole("switch", { checked: true }));
   await lab.menu(lab.broker(2).locator(".link"), "Cut the link");
   await lab.produce("one", "1");
-  await lab.stepUntil(lab.broker(2).filter({ hasText: "Not in ISR" }));
+  await lab.stepUntil(lab.broker(2).filter({ hasText: "In ELR" }));
   await lab.produce("all");
   await lab.stepUntil(page.locator(".producer", { hasText: "NOT_ENOUGH_REPLICAS" }));
 
@@ -97,6 +98,7 @@ test("a link can be cut, and min ISR then rejects a write", async ({ lab, page, 
   await lab.stepUntil(lab.record(1, /^Offset 3: one.*, committed/));
   await lab.click("Consume");
   await lab.stepUntil(page.getByRole("img", { name: "Position 4" }));
+  await expect(page.locator(".violation")).toHaveCount(0);
 });
 
 test("an opened scenario shows a deposed leader, and then its lost write as a ghost", async ({
