@@ -10,7 +10,13 @@ use crate::support::process::{Process, highwater, text};
 use crate::support::topics::{connect_to_leader, produce};
 use crate::support::{BINARY, TIMEOUT, permit, retry};
 
-const SCENARIO: &str = "title: Mine <b>\ndescription: Two records.\ntopics: [{topic: mine}]\nsteps:\n  - produce: {topic: mine, values: [a, b]}\n";
+const SCENARIO: &str = "version: 1
+title: Mine <b>
+description: Two records.
+topics: {mine: {partitions: 1}}
+steps:
+  - produce: {topic: mine, values: [a, b]}
+";
 
 /// The address in a process's `ready lab=` line.
 struct Page(String);
@@ -92,7 +98,7 @@ fn lab_serves_its_page_a_file_and_a_teachers_lessons() {
     for option in [&[][..], &["--lessons"]] {
         let path = if option.is_empty() { &file } else { dir.path() }.to_str().unwrap();
         let output = highwater(&[&["lab", "--port", "0"], option, &[path]].concat());
-        assert!(!output.status.success() && text(&output.stderr).contains("mine.yaml:5"));
+        assert!(!output.status.success() && text(&output.stderr).contains("mine.yaml:6"));
     }
 }
 
@@ -119,7 +125,7 @@ fn up_lab_follows_a_users_client_and_acts_on_the_cluster() {
     act(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2, 3]] } }));
     page.frame(run, "the topic", |frame| frame["partition"]["leader"] == 1);
 
-    let (_, mut client) = connect_to_leader(bootstrap, "t");
+    let (_, mut client) = connect_to_leader(bootstrap.split(',').next().unwrap(), "t");
     produce(&mut client, "t", 0, &[b"<img src=x>"]);
     let frame = page.frame(run, "the record on every replica", |frame| {
         let cells = items(&frame["partition"]["replicas"]).iter().map(|it| &it["cells"][0]);
