@@ -68,9 +68,13 @@ impl Recording {
         self.partitions[index].decided.update(at_us, |decided| {
             if epoch > decided.leader_epoch || (!decided.exists && epoch >= 0) {
                 (decided.exists, decided.leader, decided.leader_epoch) = (true, leader, epoch);
-                if let Event::BecameLeader { isr, .. } = event {
-                    decided.isr = sorted(isr);
-                }
+                decided.isr.clear();
+            }
+            if let Event::BecameLeader { isr, .. } = event
+                && epoch == decided.leader_epoch
+                && decided.isr.is_empty()
+            {
+                decided.isr = sorted(isr);
             }
             add_replicas(decided, [node]);
         });
@@ -228,7 +232,10 @@ impl PartitionHistory {
                 self.keep_layout(node, leader_epoch.get());
             }
             Event::AppendedAsFollower { base_offset, log_end, leader_epoch, .. } => {
-                let layout = self.layouts.get(&leader_epoch.get()).cloned().unwrap_or_default();
+                // In a live cluster, a follower's events can overtake those of its new leader.
+                let assumed = has_snapshots.then(|| vec![(leader_epoch.get(), 0)].into());
+                let layout = self.layouts.get(&leader_epoch.get()).cloned().or(assumed);
+                let layout = layout.unwrap_or_default();
                 self.update_replica(at_us, node, |replica| {
                     (replica.role, replica.leader_epoch) =
                         (Some(Role::Follower), Some(leader_epoch.get()));

@@ -186,6 +186,8 @@ impl Recording {
 
     /// Records that `dropped` events of a node did not reach the recording.
     pub fn gap(&mut self, at_us: u64, node: i32, dropped: u64) {
+        // A write whose acknowledgement was dropped must not count as a duplicate.
+        self.partitions.iter_mut().for_each(|partition| partition.writes_from = None);
         self.push_major(at_us, What::Gap { node, dropped });
     }
 

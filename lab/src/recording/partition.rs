@@ -151,6 +151,8 @@ impl PartitionHistory {
         if self.writes.len() > MAX_EPOCHS {
             self.writes.pop_first();
         }
+        // The event of the append itself may have been dropped.
+        self.update_replica(write.at_us, node, |it| it.log_end = it.log_end.max(write.end));
         self.totals.update(write.at_us, |totals| {
             let added = if write.is_acknowledged { write.end - write.from } else { 0 };
             totals.acknowledged = totals.acknowledged.saturating_add(added);

@@ -11,6 +11,8 @@ use protocol::{ErrorCode, NodeId, Offset, TopicPartition};
 use replication::time::Instant;
 use replication::trace::{Event, FetchCompletion};
 use testkit::invariants::TxnPart;
+use testkit::model::Snapshot;
+use testkit::model::snapshot::LogDir;
 use testkit::sim::{Envelope, Payload, Probe, RpcResponse, Simulation};
 
 use super::wire::{Decoder, failed};
@@ -99,6 +101,17 @@ impl Probe for SharedTap {
     }
 }
 
+/// A simulator's snapshot lists no log directories, so this adds one for each failed disk.
+fn snapshot(simulation: &Simulation) -> Snapshot {
+    let mut snapshot = simulation.snapshot(true);
+    for node in snapshot.nodes.iter_mut().filter(|node| !node.disk_full) {
+        let mut directory = LogDir::default();
+        directory.failed = simulation.node(NodeId(node.id)).disk.is_broken();
+        node.log_dirs.extend(directory.failed.then_some(directory));
+    }
+    snapshot
+}
+
 fn key_of(message: &Envelope) -> Option<MessageKey> {
     match message.payload {
         Payload::Request(rpc, _) => Some((rpc, false)),
@@ -125,7 +138,7 @@ impl Tap {
             || (self.has_changed && is_small)
             || now_us >= self.snapshot_us + interval_us
         {
-            recording.snapshot(now_us, &simulation.snapshot(true));
+            recording.snapshot(now_us, &snapshot(simulation));
             (self.has_changed, self.snapshot_us) = (false, now_us);
         }
         if after_action {

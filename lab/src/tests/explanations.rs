@@ -111,6 +111,18 @@ fn a_partition_without_a_leader_waits_or_loses_committed_records() {
 }
 
 #[test]
+fn a_failed_disk_can_be_repaired_from_the_menu() {
+    let mut page = Page::default_run();
+    page.act(json!([{ "fail-disk": { "node": 3 } }])).produce("a", "all").pass_ms(10_000);
+    assert_eq!(page.frame()["nodes"][2]["notes"], json!(["disk failed"]));
+    for label in ["Repair disk", "Start"] {
+        let actions = find(&page.frame()["nodes"][2]["menu"], "label", label)["actions"].clone();
+        page.act(actions);
+    }
+    page.pass_ms(5000).says("all 3 replicas have every record");
+}
+
+#[test]
 fn every_entry_of_a_menu_works() {
     for choice in items(&Page::default_run().frame()["nodes"][1]["menu"]) {
         let mut page = Page::default_run();
