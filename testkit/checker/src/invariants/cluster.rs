@@ -136,7 +136,9 @@ fn check_epochs(
             ),
         ));
     }
-    if partition_now == partition_before {
+    // `min_isr` is topic configuration, which has no epoch.
+    let has_changed = *now != PartitionFacts { min_isr: now.min_isr, ..before.clone() };
+    if has_changed && partition_now == partition_before {
         found.push(violation(
             "I10",
             format!("{name} changed within partition epoch {partition_now}: {before:?}, {now:?}"),
