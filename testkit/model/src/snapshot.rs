@@ -224,7 +224,9 @@ impl Snapshot {
     /// Finds a partition.
     pub fn partition(&self, topic: &str, partition: i32) -> Option<&Partition> {
         let topic = self.topics.iter().find(|candidate| candidate.name == topic)?;
-        topic.partitions.iter().find(|candidate| candidate.partition == partition)
+        let is_wanted = |candidate: &&Partition| candidate.partition == partition;
+        let at_index = usize::try_from(partition).ok().and_then(|at| topic.partitions.get(at));
+        at_index.filter(is_wanted).or_else(|| topic.partitions.iter().find(is_wanted))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Feeds the invariant checker after every step with each replica's offsets and log changes.
 //! Appended batches are read back from the log itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -67,26 +67,25 @@ impl Simulation {
         let broker_epoch = process.broker.lifecycle.epoch();
         let fetchers = process.fetchers.clone();
         let partitions = process.broker.replicas.online_partitions();
+        let own = events.iter().filter(|entry| entry.node == id).map(|entry| &entry.event);
+        let truncations: Vec<&Event> = own
+            .filter(|event| matches!(event, Event::Truncated { .. } | Event::TruncatedFully { .. }))
+            .collect();
         for partition in &partitions {
             let name = &partition.id().topic_partition;
-            let cut_to = events
-                .iter()
-                .filter(|entry| entry.node == id)
-                .filter_map(|entry| truncation_of(&entry.event, name))
-                .min();
+            let cut_to = truncations.iter().filter_map(|event| truncation_of(event, name)).min();
             let sources = fetchers.sources(partition.id());
             self.observe_replica(id, life, partition, cut_to, |facts| {
                 facts.sources = sources;
                 facts.broker_epoch = broker_epoch;
             })?;
         }
+        let open: BTreeSet<&TopicIdPartition> = partitions.iter().map(|it| it.id()).collect();
         let gone: Vec<TopicIdPartition> = self
             .observer
             .seen
             .keys()
-            .filter(|(node, partition)| {
-                *node == id && partitions.iter().all(|open| open.id() != partition)
-            })
+            .filter(|(node, partition)| *node == id && !open.contains(partition))
             .map(|(_, partition)| partition.clone())
             .collect();
         for partition in gone {
