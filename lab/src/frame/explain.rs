@@ -45,10 +45,12 @@ impl Scene<'_> {
             .or_else(|| self.below_min_isr(leader))
             .or_else(|| self.no_controller())
             .or_else(|| self.leader_cut_off(id))
+            // A loss is permanent, so it must not hide what is happening now.
+            .or_else(|| self.diverged().filter(|it| self.trouble(it.nodes[0]).is_none()))
+            .or_else(|| self.open_transaction(leader))
+            .or_else(|| self.troubled_member())
             .or_else(|| self.lost_records(id, counters))
             .or_else(|| self.diverged())
-            .or_else(|| self.open_transaction(leader))
-            .or_else(|| self.troubled_member(leader))
             .or_else(|| self.out_of_sync(leader))
             .or_else(|| self.duplicates(counters))
             .or_else(|| self.followers_uninformed(leader))
@@ -214,6 +216,11 @@ impl Scene<'_> {
             };
             let detail = "Until the change is confirmed, the controller could elect any member of the old ISR.";
             return Some(waiting(rest).about(&leaving).because("H03", detail));
+        }
+        if awaited.is_empty() && self.decided.is_unclean {
+            let rest = "the leader is recovering from an unclean election".to_owned();
+            let detail = "It commits its own log once the controller confirms its recovery.";
+            return Some(waiting(rest).because("C05", detail));
         }
         if awaited.is_empty() {
             let rest = format!("the leader has not committed {uncommitted} yet");
@@ -381,7 +388,7 @@ impl Scene<'_> {
     }
 
     /// An ISR member has a fault, but there is nothing to replicate.
-    fn troubled_member(&self, leader: &ReplicaState) -> Option<Explanation> {
+    fn troubled_member(&self) -> Option<Explanation> {
         let mut members = self.followers().filter(|(node, _)| self.decided.isr.contains(node));
         let (node, trouble) = members.find_map(|(node, _)| {
             let is_silent =
@@ -398,10 +405,7 @@ impl Scene<'_> {
             ),
             None => (
                 "H09",
-                format!(
-                    "It has all {}, so it is not lagging. Produce a record to see the high watermark wait for it.",
-                    count(leader.log_end - leader.log_start, "record")
-                ),
+                "It has every record, so it is not lagging. Produce a record to see the high watermark wait for it.".to_owned(),
             ),
         };
         let text = format!("Broker {node} {trouble}, but is still in the ISR.");
@@ -481,6 +485,9 @@ impl Scene<'_> {
         let (high_watermark, replicas) = (leader.high_watermark, self.replicas.len());
         let text = match (leader.log_end - leader.log_start, replicas) {
             (0, _) => format!("The log is empty: broker {id} leads and waits for a producer."),
+            (_, 2) => format!(
+                "High watermark is {high_watermark}: both replicas have every record, so all are committed."
+            ),
             (_, 1) => format!(
                 "High watermark is {high_watermark}: broker {id} is the only replica, so it commits each record at once."
             ),

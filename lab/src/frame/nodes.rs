@@ -115,7 +115,14 @@ impl Moment<'_> {
                 }
                 Fault::Client(_, text) => ("client", None, None, text.clone()),
             };
-            FaultView { kind, from, to, both_ways, label, remove }
+            let plane = match fault {
+                Fault::Link(_, link) => match link.effect {
+                    LinkEffect::Hold(message) | LinkEffect::Drop(message) => message.plane(),
+                    _ => link.plane,
+                },
+                Fault::Client(..) => None,
+            };
+            FaultView { kind, from, to, both_ways, plane, label, remove }
         };
         merged.into_iter().map(view).collect()
     }

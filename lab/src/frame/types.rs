@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use testkit::model::Action;
+use testkit::model::action::Plane;
 use testkit::model::snapshot::{QuorumRole, State};
 
 use crate::timeline::EventView;
@@ -206,6 +207,7 @@ pub(super) struct FaultView {
     pub(super) from: Option<i32>,
     pub(super) to: Option<i32>,
     pub(super) both_ways: bool,
+    pub(super) plane: Option<Plane>,
     pub(super) label: String,
     pub(super) remove: Vec<Action>,
 }

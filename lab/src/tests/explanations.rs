@@ -62,6 +62,17 @@ fn too_few_replicas_reject_writes_and_stop_the_high_watermark() {
 }
 
 #[test]
+fn changing_the_minimum_isr_is_an_event_and_no_violation() {
+    let mut page = Page::default_run();
+    let set = json!({ "topic": "orders", "config": { "min.insync.replicas": 3 } });
+    page.act(json!([{ "set-config": set }])).step(1);
+    let changed = find(&page.frame()["recent"], "kind", "ConfigChanged");
+    assert_eq!(changed["text"], "The controller sets min.insync.replicas to 3 for topic orders");
+    assert_eq!(page.pass_ms(100).frame()["violations"], json!([]));
+    assert_eq!(page.frame()["partition"]["min_isr"], 3);
+}
+
+#[test]
 fn a_zombie_leader_disagrees_with_the_controller() {
     let mut page = Page::default_run();
     page.act(json!([{ "isolate": 1 }]))

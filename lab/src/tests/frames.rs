@@ -33,6 +33,7 @@ fn the_first_suggestion_shows_why_the_high_watermark_is_stuck() {
     page.says("High watermark is 3: waiting for broker 3, which leaves the ISR in");
     assert_eq!(page.frame()["explanation"]["nodes"], json!([3]));
     assert_eq!(page.frame()["faults"][0]["both_ways"], true);
+    assert_eq!(page.frame()["faults"][0]["plane"], "data");
     let cell = &page.replica(1)["cells"][3];
     assert_eq!((&cell["committed"], &cell["acknowledged"]), (&json!(false), &json!(false)));
     assert_eq!(find(&page.frame()["arrows"], "api", "Produce")["state"], "parked");
