@@ -204,7 +204,9 @@ impl Scene<'_> {
         for message in self.messages().filter(|message| !message.is_response) {
             let (Some(fetch), Some(node)) = (message.fetch, message.to.node()) else { continue };
             let reader = self.endpoint_name(&message.from);
-            if fetch.session_id != 0 && rows.iter().all(|row| row[2] != reader) {
+            let follower = message.from.node().map(|follower| self.replica(follower));
+            let is_current = follower.is_none_or(|follower| follower.leader == Some(node));
+            if is_current && fetch.session_id != 0 && rows.iter().all(|row| row[2] != reader) {
                 let (id, epoch) = (fetch.session_id.to_string(), fetch.session_epoch.to_string());
                 let unknown = std::iter::repeat_n("unknown".to_owned(), 3);
                 rows.push(

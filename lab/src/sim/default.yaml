@@ -18,4 +18,5 @@ topics:
     config: {min.insync.replicas: 2}
 steps:
   - produce: {topic: orders, values: [m0, m1, m2]}
-  - sleep: 1000
+  # The followers learn the high watermark, and their next fetches are parked.
+  - sleep: 1100

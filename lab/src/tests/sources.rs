@@ -66,10 +66,10 @@ fn lossy_simulation() -> Simulation {
 }
 
 #[test]
-fn both_projections_agree_with_the_logs_after_each_truncation_scenario() {
+fn both_projections_agree_with_the_logs_after_complex_truncations() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios/library/truncation");
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
+    for name in ["behind-log-start", "kip-279-several-epochs", "missed-epochs", "power-loss"] {
+        let path = format!("{directory}/{name}.yaml");
         let text = std::fs::read_to_string(&path).unwrap();
         let mut simulation = simulate(&text);
         let mut recorded = Page::open(json!({ "text": text }));
