@@ -23,6 +23,7 @@ topics:
 steps:
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
+  - wait: {topic: orders, node: 2, high_watermark: 1}
   - wait: {topic: orders, node: 3, high_watermark: 1}
   - variants: [old]
     explain: >
