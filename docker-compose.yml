@@ -1,26 +1,35 @@
-# Three nodes, each broker and controller. From the host: 127.0.0.1:9092, 9094, 9096.
-# From other containers of this network: highwater-1:19092, highwater-2:19092, highwater-3:19092.
-# Metrics: http://127.0.0.1:9404/metrics, 9405 and 9406; highwater-1:9404 and so on within the network.
-# Any config key can be set as an environment variable, by the rule of the official Kafka image:
-# log.retention.hours is KAFKA_LOG_RETENTION_HOURS.
+# Three nodes, each broker and controller, with the lab and the fault API at http://127.0.0.1:9080.
+# Clients on the host use 127.0.0.1:9092, 9094 and 9096; other containers use highwater-1:19092 to
+# highwater-3:19092. `--profile monitoring` adds Prometheus and Grafana. See docs/compose.md.
+#
+# Any configuration key can be set as a variable: log.retention.hours is KAFKA_LOG_RETENTION_HOURS.
+# Ports are published on loopback only, because nothing here has encryption or authentication.
 
-x-node: &node
-  image: ${HIGHWATER_IMAGE:-highwater}
-  build: .
+x-restricted: &restricted
   restart: unless-stopped
-  stop_grace_period: 30s
-  # Only the volume is written.
-  read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+x-highwater: &highwater
+  <<: *restricted
+  image: ${HIGHWATER_IMAGE:-highwater}
+  build: .
+  stop_grace_period: 30s
+  read_only: true
+
+x-node: &node
+  <<: *highwater
+  # Without these two lines, the nodes connect to each other directly and need no `lab` service.
+  command: [serve, --supervisor, "lab:9081"]
+  depends_on: [lab]
 
 x-environment: &environment
   CLUSTER_ID: aGlnaHdhdGVyLWNvbXBvcw
   KAFKA_PROCESS_ROLES: broker,controller
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@highwater-1:9093,2@highwater-2:9093,3@highwater-3:9093
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
-  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT
-  KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT,REPLICATION:PLAINTEXT
+  KAFKA_INTER_BROKER_LISTENER_NAME: REPLICATION
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
   KAFKA_MIN_INSYNC_REPLICAS: "2"
   KAFKA_HIGHWATER_METRICS_LISTENER: ":9404"
@@ -28,15 +37,14 @@ x-environment: &environment
 services:
   highwater-1:
     <<: *node
-    # Only this machine may connect: the listeners have no encryption or authentication.
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9404:9404"]
     volumes: ["highwater-1:/var/lib/highwater"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: "1"
       KAFKA_BROKER_RACK: a
-      KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092,CONTROLLER://:9093
-      KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-1:19092,EXTERNAL://127.0.0.1:9092
+      KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092,REPLICATION://:19093,CONTROLLER://:9093
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-1:19092,EXTERNAL://127.0.0.1:9092,REPLICATION://highwater-1:19093
     healthcheck: &healthcheck
       test: ["CMD", "/highwater", "health", "--bootstrap", "127.0.0.1:19092"]
       interval: 2s
@@ -52,8 +60,8 @@ services:
       <<: *environment
       KAFKA_NODE_ID: "2"
       KAFKA_BROKER_RACK: b
-      KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9094,CONTROLLER://:9093
-      KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-2:19092,EXTERNAL://127.0.0.1:9094
+      KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9094,REPLICATION://:19093,CONTROLLER://:9093
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-2:19092,EXTERNAL://127.0.0.1:9094,REPLICATION://highwater-2:19093
     healthcheck: *healthcheck
 
   highwater-3:
@@ -64,9 +72,39 @@ services:
       <<: *environment
       KAFKA_NODE_ID: "3"
       KAFKA_BROKER_RACK: c
-      KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9096,CONTROLLER://:9093
-      KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-3:19092,EXTERNAL://127.0.0.1:9096
+      KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9096,REPLICATION://:19093,CONTROLLER://:9093
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-3:19092,EXTERNAL://127.0.0.1:9096,REPLICATION://highwater-3:19093
     healthcheck: *healthcheck
+
+  # Traffic between the nodes passes through this service, which is how it injects link faults.
+  lab:
+    <<: *highwater
+    command: [up, --lab, --control, "0.0.0.0:9080", --remote, "0.0.0.0:9081", --data, /nodes]
+    ports: ["127.0.0.1:9080:9080"]
+    # For `highwater action read-replica`.
+    volumes:
+      - highwater-1:/nodes/node1/data:ro
+      - highwater-2:/nodes/node2/data:ro
+      - highwater-3:/nodes/node3/data:ro
+
+  prometheus:
+    <<: *restricted
+    profiles: [monitoring]
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    ports: ["127.0.0.1:9090:9090"]
+    volumes: ["./docker/monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro"]
+
+  grafana:
+    <<: *restricted
+    profiles: [monitoring]
+    image: grafana/grafana:12.1.1
+    ports: ["127.0.0.1:3000:3000"]
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/provisioning/dashboards/replication.json
+    volumes:
+      - ./docker/monitoring/datasources:/etc/grafana/provisioning/datasources:ro
+      - ./docker/monitoring/dashboards:/etc/grafana/provisioning/dashboards:ro
 
 volumes:
   highwater-1:
