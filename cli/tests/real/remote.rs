@@ -38,7 +38,7 @@ impl Ports {
         let [clients, brokers, controller] = [0, 1, 2].map(|offset| self.address(3 * id + offset));
         let voters = [1, 2, 3].map(|id| format!("{id}@{}", self.address(3 * id + 2))).join(",");
         let mut command = Command::new(BINARY);
-        command.args(["serve", "--supervisor", &self.address(1)]);
+        command.args(["serve", "--supervisor", &format!("localhost:{}", self.0 + 1)]);
         let fast = Preset::Fast.settings().iter().filter(|(key, _)| key.starts_with("replica."));
         for setting in fast.map(|(key, value)| format!("{key}={value}")).chain([
             format!("node.id={id}"),

@@ -251,7 +251,11 @@ impl Host<'_> {
 
     fn start(&mut self, admission: &Admission) -> Result<()> {
         ensure!(self.node.is_none(), "the node is already running");
-        let (config, _) = BrokerConfig::from_settings(&self.rerouted(admission))?;
+        let (mut config, _) = BrokerConfig::from_settings(&self.rerouted(admission))?;
+        // As a setting, the address must be loopback: only `--supervisor` may name another host.
+        let agent = HostAndPort { host: self.supervisor.host.clone(), port: admission.agent_port };
+        config.properties.insert(ADDRESS_KEY.to_owned(), agent.to_string());
+        config.properties.insert(TOKEN_KEY.to_owned(), admission.agent_token.clone());
         self.node = Some(NodeThread::spawn(config, &self.cluster_id)?);
         tracing::info!(id = %self.config.node_id, supervisor = %self.supervisor, "node started");
         Ok(())
@@ -275,8 +279,6 @@ impl Host<'_> {
             });
             set("advertised.listeners", advertised.collect::<Vec<_>>().join(","));
         }
-        set(ADDRESS_KEY, at(admission.agent_port).to_string());
-        set(TOKEN_KEY, admission.agent_token.clone());
         settings
     }
 }
