@@ -243,8 +243,9 @@ impl Observer for Console<'_> {
         }
         if !self.arguments.quiet {
             let first = &ready.brokers[0];
-            text += &format!("  produce: echo hello | kcat -b {first} -t greetings -P\n");
-            text += &format!("  consume: kcat -b {first} -t greetings -C -o beginning -e\n");
+            let topic = format!("--bootstrap-server {first} --topic greetings");
+            text += &format!("  produce: echo hello | highwater produce {topic}\n");
+            text += &format!("  consume: highwater consume {topic} --from-beginning\n");
             if !ready.metrics_urls.is_empty() {
                 text += &format!("  metrics: {}\n", ready.metrics_urls.join(" "));
             }
