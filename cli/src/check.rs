@@ -2,10 +2,12 @@
 //! or validates a recorded client history offline.
 
 use std::path::PathBuf;
+use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Args;
+use testkit::invariants::Violation;
 use testkit::online::{PollReport, Watcher};
 
 use crate::history_file;
@@ -90,14 +92,17 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
 }
 
 /// Checks the cluster on a background thread until the process exits, printing violations to
-/// standard error.
-pub fn spawn_background(bootstrap: String) {
+/// standard error and sending them to `lab`.
+pub fn spawn_background(bootstrap: String, lab: Option<Sender<Violation>>) {
     std::thread::spawn(move || {
         let mut watcher = Watcher::new(&bootstrap, []);
         loop {
             // Errors are expected during shutdown and before the first topic exists.
             for violation in watcher.poll().map(|report| report.violations).unwrap_or_default() {
                 eprintln!("highwater: VIOLATION {violation}");
+                if let Some(lab) = &lab {
+                    let _ = lab.send(violation);
+                }
             }
             std::thread::sleep(BACKGROUND_INTERVAL);
         }

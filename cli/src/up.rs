@@ -3,11 +3,13 @@
 use std::io::{ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::mpsc;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use controller::rpc::WaitLog;
 use serde_json::{Map, Value, json};
+use testkit::invariants::Violation;
 use testkit::model::Preset;
 use testkit::real::control::{ControlToken, DEFAULT_ADDRESS, Site};
 use testkit::real::follow::SharedCluster;
@@ -111,7 +113,7 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         let Some(advertised) = advertise_file::wait(file, &stop, &report)? else { return Ok(()) };
         spec.advertised = advertised;
     }
-    let mut console = Console { arguments, pids: Map::new() };
+    let mut console = Console { arguments, pids: Map::new(), violations: None };
     foreground::run(&spec, arguments.control(), &stop, &mut console)
 }
 
@@ -193,6 +195,8 @@ struct Console<'a> {
     arguments: &'a UpArguments,
     /// The process id of each node, for the JSON line.
     pids: Map<String, Value>,
+    /// Where `--check` reports to the lab.
+    violations: Option<mpsc::Sender<Violation>>,
 }
 
 impl Observer for Console<'_> {
@@ -214,7 +218,12 @@ impl Observer for Console<'_> {
     }
 
     fn site(&mut self, cluster: SharedCluster) -> Result<Option<Site>> {
-        self.arguments.lab.then(|| lab::host::live_site(cluster)).transpose()
+        if !self.arguments.lab {
+            return Ok(None);
+        }
+        let (sender, violations) = mpsc::channel();
+        self.violations = Some(sender);
+        lab::host::live_site(cluster, violations).map(Some)
     }
 
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()> {
@@ -225,7 +234,7 @@ impl Observer for Console<'_> {
             text += &format!("ready lab={url}\n");
         }
         if self.arguments.check {
-            crate::check::spawn_background(ready.local_brokers.join(","));
+            crate::check::spawn_background(ready.local_brokers.join(","), self.violations.take());
         }
         if !self.arguments.quiet {
             logging::show_events(true);

@@ -14,6 +14,7 @@ use broker::core::details::MAX_RECORDS;
 use broker::host::agent::{PartitionReport, PartitionRequest};
 use parking_lot::Mutex;
 use protocol::TopicPartition;
+use testkit::invariants::Violation;
 use testkit::model::snapshot::State;
 use testkit::model::{Action, NodeId, Snapshot};
 use testkit::real::control::Site;
@@ -38,11 +39,12 @@ const MAX_FOCUSED_PARTITIONS: usize = 4;
 const READ_AHEAD_RECORDS: usize = 32;
 const MAX_RUNNING_ACTIONS: usize = 16;
 
-/// Starts following `cluster`, and returns the lab on it. Dropping the site stops that.
+/// Starts following `cluster`, and returns the lab on it. Dropping the site stops that. The page
+/// also shows the `violations` that a checker sends.
 ///
 /// # Errors
 /// A node does not start its trace stream, or a thread cannot be started.
-pub fn live_site(cluster: SharedCluster) -> Result<Site> {
+pub fn live_site(cluster: SharedCluster, violations: mpsc::Receiver<Violation>) -> Result<Site> {
     let (clock, inbox) = (Clock::start(), Arc::new(Mutex::new(Inbox::default())));
     let receiver = inbox.clone();
     cluster.stream_trace(move |node, batch| receiver.lock().push(node, batch, unix_time_us()))?;
@@ -53,7 +55,8 @@ pub fn live_site(cluster: SharedCluster) -> Result<Site> {
     follower.record(Some(follower.poll()));
     let (follower, (stop, stopped)) = (Arc::new(follower), mpsc::channel());
     let own = follower.clone();
-    let thread = thread::Builder::new().name("lab".into()).spawn(move || own.run(&stopped))?;
+    let thread =
+        thread::Builder::new().name("lab".into()).spawn(move || own.run(&stopped, &violations))?;
     let live = Live { follower, stop, threads: vec![thread] };
     let mut lab = Lab::live("Live cluster", recording, Box::new(live));
     Ok(super::site(Box::new(move |request| lab.handle(request))))
@@ -106,7 +109,7 @@ struct Follower {
 }
 
 impl Follower {
-    fn run(&self, stopped: &mpsc::Receiver<()>) {
+    fn run(&self, stopped: &mpsc::Receiver<()>, violations: &mpsc::Receiver<Violation>) {
         let (mut polled, mut cost) = (Instant::now(), Duration::ZERO);
         loop {
             let newest = self.focus.lock().first().map(|focus| focus.at);
@@ -124,7 +127,15 @@ impl Follower {
                 return;
             }
             self.record(poll);
+            for Violation { invariant, what } in violations.try_iter() {
+                self.recording.lock().violation(self.recorded_us(), invariant, &what);
+            }
         }
+    }
+
+    /// The time up to which all events have arrived.
+    fn recorded_us(&self) -> u64 {
+        self.clock.now_us().saturating_sub(EVENT_DELAY.as_micros() as u64)
     }
 
     fn poll(&self) -> Poll {
@@ -152,7 +163,7 @@ impl Follower {
     fn record(&self, mut poll: Option<Poll>) {
         let (links, clients) = (self.cluster.link_faults(), self.cluster.client_faults());
         let origin_us = self.clock.origin_us();
-        let until_us = self.clock.now_us().saturating_sub(EVENT_DELAY.as_micros() as u64);
+        let until_us = self.recorded_us();
         let (events, gaps) = {
             let mut inbox = self.inbox.lock();
             (inbox.take_events(origin_us + until_us), inbox.take_gaps())
@@ -181,8 +192,7 @@ impl Follower {
             self.cluster.perform(action).err().map(|error| format!("{action} failed: {error}"))
         });
         if let Some(text) = failure {
-            let at_us = self.clock.now_us().saturating_sub(EVENT_DELAY.as_micros() as u64);
-            self.recording.lock().note(at_us, &text, true);
+            self.recording.lock().note(self.recorded_us(), &text, true);
         }
     }
 }
