@@ -127,7 +127,7 @@ impl Secured {
             std::fs::write(&file, lines.concat()).expect("written");
             let mut command = match setup.is_kafka {
                 true => format_kafka(&file),
-                false => format_highwater(Path::new(&settings["log.dirs"])),
+                false => format_highwater(Path::new(&settings["log.dirs"]), node),
             };
             command.arg(file).envs(setup.variables.iter().copied());
             secured.commands.insert(node, command);
@@ -251,8 +251,10 @@ impl Secured {
     }
 }
 
-fn format_highwater(dir: &Path) -> Command {
+fn format_highwater(dir: &Path, node: i32) -> Command {
     broker::host::write_bootstrap_credentials(dir, &scram_users()).expect("initial users");
+    let meta = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={node}\n");
+    std::fs::write(dir.join("meta.properties"), meta).expect("written");
     let mut command = Command::new(BINARY);
     command.arg("serve").env("CLUSTER_ID", CLUSTER_ID);
     command
