@@ -9,9 +9,10 @@ use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::reflect::Value;
 use protocol::{ApiKey, RequestBody, join_parts};
 use serde_json::json;
-use testkit::client::Client;
+use testkit::client::{Client, ClientSecurity, Mechanism};
 
 use super::language::value::raw;
+use crate::support::secured;
 
 /// A connection to one broker.
 #[derive(Debug)]
@@ -48,8 +49,10 @@ impl Response {
 }
 
 impl Connection {
-    pub fn open(address: &str, timeout: Duration) -> Result<Connection> {
-        let client = Client::connect(address, timeout)?;
+    pub fn open(address: &str, timeout: Duration, user: Option<&str>) -> Result<Connection> {
+        let mut security = ClientSecurity::default();
+        security.login = user.map(|user| secured::login(Mechanism::Plain, user));
+        let client = Client::connect_with(address, timeout, &security)?;
         Ok(Connection { client, correlation_id: 0, sent: (ApiKey::ApiVersions, 0) })
     }
 

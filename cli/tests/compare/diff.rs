@@ -19,7 +19,7 @@ pub struct Difference {
 }
 
 /// Fields that identify a list element. All that are present form its key, in this order.
-const IDENTITIES: [&str; 17] = [
+const IDENTITIES: [&str; 18] = [
     "name",
     "topic",
     "topicName",
@@ -37,6 +37,7 @@ const IDENTITIES: [&str; 17] = [
     "nodeId",
     "brokerId",
     "key",
+    "user",
 ];
 
 /// Lists that must be in request order.

@@ -8,7 +8,7 @@ use testkit::real::{KafkaCluster, RealCluster};
 
 use super::runner::Runner;
 use super::suite::{Responses, SETTINGS, Suite};
-use super::{check_invariants, recording, report, run_on_highwater};
+use super::{acls, check_invariants, recording, report, run_on_highwater};
 use crate::support::{env_var, kafka, permit};
 
 /// Longer than any wait that a case requests, yet short: Kafka never responds to a few cases.
@@ -18,11 +18,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 #[ignore = "needs Java and Kafka"]
 fn responses_match_those_of_a_live_broker() -> Result<()> {
     let suite = Suite::from_env()?;
-    let record = match env_var("RECORD_KAFKA").as_deref() {
-        None => false,
-        Some("1") => true,
-        Some(other) => bail!("RECORD_KAFKA must be 1 or unset, not {other:?}"),
-    };
+    let record = should_record()?;
     ensure!(!(record && suite.is_filtered()), "a recording covers every case; unset COMPARE");
     let _permit = permit::heavy();
     let (ours, kafka) = std::thread::scope(|scope| {
@@ -34,6 +30,26 @@ fn responses_match_those_of_a_live_broker() -> Result<()> {
         recording::save(&recording::directory(), &suite, &kafka)?;
     }
     report::compare(&suite, &ours?, &kafka)
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn allowed_and_denied_responses_match_those_of_a_live_broker() -> Result<()> {
+    let (suite, record) = (Suite::with_acls()?, should_record()?);
+    let _permit = permit::heavy();
+    let kafka = acls::run(&suite, true)?;
+    if record {
+        recording::save(&recording::directory(), &suite, &kafka)?;
+    }
+    report::compare(&suite, &acls::run(&suite, false)?, &kafka)
+}
+
+fn should_record() -> Result<bool> {
+    match env_var("RECORD_KAFKA").as_deref() {
+        None => Ok(false),
+        Some("1") => Ok(true),
+        Some(other) => bail!("RECORD_KAFKA must be 1 or unset, not {other:?}"),
+    }
 }
 
 fn run_on_kafka(suite: &Suite) -> Result<Responses> {

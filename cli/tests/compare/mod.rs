@@ -6,6 +6,7 @@
 //! `COMPARE=text` compares only the sequences whose name contains `text`. Earlier sequences still
 //! run, because they leave state behind that the responses reflect.
 
+mod acls;
 mod batch;
 mod connection;
 mod diff;

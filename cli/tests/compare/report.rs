@@ -11,7 +11,7 @@ use super::suite::{Responses, Suite};
 
 /// Fails on an unlisted difference and, unless the suite is filtered, on an unused table entry.
 pub fn compare(suite: &Suite, ours: &Responses, kafka: &Responses) -> Result<()> {
-    let mut known = known::table(include_str!("known.txt"))?;
+    let mut known = known::table(suite.known)?;
     let (mut equal, mut accepted, mut failed) = (0, 0, 0);
     for name in suite.selected() {
         let (ours, kafka) = (&ours[name], kafka.get(name).map_or(&[][..], Vec::as_slice));

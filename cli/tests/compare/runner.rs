@@ -36,6 +36,8 @@ pub struct Outcome {
 pub struct Runner {
     address: String,
     timeout: Duration,
+    /// Whether each connection logs in as the user that it is named after, or else as `admin`.
+    pub logs_in: bool,
     normalizer: Normalizer,
     topic_ids: BTreeMap<String, String>,
 }
@@ -58,7 +60,18 @@ impl Runner {
     pub fn new(address: &str, dir: &str, timeout: Duration) -> Runner {
         let mut normalizer = Normalizer::default();
         normalizer.add(dir, "log dir");
-        Runner { address: address.to_owned(), timeout, normalizer, topic_ids: BTreeMap::new() }
+        Runner {
+            address: address.to_owned(),
+            timeout,
+            logs_in: false,
+            normalizer,
+            topic_ids: BTreeMap::new(),
+        }
+    }
+
+    fn connect(&self, name: &str) -> Result<Connection> {
+        let user = if name == "main" { "admin" } else { name };
+        Connection::open(&self.address, self.timeout, self.logs_in.then_some(user))
     }
 
     /// Runs a sequence, once per value of its loop.
@@ -105,7 +118,7 @@ impl Runner {
     }
 
     fn request(&mut self, api_key: ApiKey, version: i16, body: &Value) -> Result<Value> {
-        let mut connection = Connection::open(&self.address, self.timeout)?;
+        let mut connection = self.connect("main")?;
         connection.send(api_key, version, body, None)?;
         match connection.receive() {
             Response::Body(body) => Ok(body),
@@ -198,10 +211,7 @@ impl Run<'_> {
 
     fn connection(&mut self, name: &str) -> Result<&mut Connection> {
         if !self.connections.contains_key(name) {
-            self.connections.insert(
-                name.to_owned(),
-                Connection::open(&self.runner.address, self.runner.timeout)?,
-            );
+            self.connections.insert(name.to_owned(), self.runner.connect(name)?);
         }
         self.connections.get_mut(name).context("just opened")
     }

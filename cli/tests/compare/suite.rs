@@ -44,6 +44,8 @@ pub struct Source {
 /// All cases in execution order, and the filter that selects those to compare.
 pub struct Suite {
     pub sources: Vec<Source>,
+    /// The table of accepted differences.
+    pub known: &'static str,
     filter: String,
 }
 
@@ -53,23 +55,22 @@ impl Suite {
     }
 
     pub fn load(filter: &str) -> Result<Suite> {
-        let mut sources = Vec::new();
-        for entry in fs::read_dir(workspace_root().join("cli/tests/compare/cases"))? {
-            let path = entry?.path();
-            let text = fs::read_to_string(&path)?;
-            sources.push(Source {
-                name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
-                fingerprint: fingerprint(&text),
-                cases: parse::case_file(&text).with_context(|| path.display().to_string())?,
-            });
-        }
-        sources.sort_by(|left, right| left.name.cmp(&right.name));
+        let mut sources = read_sources("cases")?;
         sources.push(Source {
             name: "versions".into(),
             fingerprint: fingerprint(&versions::inputs()),
             cases: CaseFile { lets: Vec::new(), sequences: versions::sequences() },
         });
-        let suite = Suite { sources, filter: filter.to_owned() };
+        Suite::of(sources, include_str!("known.txt"), filter)
+    }
+
+    /// The cases for a broker with an authorizer. `COMPARE` does not apply to them.
+    pub fn with_acls() -> Result<Suite> {
+        Suite::of(read_sources("acl_cases")?, include_str!("known_with_acls.txt"), "")
+    }
+
+    fn of(sources: Vec<Source>, known: &'static str, filter: &str) -> Result<Suite> {
+        let suite = Suite { sources, known, filter: filter.to_owned() };
         let mut names = Vec::new();
         for (_, Sequence { name, steps, .. }) in suite.sequences() {
             ensure!(!steps.is_empty(), "sequence {name:?} is empty");
@@ -110,6 +111,21 @@ impl Suite {
         let files = self.sources.iter().map(|source| &source.cases);
         files.flat_map(|file| file.sequences.iter().map(move |sequence| (file, sequence)))
     }
+}
+
+fn read_sources(directory: &str) -> Result<Vec<Source>> {
+    let mut sources = Vec::new();
+    for entry in fs::read_dir(workspace_root().join("cli/tests/compare").join(directory))? {
+        let path = entry?.path();
+        let text = fs::read_to_string(&path)?;
+        sources.push(Source {
+            name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+            fingerprint: fingerprint(&text),
+            cases: parse::case_file(&text).with_context(|| path.display().to_string())?,
+        });
+    }
+    sources.sort_by(|left, right| left.name.cmp(&right.name));
+    Ok(sources)
 }
 
 fn fingerprint(text: &str) -> u32 {

@@ -75,7 +75,7 @@ fn config_tool_sets_describes_and_deletes_client_quotas() {
     let admin = Admin::start();
     let rates = "producer_byte_rate=1000000,request_percentage=150.5";
     for (entity, shown) in [
-        // For user entities the tool also requests SCRAM credentials, which are not supported.
+        ("--entity-type users --entity-name u", "user-principal 'u'"),
         ("--entity-type clients --entity-name c", "client-id 'c'"),
         ("--entity-type clients --entity-default", "default client-id"),
     ] {

@@ -2,6 +2,7 @@
 //! crate can demonstrate is tested there instead.
 
 mod accept_backoff;
+mod acls;
 mod actions;
 mod advertise;
 mod amplification;

@@ -17,6 +17,11 @@ use super::process::{Process, stdout_of};
 use super::{BINARY, TIMEOUT, kafka, retry};
 
 pub const USERS: [&str; 3] = ["admin", "alice", "bob"];
+/// Settings that enable ACLs, with `admin` as the super user.
+pub const AUTHORIZER: [(&str, &str); 2] = [
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("super.users", "User:admin"),
+];
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 type Settings = BTreeMap<String, String>;
