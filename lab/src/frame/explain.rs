@@ -36,6 +36,12 @@ const NEEDS_MAJORITY: &str = "Only the active controller elects leaders and chan
 
 impl Scene<'_> {
     pub(super) fn explain(&self, counters: Counters) -> Explanation {
+        if self.decided.is_forgotten {
+            let text = "The active controller does not know this partition, so it can never replace its leader.";
+            let detail =
+                "The metadata log is lost once a majority of the controllers lose their disks.";
+            return Explanation::new(Tone::Danger, text.to_owned()).because("Q08", detail);
+        }
         let Some(id) = self.decided.leader else { return self.no_leader() };
         if let Some(explanation) = self.leader_unavailable(id).or_else(|| self.two_leaders(id)) {
             return explanation;

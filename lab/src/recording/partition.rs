@@ -53,6 +53,8 @@ pub(crate) struct Decided {
     pub(crate) elr: Vec<i32>,
     /// Whether the current leader came from an unclean election.
     pub(crate) is_unclean: bool,
+    /// Whether the active controller does not know the partition, although it was not deleted.
+    pub(crate) is_forgotten: bool,
 }
 
 /// A broker's details, whose durations count from `at_us`.

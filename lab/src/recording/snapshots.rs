@@ -31,6 +31,7 @@ impl Recording {
             let active = snapshot.active_controller.and_then(|id| snapshot.node(id)?.quorum);
             cluster.controller_epoch = active.map(|quorum| quorum.epoch);
         });
+        let mut is_listed = vec![false; self.partitions.len()];
         for topic in &snapshot.topics {
             let name: Arc<str> = topic.name.as_str().into();
             for partition in &topic.partitions {
@@ -38,7 +39,15 @@ impl Recording {
                 let name = TopicPartition::new(name.clone(), partition.partition);
                 if let Some(index) = self.index_of(&name) {
                     self.partitions[index].apply_snapshot(at_us, requested_us, partition);
+                    is_listed.get_mut(index).into_iter().for_each(|it| *it = true);
                 }
+            }
+        }
+        for (history, is_listed) in self.partitions.iter_mut().zip(is_listed) {
+            let is_current = !snapshot.stale && requested_us >= history.last_change_us;
+            // A snapshot may leave out the internal topics.
+            if is_current && !is_listed && !history.is_internal() {
+                history.decided.update(at_us, |decided| decided.is_forgotten = decided.exists);
             }
         }
     }
@@ -128,7 +137,7 @@ impl PartitionHistory {
         let has_offsets = requested_us >= self.last_event_us;
         self.decided.update(at_us, |decided| {
             if has_roles && seen.leader_epoch >= decided.leader_epoch {
-                decided.exists = true;
+                (decided.exists, decided.is_forgotten) = (true, false);
                 decided.leader = Some(seen.leader).filter(|leader| *leader >= 0);
                 decided.leader_epoch = seen.leader_epoch;
                 let replicas = seen.replicas.iter().take(MAX_MEMBERS);

@@ -134,6 +134,15 @@ fn a_failed_disk_can_be_repaired_from_the_menu() {
 }
 
 #[test]
+fn a_cluster_whose_controllers_lost_their_disks_is_not_healthy() {
+    let mut page = Page::default_run();
+    for action in ["wipe", "start"] {
+        page.act((3000..3003).map(|node| json!({ action: node })).collect());
+    }
+    page.pass_ms(20_000).says("The active controller does not know this partition");
+}
+
+#[test]
 fn every_entry_of_a_menu_works() {
     for choice in items(&Page::default_run().frame()["nodes"][1]["menu"]) {
         let mut page = Page::default_run();
