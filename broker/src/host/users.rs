@@ -12,7 +12,8 @@ use super::errors::StartError;
 use crate::config::{BrokerConfig, parse_initial_users};
 
 /// Stores `--add-scram` values such as `SCRAM-SHA-256=[name=admin,password=secret]` for the node
-/// whose `metadata.log.dir` is `metadata_log_dir`. No password is stored.
+/// whose `metadata.log.dir` is `metadata_log_dir`. The directory must be formatted. No password is
+/// stored.
 ///
 /// # Errors
 /// A value is invalid, in which case nothing is written, or the directory is not writable.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use anyhow::ensure;
 use tempfile::TempDir;
@@ -257,7 +258,15 @@ impl Secured {
 }
 
 fn format_highwater(dir: &Path, node: i32) -> Command {
-    broker::host::write_bootstrap_credentials(dir, &scram_users()).expect("initial users");
+    const FILE: &str = "__cluster_metadata-0/initial-scram-users";
+    // Deriving the credentials is slow in a debug build.
+    static USERS_FILE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+        let dir = tempfile::tempdir().expect("a directory");
+        broker::host::write_bootstrap_credentials(dir.path(), &scram_users()).expect("users");
+        std::fs::read(dir.path().join(FILE)).expect("the initial users")
+    });
+    std::fs::create_dir_all(dir.join(FILE).parent().expect("a parent")).expect("a directory");
+    std::fs::write(dir.join(FILE), &*USERS_FILE).expect("written");
     let meta = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={node}\n");
     std::fs::write(dir.join("meta.properties"), meta).expect("written");
     let mut command = Command::new(BINARY);

@@ -132,7 +132,9 @@ impl ClientHandshake {
 
     fn first_token(&mut self) -> String {
         let Login { mechanism, user, password } = &self.login;
-        let Some(mechanism) = mechanism.scram() else { return format!("\0{user}\0{password}") };
+        let Some(mechanism) = mechanism.scram() else {
+            return format!("\0{user}\0{}", password.text);
+        };
         let (scram, token) = ScramClient::start(mechanism, user, &self.nonce);
         self.scram = Some(scram);
         token

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::jaas::{JaasError, LoginModule};
-use crate::scram::{ScramCredential, ScramMechanism};
+use crate::scram::{Password, ScramCredential, ScramMechanism};
 
 /// A supported SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,13 +91,13 @@ pub enum LoginError {
 pub struct Login {
     pub(super) mechanism: Mechanism,
     pub(super) user: Arc<str>,
-    pub(super) password: Arc<str>,
+    pub(super) password: Arc<Password>,
 }
 
 impl Login {
     /// Creates a login.
     pub fn new(mechanism: Mechanism, user: &str, password: &str) -> Login {
-        Login { mechanism, user: user.into(), password: password.into() }
+        Login { mechanism, user: user.into(), password: Arc::new(Password::new(password)) }
     }
 
     /// Creates a login from the values of `sasl.mechanism` and `sasl.jaas.config`.
@@ -130,7 +130,8 @@ impl Login {
     /// The credential with which a server accepts this login, if it uses SCRAM.
     pub fn scram_credential(&self, salt: &[u8]) -> Option<ScramCredential> {
         let (mechanism, iterations) = (self.mechanism.scram()?, ScramMechanism::MIN_ITERATIONS);
-        Some(ScramCredential::from_password(mechanism, &self.password, salt, iterations))
+        let salted = self.password.salted(mechanism, salt, iterations);
+        Some(ScramCredential::from_salted_password(mechanism, &salted, salt, iterations))
     }
 }
 

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use subtle::ConstantTimeEq;
 
-use super::{ScramCredential, ScramMechanism};
+use super::{Password, ScramCredential, ScramMechanism};
 
 const MALFORMED: &str = "malformed SCRAM message";
 /// The header `n,,` in base64: no channel binding and no authorization id.
@@ -136,7 +136,7 @@ impl ScramClient {
     pub(crate) fn on_message(
         &mut self,
         message: &[u8],
-        password: &str,
+        password: &Password,
     ) -> Result<Option<String>, &'static str> {
         let message = text(message)?;
         let mut attributes = message.split(',');
@@ -157,7 +157,7 @@ impl ScramClient {
             return Err("the server's SCRAM iteration count is not between 4096 and 16384");
         }
         let mechanism = self.mechanism;
-        let salted = mechanism.salt_password(password, &salt, iterations);
+        let salted = password.salted(mechanism, &salt, iterations);
         let keys = ScramCredential::from_salted_password(mechanism, &salted, &salt, iterations);
         let signed = format!("c={PLAIN_HEADER},r={nonce}");
         let transcript = format!("{},{message},{signed}", self.bare);
@@ -203,21 +203,28 @@ mod tests {
             let (mut client, server) = start(mechanism, "user");
             let nonce = format!("{CLIENT_NONCE}{SERVER_NONCE}");
             assert_eq!(server.message, format!("r={nonce},s={SALT},i=4096"));
-            let last = client.on_message(server.message.as_bytes(), "pencil").unwrap().unwrap();
+            let last = client
+                .on_message(server.message.as_bytes(), &Password::new("pencil"))
+                .unwrap()
+                .unwrap();
             assert_eq!(last, format!("c=biws,r={nonce},p={proof}"));
             let verifier = server.verify(last.as_bytes()).unwrap();
             assert_eq!(verifier, format!("v={signature}"));
-            assert_eq!(client.on_message(verifier.as_bytes(), "pencil"), Ok(None));
+            assert_eq!(client.on_message(verifier.as_bytes(), &Password::new("pencil")), Ok(None));
         }
     }
 
     #[test]
     fn wrong_or_altered_proofs_are_rejected() {
         let (mut client, server) = start(ScramMechanism::Sha256, "user");
-        let wrong = client.on_message(server.message.as_bytes(), "pen").unwrap().unwrap();
+        let wrong =
+            client.on_message(server.message.as_bytes(), &Password::new("pen")).unwrap().unwrap();
         assert_eq!(server.verify(wrong.as_bytes()), Err("wrong password"));
         let (mut client, server) = start(ScramMechanism::Sha256, "user");
-        let right = client.on_message(server.message.as_bytes(), "pencil").unwrap().unwrap();
+        let right = client
+            .on_message(server.message.as_bytes(), &Password::new("pencil"))
+            .unwrap()
+            .unwrap();
         let (signed, proof) = right.rsplit_once(",p=").unwrap();
         let longer = BASE64.encode([decode(proof).unwrap(), vec![0]].concat());
         for altered in [
@@ -239,11 +246,14 @@ mod tests {
             server.message.replace("4096", "2000000000"),
             server.message.replace("rOpr", "other"),
         ] {
-            assert!(client.on_message(challenge.as_bytes(), "pencil").is_err(), "{challenge}");
+            assert!(
+                client.on_message(challenge.as_bytes(), &Password::new("pencil")).is_err(),
+                "{challenge}"
+            );
         }
-        client.on_message(server.message.as_bytes(), "pencil").unwrap();
-        assert!(client.on_message(b"v=AAAA", "pencil").is_err());
-        assert!(client.on_message(b"", "pencil").is_err());
+        client.on_message(server.message.as_bytes(), &Password::new("pencil")).unwrap();
+        assert!(client.on_message(b"v=AAAA", &Password::new("pencil")).is_err());
+        assert!(client.on_message(b"", &Password::new("pencil")).is_err());
     }
 
     #[test]

@@ -3,10 +3,12 @@
 mod bootstrap;
 mod credential;
 mod exchange;
+mod password;
 
 pub use bootstrap::{UserCredential, UserCredentialError};
 pub use credential::{ScramCredential, ScramMechanism};
 pub(crate) use exchange::{Challenge, ClientFirst, ScramClient};
+pub(crate) use password::Password;
 
 /// A new salt for a credential.
 #[cfg(feature = "host")]
