@@ -3,6 +3,7 @@
 usage: sasl_logins.py BOOTSTRAP TOPIC PROTOCOL CA_FILE
 """
 
+import io
 import logging
 import sys
 import time
@@ -50,24 +51,32 @@ def with_librdkafka(mechanism: str, password: str) -> str:
 
 def with_kafka_python(mechanism: str, password: str) -> str:
     """Produces a record. Returns "delivered" or the authentication error."""
-    try:
-        producer = kafka.KafkaProducer(
-            bootstrap_servers=BOOTSTRAP,
-            security_protocol=PROTOCOL,
-            ssl_cafile=CA_FILE,
-            sasl_mechanism=mechanism,
-            sasl_plain_username="alice",
-            sasl_plain_password=password,
-        )
+    # This client only logs a rejected login, and retries until its bootstrap timeout.
+    log = io.StringIO()
+    logging.getLogger("kafka").handlers = [logging.StreamHandler(log)]
+    deadline = time.monotonic() + TIMEOUT
+    timeout_ms = 1000
+    while "SaslAuthenticationFailed" not in log.getvalue() and time.monotonic() < deadline:
+        try:
+            producer = kafka.KafkaProducer(
+                bootstrap_servers=BOOTSTRAP,
+                bootstrap_timeout_ms=timeout_ms,
+                security_protocol=PROTOCOL,
+                ssl_cafile=CA_FILE,
+                sasl_mechanism=mechanism,
+                sasl_plain_username="alice",
+                sasl_plain_password=password,
+            )
+        except kafka.errors.KafkaTimeoutError:
+            timeout_ms *= 2
+            continue
         producer.send(TOPIC, b"x").get(TIMEOUT)
         producer.close()
-    except kafka.errors.SaslAuthenticationFailedError as error:
-        return str(error)
-    return "delivered"
+        return "delivered"
+    return log.getvalue()
 
 
 def main() -> None:
-    logging.disable()
     for produce in (with_librdkafka, with_kafka_python):
         for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
             for password, expected in (("alice-secret", "delivered"), ("x", rejection(mechanism))):
