@@ -11,7 +11,8 @@ use protocol::messages::{
 };
 use protocol::{ApiKey, Request, RequestBody, ResponseBody};
 use testkit_client::{
-    Client, CoordinatorType, describe_quorum_request, find_coordinator_request, metadata_request,
+    Client, ClientSecurity, CoordinatorType, describe_quorum_request, find_coordinator_request,
+    metadata_request,
 };
 
 use crate::error::{check, check_with, is_retriable, transient};
@@ -50,6 +51,7 @@ pub(crate) struct Cluster {
     /// The bootstrap servers, followed by the brokers seen since.
     bootstrap: Vec<String>,
     is_local_default: bool,
+    security: ClientSecurity,
     client_id: String,
     /// `request.timeout.ms`: the limit of one attempt.
     pub(crate) request_timeout: Duration,
@@ -71,10 +73,10 @@ impl Cluster {
         let servers = properties.text("bootstrap.servers");
         ensure!(servers.is_some() || context.defaults_to_local, "--bootstrap-server is required");
         let default_ms = if servers.is_some() { 60_000 } else { LOCAL_TIMEOUT_MS };
-        properties.choice("security.protocol", &["PLAINTEXT"])?;
         Ok(Cluster {
             bootstrap: bootstrap_addresses(servers.unwrap_or(LOCAL_CLUSTER))?,
             is_local_default: servers.is_none(),
+            security: ClientSecurity::from_properties(&properties.0)?,
             client_id: properties.text("client.id").unwrap_or("adminclient-1").to_owned(),
             request_timeout: properties.millis("request.timeout.ms", 30_000)?,
             timeout: properties.millis("default.api.timeout.ms", default_ms)?,
@@ -234,7 +236,8 @@ impl Cluster {
         let served =
             served.with_context(|| format!("{address} does not support {}", key.name()))?;
         let version = served.max_version.min(newest_version(key));
-        let result = action(&mut connection.client, version);
+        let client = &mut connection.client;
+        let result = client.renew_session().and_then(|()| action(client, version));
         result.with_context(|| format!("{} to {address}", key.name())).map_err(classify)?;
         self.connections.insert(slot, connection);
         Ok(())
@@ -244,7 +247,8 @@ impl Cluster {
         // A broker that does not respond must leave time to try the others.
         let usual = self.request_timeout.min(self.timeout / 2).max(Duration::from_secs(1));
         let timeout = if is_rebalance { REBALANCE_TIMEOUT } else { usual };
-        let mut client = Client::connect(address, timeout)?.with_client_id(&self.client_id);
+        let mut client =
+            Client::connect_with(address, timeout, &self.security)?.with_client_id(&self.client_id);
         let versions = client.call(3, api_versions_request()).with_context(|| {
             format!("{address} is starting, or security.protocol does not match its listener")
         })?;

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::{BrokerConfig, merge};
-use broker::host::{INITIAL_VOTERS_FILE, reject_kafka_data};
+use broker::host::{INITIAL_VOTERS_FILE, reject_kafka_data, write_bootstrap_credentials};
 use clap::{ArgGroup, Args, Subcommand};
 use protocol::Uuid;
-use storage::checkpoint::read_meta_properties;
+use storage::checkpoint::{META_PROPERTIES, read_meta_properties};
 use storage::{Identity, LogDir, RealDisk};
 
 use crate::invocation::Context;
@@ -54,6 +54,9 @@ struct FormatOptions {
     /// Skip directories that are already formatted
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
+    /// A user to create with the cluster (repeatable)
+    #[arg(short = 'S', long, value_name = "SCRAM-SHA-256=[name=USER,password=TEXT]")]
+    add_scram: Vec<String>,
     /// Make this controller the only initial voter
     #[arg(short, long, group = "quorum")]
     standalone: bool,
@@ -134,20 +137,18 @@ fn format(options: &FormatOptions, out: &mut dyn Write) -> Result<()> {
     }
     let identity = Identity { cluster_id: cluster_id.clone(), node_id: config.node_id };
     for dir in dirs {
-        let (mut kind, mut id) = ("data", random_uuid());
-        // These files come first, so that a directory that counts as formatted is complete.
-        if dir == config.log.metadata_dir {
+        let is_metadata_dir = dir == config.log.metadata_dir;
+        let id = voter_directory_id.filter(|_| is_metadata_dir).unwrap_or_else(random_uuid);
+        let _lock = LogDir::open(&RealDisk, &dir, &identity, id)?;
+        let mut kind = "data";
+        if is_metadata_dir {
             kind = if voters.is_some() { "dynamic metadata voter" } else { "metadata" };
-            id = voter_directory_id.unwrap_or(id);
-            std::fs::create_dir_all(&dir)
-                .with_context(|| format!("cannot create {}", dir.display()))?;
-            if let Some(voters) = &voters {
-                let path = dir.join(INITIAL_VOTERS_FILE);
-                std::fs::write(&path, voters)
-                    .with_context(|| format!("cannot write {}", path.display()))?;
+            if let Err(error) = write_bootstrap(&dir, &options.add_scram, voters.as_deref()) {
+                // Otherwise `--ignore-formatted` would skip the incomplete directory next time.
+                std::fs::remove_file(dir.join(META_PROPERTIES))?;
+                return Err(error);
             }
         }
-        LogDir::open(&RealDisk, &dir, &identity, id)?;
         let path = dir.display();
         writeln!(
             out,
@@ -155,6 +156,14 @@ fn format(options: &FormatOptions, out: &mut dyn Write) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// Stores what the first controller needs to found the cluster.
+fn write_bootstrap(dir: &Path, add_scram: &[String], voters: Option<&str>) -> Result<()> {
+    write_bootstrap_credentials(dir, add_scram).context("--add-scram")?;
+    let Some(voters) = voters else { return Ok(()) };
+    let path = dir.join(INITIAL_VOTERS_FILE);
+    std::fs::write(&path, voters).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The voters as `ID@HOST:PORT,...`, and the directory id that the options give this node.

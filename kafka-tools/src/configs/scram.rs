@@ -9,7 +9,7 @@ use protocol::messages::alter_user_scram_credentials_request::{
 };
 use protocol::messages::describe_user_scram_credentials_request::UserName;
 use protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
-use security::scram::ScramMechanism;
+use security::scram::{ScramMechanism, random_salt};
 
 use super::Changes;
 use crate::cluster::{Cluster, Target};
@@ -62,7 +62,7 @@ pub(super) fn alter(cluster: &mut Cluster, user: &str, changes: &Changes) -> Res
         let mut request = AlterUserScramCredentialsRequest::default();
         if let Some(value) = value {
             let (iterations, password) = parse_credential(value).context(key.clone())?;
-            let salt = rand::random::<[u8; 32]>().to_vec();
+            let salt = random_salt();
             let salted = mechanism.salt_password(password, &salt, iterations);
             request.upsertions.push(ScramCredentialUpsertion {
                 name,

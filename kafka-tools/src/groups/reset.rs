@@ -252,7 +252,9 @@ fn read_csv(path: &Path) -> Result<Vec<Row>> {
 
 /// Only a group id can contain a comma, so fields are split off from the right.
 fn parse_csv(text: &str) -> Result<Vec<Row>> {
-    let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    ensure!(!text.trim().is_empty(), "the file is empty");
+    let lines = (1..).zip(text.split(['\n', '\r']));
     let rows = lines.filter(|(_, line)| !line.trim().is_empty()).map(|(number, line)| {
         let mut fields = line.rsplitn(4, ',').map(|field| field.trim().trim_matches('"'));
         let mut row = || {
@@ -287,6 +289,8 @@ mod tests {
             offset,
         };
         assert_eq!(rows, [row(None, 0, 5), row(Some("a,b"), 1, 6)]);
+        assert_eq!(parse_csv("t,0,5\rt,1,6").unwrap(), [row(None, 0, 5), row(None, 1, 6)]);
+        assert!(parse_csv("\n").is_err());
         assert!(parse_csv("t,0,5\nt;0;5").unwrap_err().to_string().starts_with("line 2"));
     }
 }

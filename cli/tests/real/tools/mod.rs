@@ -1,6 +1,7 @@
 //! The Kafka-style tools against real nodes.
 
 mod consumers;
+mod secure;
 mod startup;
 mod transcript;
 
