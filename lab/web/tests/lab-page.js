@@ -71,7 +71,7 @@ export class LabPage {
 
   /** Steps forward until the locator matches something. */
   async stepUntil(locator) {
-    for (let steps = 0; steps < 50 && (await locator.count()) === 0; steps++) {
+    for (let steps = 0; steps < 120 && (await locator.count()) === 0; steps++) {
       await this.page.keyboard.press("ArrowRight");
       await this.idle();
     }

@@ -14,8 +14,8 @@ export const SITE = process.env.HIGHWATER_SITE ?? join(ROOT, "target/site");
 
 /** Uses $CHROMIUM or the Chromium on PATH, and otherwise Playwright's own. */
 export function launchOptions() {
-  const candidates = process.env.PATH.split(delimiter).map((directory) =>
-    join(directory, "chromium"),
+  const candidates = ["chromium-headless-shell", "chromium"].flatMap((name) =>
+    process.env.PATH.split(delimiter).map((directory) => join(directory, name)),
   );
   return {
     executablePath: process.env.CHROMIUM ?? candidates.find(existsSync),

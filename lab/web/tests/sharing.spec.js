@@ -52,8 +52,7 @@ test("an export passes `scenario run`, and opens again", async ({ lab, page, sim
   await lab.click("New");
   await expect(lab.counter("lost")).toHaveText("0");
   await lab.openFile("again.yaml", readFileSync(path));
-  await lab.menu(lab.button("1×"), "10×");
-  await expect(lab.record(1, /doomed.*truncated, acknowledged, lost/)).toBeVisible();
+  await lab.stepUntil(lab.record(1, /doomed.*truncated, acknowledged, lost/));
 });
 
 test("markup in values, titles and lesson text stays text", async ({ lab, page, simulator }) => {

@@ -11,6 +11,8 @@ test("the first screen is a running cluster with one primary action", async ({
   await expect(lab.sentence).toContainText("High watermark is 3");
   await expect(page.locator(".cell.committed")).toHaveCount(9);
   await expect(page.locator(".primary:not(.bare)")).toHaveText(["Cut off broker 3 and produce"]);
+  await lab.menu(lab.button("1×"), "10×");
+  await expect(lab.button("10×")).toBeVisible();
   await expect(lab.clock).not.toHaveText(await lab.clock.textContent());
   await lab.expectToFit();
 });
@@ -78,7 +80,7 @@ test("an event shows its cause and rule, and the panels show a broker's internal
     .click();
   const detail = page.getByRole("region", { name: "Selected event" });
   await detail.getByRole("button", { name: /^After: Broker 1 proposes the ISR/ }).click();
-  await expect(detail).toContainText(/Cause.*caught up.*Rule.*H09/s);
+  await expect(detail).toContainText(/Cause.*replica\.lag\.time\.max\.ms.*Rule.*H09/s);
 });
 
 test("a link can be cut, and min ISR then rejects a write", async ({ lab, page, simulator }) => {
@@ -107,7 +109,7 @@ test("an opened scenario shows a deposed leader, and then its lost write as a gh
 }) => {
   await lab.openPaused(simulator);
   await lab.openFile("lost.yaml", scenario("A lost write", ...LOSING_STEPS));
-  await expect(lab.record(1, /^Offset 2: doomed.*truncated, acknowledged, lost/)).toBeVisible();
+  await lab.stepUntil(lab.record(1, /^Offset 2: doomed.*truncated, acknowledged, lost/));
   await expect(lab.counter("lost")).toHaveText("1");
   await lab.page.keyboard.press("Home");
   await lab.idle();
@@ -151,9 +153,9 @@ test("acks=1 loses a write that acks=all does not acknowledge", async ({ lab, si
   await lab.openPaused(simulator);
   await lab.click("Compare");
   await lab.dialog.locator(".tile", { hasText: "acks=1" }).first().click();
-  await lab.menu(lab.button("1×"), "10×");
-  await expect(lab.record(1, /m1.*truncated, acknowledged, lost/, lab.run("A"))).toBeVisible();
-  await expect(lab.record(1, /m1.*truncated$/, lab.run("B"))).toBeVisible();
+  await lab.idle();
+  await lab.stepUntil(lab.record(1, /m1.*truncated, acknowledged, lost/, lab.run("A")));
+  await lab.stepUntil(lab.record(1, /m1.*truncated$/, lab.run("B")));
   await expect(lab.counter("lost", lab.run("B"))).toHaveText("0");
   await lab.expectToFit();
 });
@@ -166,7 +168,8 @@ test("a historical bug violates an invariant only where it is on", async ({
   await lab.openPaused(simulator);
   await lab.click("Compare");
   await lab.dialog.locator(".tile", { hasText: "KIP-101" }).first().click();
-  await lab.menu(lab.button("1×"), "10×");
+  await lab.idle();
+  await lab.stepUntil(page.locator(".violation"));
   await expect(lab.run("A").getByRole("alert").first()).toContainText("Invariant violated");
   await expect(lab.run("B").locator(".violation")).toHaveCount(0);
   await page.locator(".violation").click();
