@@ -88,8 +88,8 @@ export function headerView() {
     h(
       "p.run-title",
       { title: run.description },
-      !lesson && run.title,
-      !lesson && run.description && ` · ${run.description}`,
+      !lesson && !can("follow") && run.title,
+      !lesson && !can("follow") && run.description && ` · ${run.description}`,
     ),
     state.panes.length === 1 && run.bugs.map((bug) => badge(`Bug: ${bug}`, "danger", "danger")),
     state.lesson &&
@@ -202,17 +202,28 @@ function showComparisons() {
         button(
           `acks=${acks}`,
           choose(() => vary({ acks })),
-          { kind: "small" },
         ),
       ),
-      state.hello?.bugs.map(({ name, origin, summary }) => {
-        const on = !bugs.includes(name);
-        return button(
-          `${on ? "With" : "Without"} ${name}`,
-          choose(() => vary({ bug: name, on })),
-          { kind: "small", title: `${summary} (${origin})` },
-        );
-      }),
+    ),
+    h(
+      "details.bugs",
+      {},
+      h("summary", {}, "With a historical bug on or off"),
+      h(
+        "div.tiles",
+        {},
+        state.hello?.bugs.map(({ name, origin, summary }) => {
+          const on = !bugs.includes(name);
+          const entry = {
+            title: `${on ? "With" : "Without"} ${name}`,
+            summary: `${origin}: ${summary}`,
+          };
+          return tile(
+            entry,
+            choose(() => vary({ bug: name, on })),
+          );
+        }),
+      ),
     ),
   ];
   update({ dialog: { title: "Compare two runs", kind: "wide", body } });

@@ -37,9 +37,9 @@ export function paneView(pane, index) {
     h(
       "div.sheet",
       {},
-      h("div.facts", {}, facts(frame), counters(frame)),
+      frame.partition && h("div.facts", {}, facts(frame), counters(frame)),
       boardView(pane),
-      h("div.sheet-foot", {}, faults(pane), legend()),
+      h("div.sheet-foot", {}, faults(pane), frame.partition && legend()),
     ),
   );
 }
