@@ -93,6 +93,8 @@ test("a link can be cut, and min ISR then rejects a write", async ({ lab, page, 
   await lab.menu(lab.broker(2).locator(".link"), "Cut the link");
   await lab.produce("one", "1");
   await lab.stepUntil(lab.broker(2).filter({ hasText: "In ELR" }));
+  // The leader accepts writes until it has learned the controller's decision.
+  await lab.stepUntil(page.locator(".state", { hasNotText: "proposed" }));
   await lab.produce("all");
   await lab.stepUntil(page.locator(".producer", { hasText: "NOT_ENOUGH_REPLICAS" }));
 
