@@ -48,10 +48,16 @@ function jump(page, fraction) {
   }, fraction);
 }
 
-async function openScenario(topic, steps) {
+async function openScenario(brokers, topic, steps) {
   const lab = await newLab();
   await lab.openPaused(server.url);
-  const text = JSON.stringify({ version: 1, title: "Measurement", topics: { t: topic }, steps });
+  const text = JSON.stringify({
+    version: 1,
+    title: "Measurement",
+    cluster: { brokers, controllers: 1 },
+    topics: { t: topic },
+    steps,
+  });
   await lab.page
     .locator("#file")
     .setInputFiles({ name: "measure.yaml", mimeType: "text/plain", buffer: Buffer.from(text) });
@@ -102,7 +108,8 @@ try {
     { produce: { topic: "t", values: [`v${index}`] } },
     { sleep: 100 },
   ]);
-  const long = await openScenario({ replicas: [[1, 2, 3]] }, writes.flat());
+  // Many followers make many events within the limits of one run.
+  const long = await openScenario(12, { replication_factor: 12 }, writes.flat());
   let run;
   do run = await runOn(long.page, 60);
   while (run.event_count < EVENTS && run.open_ended);
@@ -119,7 +126,7 @@ try {
   );
   await long.page.close();
 
-  const wide = await openScenario({ partitions: PARTITIONS }, writes.slice(0, 6).flat());
+  const wide = await openScenario(3, { partitions: PARTITIONS }, writes.slice(0, 6).flat());
   await runOn(wide.page, 2);
   await report("Step back, 1,000 partitions", 15, () => keyPress(wide.page, "ArrowLeft"));
   await wide.click("t-0");
