@@ -133,7 +133,7 @@ impl Secured {
             std::fs::write(&file, lines.concat()).expect("written");
             let mut command = match setup.is_kafka {
                 true => format_kafka(&file),
-                false => format_highwater(Path::new(&settings["log.dirs"]), node),
+                false => format_highwater(Path::new(&settings["log.dirs"]), &settings["node.id"]),
             };
             command.arg(file).envs(setup.variables.iter().copied());
             secured.commands.insert(node, command);
@@ -257,7 +257,7 @@ impl Secured {
     }
 }
 
-fn format_highwater(dir: &Path, node: i32) -> Command {
+fn format_highwater(dir: &Path, node: &str) -> Command {
     const FILE: &str = "__cluster_metadata-0/initial-scram-users";
     // Deriving the credentials is slow in a debug build.
     static USERS_FILE: LazyLock<Vec<u8>> = LazyLock::new(|| {
