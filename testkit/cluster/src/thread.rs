@@ -1,6 +1,8 @@
 //! An in-process node with its own runtime, so that it can be killed and frozen independently.
 
 use std::collections::BTreeMap;
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +14,8 @@ use crate::task::{NodeTask, POLL_INTERVAL, Phase};
 
 /// Time allowed for a kill or a freeze to take effect.
 const FAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time allowed for a killed node to release its directories.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node running on a single-worker runtime in this process. Dropping it kills the node.
 ///
@@ -27,6 +31,8 @@ pub struct NodeThread {
     /// `None` once the node is being killed.
     runtime: Option<Runtime>,
     task: NodeTask,
+    /// The directories that the node locks.
+    dirs: Vec<PathBuf>,
     /// Present while frozen. Dropping it unblocks the worker.
     gate: Option<mpsc::Sender<()>>,
 }
@@ -42,8 +48,9 @@ impl NodeThread {
 
     pub(crate) fn spawn(config: BrokerConfig, cluster_id: &str) -> Result<NodeThread> {
         let runtime = single_worker_runtime(&format!("node-{}", config.node_id))?;
+        let dirs = config.log.dirs.iter().chain([&config.log.metadata_dir]).cloned().collect();
         let task = NodeTask::spawn(&runtime, config, cluster_id);
-        Ok(NodeThread { runtime: Some(runtime), task, gate: None })
+        Ok(NodeThread { runtime: Some(runtime), task, dirs, gate: None })
     }
 
     /// Whether the node is running. A frozen node counts as running.
@@ -69,6 +76,12 @@ impl NodeThread {
                 Instant::now() < deadline,
                 "killed node is still alive after {FAULT_TIMEOUT:?}"
             );
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        // Another thread may still be dropping the broker. A node that failed to start never had
+        // the locks, so a timeout is not an error.
+        let deadline = Instant::now() + UNLOCK_TIMEOUT;
+        while self.dirs.iter().any(|dir| is_locked(dir)) && Instant::now() < deadline {
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
@@ -126,6 +139,15 @@ impl Drop for NodeThread {
     fn drop(&mut self) {
         self.shut_down_runtime();
     }
+}
+
+fn is_locked(dir: &Path) -> bool {
+    File::open(dir.join(".lock")).is_ok_and(|file| {
+        let result = file.try_lock();
+        // Closing is not enough if a child process that is being spawned has inherited the file.
+        let _ = file.unlock();
+        matches!(result, Err(TryLockError::WouldBlock))
+    })
 }
 
 pub(crate) fn single_worker_runtime(name: &str) -> std::io::Result<Runtime> {
