@@ -17,6 +17,9 @@ use super::close_reason::CloseReason;
 use super::connection::Connection;
 use super::writer::Sent;
 
+/// The pause between the response to a failed login and closing the connection.
+const CLOSE_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
+
 /// Who the client of a connection is.
 pub(super) struct Identity {
     /// Anonymous until SASL completes.
@@ -70,6 +73,8 @@ impl Connection {
                         // The cause is logged even if the client has gone.
                         let _ = self.send_sasl(response).await;
                     }
+                    // kafka-python discards a response that it reads together with the close.
+                    let _ = self.unless_stopped(tokio::time::sleep(CLOSE_DELAY)).await;
                     return Err(CloseReason::Unauthenticated(cause));
                 }
             }
