@@ -13,6 +13,8 @@ use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::{RequestBody, ResponseBody};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::system::System;
+
 /// Position of the correlation id in a frame, after the size, API key and version.
 const CORRELATION_AT: usize = 4 + 2 + 2;
 /// Initial size of the receive buffer.
@@ -22,10 +24,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Checks a response, optionally replaces the next request, and returns the payload size in bytes.
 pub type OnResponse = Box<dyn FnMut(ResponseBody, &mut Vec<u8>) -> Result<usize>>;
 
-/// A connection that repeats one request.
+/// A connection that repeats one request, or several in turn.
 pub struct Connection {
     stream: TcpStream,
     request: Vec<u8>,
+    /// The other requests of the rotation, next one first.
+    rotation: VecDeque<Vec<u8>>,
     api_key: protocol::ApiKey,
     version: i16,
     depth: usize,
@@ -46,6 +50,8 @@ pub struct Outcome {
     pub responses: u64,
     /// Payload bytes transferred.
     pub bytes: u64,
+    /// CPU time of all nodes during the measurement.
+    pub cpu: Duration,
     /// Round-trip time of each request.
     latencies: Vec<Duration>,
 }
@@ -95,6 +101,7 @@ impl Connection {
         Ok(Connection {
             stream,
             request: frame(version, body)?,
+            rotation: VecDeque::new(),
             api_key: body.api_key(),
             version,
             depth,
@@ -106,12 +113,21 @@ impl Connection {
         })
     }
 
+    /// Adds a request of the same API to the rotation.
+    pub fn rotate_with(&mut self, body: &RequestBody) -> Result<()> {
+        self.rotation.push_back(frame(self.version, body)?);
+        Ok(())
+    }
+
     /// Writes until the pipeline or the socket buffer is full.
     fn send(&mut self) -> Result<()> {
         loop {
             let done = match self.sending {
                 Some(done) => done,
                 None if self.in_flight.len() < self.depth => {
+                    if let Some(next) = self.rotation.pop_front() {
+                        self.rotation.push_back(std::mem::replace(&mut self.request, next));
+                    }
                     self.correlation_id = self.correlation_id.wrapping_add(1);
                     let id = self.correlation_id.to_be_bytes();
                     self.request[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&id);
@@ -167,6 +183,7 @@ impl Connection {
 
 /// Applies load for `duration`, after an unmeasured warm-up.
 pub fn run(
+    system: &System,
     mut connections: Vec<Connection>,
     warm_up: Duration,
     duration: Duration,
@@ -174,9 +191,10 @@ pub fn run(
     let mut discarded = Outcome::default();
     drive(&mut connections, warm_up, &mut discarded)?;
     let mut outcome = Outcome::default();
-    let started = Instant::now();
+    let (cpu, started) = (system.cpu_time()?, Instant::now());
     drive(&mut connections, duration, &mut outcome)?;
     outcome.took = started.elapsed();
+    outcome.cpu = system.cpu_time()?.saturating_sub(cpu);
     Ok(outcome)
 }
 

@@ -13,11 +13,15 @@ pub fn print() {
         .and_then(|line| line.split_whitespace().next()?.parse().ok())
         .unwrap_or(0);
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let command = match arguments.split_first() {
+        Some((first, flags)) if first == "compare" => format!("bench/run {}", flags.join(" ")),
+        _ => format!("cargo run --release -p bench -- {}", arguments.join(" ")),
+    };
     println!(
         "machine: {cores} cores, {:.0} GB, {model}; clients and all nodes on it",
         memory_kb as f64 / 1024.0 / 1024.0
     );
-    println!("command: cargo run --release -p bench -- {}", arguments.join(" "));
+    println!("command: {}", command.trim_end());
 }
 
 /// The load averages over one, five and fifteen minutes.

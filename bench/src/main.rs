@@ -1,6 +1,11 @@
 //! The benchmark program. `docs/performance.md` has its commands and current results.
 
+// Some shared code is used only by the subcommands that need Linux to compile.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))]
+
 mod cluster;
+#[cfg(target_os = "linux")]
+mod compare;
 mod disk;
 mod failover;
 #[cfg(target_os = "linux")]
@@ -21,6 +26,9 @@ use clap::Parser;
 enum Command {
     /// Startup, idle cost, produce, fetch, groups and failover on three nodes
     Cluster(cluster::Options),
+    /// Highwater against a warm Kafka, in interleaved rounds; takes about 16 minutes
+    #[cfg(target_os = "linux")]
+    Compare(compare::Options),
     /// Delays of unrelated requests during slow syncs and mass log creation
     Disk(disk::Options),
     /// Failover and ISR shrink times with `--preset fast`, and its stability under CPU load
@@ -46,6 +54,8 @@ fn main() -> Result<()> {
         Command::Cluster(options) => cluster::run(&options)?,
         #[cfg(target_os = "linux")]
         Command::Fetch(options) => fetch::run(&options)?,
+        #[cfg(target_os = "linux")]
+        Command::Compare(options) => compare::run(&options)?,
         Command::Disk(options) => disk::run(&options)?,
         Command::Failover(options) => failover::run(&options)?,
         Command::Partitions(options) => partitions::run(&options)?,

@@ -3,17 +3,18 @@
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::messages::{CreateTopicsRequest, DescribeQuorumRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use testkit::client::Client;
-use testkit::real::{find_binary, free_port_range};
+use testkit::client::{Client, delete_topics_request, metadata_request};
+use testkit::real::{ExitGuard, find_binary, free_port_range};
 
 use crate::machine;
 use crate::table::Column;
@@ -22,6 +23,8 @@ use crate::table::Column;
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Pause between retries.
 const PAUSE: Duration = Duration::from_millis(2);
+
+pub const KAFKA_NAME: &str = "Apache Kafka 4.4.0";
 
 /// Which systems to measure.
 #[derive(clap::Args)]
@@ -32,6 +35,13 @@ pub struct Selection {
     /// Measure only Kafka
     #[arg(long, requires = "kafka")]
     no_highwater: bool,
+    #[command(flatten)]
+    programs: Programs,
+}
+
+/// The programs that start each system.
+#[derive(clap::Args)]
+pub struct Programs {
     /// The binary to measure [default: HIGHWATER_BIN, or the one from the same build]. Extra
     /// arguments for its `up` command are read from HIGHWATER_UP
     #[arg(long, value_name = "BINARY")]
@@ -39,6 +49,18 @@ pub struct Selection {
     /// The Kafka launcher [default: REFKAFKA, or tools/reference-kafka/refkafka]
     #[arg(long, value_name = "SCRIPT")]
     refkafka: Option<PathBuf>,
+}
+
+impl Programs {
+    pub fn highwater(&self) -> Result<PathBuf> {
+        self.highwater.clone().map_or_else(find_binary, Ok)
+    }
+
+    pub fn refkafka(&self) -> PathBuf {
+        let bundled = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/reference-kafka/refkafka");
+        let default = || std::env::var_os("REFKAFKA").unwrap_or(bundled.into()).into();
+        self.refkafka.clone().unwrap_or_else(default)
+    }
 }
 
 impl Selection {
@@ -55,14 +77,11 @@ impl Selection {
         };
         let mut columns = Vec::new();
         if !self.no_highwater {
-            let binary = self.highwater.clone().map_or_else(find_binary, Ok)?;
-            columns.push(run("Highwater", System::highwater(&binary, nodes)?)?);
+            let binary = self.programs.highwater()?;
+            columns.push(run("Highwater", System::highwater(&binary, nodes, &[])?)?);
         }
         if self.kafka {
-            let bundled = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/reference-kafka/refkafka");
-            let default = || std::env::var_os("REFKAFKA").unwrap_or(bundled.into()).into();
-            let script = self.refkafka.clone().unwrap_or_else(default);
-            columns.push(run("Apache Kafka 4.4.0", System::kafka(&script, nodes)?)?);
+            columns.push(run(KAFKA_NAME, System::kafka(&self.programs.refkafka(), nodes, &[])?)?);
         }
         Ok(columns)
     }
@@ -75,6 +94,10 @@ pub struct System {
     pub ports: Vec<u16>,
     launcher: Child,
     pids: Pids,
+    /// When the launcher printed its `ready` line.
+    ready: Arc<OnceLock<Instant>>,
+    /// Kills the nodes, which may be paused, if the benchmark is interrupted.
+    guard: Option<ExitGuard>,
     data: TempDir,
 }
 
@@ -86,48 +109,54 @@ enum Pids {
 }
 
 impl System {
-    /// Launches `nodes` combined nodes with default settings, without waiting for them.
-    pub fn highwater(binary: &Path, nodes: usize) -> Result<System> {
+    /// Launches `nodes` combined nodes without waiting for them. `flags` are passed to `up`.
+    pub fn highwater(binary: &Path, nodes: usize, flags: &[&str]) -> Result<System> {
         let data = tempfile::tempdir()?;
         let directory = data.path();
         let first = free_port_range(2 * nodes as u16)?;
         let mut command = Command::new(binary);
         command.args(["up", "--processes", "--quiet", "--port", &first.to_string()]);
-        command.arg("--data").arg(directory);
+        command.arg("--data").arg(directory).args(flags);
         command.args(std::env::var("HIGHWATER_UP").unwrap_or_default().split_whitespace());
         command.arg(format!("--brokers={nodes}")).stdin(Stdio::null()).stdout(Stdio::piped());
         let started = Instant::now();
         let mut launcher =
             command.spawn().with_context(|| format!("cannot run {}", binary.display()))?;
-        let output = launcher.stdout.take().context("the output is piped")?;
-        let (channel, pids) = mpsc::channel();
-        std::thread::spawn(move || read_pids(BufReader::new(output), nodes, &channel));
-        let pids = Pids::Printed(pids, Vec::new());
-        Ok(System { started, ports: ports(first, nodes), launcher, pids, data })
+        let ready = Arc::default();
+        let pids = Pids::Printed(follow_output(&mut launcher, nodes, &ready)?, Vec::new());
+        Ok(System { started, ports: ports(first, nodes), launcher, pids, ready, guard: None, data })
     }
 
     /// Formats and launches `nodes` Kafka nodes. Formatting does not count as startup time.
-    pub fn kafka(script: &Path, nodes: usize) -> Result<System> {
+    pub fn kafka(script: &Path, nodes: usize, flags: &[&str]) -> Result<System> {
         let data = tempfile::tempdir()?;
         let directory = data.path();
         let first = free_port_range(2 * nodes as u16)?;
         let up = || {
             let mut command = Command::new(script);
-            command.args(["up", "--port", &first.to_string(), "--dir"]).arg(directory);
+            command.args(["up", "--port", &first.to_string(), "--dir"]).arg(directory).args(flags);
             command.arg(format!("--brokers={nodes}")).stdin(Stdio::null()).stdout(Stdio::null());
             command
         };
         let formatted = up().arg("--no-start").status().context("refkafka cannot be run")?;
         ensure!(formatted.success(), "refkafka could not format: {formatted}");
         let started = Instant::now();
-        let launcher = up().spawn()?;
-        let pids = Pids::Files;
-        Ok(System { started, ports: ports(first, nodes), launcher, pids, data })
+        let mut launcher = up().stdout(Stdio::piped()).spawn()?;
+        let (ready, pids) = (Arc::default(), Pids::Files);
+        follow_output(&mut launcher, nodes, &ready)?;
+        Ok(System { started, ports: ports(first, nodes), launcher, pids, ready, guard: None, data })
     }
 
     /// When the processes were started.
     pub fn started(&self) -> Instant {
         self.started
+    }
+
+    /// Waits for the launcher's `ready` line and returns the time from the start to that line.
+    pub fn time_to_ready(&self) -> Result<Duration> {
+        retry(self.started + TIMEOUT, "the `ready` line", || {
+            Ok(*self.ready.get().context("the launcher has not printed it")? - self.started)
+        })
     }
 
     /// The client address of a node.
@@ -156,12 +185,43 @@ impl System {
             *known =
                 channel.recv_timeout(TIMEOUT).context("the launcher printed no process ids")?;
         }
-        self.pids().map(|_| ())
+        let pids: Vec<String> = self.pids()?.iter().map(u32::to_string).collect();
+        let script = format!("kill -KILL {}; sleep 1; rm -rf -- \"$1\"", pids.join(" "));
+        self.guard = Some(ExitGuard::new(&script, &[self.data.path().as_os_str()]));
+        Ok(())
+    }
+
+    /// The CPU time of all nodes.
+    pub fn cpu_time(&self) -> Result<Duration> {
+        self.pids()?.into_iter().map(machine::cpu_time).sum()
+    }
+
+    /// Waits until the nodes together use less than a quarter of a core, for at most `limit`.
+    pub fn settle(&self, limit: Duration) -> Result<()> {
+        let (window, deadline) = (limit / 10, Instant::now() + limit);
+        while Instant::now() < deadline {
+            let before = self.cpu_time()?;
+            std::thread::sleep(window);
+            if self.cpu_time()?.saturating_sub(before) < window / 4 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a signal to a node.
+    pub fn signal(&self, node: usize, signal: Signal) -> Result<()> {
+        kill(self.pids()?[node - 1], signal)
+    }
+
+    /// Sends a signal to every node.
+    pub fn signal_all(&self, signal: Signal) -> Result<()> {
+        self.pids()?.into_iter().try_for_each(|pid| kill(pid, signal))
     }
 
     /// Sends SIGKILL to a node.
     pub fn kill(&self, node: usize) -> Result<()> {
-        kill(self.pids()?[node - 1], Signal::KILL)
+        self.signal(node, Signal::KILL)
     }
 
     /// Connects to a node.
@@ -208,6 +268,30 @@ impl System {
             })?;
         }
         Ok(leaders)
+    }
+
+    /// Deletes a topic and waits until every node has removed its files.
+    pub fn delete_topic(&self, topic: &str) -> Result<()> {
+        let response = self.client(1)?.call(5, delete_topics_request(&[topic]))?;
+        let error = response.responses.first().context("no topic in the response")?.error_code;
+        ensure!(error == 0, "deleting {topic} failed with error {error}");
+        let prefix = format!("{topic}-");
+        retry(Instant::now() + TIMEOUT, "the deleted topic's files to be removed", || {
+            std::thread::sleep(Duration::from_millis(50));
+            for node in 1..=self.ports.len() {
+                for entry in std::fs::read_dir(self.data.path().join(format!("node{node}/data")))? {
+                    let name = entry?.file_name();
+                    ensure!(!name.to_string_lossy().starts_with(&prefix), "{name:?} remains");
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Writes out the file system's dirty pages, so that no writeback runs during a measurement.
+    #[cfg(target_os = "linux")]
+    pub fn flush(&self) -> Result<()> {
+        Ok(rustix::fs::syncfs(std::fs::File::open(self.data.path())?)?)
     }
 
     /// The first segment of partition 0 on node 1.
@@ -273,16 +357,23 @@ pub fn retry<T>(
 
 /// The leader of each partition; an error while one is missing.
 pub fn leaders_seen_by(client: &mut Client, topic: &str, partitions: i32) -> Result<Vec<usize>> {
-    let metadata = client.metadata()?;
-    let known = metadata.topics.iter().find(|known| known.name.as_deref() == Some(topic));
     let mut leaders = vec![0; usize::try_from(partitions)?];
-    for partition in &known.with_context(|| format!("no topic {topic}"))?.partitions {
+    for partition in partitions_seen_by(client, topic)? {
         if partition.leader_id > 0 {
             leaders[partition.partition_index as usize] = partition.leader_id as usize;
         }
     }
     ensure!(!leaders.contains(&0), "a partition of {topic} has no leader");
     Ok(leaders)
+}
+
+/// The metadata of a topic's partitions, in no particular order.
+pub fn partitions_seen_by(
+    client: &mut Client,
+    topic: &str,
+) -> Result<Vec<MetadataResponsePartition>> {
+    let known = client.call(12, metadata_request(Some(&[topic])))?.topics.pop();
+    Ok(known.with_context(|| format!("no topic {topic}"))?.partitions)
 }
 
 fn ports(first: u16, nodes: usize) -> Vec<u16> {
@@ -296,8 +387,26 @@ fn pid_of_file(directory: &Path, node: usize) -> Result<u32> {
     Ok(text.trim().parse()?)
 }
 
-/// Parses lines of the form `node 1 pid 123 port 9092`.
-fn read_pids(output: impl BufRead, nodes: usize, channel: &mpsc::Sender<Vec<u32>>) {
+/// Reads the launcher's output in a thread. The channel receives the process ids.
+fn follow_output(
+    launcher: &mut Child,
+    nodes: usize,
+    ready: &Arc<OnceLock<Instant>>,
+) -> Result<mpsc::Receiver<Vec<u32>>> {
+    let output = BufReader::new(launcher.stdout.take().context("the output is piped")?);
+    let (channel, pids) = mpsc::channel();
+    let ready = Arc::clone(ready);
+    std::thread::spawn(move || read_output(output, nodes, &channel, &ready));
+    Ok(pids)
+}
+
+/// Parses lines of the form `node 1 pid 123 port 9092`, and notes the time of the `ready` line.
+fn read_output(
+    output: impl BufRead,
+    nodes: usize,
+    channel: &mpsc::Sender<Vec<u32>>,
+    ready: &OnceLock<Instant>,
+) {
     let mut pids = Vec::new();
     for line in output.lines() {
         let Ok(line) = line else { return };
@@ -305,8 +414,11 @@ fn read_pids(output: impl BufRead, nodes: usize, channel: &mpsc::Sender<Vec<u32>
         if let ["node", _, "pid", pid, ..] = words[..] {
             pids.extend(pid.parse::<u32>());
         }
+        if words.first() == Some(&"ready") {
+            ready.get_or_init(Instant::now);
+        }
         if pids.len() == nodes {
-            // The receiver is gone if the run has already failed.
+            // The receiver is gone if the ids come from files or the run has already failed.
             let _ = channel.send(std::mem::take(&mut pids));
         }
     }

@@ -15,6 +15,11 @@ impl Column {
     pub fn add(&mut self, what: impl Into<String>, value: String) {
         let what = what.into();
         eprintln!("{}: {what}: {value}", self.name);
+        self.push(what, value);
+    }
+
+    /// Adds a result without printing it.
+    pub fn push(&mut self, what: String, value: String) {
         self.rows.push((what, value));
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use protocol::messages::FetchRequest;
+use protocol::messages::fetch_response::PartitionData;
 use protocol::records::{BatchBuilder, BatchViews};
 use protocol::{Offset, RequestBody, ResponseBody};
 use testkit::client::{Client, batch_of, fetch_request, produce_request};
@@ -18,7 +19,7 @@ use crate::system::{System, leaders_seen_by, retry};
 const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
 /// The `timeout_ms` of Produce requests.
-const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
+pub const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Upper bound on the unmeasured start of each workload.
 const WARM_UP: Duration = Duration::from_secs(5);
 /// Pause before idle CPU is measured.
@@ -34,22 +35,25 @@ const TAIL_SAMPLES: usize = 1000;
 const TAIL_PAUSE: Duration = Duration::from_millis(3);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The topic that [`first_record`] creates.
+pub const FIRST_TOPIC: &str = "first";
+
 pub type Rows = Vec<(String, String)>;
 
 /// Time from process start to the first record acknowledged by three replicas.
-pub fn first_record(system: &mut System) -> Result<String> {
-    let leaders = system.create_topic("first", 1)?;
+pub fn first_record(system: &mut System) -> Result<Duration> {
+    let leaders = system.create_topic(FIRST_TOPIC, 1)?;
     let deadline = system.started() + Duration::from_secs(120);
     let batch = batch_of(&[b"first"])?;
     retry(deadline, "the first record", || {
         let mut client = system.client(leaders[0])?;
-        let response = client.produce("first", 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
+        let response = client.produce(FIRST_TOPIC, 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
         ensure!(response.error_code == 0, "error {}", response.error_code);
         Ok(())
     })?;
     let took = system.started().elapsed();
     system.wait_for_pids()?;
-    Ok(milliseconds(took))
+    Ok(took)
 }
 
 /// Memory and CPU usage of idle nodes.
@@ -169,42 +173,56 @@ struct Load<'a> {
 fn produce_load(system: &System, load: &Load<'_>, duration: Duration) -> Result<Outcome> {
     let leaders = system.create_topic(load.topic, load.partitions)?;
     let batch = batch(load.values, load.value_bytes)?;
+    write_to_each(system, load.topic, &leaders, &batch)?;
+    let mut connections = Vec::new();
+    for connection in 0..load.connections {
+        let partition = connection % leaders.len();
+        let address = system.address(leaders[partition]);
+        connections.push(producer(&address, load.topic, &[partition as i32], &batch, load.depth)?);
+    }
+    load::run(system, connections, WARM_UP.min(duration), duration)
+        .with_context(|| format!("producing to {}", load.topic))
+}
+
+/// Writes one batch to each partition with acks=all, which shows that its followers are fetching.
+pub fn write_to_each(system: &System, topic: &str, leaders: &[usize], batch: &Bytes) -> Result<()> {
     // A leader may apply the metadata later than the broker that reported it.
-    for (partition, leader) in (0..).zip(&leaders) {
+    for (partition, leader) in (0..).zip(leaders) {
         let mut client = system.client(*leader)?;
         retry(Instant::now() + Duration::from_secs(30), "the leader to accept writes", || {
-            let response =
-                client.produce(load.topic, partition, -1, batch.clone(), PRODUCE_TIMEOUT)?;
+            let response = client.produce(topic, partition, -1, batch.clone(), PRODUCE_TIMEOUT)?;
             ensure!(response.error_code == 0, "error {}", response.error_code);
             Ok(())
         })?;
     }
-    let mut connections = Vec::new();
-    for connection in 0..load.connections {
-        let partition = connection % leaders.len();
-        let request =
-            produce_request(load.topic, partition as i32, -1, batch.clone(), PRODUCE_TIMEOUT);
-        let bytes = batch.len();
-        let on_response: OnResponse = Box::new(move |response, _| {
-            check_produced(&response)?;
-            Ok(bytes)
-        });
-        let address = system.address(leaders[partition]);
-        let body = RequestBody::from(request);
-        connections.push(Connection::connect(
-            &address,
-            PRODUCE_VERSION,
-            &body,
-            load.depth,
-            on_response,
-        )?);
-    }
-    load::run(connections, WARM_UP.min(duration), duration)
-        .with_context(|| format!("producing to {}", load.topic))
+    Ok(())
+}
+
+/// A connection with `depth` acks=all requests in flight. Each holds `batch` for one of
+/// `partitions`, which take turns.
+pub fn producer(
+    address: &str,
+    topic: &str,
+    partitions: &[i32],
+    batch: &Bytes,
+    depth: usize,
+) -> Result<Connection> {
+    let mut requests = partitions.iter().map(|partition| {
+        RequestBody::from(produce_request(topic, *partition, -1, batch.clone(), PRODUCE_TIMEOUT))
+    });
+    let bytes = batch.len();
+    let on_response: OnResponse = Box::new(move |response, _| {
+        check_produced(&response)?;
+        Ok(bytes)
+    });
+    let first = requests.next().context("a producer needs a partition")?;
+    let mut connection = Connection::connect(address, PRODUCE_VERSION, &first, depth, on_response)?;
+    requests.try_for_each(|request| connection.rotate_with(&request))?;
+    Ok(connection)
 }
 
 /// Builds a batch of incompressible values.
-fn batch(values: usize, value_bytes: usize) -> Result<Bytes> {
+pub fn batch(values: usize, value_bytes: usize) -> Result<Bytes> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
     let mut builder = BatchBuilder::new(Offset::ZERO);
     let mut value = vec![0; value_bytes];
@@ -252,7 +270,7 @@ pub fn fetch(system: &System, duration: Duration) -> Result<String> {
             on_response,
         )?);
     }
-    let outcome = load::run(connections, Duration::from_secs(2).min(duration), duration)
+    let outcome = load::run(system, connections, Duration::from_secs(2).min(duration), duration)
         .context("fetching")?;
     Ok(format!("{:.0} MB/s", outcome.megabytes_per_second()))
 }
@@ -272,6 +290,11 @@ fn fetched(response: ResponseBody) -> Result<(usize, Option<i64>)> {
     ensure!(response.error_code == 0, "fetch failed with {}", response.error_code);
     let topic = response.responses.into_iter().next().context("no topic in the response")?;
     let data = topic.partitions.into_iter().next().context("no partition in the response")?;
+    records_in(data)
+}
+
+/// Like [`fetched`], for one partition of a response.
+pub fn records_in(data: PartitionData) -> Result<(usize, Option<i64>)> {
     ensure!(data.error_code == 0, "fetch failed with {}", data.error_code);
     let records = data.records.map_or(Ok(Bytes::new()), |records| records.read())?;
     let mut next = None;
@@ -359,7 +382,7 @@ pub fn failover(system: &mut System) -> Result<String> {
     Ok(milliseconds(gap))
 }
 
-fn milliseconds(value: Duration) -> String {
+pub fn milliseconds(value: Duration) -> String {
     format!("{:.0} ms", value.as_secs_f64() * 1e3)
 }
 

@@ -1,7 +1,8 @@
 //! `bench cluster`: runs the same workloads against three nodes of each selected system.
 
+pub mod catch_up;
 mod groups;
-mod measure;
+pub mod measure;
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use clap::{Args, ValueEnum};
 use crate::system::{Selection, System};
 use crate::table::{self, Column};
 
-const NODES: usize = 3;
+pub const NODES: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Workload {
@@ -25,6 +26,8 @@ enum Workload {
     Failover,
     /// One busy partition beside idle ones; runs only if named
     IdlePartitions,
+    /// A paused follower catches up and rejoins the ISR; runs only if named
+    CatchUp,
 }
 
 #[derive(Args)]
@@ -51,7 +54,10 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn measure(options: &Options, system: &mut System, column: &mut Column) -> Result<()> {
     let selected = |workload| options.only.is_empty() || options.only.contains(&workload);
-    column.add("start to the first acks=all record", measure::first_record(system)?);
+    column.add(
+        "start to the first acks=all record",
+        measure::milliseconds(measure::first_record(system)?),
+    );
     if selected(Workload::Idle) {
         column.extend(measure::idle(system)?);
     }
@@ -72,6 +78,10 @@ fn measure(options: &Options, system: &mut System, column: &mut Column) -> Resul
     }
     if selected(Workload::Groups) {
         column.extend(groups::groups(system)?);
+    }
+    if options.only.contains(&Workload::CatchUp) {
+        let rate = catch_up::measure(system, catch_up::MEGABYTES, catch_up::Outage::LeavesIsr)?;
+        column.add("follower catch-up, until it is in the ISR", format!("{rate:.0} MB/s"));
     }
     if options.only.contains(&Workload::IdlePartitions) {
         column.extend(measure::beside_idle(system, &options.idle_partitions, options.duration)?);

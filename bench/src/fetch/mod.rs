@@ -7,7 +7,7 @@ mod reader;
 pub mod sendfile;
 mod slices;
 mod tail;
-mod throughput;
+pub mod throughput;
 
 use std::time::Duration;
 
@@ -86,21 +86,23 @@ fn measure(
     node.create_topic("ready", 1)?;
     node.wait_for_pids()?;
     if options.only.contains(&Workload::Throughput) {
-        let log = throughput::fill(node, options)?;
+        let log = throughput::fill(node, options.megabytes, options.fetch_kb)?;
         if baselines.is_empty() {
             let file = node.first_segment(throughput::TOPIC);
-            let framed = throughput::fetch_framing(node, &log, options)?;
+            let framed = throughput::fetch_framing(node, &log)?;
             for (name, framing) in [("bare loop", Framing::BARE), ("framed loop", framed)] {
                 let mut baseline = Column::new(name);
                 for &connections in &options.connections {
-                    let rate = throughput::bare(&file, &log, connections, framing, options)?;
+                    let rate =
+                        throughput::bare(&file, &log, connections, framing, options.duration)?;
                     rate.report(&mut baseline, connections);
                 }
                 baselines.push(baseline);
             }
         }
         for &connections in &options.connections {
-            throughput::node(node, &log, connections, options)?.report(column, connections);
+            throughput::node(node, &log, connections, options.duration)?
+                .report(column, connections);
         }
     }
     if options.only.contains(&Workload::Tail) {

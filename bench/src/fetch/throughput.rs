@@ -10,7 +10,6 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use testkit::client::{batch_of, fetch_request};
 
-use super::Options;
 use super::reader::{Reader, framed};
 use super::sendfile::{Framing, Server};
 use crate::machine;
@@ -23,7 +22,10 @@ const VERSION: i16 = 12;
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A log of equal batches.
+#[derive(Clone, Copy)]
 pub struct Log {
+    leader: usize,
+    batches_per_fetch: usize,
     batches: usize,
     batch_bytes: usize,
 }
@@ -41,23 +43,30 @@ impl Rate {
         self.cpu.mul_f64(bytes as f64 / self.bytes as f64)
     }
 
+    /// Throughput in units of 10^6 bytes per second.
+    pub fn megabytes_per_second(&self) -> f64 {
+        self.bytes as f64 / 1e6 / self.time.as_secs_f64()
+    }
+
     /// Adds its rows.
     pub fn report(&self, column: &mut Column, connections: usize) {
         let gigabytes = self.bytes as f64 / 1e9;
-        let rate = gigabytes * 1000.0 / self.time.as_secs_f64();
+        let rate = self.megabytes_per_second();
         column.add(format!("{connections} connections, MB/s"), format!("{rate:.0}"));
         let cpu = self.cpu.as_secs_f64() / gigabytes;
         column.add(format!("{connections} connections, CPU s per GB"), format!("{cpu:.3}"));
     }
 }
 
-/// Fills a topic with one segment.
-pub fn fill(node: &System, options: &Options) -> Result<Log> {
-    node.create_topic(TOPIC, 1)?;
-    let mut client = node.client(1)?;
+/// Fills a topic with one segment, to be read in fetches of at most `fetch_kb`.
+pub fn fill(node: &System, megabytes: usize, fetch_kb: usize) -> Result<Log> {
+    let leader = node.create_topic(TOPIC, 1)?[0];
+    let mut client = node.client(leader)?;
     let batch = batch_of(&[&vec![7; VALUE_BYTES]])?;
     let log = Log {
-        batches: (options.megabytes * 1_000_000 / batch.len()).max(1),
+        leader,
+        batches_per_fetch: ((fetch_kb << 10) / batch.len()).max(1),
+        batches: (megabytes * 1_000_000 / batch.len()).max(1),
         batch_bytes: batch.len(),
     };
     for _ in 0..log.batches {
@@ -73,19 +82,13 @@ pub fn bare(
     log: &Log,
     connections: usize,
     framing: Framing,
-    options: &Options,
+    duration: Duration,
 ) -> Result<Rate> {
     let bytes = (log.batches * log.batch_bytes) as u64;
     let size = std::fs::metadata(file).context("the segment")?.len();
     ensure!(size >= bytes, "{} has {size} bytes, not {bytes}", file.display());
-    let requested = log.batches_per_fetch(options) * log.batch_bytes;
-    of_server(
-        &Server::start(file, bytes, framing)?,
-        framing,
-        requested,
-        connections,
-        options.duration,
-    )
+    let requested = log.batches_per_fetch * log.batch_bytes;
+    of_server(&Server::start(file, bytes, framing)?, framing, requested, connections, duration)
 }
 
 /// Measures a baseline server with `requested` bytes per request.
@@ -113,9 +116,9 @@ pub fn of_server(
 }
 
 /// Measures the framing that a real Fetch request and response add to the records.
-pub fn fetch_framing(node: &System, log: &Log, options: &Options) -> Result<Framing> {
-    let (frame, records) = &log.requests(options)?[0];
-    let mut reader = Reader::connect(&node.address(1))?;
+pub fn fetch_framing(node: &System, log: &Log) -> Result<Framing> {
+    let (frame, records) = &log.requests()?[0];
+    let mut reader = Reader::connect(&node.address(log.leader))?;
     reader.send(frame)?;
     let overhead = reader.discard_response()? - records;
     // The empty tagged field sections of the partition, topic and response.
@@ -124,10 +127,10 @@ pub fn fetch_framing(node: &System, log: &Log, options: &Options) -> Result<Fram
 }
 
 /// Measures fetches from a node, validating responses by their size.
-pub fn node(node: &System, log: &Log, connections: usize, options: &Options) -> Result<Rate> {
-    let requests = log.requests(options)?;
-    let address = node.address(1);
-    run(connections, node.pids()?[0], options.duration, |stop, read| {
+pub fn node(node: &System, log: &Log, connections: usize, duration: Duration) -> Result<Rate> {
+    let requests = log.requests()?;
+    let address = node.address(log.leader);
+    run(connections, node.pids()?[log.leader - 1], duration, |stop, read| {
         let mut reader = Reader::connect(&address)?;
         for (frame, records) in requests.iter().cycle() {
             reader.send(frame)?;
@@ -146,14 +149,9 @@ pub fn node(node: &System, log: &Log, connections: usize, options: &Options) -> 
 }
 
 impl Log {
-    /// Batches per fetch.
-    fn batches_per_fetch(&self, options: &Options) -> usize {
-        ((options.fetch_kb << 10) / self.batch_bytes).max(1)
-    }
-
     /// The requests that cover the log, each with the expected size of its records.
-    fn requests(&self, options: &Options) -> Result<Vec<(Bytes, usize)>> {
-        let batches_per_fetch = self.batches_per_fetch(options);
+    fn requests(&self) -> Result<Vec<(Bytes, usize)>> {
+        let batches_per_fetch = self.batches_per_fetch;
         (0..self.batches)
             .step_by(batches_per_fetch)
             .map(|first| {

@@ -1,0 +1,321 @@
+//! `bench compare`: Highwater against a warm Kafka, in interleaved rounds.
+//!
+//! Startup is measured first. Then Kafka is warmed ([`warm_up`]), and each workload ([`workloads`])
+//! runs for several rounds on clusters that take turns on the machine ([`clusters`]). A shared
+//! machine's speed drifts, so every ratio is taken between measurements of the same round.
+
+mod clusters;
+mod consumer;
+mod plot;
+mod results;
+mod statistics;
+mod warm_up;
+mod workloads;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum, value_parser};
+
+use crate::cluster::measure::{FIRST_TOPIC, first_record};
+use crate::cluster::{NODES, catch_up};
+use crate::machine;
+use crate::system::{KAFKA_NAME, Programs, System};
+use clusters::{Clusters, Subject};
+use results::{Metric, Results};
+use workloads::{Job, Workload};
+
+/// The values of `--only`.
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Part {
+    /// Start time and idle memory of three nodes
+    Start,
+    /// Produce with 1 KB batches, and the cluster's CPU time per request
+    ProduceSmall,
+    /// Produce with 64 KB batches
+    ProduceLarge,
+    /// Two consumers, and a bare sendfile loop
+    Fetch,
+    /// A follower that was paused catches up
+    CatchUp,
+    /// One busy partition alone
+    Busy,
+    /// One busy partition beside each total of idle partitions
+    IdlePartitions,
+    /// One busy partition beside the largest total, with a consumer assigned to all partitions
+    Consumer,
+}
+
+#[derive(Args)]
+pub struct Options {
+    #[command(flatten)]
+    programs: Programs,
+    /// Measure only Highwater
+    #[arg(long)]
+    no_kafka: bool,
+    /// Compare with this Highwater binary instead of Kafka
+    #[arg(long, value_name = "BINARY")]
+    against: Option<PathBuf>,
+    /// Run only these workloads
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Measurements of each workload on each system
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Duration of each measurement
+    #[arg(long = "seconds", value_name = "SECONDS", default_value = "3")]
+    #[arg(value_parser = crate::parse_seconds)]
+    duration: Duration,
+    /// Warm Kafka for at least this long
+    #[arg(long, value_name = "SECONDS", default_value = "240", value_parser = crate::parse_seconds)]
+    min_warm_up: Duration,
+    /// Stop warming Kafka after this long, even if its throughput is not flat
+    #[arg(long, value_name = "SECONDS", default_value = "330", value_parser = crate::parse_seconds)]
+    max_warm_up: Duration,
+    /// Totals of idle partitions, in increasing order
+    #[arg(long, value_delimiter = ',', default_value = "1000,4000,10000")]
+    #[arg(value_parser = value_parser!(i32).range(1..))]
+    idle_partitions: Vec<i32>,
+    /// Measure Kafka beside at most this many idle partitions
+    #[arg(long, value_name = "PARTITIONS", default_value_t = 4000)]
+    kafka_idle_limit: i32,
+    /// Size of the log that is fetched, and of the follower's backlog
+    #[arg(long, default_value_t = catch_up::MEGABYTES as u16)]
+    #[arg(value_parser = value_parser!(u16).range(1..=1000))]
+    megabytes: u16,
+    /// Write an SVG plot of throughput against idle partitions to this file
+    #[arg(long, value_name = "FILE")]
+    plot: Option<PathBuf>,
+    /// Run even if this program is a debug build
+    #[arg(long)]
+    allow_debug: bool,
+}
+
+impl Options {
+    fn selects(&self, part: Part) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+
+    fn uses_kafka(&self) -> bool {
+        !self.no_kafka && self.against.is_none()
+    }
+
+    fn needs_load(&self) -> bool {
+        self.only.is_empty() || self.only.iter().any(|part| *part != Part::Start)
+    }
+
+    fn validate(&self) -> Result<()> {
+        ensure!(
+            self.allow_debug || !cfg!(debug_assertions),
+            "this is a debug build, whose figures mean nothing; use bench/run or --allow-debug"
+        );
+        ensure!(!self.duration.is_zero(), "--seconds must be greater than 0");
+        ensure!(
+            self.min_warm_up <= self.max_warm_up,
+            "--min-warm-up ({:?}) exceeds --max-warm-up ({:?}); set both",
+            self.min_warm_up,
+            self.max_warm_up
+        );
+        ensure!(
+            self.idle_partitions.is_sorted_by(|earlier, later| earlier < later),
+            "--idle-partitions must increase, but is {:?}",
+            self.idle_partitions
+        );
+        for binary in [&self.programs.highwater()?].into_iter().chain(&self.against) {
+            ensure!(
+                binary.is_file(),
+                "{} is not a file; name a Highwater binary",
+                binary.display()
+            );
+        }
+        if let Some(path) = &self.plot {
+            ensure!(
+                self.selects(Part::IdlePartitions),
+                "--plot needs the idle-partitions workload; add it to --only"
+            );
+            let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+            ensure!(
+                directory.is_none_or(|directory| directory.is_dir()),
+                "the directory of --plot {} does not exist; create it first",
+                path.display()
+            );
+        }
+        Ok(())
+    }
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    options.validate()?;
+    let started = Instant::now();
+    let reference = match &options.against {
+        Some(binary) => Some(binary.display().to_string()),
+        None => options.uses_kafka().then(|| KAFKA_NAME.to_owned()),
+    };
+    let mut run = Run { options, clusters: Clusters::default(), results: Results::new(reference) };
+    run.results.note(format!("Load average before the run: {}.", machine::load_average()));
+    let outcome = run.measure();
+    let Run { clusters, mut results, .. } = run;
+    drop(clusters);
+
+    results.note(format!(
+        "Cells show the median and range of {} rounds of {:?}. The run took {:.1} minutes.",
+        options.rounds,
+        options.duration,
+        started.elapsed().as_secs_f64() / 60.0
+    ));
+    results.print();
+    outcome?;
+    if let Some(path) = &options.plot {
+        let svg = plot::render(&results.idle_series(&options.idle_partitions))?;
+        std::fs::write(path, svg).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    ensure!(!results.has_own_failure(), "a workload failed on Highwater; see the notes above");
+    Ok(())
+}
+
+struct Run<'a> {
+    options: &'a Options,
+    clusters: Clusters,
+    results: Results,
+}
+
+impl Run<'_> {
+    fn measure(&mut self) -> Result<()> {
+        let options = self.options;
+        let binary = options.programs.highwater()?;
+        let mut binaries = vec![(Subject::Highwater, &binary)];
+        binaries.extend(options.against.iter().map(|other| (Subject::Reference, other)));
+        if options.selects(Part::Start) {
+            for round in 0..options.rounds {
+                for (subject, binary) in statistics::round_order(&binaries, round) {
+                    let system = System::highwater(binary, NODES, &[]);
+                    let values = system.and_then(|mut system| start(&mut system, options.duration));
+                    self.results.record(&Metric::of_start(), subject, values);
+                }
+            }
+        }
+        if options.uses_kafka()
+            && let Err(error) = self.start_kafka()
+        {
+            self.clusters.retire(Subject::Reference, &error);
+            self.results.note(format!("Kafka could not be started and warmed: {error:#}."));
+        }
+        if !options.needs_load() {
+            return Ok(());
+        }
+        for (subject, binary) in binaries {
+            self.clusters.start_highwater(subject, binary)?;
+        }
+        for (part, workload) in [
+            (Part::ProduceSmall, Workload::ProduceSmall),
+            (Part::ProduceLarge, Workload::ProduceLarge),
+            (Part::Fetch, Workload::Fetch),
+            (Part::CatchUp, Workload::CatchUp),
+            (Part::Busy, Workload::Busy { idle: 0, with_consumer: false }),
+        ] {
+            if options.selects(part) {
+                self.rounds(workload);
+            }
+        }
+        if options.selects(Part::IdlePartitions) || options.selects(Part::Consumer) {
+            self.clusters.start_highwater(Subject::Baseline, &binary)?;
+            self.beside_idle_partitions();
+        }
+        Ok(())
+    }
+
+    /// Kafka starts only once, because every start needs a new warm-up.
+    fn start_kafka(&mut self) -> Result<()> {
+        let options = self.options;
+        let mut system = clusters::launch_kafka(&options.programs.refkafka())?;
+        let values = start(&mut system, options.duration)?;
+        if options.selects(Part::Start) {
+            self.results.record(&Metric::of_start(), Subject::Reference, Ok(values));
+        }
+        if options.needs_load() {
+            system.delete_topic(FIRST_TOPIC)?;
+            self.results.note(warm_up::run(&system, options.min_warm_up, options.max_warm_up)?);
+            self.clusters.add(Subject::Reference, system);
+        }
+        Ok(())
+    }
+
+    fn beside_idle_partitions(&mut self) {
+        let options = self.options;
+        let mut totals = &options.idle_partitions[..];
+        if !options.selects(Part::IdlePartitions) {
+            totals = &totals[totals.len().saturating_sub(1)..];
+        }
+        let mut created = 0;
+        for &idle in totals {
+            if options.uses_kafka() && idle > options.kafka_idle_limit {
+                self.clusters.remove(Subject::Reference);
+            }
+            for subject in self.clusters.subjects(false) {
+                let system = self.clusters.activate(subject);
+                if let Err(error) = system.and_then(|it| workloads::add_idle(it, created..idle)) {
+                    self.clusters.retire(subject, &error);
+                }
+            }
+            created = idle;
+            if options.selects(Part::IdlePartitions) {
+                self.rounds(Workload::Busy { idle, with_consumer: false });
+            }
+        }
+        if options.selects(Part::Consumer) {
+            self.rounds(Workload::Busy { idle: created, with_consumer: true });
+        }
+    }
+
+    /// Measures a workload on every cluster. A failure ends it only for the cluster that failed.
+    fn rounds(&mut self, workload: Workload) {
+        let Run { options, clusters, results } = self;
+        let metrics = Metric::of(workload);
+        let mut jobs = Vec::new();
+        for subject in clusters.subjects(matches!(workload, Workload::Busy { idle: 1.., .. })) {
+            let prepared = clusters.activate(subject).and_then(|system| {
+                let job = Job::prepare(system, workload, options.megabytes.into())?;
+                system.flush()?;
+                Ok((job.bare_loop(system).filter(|_| subject == Subject::Highwater), job))
+            });
+            match prepared {
+                Ok((bare_loop, job)) => {
+                    jobs.push((subject, job));
+                    jobs.extend(bare_loop.map(|job| (Subject::Baseline, job)));
+                }
+                Err(error) => results.record(&metrics, subject, Err(error)),
+            }
+        }
+        for round in 0..options.rounds {
+            for (subject, job) in statistics::round_order(&jobs, round) {
+                if !results.has_failed(&metrics[0], subject) {
+                    let system = match job {
+                        Job::BareLoop(..) => clusters.paused(Subject::Highwater),
+                        _ => clusters.activate(subject),
+                    };
+                    let values = system.and_then(|system| job.measure(system, options.duration));
+                    results.record(&metrics, subject, values);
+                }
+            }
+        }
+        for (subject, job) in jobs {
+            let Some(topic) = job.topic() else { continue };
+            // A topic that remained would count as idle partitions in the next workload.
+            if let Err(error) = clusters.activate(subject).and_then(|it| it.delete_topic(topic)) {
+                clusters.retire(subject, &error);
+            }
+        }
+    }
+}
+
+/// The values of [`Metric::of_start`] for a cluster that was just launched.
+fn start(system: &mut System, idle: Duration) -> Result<Vec<f64>> {
+    let first_record = first_record(system)?;
+    let ready = system.time_to_ready()?;
+    std::thread::sleep(idle);
+    let resident: u64 =
+        system.pids()?.into_iter().map(machine::resident_bytes).sum::<Result<_>>()?;
+    let milliseconds = |time: Duration| time.as_secs_f64() * 1e3;
+    Ok(vec![milliseconds(ready), milliseconds(first_record), resident as f64 / 1e6])
+}

@@ -1,0 +1,187 @@
+//! The workloads of the comparison. Every topic has three replicas and every producer uses acks=all.
+//!
+//! - **Produce:** two producers write to six partitions. A producer is one connection to each
+//!   leader, with five requests in flight on each connection. A request holds one uncompressed
+//!   batch for one partition, and the leader's partitions take turns. A 1 KB batch is one record of
+//!   950 bytes, and a 64 KB batch is 63 records of 1,024 bytes. Producers are not idempotent.
+//! - **Fetch:** two consumers each read one partition of 64 KB batches from the page cache in a
+//!   loop, with one 1 MB fetch in flight, and discard the responses in the kernel. The bare loop
+//!   serves the same segment file to the same two readers.
+//! - **Busy partition:** one connection with one 1 KB request in flight.
+//! - **Catch-up:** see [`catch_up`].
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+
+use super::clusters::check_health;
+use super::consumer::Consumer;
+use crate::cluster::NODES;
+use crate::cluster::catch_up::{self, Outage};
+use crate::cluster::measure::{batch, producer, write_to_each};
+use crate::fetch::sendfile::Framing;
+use crate::fetch::throughput::{self, Log};
+use crate::load::{self, Outcome};
+use crate::system::System;
+
+const PRODUCE_TOPIC: &str = "produce";
+const BUSY_TOPIC: &str = "busy";
+const PARTITIONS: i32 = 6;
+const PRODUCERS: usize = 2;
+const IN_FLIGHT: usize = 5;
+const CONSUMERS: usize = 2;
+const FETCH_KB: usize = 1024;
+/// Upper bound on the unmeasured start of each load.
+const LEAD_IN: Duration = Duration::from_millis(500);
+/// To bound disk use, the produce workloads replace their topic after this long.
+const TOPIC_LIFETIME: Duration = Duration::from_secs(5);
+/// Kafka limits the partitions that one request can create.
+const MAX_TOPIC_PARTITIONS: i32 = 5000;
+
+#[derive(Clone, Copy)]
+pub enum Workload {
+    ProduceSmall,
+    ProduceLarge,
+    Fetch,
+    CatchUp,
+    Busy { idle: i32, with_consumer: bool },
+}
+
+/// A workload that is ready to be measured on one cluster.
+#[derive(Clone)]
+pub enum Job {
+    ProduceSmall,
+    ProduceLarge,
+    Fetch(Log),
+    BareLoop(PathBuf, Log),
+    CatchUp { megabytes: usize },
+    Busy { leader: usize, with_consumer: bool },
+}
+
+impl Job {
+    pub fn prepare(system: &System, workload: Workload, megabytes: usize) -> Result<Job> {
+        Ok(match workload {
+            Workload::ProduceSmall => Job::ProduceSmall,
+            Workload::ProduceLarge => Job::ProduceLarge,
+            Workload::Fetch => Job::Fetch(throughput::fill(system, megabytes, FETCH_KB)?),
+            Workload::CatchUp => Job::CatchUp { megabytes },
+            Workload::Busy { with_consumer, .. } => {
+                Job::Busy { leader: system.create_topic(BUSY_TOPIC, 1)?[0], with_consumer }
+            }
+        })
+    }
+
+    /// The bare `sendfile` loop over the log of a fetch job.
+    pub fn bare_loop(&self, system: &System) -> Option<Job> {
+        let Job::Fetch(log) = self else { return None };
+        Some(Job::BareLoop(system.first_segment(throughput::TOPIC), *log))
+    }
+
+    /// The topic that [`Job::prepare`] created, to be deleted after the last round.
+    pub fn topic(&self) -> Option<&'static str> {
+        match self {
+            Job::Fetch(_) => Some(throughput::TOPIC),
+            Job::Busy { .. } => Some(BUSY_TOPIC),
+            _ => None,
+        }
+    }
+
+    /// Measures once, and returns a value for each of the workload's metrics, throughput first.
+    pub fn measure(&self, system: &System, duration: Duration) -> Result<Vec<f64>> {
+        let rate = match self {
+            Job::ProduceSmall => {
+                let outcome = produce(system, &small_batch()?, duration)?;
+                let cpu_us = outcome.cpu.as_secs_f64() * 1e6 / outcome.responses as f64;
+                return Ok(vec![outcome.per_second(), cpu_us]);
+            }
+            Job::ProduceLarge => {
+                produce(system, &batch(63, 1024)?, duration)?.megabytes_per_second()
+            }
+            Job::Fetch(log) => {
+                throughput::node(system, log, CONSUMERS, duration)?.megabytes_per_second()
+            }
+            Job::BareLoop(file, log) => {
+                throughput::bare(file, log, CONSUMERS, Framing::BARE, duration)?
+                    .megabytes_per_second()
+            }
+            Job::CatchUp { megabytes } => {
+                let rate = catch_up::measure(system, *megabytes, Outage::Brief);
+                let deleted = system.delete_topic(catch_up::TOPIC);
+                rate.and_then(|rate| deleted.map(|()| rate))?
+            }
+            Job::Busy { leader, with_consumer } => busy(system, *leader, *with_consumer, duration)?,
+        };
+        Ok(vec![rate])
+    }
+}
+
+fn small_batch() -> Result<Bytes> {
+    batch(1, 950)
+}
+
+fn produce(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome> {
+    let slices = duration.div_duration_f64(TOPIC_LIFETIME).ceil() as u32;
+    let mut total = Outcome::default();
+    for _ in 0..slices {
+        let outcome = produce_to_new_topic(system, batch, duration / slices);
+        let deleted = system.delete_topic(PRODUCE_TOPIC);
+        let outcome = outcome?;
+        deleted?;
+        total.took += outcome.took;
+        total.responses += outcome.responses;
+        total.bytes += outcome.bytes;
+        total.cpu += outcome.cpu;
+    }
+    ensure!(total.responses > 0, "no request completed in {duration:?}; raise --seconds");
+    Ok(total)
+}
+
+fn produce_to_new_topic(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome> {
+    let leaders = system.create_topic(PRODUCE_TOPIC, PARTITIONS)?;
+    write_to_each(system, PRODUCE_TOPIC, &leaders, batch)?;
+    let mut connections = Vec::new();
+    for node in 1..=NODES {
+        let led: Vec<i32> = (0..PARTITIONS).filter(|at| leaders[*at as usize] == node).collect();
+        for _ in 0..PRODUCERS {
+            let address = system.address(node);
+            connections.push(producer(&address, PRODUCE_TOPIC, &led, batch, IN_FLIGHT)?);
+        }
+    }
+    let outcome = load::run(system, connections, LEAD_IN.min(duration), duration)?;
+    // With a smaller ISR, acks=all would have been cheaper.
+    check_health(system)?;
+    Ok(outcome)
+}
+
+/// Returns the produce requests per second.
+fn busy(system: &System, leader: usize, with_consumer: bool, duration: Duration) -> Result<f64> {
+    let batch = small_batch()?;
+    write_to_each(system, BUSY_TOPIC, &[leader], &batch)?;
+    let mut connections = vec![producer(&system.address(leader), BUSY_TOPIC, &[0], &batch, 1)?];
+    let consumer = with_consumer
+        .then(|| Consumer::assign_all(system, BUSY_TOPIC, leader, &mut connections))
+        .transpose()?;
+    let outcome = load::run(system, connections, LEAD_IN.min(duration), duration)?;
+    // Only the producer reports payload bytes.
+    let requests = outcome.bytes / batch.len() as u64;
+    ensure!(requests > 0, "no request completed in {duration:?}; raise --seconds");
+    if let Some(consumer) = consumer {
+        let read = consumer.close(system)?;
+        ensure!(read >= requests * 9 / 10, "the consumer read {read} of {requests} records");
+    }
+    check_health(system)?;
+    Ok(requests as f64 / outcome.took.as_secs_f64())
+}
+
+/// Raises the number of idle partitions from the start of `totals` to its end.
+pub fn add_idle(system: &System, totals: Range<i32>) -> Result<()> {
+    for first in totals.clone().step_by(MAX_TOPIC_PARTITIONS as usize) {
+        let partitions = MAX_TOPIC_PARTITIONS.min(totals.end - first);
+        system.create_topic(&format!("idle-{first}"), partitions)?;
+    }
+    // Followers may still be creating their logs.
+    system.settle(Duration::from_secs(10))
+}
