@@ -19,7 +19,7 @@ mod random;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +79,13 @@ struct Counters {
 
 type Tree = BTreeMap<PathBuf, Entry>;
 
+/// `root` and everything under it, in order. Paths are compared by component, so these entries are
+/// adjacent in the tree.
+fn subtree<'a>(tree: &'a Tree, root: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Entry)> {
+    let from_root = tree.range::<Path, _>((Bound::Included(root), Bound::Unbounded));
+    from_root.take_while(move |(path, _)| path.starts_with(root))
+}
+
 #[derive(Clone, Debug)]
 enum Entry {
     Dir,
@@ -125,7 +132,7 @@ impl NameChange {
             }
             NameChange::Rename(from, to, Entry::Dir) => {
                 let moved: Vec<PathBuf> =
-                    tree.keys().filter(|path| path.starts_with(from)).cloned().collect();
+                    subtree(tree, from).map(|(path, _)| path.clone()).collect();
                 for path in moved {
                     let Ok(below) = path.strip_prefix(from) else {
                         continue;
@@ -311,9 +318,8 @@ impl SimDisk {
     pub fn files(&self, dir: &Path, suffix: &str) -> Vec<(PathBuf, Vec<u8>)> {
         let state = self.state.lock();
         let mut found = Vec::new();
-        for (path, entry) in &state.current {
+        for (path, entry) in subtree(&state.current, dir) {
             if let Entry::File(file) = entry
-                && path.starts_with(dir)
                 && path.to_string_lossy().ends_with(suffix)
             {
                 found.push((path.clone(), file.lock().bytes.clone()));

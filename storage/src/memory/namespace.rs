@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{DiskState, EMFILE, Entry, FileData, IoOperation, NameChange, SimDisk, SimFile};
+use super::{
+    DiskState, EMFILE, Entry, FileData, IoOperation, NameChange, SimDisk, SimFile, subtree,
+};
 use crate::disk::{DirEntry, Disk, OpenMode};
 
 impl Disk for SimDisk {
@@ -57,7 +59,7 @@ impl Disk for SimDisk {
         state.check(to)?;
         state.before(IoOperation::Rename, from)?;
         let entry = state.current.get(from).cloned().ok_or(io::ErrorKind::NotFound)?;
-        if state.current.keys().any(|path| path.parent() == Some(to)) {
+        if subtree(&state.current, to).any(|(path, _)| path.parent() == Some(to)) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
         state.change(NameChange::Rename(from.to_path_buf(), to.to_path_buf(), entry));
@@ -83,7 +85,7 @@ impl Disk for SimDisk {
         if !matches!(state.current.get(path), Some(Entry::Dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        if state.current.keys().any(|other| other != path && other.starts_with(path)) {
+        if subtree(&state.current, path).any(|(other, _)| other != path) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
         state.change(NameChange::Remove(path.to_path_buf()));
@@ -98,7 +100,7 @@ impl Disk for SimDisk {
             return Err(io::ErrorKind::NotFound.into());
         }
         let mut entries = Vec::new();
-        for (path, entry) in &state.current {
+        for (path, entry) in subtree(&state.current, dir) {
             if path.parent() != Some(dir) {
                 continue;
             }

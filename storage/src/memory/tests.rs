@@ -231,3 +231,30 @@ fn copy_after_a_kill_is_independent_and_still_unsynced() {
 fn generator_matches_the_splitmix64_reference_output() {
     assert_eq!(SimRandom::new(0).next_u64(), 0xe220_a839_7b1d_cdaf);
 }
+
+#[test]
+fn directory_operations_ignore_siblings_with_the_same_prefix() {
+    let disk = SimDisk::new();
+    // As strings, `t-1-x` and `t-1.x` sort between `t-1` and `t-1/a`.
+    for dir in ["/d/t-0", "/d/t-1/sub", "/d/t-1-x", "/d/t-1.x", "/d/t-10"] {
+        disk.create_dir_all(Path::new(dir)).expect("create");
+        write(&disk, &format!("{dir}/a"), "x", false);
+    }
+    write(&disk, "/d/t-1/z", "x", false);
+    let names = |dir: &str| -> Vec<String> {
+        disk.list(Path::new(dir)).expect("list").into_iter().map(|entry| entry.name).collect()
+    };
+    assert_eq!(names("/d"), ["t-0", "t-1", "t-1-x", "t-1.x", "t-10"]);
+    assert_eq!(names("/d/t-1"), ["sub", "z"]);
+    let files = disk.files(Path::new("/d/t-1"), "").into_iter().map(|(path, _)| path);
+    assert_eq!(files.collect::<Vec<_>>(), ["/d/t-1/sub/a", "/d/t-1/z"].map(PathBuf::from));
+
+    let (old, new) = (Path::new("/d/t-1"), Path::new("/d/t"));
+    for result in [disk.remove_dir(old), disk.rename(Path::new("/d/t-0"), old)] {
+        assert_eq!(result.expect_err("not empty").kind(), io::ErrorKind::DirectoryNotEmpty);
+    }
+    disk.rename(old, new).expect("rename");
+    assert_eq!(names("/d"), ["t", "t-0", "t-1-x", "t-1.x", "t-10"]);
+    assert_eq!(names("/d/t/sub"), ["a"]);
+    disk.create_dir_all(old).and_then(|()| disk.remove_dir(old)).expect("it is empty");
+}
