@@ -3,10 +3,11 @@
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use testkit::real::foreground::should_stop;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -30,7 +31,7 @@ pub fn wait(
             last_report = Instant::now();
             report(&format!("waiting for the advertised addresses in {}", path.display()));
         }
-        if stop.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+        if should_stop(stop, POLL_INTERVAL) {
             return Ok(None);
         }
     }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind};
 
 use crate::agent::Agents;
-use crate::{Cluster, NodeId};
+use crate::{Cluster, Fault, FaultId, Faults, NodeId};
 
 /// Time allowed for a broker to return its metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +59,29 @@ impl ClientFaults {
             self.publish()?;
         }
         Ok(removed)
+    }
+}
+
+/// A fault that is no longer active.
+pub(crate) enum RemovedFault {
+    Network(Fault),
+    Client(Box<ActiveClientFault>),
+}
+
+impl Faults {
+    /// Removes the network or client fault with this id, if there is one. The messages that a
+    /// network fault holds are delivered, unless `discard` is set.
+    pub(crate) fn remove_any(&self, id: FaultId, discard: bool) -> Result<Option<RemovedFault>> {
+        if let Some(fault) = self.client.remove(id.0)? {
+            return Ok(Some(RemovedFault::Client(Box::new(fault))));
+        }
+        let fault = if discard { self.end_and_discard(id) } else { self.end(id) };
+        Ok(fault.map(RemovedFault::Network))
+    }
+
+    /// Removes all network and client faults, and returns their number.
+    pub(crate) fn remove_all(&self) -> Result<usize> {
+        Ok(self.heal(|_| true) + self.client.clear()?)
     }
 }
 

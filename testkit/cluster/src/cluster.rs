@@ -118,11 +118,14 @@ impl Cluster {
     /// # Errors
     /// A namespace routing rule cannot be removed.
     pub fn heal(&mut self) -> Result<()> {
-        if let Some(mesh) = &self.mesh {
-            mesh.faults().heal(|_| true);
-            mesh.faults().client.clear()?;
-        }
-        self.plan.namespaces.as_mut().map_or(Ok(()), NetworkNamespaces::heal)
+        self.remove_all_faults().map(drop)
+    }
+
+    /// Like [`Cluster::heal`], and returns the number of proxy and client faults that it removed.
+    pub(crate) fn remove_all_faults(&mut self) -> Result<usize> {
+        let removed = self.mesh.as_ref().map_or(Ok(0), |mesh| mesh.faults().remove_all())?;
+        self.plan.namespaces.as_mut().map_or(Ok(()), NetworkNamespaces::heal)?;
+        Ok(removed)
     }
 
     /// The handle for injecting network faults.
@@ -191,11 +194,7 @@ impl Cluster {
     /// # Errors
     /// The fault is not active.
     pub fn release(&self, fault: FaultId) -> Result<()> {
-        if self.remove_client_fault(fault.0)?.is_some() {
-            return Ok(());
-        }
-        let ended = self.faults()?.end(fault);
-        ended.map(|_| ()).with_context(|| format!("no active fault has id {fault}"))
+        self.remove_fault(fault, false)
     }
 
     /// Removes a fault and discards its held messages.
@@ -203,11 +202,12 @@ impl Cluster {
     /// # Errors
     /// The fault is not active.
     pub fn discard(&self, fault: FaultId) -> Result<()> {
-        if self.remove_client_fault(fault.0)?.is_some() {
-            return Ok(());
-        }
-        let ended = self.faults()?.end_and_discard(fault);
-        ended.map(|_| ()).with_context(|| format!("no active fault has id {fault}"))
+        self.remove_fault(fault, true)
+    }
+
+    pub(crate) fn remove_fault(&self, fault: FaultId, discard: bool) -> Result<()> {
+        let removed = self.faults()?.remove_any(fault, discard)?;
+        removed.map(drop).with_context(|| format!("no active fault has id {fault}"))
     }
 
     /// Fails the log directory at index `dir` of `log.dirs`; see [`Supervisor::fail_disk`].

@@ -18,7 +18,6 @@ use testkit_model::{
 
 use crate::plan::FIRST_CONTROLLER_ID;
 use crate::remote::{self, RemoteNodes};
-use crate::supervisor::STOP_TIMEOUT;
 use crate::{
     Cluster, FaultId, FaultKind, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Plane,
     RealCluster, RunMode, Supervisor,
@@ -72,16 +71,24 @@ enum Access<'a> {
 pub(crate) struct ClusterDriver<'a> {
     access: Access<'a>,
     timeout: Duration,
+    /// The time that a node gets to shut down cleanly.
+    stop_timeout: Duration,
 }
 
 impl<'a> ClusterDriver<'a> {
     pub(crate) fn exclusive(cluster: &'a mut Cluster) -> Self {
-        Self { timeout: cluster.plan.spec.timeout, access: Access::Exclusive(cluster) }
+        let timeout = cluster.plan.spec.timeout;
+        Self { access: Access::Exclusive(cluster), timeout, stop_timeout: timeout }
     }
 
     pub(crate) fn shared(cluster: &'a Mutex<Cluster>) -> Self {
         let timeout = cluster.lock().plan.spec.timeout;
-        Self { access: Access::Shared(cluster), timeout }
+        Self { access: Access::Shared(cluster), timeout, stop_timeout: timeout }
+    }
+
+    /// Replaces the cluster's timeout for stopping a node.
+    pub(crate) fn with_stop_timeout(self, stop_timeout: Duration) -> Self {
+        Self { stop_timeout, ..self }
     }
 
     fn with<T>(&mut self, call: impl FnOnce(&mut Cluster) -> T) -> T {
@@ -249,9 +256,7 @@ impl Driver for ClusterDriver<'_> {
             }
             Ok(None)
         })?;
-        let is_served = matches!(self.access, Access::Shared(_));
-        let timeout = if is_served { STOP_TIMEOUT } else { self.timeout };
-        let stopped = stopping.map_or(Ok(()), |stopping| stopping.finish(timeout));
+        let stopped = stopping.map_or(Ok(()), |stopping| stopping.finish(self.stop_timeout));
         stopped.with_context(|| format!("cannot stop node {node}"))
     }
 
@@ -280,16 +285,11 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
-        let id = FaultId(id);
-        self.with(|cluster| if lost { cluster.discard(id) } else { cluster.release(id) })
+        self.with(|cluster| cluster.remove_fault(FaultId(id), lost))
     }
 
     fn heal(&mut self) -> Result<usize> {
-        let count = self.faults().map_or(0, |faults| faults.list().len());
-        self.with(|cluster| {
-            let count = count + cluster.client_faults().len();
-            cluster.heal().map(|()| count)
-        })
+        self.with(Cluster::remove_all_faults)
     }
 }
 

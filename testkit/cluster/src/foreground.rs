@@ -149,7 +149,8 @@ fn check_ports(plan: &Plan) -> Result<()> {
 }
 
 /// Waits up to `interval` for a request to stop.
-pub(crate) fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
+#[doc(hidden)]
+pub fn should_stop(stop: &Receiver<()>, interval: Duration) -> bool {
     stop.recv_timeout(interval) != Err(RecvTimeoutError::Timeout)
 }
 

@@ -21,7 +21,9 @@ use super::responses::{
     AnyFault, ClientFaultInfo, ClusterResponse, FailDiskResponse, FaultList, HealResponse,
     InjectResponse, NodeResponse, ReleaseResponse, RepairDiskResponse,
 };
+use crate::client_faults::RemovedFault;
 use crate::driver::ClusterDriver;
+use crate::supervisor::STOP_TIMEOUT;
 use crate::{Cluster, FaultId, Faults};
 
 /// The state shared by all requests.
@@ -143,9 +145,7 @@ fn list_faults(api: &Api, _: &ApiRequest) -> ApiResult {
     responses((status = OK, description = "Success.", body = HealResponse)))]
 fn delete_faults(api: &Api, request: &ApiRequest) -> ApiResult {
     let EmptyRequest {} = request.json()?;
-    let network = api.faults.heal(|_| true);
-    let client = api.faults.client.clear().map_err(ApiError::internal)?;
-    json(&HealResponse { ended: network + client })
+    json(&HealResponse { ended: api.faults.remove_all().map_err(ApiError::internal)? })
 }
 
 /// Get a network or client fault
@@ -182,11 +182,12 @@ fn kill(api: &Api, request: &ApiRequest) -> ApiResult {
 
 /// Shut a node down cleanly
 ///
-/// Moves leadership off the node first, and responds once it has stopped.
+/// Moves leadership off the node first, and responds once it has stopped. Fails after 30 seconds.
 #[utoipa::path(post, path = "/faults/stop", request_body = NodeRequest,
     responses((status = OK, description = "Success.", body = NodeResponse)))]
 fn stop(api: &Api, request: &ApiRequest) -> ApiResult {
-    api.transition(request, "stop")
+    let mut driver = ClusterDriver::shared(&api.cluster).with_stop_timeout(STOP_TIMEOUT);
+    api.node_state(&api.engine.perform(&mut driver, &request.action("stop")?)?)
 }
 
 /// Start a node that is down
@@ -328,7 +329,11 @@ impl Api {
 
     /// Performs a node action, and responds with the node's new state.
     fn transition(&self, request: &ApiRequest, name: &str) -> ApiResult {
-        let node = self.perform(&request.action(name)?)?.node.unwrap_or_default();
+        self.node_state(&self.perform(&request.action(name)?)?)
+    }
+
+    fn node_state(&self, outcome: &Outcome) -> ApiResult {
+        let node = outcome.node.unwrap_or_default();
         json(&NodeResponse { node, state: self.cluster.lock().state(node).into() })
     }
 
@@ -340,11 +345,12 @@ impl Api {
     }
 
     fn remove(&self, id: FaultId, discard: bool) -> ApiResult {
-        if let Some(fault) = self.faults.client.remove(id.0).map_err(ApiError::internal)? {
-            return json(&ReleaseResponse { ended: fault.into() });
-        }
-        let fault = if discard { self.faults.end_and_discard(id) } else { self.faults.end(id) };
-        json(&ReleaseResponse { ended: fault.ok_or_else(|| unknown_fault(id))?.into() })
+        let ended = match self.faults.remove_any(id, discard).map_err(ApiError::internal)? {
+            Some(RemovedFault::Network(fault)) => fault.into(),
+            Some(RemovedFault::Client(fault)) => (*fault).into(),
+            None => return Err(unknown_fault(id)),
+        };
+        json(&ReleaseResponse { ended })
     }
 }
 

@@ -15,7 +15,6 @@ use axum::routing::any;
 use bytes::Bytes;
 use http_body_util::LengthLimitError;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::error::ApiError;
@@ -24,7 +23,7 @@ use super::requests::{ApiRequest, fault_id, unknown_path};
 use super::token::{FILE_VARIABLE, TOKEN_VARIABLE};
 use super::{ControlToken, DEFAULT_ADDRESS, Site, expand_address};
 use crate::Cluster;
-use crate::thread::single_worker_runtime;
+use crate::thread::{listen_on, single_worker_runtime};
 
 const MAX_CONNECTIONS: usize = 32;
 const MAX_BODY_BYTES: usize = 16 << 10;
@@ -73,9 +72,7 @@ impl ControlServer {
 
     pub(super) fn serve(listener: std::net::TcpListener, router: Router) -> Result<Self> {
         let runtime = single_worker_runtime("control-api")?;
-        listener.set_nonblocking(true)?;
-        let _context = runtime.enter();
-        let listener = TcpListener::from_std(listener)?;
+        let listener = listen_on(&runtime, listener)?;
         runtime.spawn(broker::http_server::serve(
             listener,
             router,
@@ -226,6 +223,27 @@ mod tests {
             client.post("/faults/fail-disk", &node)?;
             assert_eq!(client.post(repair, &node)?["given_back"], 1);
         }
+        Ok(())
+    }
+
+    #[test]
+    fn only_the_stop_route_has_its_own_timeout() -> Result<()> {
+        let builder = Cluster::builder().brokers(3).controllers(1).in_one_process();
+        let mut cluster = builder.with_faults(true).start()?;
+        cluster.plan.spec.timeout = Duration::ZERO;
+        let (cluster, listener) = (Arc::new(Mutex::new(cluster)), bind("0")?);
+        let client = ControlClient::new(&listener.local_addr()?.to_string());
+        let _server = ControlServer::start(listener, &cluster, None)?;
+        client.post("/faults/stop", &serde_json::json!({ "node": 1 }))?;
+
+        // Without a controller, a controlled shutdown cannot finish before the timeout is checked.
+        cluster.lock().freeze(crate::plan::FIRST_CONTROLLER_ID)?;
+        let action = client.post("/actions", &serde_json::json!({ "stop": 2 }));
+        let error = format!("{:#}", action.expect_err("the cluster's timeout applies"));
+        assert!(error.contains("did not stop within 0ns"), "{error}");
+        let lab = crate::follow::SharedCluster::new(&cluster)?;
+        let error = lab.perform(&testkit_model::Action::stop(3)).expect_err("it applies here too");
+        assert!(error.to_string().contains("did not stop within 0ns"), "{error}");
         Ok(())
     }
 }
