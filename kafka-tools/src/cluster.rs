@@ -59,6 +59,8 @@ pub(crate) struct Cluster {
     pub(crate) timeout: Duration,
     /// Whether a caller is retrying already.
     is_in_attempt: bool,
+    /// Whether any broker has responded so far.
+    pub(crate) has_connected: bool,
     stop: &'static AtomicBool,
     /// By address, and by whether the connection has the timeout of a rebalance.
     connections: BTreeMap<(String, bool), Connection>,
@@ -81,6 +83,7 @@ impl Cluster {
             request_timeout: properties.millis("request.timeout.ms", 30_000)?,
             timeout: properties.millis("default.api.timeout.ms", default_ms)?,
             is_in_attempt: false,
+            has_connected: false,
             stop: context.stop,
             connections: BTreeMap::new(),
             preferred: None,
@@ -124,7 +127,7 @@ impl Cluster {
             };
             ensure!(!self.is_stopping(), "interrupted: {error:#}");
             if started.elapsed() >= self.timeout {
-                let hint = match self.is_local_default && self.preferred.is_none() {
+                let hint = match self.is_local_default && !self.has_connected {
                     true => "; start a cluster with `highwater up`, or pass --bootstrap-server",
                     false => "",
                 };
@@ -232,6 +235,7 @@ impl Cluster {
             Some(connection) => connection,
             None => self.connect(address, is_rebalance).map_err(classify)?,
         };
+        self.has_connected = true;
         let served = connection.versions.api_keys.iter().find(|api| api.api_key == key.to_i16());
         let served =
             served.with_context(|| format!("{address} does not support {}", key.name()))?;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Result;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use crate::error::{Tolerated, is_broken_pipe};
@@ -119,7 +120,8 @@ impl Invocation {
         let arguments = with_two_dashes(&command, arguments);
         let matches = match command.try_get_matches_from(arguments) {
             Ok(matches) => matches,
-            Err(error) => {
+            Err(mut error) => {
+                self.replace_tip(&mut error);
                 // There is nowhere left to report a failure to print.
                 let _ = error.print();
                 let usage_code = if self.tool == Tool::Cub { 2 } else { 1 };
@@ -142,6 +144,23 @@ impl Invocation {
                 eprintln!("{program}: {:#}", tolerated.map_or(&error, |inner| &inner.0));
                 u8::from(tolerated.is_none() || self.is_subcommand)
             }
+        }
+    }
+
+    /// For an unknown option, clap suggests passing it as a value, which these tools would ignore.
+    fn replace_tip(self, error: &mut clap::Error) {
+        if error.kind() != ErrorKind::UnknownArgument {
+            return;
+        }
+        error.remove(ContextKind::Suggested);
+        let is_zookeeper = matches!(
+            error.get(ContextKind::InvalidArg),
+            Some(ContextValue::String(option)) if option == "--zookeeper"
+        );
+        if is_zookeeper && !matches!(self.tool, Tool::Storage | Tool::Cub) {
+            let tip = "ZooKeeper is not supported, as in Kafka 4; use '--bootstrap-server \
+                       HOST:PORT' with the address of a broker";
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         }
     }
 

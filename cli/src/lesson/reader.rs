@@ -41,7 +41,7 @@ impl Reader<'_> {
         }
         writeln!(self.out)?;
         self.paragraph("", LEGEND)?;
-        let mut shown = String::new();
+        let (mut shown, mut has_answered) = (String::new(), false);
         while let Some(page) = lesson.advance(&mut cluster)? {
             let current = picture(&mut cluster, topic.as_deref());
             let is_news = current != shown || page.restarted;
@@ -49,12 +49,16 @@ impl Reader<'_> {
             shown = current;
             match self.reply(&page)? {
                 Reply::Continue => {}
-                Reply::Choice(choice) => lesson.answer(choice)?,
+                Reply::Choice(choice) => {
+                    lesson.answer(choice)?;
+                    has_answered = true;
+                }
                 Reply::Quit => return Ok(()),
             }
         }
         let (right, asked) = lesson.score();
-        writeln!(self.out, "\nEnd of the lesson. You predicted {right} of {asked} correctly.")?;
+        let score = format!(" You predicted {right} of {asked} correctly.");
+        writeln!(self.out, "\nEnd of the lesson.{}", if has_answered { &score } else { "" })?;
         Ok(())
     }
 
@@ -192,7 +196,9 @@ steps:
     #[test]
     fn a_pipe_supplies_only_the_answers() -> Result<()> {
         assert!(take("a\r\n", false)?.contains("1 of 1 correctly"));
-        assert!(take("", false)?.contains("\nThe answer is A) One"));
+        let unanswered = take("", false)?;
+        assert!(unanswered.contains("\nThe answer is A) One"), "{unanswered}");
+        assert!(unanswered.ends_with("\nEnd of the lesson.\n"), "{unanswered}");
         let error = take("7\n", false).expect_err("not a letter").to_string();
         assert!(error.starts_with("\"7\" is not an answer; expected A to B"), "{error}");
         Ok(())

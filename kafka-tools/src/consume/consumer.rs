@@ -102,6 +102,10 @@ impl Consumer {
         })
     }
 
+    pub(super) fn has_connected(&self) -> bool {
+        self.cluster.has_connected
+    }
+
     pub(super) fn is_stopping(&self) -> bool {
         self.cluster.is_stopping()
     }

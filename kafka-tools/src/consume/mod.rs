@@ -91,7 +91,6 @@ pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
         options.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
     let mut count = 0;
     let (mut last_record, mut failing_since) = (Instant::now(), None::<(Instant, bool)>);
-    let mut is_connected = false;
     let result = loop {
         if limit == Some(count) || consumer.is_stopping() {
             break Ok(());
@@ -107,11 +106,12 @@ pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
                 eprintln!("TimeoutException: no record within --timeout-ms");
                 break Ok(());
             }
-            Ok(()) => (is_connected, failing_since) = (true, None),
+            Ok(()) => failing_since = None,
             Err(error) if is_retriable(&error) && !is_timed_out => {
                 let (since, is_reported) = failing_since.get_or_insert((Instant::now(), false));
                 if !*is_reported && since.elapsed() >= REPORT_AFTER {
-                    let hint = if is_connected { "" } else { "; is the cluster running?" };
+                    let hint =
+                        if consumer.has_connected() { "" } else { "; is the cluster running?" };
                     eprintln!("WARN retrying: {error:#}{hint}");
                     *is_reported = true;
                 }

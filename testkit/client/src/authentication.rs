@@ -106,6 +106,7 @@ impl Client {
                 ClientStep::Done { renew_after } => {
                     let due = renew_after.and_then(|after| started.checked_add(after));
                     self.renewal = due.map(|due| (due, login.clone()));
+                    self.is_admitted = true;
                     return Ok(());
                 }
             }

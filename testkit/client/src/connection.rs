@@ -1,6 +1,6 @@
 //! A blocking connection to one broker.
 
-use std::io::{Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,9 @@ use crate::{
 
 /// Largest accepted response.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// A SASL listener closes the connection at the first request that needs authentication.
+const SASL_HINT: &str = "; if the listener requires SASL, set security.protocol, sasl.mechanism \
+                         and sasl.jaas.config";
 
 /// A blocking connection to one broker. It never retries, and returns Kafka error codes as the
 /// broker sent them.
@@ -31,6 +34,20 @@ pub struct Client {
     pub(crate) client_id: String,
     /// If the SASL session expires, when and how to authenticate again.
     pub(crate) renewal: Option<(Instant, Login)>,
+    /// Whether missing SASL settings are ruled out as the cause of a closed connection.
+    pub(crate) is_admitted: bool,
+}
+
+/// Replaces the standard library's text for a failed read, and keeps its kind.
+fn explain_read_error(error: io::Error, hint_if_closed: &str) -> io::Error {
+    let message = match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+            format!("the broker closed the connection{hint_if_closed}")
+        }
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => "the broker did not respond in time".into(),
+        _ => format!("cannot read the response: {error}"),
+    };
+    io::Error::new(error.kind(), message)
 }
 
 /// Tries each address of a host, since `localhost` may resolve to one that the broker did not bind.
@@ -80,7 +97,13 @@ impl Client {
     }
 
     fn over(stream: Socket) -> Client {
-        Client { stream, correlation_id: 0, client_id: crate::CLIENT_ID.to_owned(), renewal: None }
+        Client {
+            stream,
+            correlation_id: 0,
+            client_id: crate::CLIENT_ID.to_owned(),
+            renewal: None,
+            is_admitted: false,
+        }
     }
 
     /// Sets the `client.id` of later requests. The default is [`crate::CLIENT_ID`].
@@ -124,7 +147,12 @@ impl Client {
         version: i16,
         correlation_id: i32,
     ) -> Result<ResponseBody> {
-        Ok(decode_response(self.read_frame()?, correlation_id, key, version)?)
+        let needs_login =
+            !matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+        let hint = if needs_login && !self.is_admitted { SASL_HINT } else { "" };
+        let frame = self.read_frame_with(hint)?;
+        self.is_admitted |= needs_login;
+        Ok(decode_response(frame, correlation_id, key, version)?)
     }
 
     /// Sends a request without waiting for the response. Returns the correlation id.
@@ -147,17 +175,21 @@ impl Client {
 
     /// Reads one response frame and strips the size prefix.
     pub fn read_frame(&mut self) -> Result<Bytes> {
+        self.read_frame_with("")
+    }
+
+    fn read_frame_with(&mut self, hint_if_closed: &str) -> Result<Bytes> {
         let mut size = [0; 4];
         self.stream
             .read_exact(&mut size)
-            .context("the broker closed the connection or did not respond")?;
+            .map_err(|error| explain_read_error(error, hint_if_closed))?;
         let size = usize::try_from(i32::from_be_bytes(size)).context("negative response size")?;
         ensure!(
             size <= MAX_RESPONSE_BYTES,
             "response of {size} bytes: the peer is not a Kafka broker, or the listener requires TLS"
         );
         let mut frame = vec![0; size];
-        self.stream.read_exact(&mut frame)?;
+        self.stream.read_exact(&mut frame).map_err(|error| explain_read_error(error, ""))?;
         Ok(frame.into())
     }
 

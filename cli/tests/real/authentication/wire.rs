@@ -119,6 +119,9 @@ fn exchanges_follow_kafka_and_log_no_secret() {
     let settings = [SETTINGS, &[("highwater.request.log.enable", "true")]].concat();
     let mut nodes = Secured::start(&settings);
     assert_eq!(transcript(&nodes), EXPECTED);
+    let mut anonymous = Client::connect(&nodes.address(1), TIMEOUT).expect("connected");
+    let error = anonymous.metadata().expect_err("closed").to_string();
+    assert!(error.contains("if the listener requires SASL"), "{error}");
     let mut describe = protocol::messages::DescribeConfigsRequest::default();
     describe.resources.push(Default::default());
     (describe.resources[0].resource_type, describe.resources[0].resource_name) = (4, "1".into());

@@ -51,6 +51,7 @@ fn run(line: &str) -> String {
 fn unsupported_flags_and_values_are_rejected_by_name() {
     for (line, name) in [
         ("kafka-topics.sh --list --zookeeper zk:2181", "--zookeeper"),
+        ("kafka-configs --zookeeper=zk:2181", "use '--bootstrap-server HOST:PORT'"),
         ("kafka-topics --list", "--bootstrap-server"),
         ("highwater topics --list --bootstrap-server kafka", "\"kafka\""),
         ("kafka-configs --describe --bootstrap-controller c:9093", "--bootstrap-controller"),
@@ -61,7 +62,7 @@ fn unsupported_flags_and_values_are_rejected_by_name() {
         ("kafka-storage format -t a -c b --feature x=1", "--feature"),
     ] {
         let (_, error) = expect(1, line, "");
-        assert!(error.contains(name), "{line}: {error}");
+        assert!(error.contains(name) && !error.contains("as a value"), "{line}: {error}");
     }
     assert!(expect(2, "cub zk-ready zk:2181 1", "").1.contains("zk-ready"));
 }

@@ -60,6 +60,16 @@ fn a_formatted_node_serves_scram_users_over_tls() {
     let consume = format!("highwater consume {alice} --topic t --from-beginning --max-messages 1");
     assert_eq!(run(&consume), "secret record\n");
 
+    let tls_only = format!(
+        "security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location={}\n",
+        files.text("ours.pem")
+    );
+    files.write("tls-only", &tls_only);
+    let options =
+        format!("--bootstrap-server {secure} --command-config {}", files.text("tls-only"));
+    Process::spawn(&mut tool(&format!("kafka-topics {options} --list")))
+        .wait_for_output("if the listener requires SASL, set security.protocol");
+
     // Neither failure is retried, and no password is printed.
     run(&format!("{user} --alter --delete-config SCRAM-SHA-256"));
     for (options, cause) in

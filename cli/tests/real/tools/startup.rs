@@ -43,3 +43,20 @@ fn a_health_check_fails_if_the_broker_does_not_respond() {
         expect(1, &format!("kafka-broker-api-versions --bootstrap-server {address}"), "");
     assert!(error.contains(&address), "{error}");
 }
+
+#[test]
+fn a_consumer_suspects_a_stopped_cluster_only_if_no_broker_has_responded() {
+    let _permit = permit::shared();
+    // The offsets topic cannot be created, so the group has no coordinator.
+    let cluster = cluster().brokers(1).set("offsets.topic.replication.factor", 3).start().unwrap();
+    let unused = format!("127.0.0.1:{}", testkit::real::free_ports(1).unwrap()[0]);
+    let consumers = [(cluster.bootstrap(), false), (unused, true)].map(|(servers, is_down)| {
+        let line = format!("highwater consume --bootstrap-server {servers} --topic t --group g");
+        (Process::spawn(&mut tool(&line)), is_down)
+    });
+    for (mut consumer, is_down) in consumers {
+        consumer.wait_for_output(if is_down { "is the cluster running?" } else { "WARN retrying" });
+        let output = consumer.output();
+        assert_eq!(output.contains("is the cluster running?"), is_down, "{output}");
+    }
+}

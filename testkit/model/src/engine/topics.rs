@@ -341,6 +341,9 @@ fn check_produced(
         let expected = match (expected_error, produce.offset) {
             (Some(error), _) => error.to_string(),
             (None, Some(offset)) => format!("acknowledged at offset {offset}"),
+            (None, None) if produce.acks == Acks::None => {
+                "the node to read the request (acks=0)".to_owned()
+            }
             (None, None) => "acknowledged".to_owned(),
         };
         let partition = quote(&format!("{}-{}", produce.topic, produce.partition));
