@@ -1,7 +1,7 @@
 //! Directs the actions of the lab's buttons, and describes actions for the timeline.
 
 use protocol::TopicPartition;
-use testkit::model::action::{Acks, Text};
+use testkit::model::action::{Acks, Produce, Text};
 use testkit::model::snapshot::State;
 use testkit::model::{Action, Target};
 
@@ -54,14 +54,27 @@ fn leader_of(recording: &Recording, history: &PartitionHistory) -> Result<i32> {
     }
 }
 
+/// The simulator completes a write with `acks=0` only when the broker has read it, which a frozen
+/// broker never does.
+pub(crate) fn check_deliverable(recording: &Recording, produce: &Produce) -> Result<()> {
+    let Some(Target::Node(id)) = produce.node else { return Ok(()) };
+    let state = recording.cluster.last().and_then(|it| it.node(id)).map(|node| node.state);
+    if produce.acks == Acks::None && state == Some(State::Frozen) {
+        return Err(rejected(format!(
+            "Broker {id} is frozen, and the simulator cannot queue a write with acks=0 for it. Resume it, or produce with acks=1 or acks=all."
+        )));
+    }
+    Ok(())
+}
+
 fn rejected(message: String) -> Error {
     Error::new(Kind::Rejected, message)
 }
 
 /// The action in the imperative, or `None` if it only waits or looks.
-pub(crate) fn describe(action: &Action) -> Option<String> {
+pub(crate) fn describe(recording: &Recording, action: &Action) -> Option<String> {
     let node = |target: &Target| match target {
-        Target::Node(id) => format!("node {id}"),
+        Target::Node(id) => recording.name_of(*id, recording.end_us),
         Target::Controller => "the active controller".to_owned(),
         Target::Leader { topic, partition } => format!("the leader of {topic}-{partition}"),
         other => other.to_string(),

@@ -53,8 +53,9 @@ impl Live {
         let recording = self.recording.lock();
         actions.iter_mut().try_for_each(|action| actions::direct(&recording, action))?;
         let at_us = recording.end_us;
+        let texts: Vec<String> =
+            actions.iter().filter_map(|action| actions::describe(&recording, action)).collect();
         drop(recording);
-        let texts: Vec<String> = actions.iter().filter_map(actions::describe).collect();
         self.cluster.perform(actions).map_err(|message| Error::new(Kind::Rejected, message))?;
         let mut recording = self.recording.lock();
         texts.iter().for_each(|text| recording.note(at_us, text, false));

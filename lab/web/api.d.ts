@@ -272,7 +272,14 @@ export interface Frame {
   at_us: number;
   explanation: Explanation;
   /** The counts of the viewed partition. */
-  counters: { acknowledged: number; committed: number; lost: number; duplicated: number };
+  counters: {
+    acknowledged: number;
+    committed: number;
+    lost: number;
+    duplicated: number;
+    /** Whether events were dropped, so that every count but `committed` may be too low. */
+    incomplete: boolean;
+  };
   /** The invariants violated so far, oldest first. */
   violations: Violation[];
   /** Null until a topic exists. */
@@ -371,7 +378,7 @@ export interface Cell {
   value: string | null;
   /** Whether it is below this replica's high watermark. For a ghost, whether it was. */
   committed: boolean;
-  /** Whether a producer was told that the write succeeded. */
+  /** Whether the broker acknowledged the write to its producer. */
   acknowledged: boolean;
   /** Whether it was acknowledged and the partition no longer has it. */
   lost: boolean;

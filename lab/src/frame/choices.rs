@@ -63,18 +63,19 @@ impl Moment<'_> {
 
     pub(super) fn suggestions(self, scene: Option<&Scene<'_>>) -> Vec<Choice> {
         let mut repairs = Vec::new();
-        if !self.faults.is_empty() {
-            let hint = "Removes the network faults, so that replicas can catch up.";
-            repairs.push(choice("Heal the network", hint, vec![Action::Heal]));
-        }
         for node in &self.cluster.nodes {
             let (verb, action) = match node.state {
                 State::Running => continue,
                 State::Frozen => ("Resume", Action::thaw(node.id)),
                 _ => ("Start", Action::start(node.id)),
             };
-            let label = format!("{verb} {}", self.name_of(node.id));
+            let label = format!("{verb} {}", self.cluster.name_of(node.id));
             repairs.push(choice(label, "Watch it catch up and rejoin.", vec![action]));
+        }
+        // Healing does not start or resume a node, so it comes after those repairs.
+        if !self.faults.is_empty() {
+            let hint = "Removes the network faults, so that replicas can catch up.";
+            repairs.push(choice("Heal the network", hint, vec![Action::Heal]));
         }
         let mut suggestions = match scene {
             Some(scene) => scene.suggestions(repairs),

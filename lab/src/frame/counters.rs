@@ -15,7 +15,11 @@ const DUPLICATE_WINDOW: i64 = 2000;
 impl<'a> Scene<'a> {
     pub(super) fn counters(&self) -> Counters {
         let totals = self.history.totals.at(self.moment.at_us).copied().unwrap_or_default();
-        let mut counters = Counters { acknowledged: totals.acknowledged, ..Counters::default() };
+        let mut counters = Counters {
+            acknowledged: totals.acknowledged,
+            incomplete: totals.is_incomplete,
+            ..Counters::default()
+        };
         counters.lost = self.lost().iter().map(|(from, end)| end - from).sum();
         let Some((log, high_watermark)) = self.committed_log() else { return counters };
         let is_marker = |it: &Record| matches!(it.kind, RecordKind::Commit | RecordKind::Abort);

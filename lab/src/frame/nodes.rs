@@ -23,7 +23,7 @@ impl Moment<'_> {
             ];
             NodeView {
                 id: node.id,
-                label: capitalized(&self.name_of(node.id)),
+                label: capitalized(&self.cluster.name_of(node.id)),
                 broker: node.is_broker,
                 controller: node.is_controller,
                 state: node.state,
@@ -37,15 +37,6 @@ impl Moment<'_> {
             }
         };
         self.cluster.nodes.iter().map(view).collect()
-    }
-
-    /// "broker 1" or "controller 3000".
-    pub(super) fn name_of(self, id: i32) -> String {
-        match self.cluster.node(id) {
-            Some(node) if node.is_broker => format!("broker {id}"),
-            Some(node) if node.is_controller => format!("controller {id}"),
-            _ => format!("node {id}"),
-        }
     }
 
     pub(super) fn is_isolated(self, id: i32) -> bool {
@@ -128,7 +119,8 @@ impl Moment<'_> {
     }
 
     fn describe_fault(self, fault: &LinkFault, both_ways: bool) -> (&'static str, String) {
-        let name = |end: Option<i32>| end.map_or("all nodes".to_owned(), |id| self.name_of(id));
+        let name =
+            |end: Option<i32>| end.map_or("all nodes".to_owned(), |id| self.cluster.name_of(id));
         let (from, to) = (name(fault.from), name(fault.to));
         let ends = if both_ways {
             format!("between {from} and {to}")

@@ -62,7 +62,7 @@ pub(super) fn draw(scene: Option<&Scene<'_>>) -> Vec<Panel> {
 impl Scene<'_> {
     fn endpoint_name(&self, endpoint: &Endpoint) -> String {
         match endpoint {
-            Endpoint::Node(node) => capitalized(&self.moment.name_of(*node)),
+            Endpoint::Node(node) => capitalized(&self.moment.cluster.name_of(*node)),
             Endpoint::Client(client) if !client.is_own() => client.name.to_string(),
             Endpoint::Client(Client { is_consumer: true, .. }) => "Consumer".to_owned(),
             Endpoint::Client(_) => "Producer".to_owned(),

@@ -58,6 +58,7 @@ pub(super) struct Counters {
     pub(super) committed: i64,
     pub(super) lost: i64,
     pub(super) duplicated: i64,
+    pub(super) incomplete: bool,
 }
 
 #[derive(Debug, Serialize)]

@@ -154,6 +154,15 @@ impl Cluster {
         self.nodes.iter().find(|node| node.id == id)
     }
 
+    /// "broker 1" or "controller 3000", or "node 1" if its roles are unknown.
+    pub(crate) fn name_of(&self, id: i32) -> String {
+        match self.node(id) {
+            Some(node) if node.is_broker => format!("broker {id}"),
+            Some(node) if node.is_controller => format!("controller {id}"),
+            _ => format!("node {id}"),
+        }
+    }
+
     fn update_node(&mut self, id: i32, change: impl FnOnce(&mut NodeState)) {
         match self.nodes.binary_search_by_key(&id, |node| node.id) {
             Ok(index) => change(&mut self.nodes[index]),
@@ -186,9 +195,12 @@ impl Recording {
 
     /// Records that `dropped` events of a node did not reach the recording.
     pub fn gap(&mut self, at_us: u64, node: i32, dropped: u64) {
-        // A write whose acknowledgement was dropped must not count as a duplicate.
-        self.partitions.iter_mut().for_each(|partition| partition.writes_from = None);
         self.push_major(at_us, What::Gap { node, dropped });
+        for partition in &mut self.partitions {
+            // A write whose acknowledgement was dropped must not count as a duplicate.
+            partition.writes_from = None;
+            partition.totals.update(self.written_us, |totals| totals.is_incomplete = true);
+        }
     }
 
     /// Records the first violation of each invariant. `id` has no prefix, as in `I2`.
@@ -213,6 +225,11 @@ impl Recording {
     pub(crate) fn heartbeat(&mut self, at_us: u64, node: i32, expires_us: u64) {
         let at_us = self.input(at_us);
         self.sessions.entry(node).or_default().update(at_us, |expiry| *expiry = expires_us);
+    }
+
+    /// See [`Cluster::name_of`].
+    pub(crate) fn name_of(&self, node: i32, at_us: u64) -> String {
+        self.cluster.at(at_us).unwrap_or(&Cluster::default()).name_of(node)
     }
 
     pub(crate) fn start_us(&self) -> u64 {

@@ -87,6 +87,8 @@ pub(crate) struct Totals {
     pub(crate) acknowledged: i64,
     /// The highest end offset of any write.
     pub(crate) end: i64,
+    /// Whether events have been dropped, so that writes may be missing.
+    pub(crate) is_incomplete: bool,
 }
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 version: 1
 title: The leader crashes before its followers have a record
-description: Only the producer's acks differ. With acks=1 it is told that a lost record was written.
+description: Only the producer's acks differ. With acks=1 an acknowledged record is lost.
 cluster:
   brokers: 3
   controllers: 1

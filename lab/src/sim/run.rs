@@ -259,7 +259,8 @@ impl Run {
             self.pass_to(start_us.saturating_add(pause_us))?;
             return Ok(Outcome::default());
         }
-        if let Some(text) = actions::describe(action) {
+        let text = actions::describe(&self.recording.lock(), action);
+        if let Some(text) = text {
             self.recording.lock().note(start_us, &text, false);
         }
         let result = self.simulation.perform(action);
@@ -293,6 +294,7 @@ impl Run {
                     self.acks.filter(|_| produce.transaction.is_none()).unwrap_or(produce.acks);
                 produce.pending = produce.acks != Acks::None;
                 (produce.error, produce.offset) = (None, None);
+                actions::check_deliverable(&self.recording.lock(), produce)?;
             }
             self.perform_now(&action)?;
             Ok(())

@@ -168,3 +168,28 @@ fn a_digest_depends_only_on_its_seed() {
             && first["events"].as_u64() > Some(100)
     );
 }
+
+#[test]
+fn a_crashed_broker_is_named_by_its_role_and_is_the_first_to_repair() {
+    let mut page = Page::default_run();
+    page.act(json!([{ "cut": { "from": 1, "to": 3 } }, { "kill": 3001 }, { "kill": 1 }]));
+    let texts = column(&page.frame()["recent"], "text");
+    for text in ["Controller 3001 crashes", "Crash broker 1", "Broker 1 crashes"] {
+        assert!(items(&texts).contains(&json!(text)), "{text} in {texts}");
+    }
+    assert_eq!(
+        column(&page.frame()["suggestions"], "label"),
+        json!(["Start broker 1", "Start controller 3001", "Heal the network"])
+    );
+}
+
+#[test]
+fn a_write_with_acks_0_to_a_frozen_leader_is_rejected_with_the_reason() {
+    let mut page = Page::default_run();
+    page.act(json!([{ "freeze": 1 }]));
+    let write = json!([{ "produce": { "topic": "orders", "values": ["a"], "acks": "0" } }]);
+    let error = page.call("act", json!({ "actions": write }))["error"]["message"].to_string();
+    assert!(error.contains("Broker 1 is frozen") && error.contains("Resume it"), "{error}");
+    page.act(json!([{ "thaw": 1 }])).act(write).pass_ms(100);
+    assert_eq!(page.replica(1)["log_end"], 4);
+}

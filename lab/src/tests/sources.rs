@@ -210,3 +210,14 @@ fn a_live_cluster_gets_actions_and_the_focus_but_cannot_be_forked() {
     assert_eq!(page.call("fork", json!({}))["error"]["kind"], "unsupported");
     assert_eq!(page.call("hello", json!({}))["capabilities"]["follow"], true);
 }
+
+#[test]
+fn counters_are_marked_incomplete_from_the_first_dropped_event() {
+    let mut recording = record_trace(&lossy_simulation(), true);
+    let gap_us = recording.end_us + 1000;
+    recording.gap(gap_us, 2, 500);
+    recording.advance(gap_us + 1000);
+    let mut page = show(recording, &Calls::default());
+    assert_eq!(page.frame()["counters"]["incomplete"], true);
+    assert_eq!(page.seek(gap_us - 1).frame()["counters"]["incomplete"], false);
+}

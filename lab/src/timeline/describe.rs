@@ -8,19 +8,26 @@ use crate::text::{acks_name, capitalized, count, error_name, offsets, set, short
 
 const MAX_CHARS: usize = 400;
 
-pub(super) fn describe(what: &What) -> (String, Tone) {
+/// Names a node by its role, as in "broker 1".
+type NameOf<'a> = &'a dyn Fn(i32) -> String;
+
+pub(super) fn describe(what: &What, name_of: NameOf<'_>) -> (String, Tone) {
     let (text, tone) = match what {
         What::Trace { node, event, request } => match event.partition() {
             Some(_) => (of_request(*node, event, request.as_deref()))
                 .or_else(|| of_replica(*node, event))
-                .unwrap_or_else(|| of_assignment(*node, event)),
-            None => of_cluster(*node, event),
+                .unwrap_or_else(|| of_assignment(&name_of(*node), event)),
+            None => of_cluster(*node, event, name_of),
         },
         What::Action { text, failed } => {
             (text.clone(), if *failed { Tone::Danger } else { Tone::Info })
         }
         What::Gap { node, dropped } => (
-            format!("{} of node {node} did not reach the lab", count(*dropped as i64, "event")),
+            format!(
+                "{} of {} did not reach the lab",
+                count(*dropped as i64, "event"),
+                name_of(*node)
+            ),
             Tone::Waiting,
         ),
         What::Violation { id, text } => {
@@ -154,7 +161,7 @@ fn of_replica(node: i32, event: &Event) -> Option<(String, Tone)> {
     Some((format!("Broker {node} {text}"), tone))
 }
 
-fn of_assignment(node: i32, event: &Event) -> (String, Tone) {
+fn of_assignment(node: &str, event: &Event) -> (String, Tone) {
     match event {
         Event::IsrChanged { from, to, .. } => {
             let (verb, tone) = if to.0.len() < from.0.len() {
@@ -162,7 +169,7 @@ fn of_assignment(node: i32, event: &Event) -> (String, Tone) {
             } else {
                 ("grows", Tone::Ok)
             };
-            (format!("The ISR {verb} to {} on node {node}", ids(to)), tone)
+            (format!("The ISR {verb} to {} on {node}", ids(to)), tone)
         }
         Event::LeaderElected { to, leader_epoch, .. } if to.get() < 0 => {
             (format!("The controller finds no leader for epoch {leader_epoch}"), Tone::Danger)
@@ -198,16 +205,21 @@ fn of_assignment(node: i32, event: &Event) -> (String, Tone) {
     }
 }
 
-fn of_cluster(node: i32, event: &Event) -> (String, Tone) {
+fn of_cluster(node: i32, event: &Event, name_of: NameOf<'_>) -> (String, Tone) {
     match event {
-        Event::NodeStarted { started, .. } => (format!("Node {started} starts"), Tone::Ok),
+        Event::NodeStarted { started, .. } => {
+            (format!("{} starts", name_of(started.get())), Tone::Ok)
+        }
         Event::NodeStopped { stopped, .. } => {
-            (format!("Node {stopped} has shut down"), Tone::Waiting)
+            (format!("{} has shut down", name_of(stopped.get())), Tone::Waiting)
         }
-        Event::NodeCrashed { crashed, loses_unsynced: true, .. } => {
-            (format!("Node {crashed} crashes and loses its unsynced writes"), Tone::Danger)
+        Event::NodeCrashed { crashed, loses_unsynced: true, .. } => (
+            format!("{} crashes and loses its unsynced writes", name_of(crashed.get())),
+            Tone::Danger,
+        ),
+        Event::NodeCrashed { crashed, .. } => {
+            (format!("{} crashes", name_of(crashed.get())), Tone::Danger)
         }
-        Event::NodeCrashed { crashed, .. } => (format!("Node {crashed} crashes"), Tone::Danger),
         Event::LinkChanged { from, to, up: true, .. } => {
             (format!("The link from {from} to {to} is restored"), Tone::Ok)
         }

@@ -78,7 +78,8 @@ pub(crate) fn view(recording: &Recording, position: usize) -> EventView {
         What::Gap { node, .. } => (Some(*node), "Gap"),
         What::Violation { .. } => (None, "Violation"),
     };
-    let (text, tone) = describe::describe(&recorded.what);
+    let name_of = |node| recording.name_of(node, recorded.at_us);
+    let (text, tone) = describe::describe(&recorded.what, &name_of);
     let (cause, rule) = cause::explain(&recorded.what);
     EventView {
         id: recording.first_event + position as u64,

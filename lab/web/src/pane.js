@@ -219,6 +219,12 @@ function counters({ counters: counts }) {
         ` ${name}`,
       );
     }),
+    counts.incomplete &&
+      h(
+        "li.incomplete",
+        { title: "The acknowledged, lost and duplicated counts may be too low." },
+        "Counts are incomplete: events were dropped",
+      ),
   );
 }
 
