@@ -22,8 +22,8 @@ steps:
   - wait: {topic: orders, node: 3, high_watermark: 1}
   - explain: >
       Every replica keeps its own high watermark. Only the leader, broker 1, can work out what is
-      committed, because only it sees every follower's progress. The followers have to be told. Right
-      now all three agree on 1.
+      committed, because only it sees every follower's progress. The followers learn it from the
+      leader. Right now all three agree on 1.
 
   - predict:
       question: >
@@ -52,7 +52,7 @@ steps:
         - {text: "1", value: 1, correct: true}
         - text: 2, like the leader's
           value: 2
-          feedback: Nothing has told the follower yet. It cannot see what broker 3 has.
+          feedback: The follower has not received the new value yet. It cannot see what broker 3 has.
   - reveal: >
       A follower learns the high watermark from each Fetch response. The response that delivered b
       said 1, because b was not committed yet. The follower's next request let the leader commit b,

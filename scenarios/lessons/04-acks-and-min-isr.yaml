@@ -93,9 +93,9 @@ steps:
 
   - variants: [one]
     reveal: >
-      Broker 1 removed b to match the new leader. The producer was told that b was written, and will
-      never learn otherwise. With acks=1, one crash can lose acknowledged records, however many
-      replicas there are.
+      Broker 1 removed b to match the new leader. The producer received an acknowledgement for b,
+      and will never learn of the loss. With acks=1, one crash can lose acknowledged records, however
+      many replicas there are.
   - variants: [all]
     reveal: >
       The producer had no acknowledgement, so it still had b and sent it again. Failures still happen
@@ -137,7 +137,7 @@ steps:
       choices:
         - text: a, b and c
           value: a, b, c
-          feedback: The acks setting decides when the producer is told, not when a record is committed.
+          feedback: The acks setting decides when a write is acknowledged, not when it is committed.
         - {text: a and b, value: "a, b", correct: true}
   - variants: [all]
     produce: {topic: orders, values: [c], acks: 1}

@@ -83,7 +83,7 @@ steps:
         - {text: Only a, value: a, correct: true}
         - text: a and x, which were acknowledged
           value: a, x
-          feedback: Consumers see what is committed, whatever the producer was told.
+          feedback: Consumers see what is committed, not what was acknowledged.
         - text: a, x and y
           value: a, x, y
           feedback: Both x and y are above the high watermark.
