@@ -16,15 +16,16 @@ use crate::cluster::NODES;
 use crate::system::{System, retry};
 
 /// The settings of both systems that are not defaults. None affects the produce or fetch path.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 2] = [
     "--set=broker.session.timeout.ms=3600000",
     // Deleted topics free their disk space at once.
     "--set=log.segment.delete.delay.ms=200",
-    "--set=log.initial.task.delay.ms=1000",
 ];
-const KAFKA_FLAGS: [&str; 2] = [
+const KAFKA_FLAGS: [&str; 3] = [
     // The heap size of Kafka's start script.
     "--heap=1g",
+    // Otherwise no deleted topic is removed in the first 30 seconds.
+    "--set=log.initial.task.delay.ms=1000",
     // Otherwise each pause would cause a controller election.
     "--set=controller.quorum.fetch.timeout.ms=3600000",
 ];

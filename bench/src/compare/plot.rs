@@ -37,7 +37,8 @@ pub fn render(all: &[Series]) -> Result<String> {
             .build_cartesian_2d(-right / 40..right + right / 10, 0.0..top * 1.4)?;
         chart
             .configure_mesh()
-            .max_light_lines(0)
+            .max_light_lines(1)
+            .light_line_style(TRANSPARENT)
             .bold_line_style(BLACK.mix(0.1))
             .label_style(FONT)
             .x_desc("Idle partitions, replication factor 3")
