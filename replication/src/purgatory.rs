@@ -37,7 +37,7 @@ const SHARDS: usize = 64;
 /// The minimum list length at which adding a watcher purges completed entries.
 const MIN_PURGE_LEN: usize = 16;
 
-/// The number of completions that triggers a sweep of all watch lists.
+/// The minimum number of completions between two sweeps of all watch lists.
 const SWEEP_AFTER: usize = 1000;
 
 /// The reason an operation's condition is being evaluated.
@@ -70,6 +70,8 @@ struct Watched<O> {
     cached_state: Mutex<Option<CachedState>>,
     /// Incremented each time the registration is reused.
     generation: AtomicU64,
+    /// The number of watch list entries. It is zero until all of them have been added.
+    entries: AtomicUsize,
 }
 
 /// Opaque host state cached in a [`StandingWatch`].
@@ -186,8 +188,32 @@ type WatchList<K, O> = BTreeMap<K, Watchers<O>>;
 pub struct Purgatory<O: DelayedOperation> {
     shards: Vec<Mutex<WatchList<O::Key, O>>>,
     timer: Mutex<Timer<Arc<Watched<O>>>>,
-    completed_since_sweep: AtomicUsize,
+    sweeps: SweepSchedule,
     counts: Counts,
+}
+
+/// Decides when to sweep. A sweep visits every entry, so it waits until half as many entries have
+/// completed as the previous one kept. Its amortized cost then does not depend on how many
+/// operations are waiting.
+#[derive(Debug, Default)]
+struct SweepSchedule {
+    completed_operations: AtomicUsize,
+    completed_entries: AtomicUsize,
+    kept_entries: AtomicUsize,
+}
+
+impl SweepSchedule {
+    fn on_completed<O>(&self, watched: &Watched<O>) {
+        let entries = watched.entries.load(Ordering::Relaxed).max(1);
+        self.completed_operations.fetch_add(1, Ordering::Relaxed);
+        self.completed_entries.fetch_add(entries, Ordering::Relaxed);
+    }
+
+    fn is_due(&self) -> bool {
+        self.completed_operations.load(Ordering::Relaxed) > SWEEP_AFTER
+            && self.completed_entries.load(Ordering::Relaxed)
+                >= self.kept_entries.load(Ordering::Relaxed) / 2
+    }
 }
 
 /// Cumulative completion counters.
@@ -221,7 +247,7 @@ impl<O: DelayedOperation> Purgatory<O> {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::new(BTreeMap::new())).collect(),
             timer: Mutex::new(Timer::new()),
-            completed_since_sweep: AtomicUsize::new(0),
+            sweeps: SweepSchedule::default(),
             counts: Counts::default(),
         }
     }
@@ -305,10 +331,13 @@ impl<O: DelayedOperation> Purgatory<O> {
             is_standing: AtomicBool::new(is_standing),
             cached_state: Mutex::new(None),
             generation: AtomicU64::new(0),
+            entries: AtomicUsize::new(0),
         });
         // Schedule the deadline first, so any thread that completes the operation can cancel it.
         *lock(&watched.timer_key) = Some(lock(&self.timer).schedule(deadline, watched.clone()));
+        let mut entries = 0;
         for key in keys {
+            entries += 1;
             let mut shard = lock(self.shard(key));
             match shard.get_mut(key) {
                 Some(watchers) => watchers.add(watched.clone()),
@@ -318,6 +347,7 @@ impl<O: DelayedOperation> Purgatory<O> {
                 }
             }
         }
+        watched.entries.store(entries, Ordering::Relaxed);
         self.recheck(watched)
     }
 
@@ -359,7 +389,7 @@ impl<O: DelayedOperation> Purgatory<O> {
             let due = lock(&self.timer).pop_due(now);
             let Some(watched) = due else { break };
             if let Some(operation) = watched.take() {
-                self.completed_since_sweep.fetch_add(1, Ordering::Relaxed);
+                self.sweeps.on_completed(&watched);
                 self.counts.by_deadline.fetch_add(1, Ordering::Relaxed);
                 let is_standing = watched.is_standing.load(Ordering::Acquire);
                 let standing = is_standing.then(|| StandingWatch(Some(watched)));
@@ -462,7 +492,7 @@ impl<O: DelayedOperation> Purgatory<O> {
 
     fn on_taken(&self, watched: &Watched<O>) {
         watched.is_standing.store(false, Ordering::Release);
-        self.completed_since_sweep.fetch_add(1, Ordering::Relaxed);
+        self.sweeps.on_completed(watched);
         let key = lock(&watched.timer_key).take();
         if let Some(key) = key {
             lock(&self.timer).cancel(key);
@@ -480,19 +510,23 @@ impl<O: DelayedOperation> Purgatory<O> {
     }
 
     fn maybe_sweep(&self) {
-        if self.completed_since_sweep.load(Ordering::Relaxed) > SWEEP_AFTER {
+        if self.sweeps.is_due() {
             self.sweep();
         }
     }
 
     fn sweep(&self) {
-        self.completed_since_sweep.store(0, Ordering::Relaxed);
+        self.sweeps.completed_operations.store(0, Ordering::Relaxed);
+        self.sweeps.completed_entries.store(0, Ordering::Relaxed);
+        let mut kept = 0;
         for shard in &self.shards {
             lock(shard).retain(|_, watchers| {
                 watchers.purge();
+                kept += watchers.list.len();
                 !watchers.list.is_empty()
             });
         }
+        self.sweeps.kept_entries.store(kept, Ordering::Relaxed);
     }
 
     fn shard(&self, key: &O::Key) -> &Mutex<WatchList<O::Key, O>> {

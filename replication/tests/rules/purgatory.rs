@@ -140,6 +140,45 @@ fn completed_entries_under_other_keys_are_purged() {
 }
 
 #[test]
+fn sweeping_costs_a_constant_number_of_entries_per_completion() {
+    const ENTRIES: usize = 10_000;
+    const COMPLETIONS: usize = 12_000;
+    for keys in [vec![0], (0..50).collect()] {
+        let purgatory = Purgatory::new();
+        let counter = Arc::new(AtomicUsize::new(0));
+        for _ in 0..ENTRIES / keys.len() {
+            parked(purgatory.watch(wait(0, &counter, usize::MAX), &keys, at(10)));
+        }
+        let (mut sweeps, mut swept) = (0, true);
+        for round in 0..COMPLETIONS {
+            // Only a sweep removes the entry under 101, so its absence reveals one.
+            let keys: &[u32] = if swept { &[100, 101] } else { &[100] };
+            parked(purgatory.watch(wait(1, &counter, round + 1), keys, at(10)));
+            counter.store(round + 1, Ordering::SeqCst);
+            assert_eq!(names(purgatory.check(&100)), [1]);
+            swept = purgatory.watched() == ENTRIES;
+            sweeps += usize::from(swept);
+        }
+        assert!(sweeps > 1, "completed entries leak");
+        assert!(sweeps * ENTRIES <= 3 * COMPLETIONS, "{sweeps} sweeps of {ENTRIES} entries");
+    }
+}
+
+#[test]
+fn completed_entries_are_swept_as_a_backlog_expires() {
+    let purgatory = Purgatory::new();
+    let counter = Arc::new(AtomicUsize::new(0));
+    for key in 0..10_000 {
+        parked(purgatory.watch(wait(key, &counter, 1), &[key], at(u64::from(key))));
+    }
+    for now in (0..=10_000).step_by(100) {
+        purgatory.expire(at(now));
+        let (watched, delayed) = (purgatory.watched(), purgatory.delayed());
+        assert!(watched <= 2 * delayed + 1000, "{watched} entries for {delayed} operations");
+    }
+}
+
+#[test]
 fn with_many_threads_every_operation_completes_exactly_once() {
     const OPERATIONS: usize = 400;
     let purgatory = Arc::new(Purgatory::new());
