@@ -16,7 +16,7 @@ use replication::time::Now;
 
 use super::epoch_checkpoint::EpochCheckpoint;
 use super::flush::PendingSync;
-use super::recover_dir::recover_dir;
+use super::recover_dir::{DirContents, recover_dir};
 use super::{Log, epoch_entries};
 use crate::batches;
 use crate::checkpoint;
@@ -60,7 +60,7 @@ impl<D: Disk> Log<D> {
         let OpenLog { disk, dir, topic_partition, config, .. } = open;
         let disk = &DynDisk::new(disk.clone());
         let is_new = ensure_dir(disk, &dir)?;
-        let found = recover_dir(disk, &dir)?;
+        let found = if is_new { DirContents::default() } else { recover_dir(disk, &dir)? };
         let was_empty = found.snapshots.is_empty();
         let mut producers = ProducerStateManager::new(config.producer_id_expiration);
         producers.clear(Offset::ZERO);

@@ -26,6 +26,7 @@ use crate::scan::{HeaderScan, Step};
 use crate::segment::remove_if_exists;
 
 /// The directory's contents after cleanup.
+#[derive(Default)]
 pub(super) struct DirContents {
     /// Segment base offsets, ascending.
     pub(super) segments: Vec<Offset>,
@@ -39,7 +40,7 @@ const SEGMENT_FILES: [&str; 4] = [files::LOG, files::INDEX, files::TIME_INDEX, f
 /// Cleans up the directory and lists its segments and snapshots.
 pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
     complete_swaps(disk, dir)?;
-    let mut contents = DirContents { segments: Vec::new(), snapshots: Vec::new() };
+    let mut contents = DirContents::default();
     let mut indexes = Vec::new();
     for entry in disk.list(dir).at("list", dir)? {
         let (name, path) = (&entry.name, dir.join(&entry.name));

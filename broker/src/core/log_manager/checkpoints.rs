@@ -11,6 +11,14 @@ use super::{LogEvent, LogManager};
 use crate::core::partition::{Partition, Replica};
 
 impl LogManager {
+    /// Takes the checkpoint lock in order to edit single entries. The next periodic write runs even
+    /// if the operation fails and no partition changes.
+    pub(super) fn lock_checkpoints(&self) -> MutexGuard<'_, ()> {
+        let guard = self.checkpoints.lock();
+        self.changes.request_checkpoint();
+        guard
+    }
+
     /// Collects one offset per partition, grouped by log directory.
     fn per_dir(
         &self,
@@ -48,6 +56,7 @@ impl LogManager {
             }
         }
         for (at, error) in failed {
+            self.changes.request_checkpoint();
             self.on_dir_error(at, &error, &"checkpoint", events);
         }
     }
@@ -97,7 +106,7 @@ impl LogManager {
         partition: &Partition,
         offset: Offset,
     ) -> Result<MutexGuard<'_, ()>, LogError> {
-        let writing = self.checkpoints.lock();
+        let writing = self.lock_checkpoints();
         let point = partition.lock().log.truncation_point(offset)?;
         if let Some(dir) = self.open_dirs().get(&partition.dir()) {
             dir.lower_checkpoints(&partition.id().topic_partition, point)?;

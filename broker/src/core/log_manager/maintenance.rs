@@ -119,7 +119,7 @@ impl LogManager {
         for (at, error) in self.sync_renames() {
             self.on_dir_error(at, &error, &"syncing deleted partition directories", events);
         }
-        if due.high_watermarks {
+        if due.high_watermarks && self.changes.take_checkpoint_request() {
             self.checkpoint_high_watermarks(events);
         }
         if due.recovery_points {

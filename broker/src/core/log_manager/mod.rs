@@ -37,7 +37,7 @@ use crate::core::settings::StaticConfigs;
 pub(crate) use descriptors::RETRY_BACKOFF;
 pub use dirs::{DirDescription, DirToLoad, open_dirs, previous_broker_epoch};
 pub(crate) use maintenance::Periodic;
-pub(crate) use placement::CreateError;
+pub(crate) use placement::{CreateError, DirSizes};
 pub use recovery::{OpenReplicas, StartupError};
 pub use workers::DiskWorkers;
 

@@ -9,7 +9,7 @@ use replication::time::Now;
 use storage::{FlushScope, Log, LogDirError, LogError};
 
 use super::dirs::DirState;
-use super::{LogEvent, LogManager, Slot};
+use super::{LogEvent, LogManager};
 use crate::core::partition::{FilesGuard, Partition, Replica, VerificationGuards};
 use crate::core::settings::TopicSettings;
 
@@ -21,6 +21,35 @@ pub(crate) enum CreateError {
     NoDescriptor,
 }
 
+/// The number of partitions in each log directory, counted at most once per batch of creations.
+#[derive(Default)]
+pub(crate) struct DirSizes(Option<BTreeMap<usize, usize>>);
+
+impl DirSizes {
+    /// The first of `candidates` with the fewest partitions.
+    fn smallest(&mut self, logs: &LogManager, candidates: &[usize]) -> Option<usize> {
+        if candidates.len() < 2 {
+            return candidates.first().copied();
+        }
+        let sizes = self.0.get_or_insert_with(|| {
+            let mut sizes = BTreeMap::new();
+            for partition in logs.online_partitions() {
+                *sizes.entry(partition.dir()).or_default() += 1;
+            }
+            sizes
+        });
+        let sizes: Vec<usize> =
+            candidates.iter().map(|at| sizes.get(at).copied().unwrap_or(0)).collect();
+        storage::choose_dir(&sizes).map(|chosen| candidates[chosen])
+    }
+
+    fn on_created(&mut self, dir: usize) {
+        if let Some(sizes) = &mut self.0 {
+            *sizes.entry(dir).or_default() += 1;
+        }
+    }
+}
+
 impl LogManager {
     /// Creates a log and adds its partition to the table. It goes to the directory that already
     /// holds it, else to a requested or the `assigned` one, else to the one with the fewest
@@ -30,11 +59,12 @@ impl LogManager {
         settings: Arc<TopicSettings>,
         id: &TopicIdPartition,
         assigned: Uuid,
+        sizes: &mut DirSizes,
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Result<Arc<Partition>, CreateError> {
         let assigned = self.take_preferred_dir(&id.topic_partition).unwrap_or(assigned);
-        let (dir, log) = match self.create_log(id, assigned, &settings, now) {
+        let (dir, log) = match self.create_log(id, assigned, sizes, &settings, now) {
             Ok(Some(created)) => created,
             Ok(None) => {
                 tracing::error!(partition = %id.topic_partition, "every log directory is offline");
@@ -59,6 +89,7 @@ impl LogManager {
         let counts = self.counts.topic(&id.topic_partition.topic);
         let partition = Arc::new(Partition::new(id.clone(), dir, replica, settings, counts));
         self.insert(partition.clone());
+        sizes.on_created(dir);
         Ok(partition)
     }
 
@@ -91,34 +122,21 @@ impl LogManager {
         &self,
         id: &TopicIdPartition,
         assigned: Uuid,
+        sizes: &mut DirSizes,
         settings: &TopicSettings,
         now: Now,
     ) -> Result<Option<(usize, Log)>, (usize, LogDirError)> {
-        let _checkpoints = self.checkpoints.lock();
+        let _checkpoints = self.lock_checkpoints();
         let dirs = self.open_dirs();
-        let mut counts: Vec<(usize, usize)> = dirs.keys().map(|at| (*at, 0)).collect();
-        let holds = |at: usize| dirs[&at].holds(&id.topic_partition, id.topic_id);
-        let holder = counts.iter().find(|(at, _)| counts.len() > 1 && holds(*at));
-        if let Some(preferred) =
-            holder.or_else(|| counts.iter().find(|(at, _)| dirs[at].directory_id() == assigned))
-        {
-            counts = vec![*preferred];
-        }
-        // Skip counting when there is only one candidate; a topic may have thousands of partitions.
-        if counts.len() > 1 {
-            for slot in self.partitions.read().values() {
-                if let Slot::Online(partition) = slot
-                    && let Some(count) = counts.iter_mut().find(|(at, _)| *at == partition.dir())
-                {
-                    count.1 += 1;
-                }
-            }
-        }
-        let sizes: Vec<usize> = counts.iter().map(|(_, count)| *count).collect();
-        let Some(chosen) = storage::choose_dir(&sizes) else {
+        let candidates: Vec<usize> = dirs.keys().copied().collect();
+        let holds = |at: &usize| dirs[at].holds(&id.topic_partition, id.topic_id);
+        let holder = candidates.iter().copied().find(|at| candidates.len() > 1 && holds(at));
+        let Some(at) = holder
+            .or_else(|| candidates.iter().copied().find(|at| dirs[at].directory_id() == assigned))
+            .or_else(|| sizes.smallest(self, &candidates))
+        else {
             return Ok(None);
         };
-        let at = counts[chosen].0;
         // A deleted log of the same name must be gone for good before its name is reused.
         self.sync_renames_in(at, &dirs[&at]).map_err(|error| (at, error.into()))?;
         let (name, config) = (&id.topic_partition, settings.log.clone());

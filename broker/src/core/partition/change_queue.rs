@@ -25,12 +25,28 @@ const TASKS: [Task; 2] = [Task::Files, Task::IsrCheck];
 pub(crate) struct ChangeQueues {
     names: [Mutex<BTreeSet<TopicPartition>>; TASKS.len()],
     log_start_moves: AtomicU64,
+    /// Whether the high watermark checkpoints may be out of date. They list every partition, so one
+    /// flag replaces a queue.
+    needs_checkpoint: AtomicBool,
 }
 
 impl ChangeQueues {
     /// Empties a queue. Call [`Partition::on_dequeued`] before examining each partition.
     pub(crate) fn take(&self, task: Task) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut *self.names[task as usize].lock())
+    }
+
+    /// Makes the next periodic checkpoint of the high watermarks run.
+    pub(crate) fn request_checkpoint(&self) {
+        // Loading first keeps busy partitions from contending for the cache line.
+        if !self.needs_checkpoint.load(Ordering::Acquire) {
+            self.needs_checkpoint.store(true, Ordering::Release);
+        }
+    }
+
+    /// Clears the request. Call this before reading the high watermarks.
+    pub(crate) fn take_checkpoint_request(&self) -> bool {
+        self.needs_checkpoint.swap(false, Ordering::AcqRel)
     }
 
     /// The number of times that any log start offset has changed.
@@ -71,6 +87,9 @@ impl Partition {
 
     pub(super) fn enqueue_for_all(&self) {
         TASKS.into_iter().for_each(|task| self.enqueue(task));
+        if let Some(queues) = self.queue_entry.queues.get() {
+            queues.request_checkpoint();
+        }
     }
 
     pub(super) fn on_log_start_moved(&self) {

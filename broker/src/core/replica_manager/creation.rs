@@ -3,6 +3,7 @@
 //! While a log directory is offline, a missing log may be in it. An empty replacement could then be
 //! elected leader in place of the original, so creation is restricted (C08, KAFKA-16234).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,15 +16,23 @@ use replication::trace::{Event, Why};
 
 use super::ReplicaManager;
 use super::metadata::FetcherChanges;
-use crate::core::log_manager::{CreateError, RETRY_BACKOFF, Slot};
+use crate::core::log_manager::{CreateError, DirSizes, RETRY_BACKOFF, Slot};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
+use crate::core::settings::TopicSettings;
 
 /// The metadata before a change and after it.
 #[derive(Clone, Copy)]
 pub(super) struct Images<'a> {
     pub(super) previous: &'a MetadataCache,
     pub(super) now: &'a Arc<MetadataCache>,
+}
+
+/// What the creations of one metadata update share.
+#[derive(Default)]
+pub(super) struct CreationBatch {
+    settings: BTreeMap<TopicId, Arc<TopicSettings>>,
+    dir_sizes: DirSizes,
 }
 
 /// Maximum replica creations retried per tick.
@@ -49,6 +58,7 @@ impl ReplicaManager {
         images: Images<'_>,
         id: &TopicIdPartition,
         image: &PartitionImage,
+        batch: &mut CreationBatch,
         now: Now,
     ) -> Result<Arc<Partition>, CreateError> {
         match self.logs.get(&id.topic_partition) {
@@ -65,9 +75,12 @@ impl ReplicaManager {
         }
         let assigned = image.directory_of(self.config.node);
         let topic = &id.topic_partition.topic;
-        let settings = Arc::new(self.settings_reader(images.now).topic(topic));
-        let created =
-            self.with_logs(|logs, events| logs.create_replica(settings, id, assigned, now, events));
+        let resolve = || Arc::new(self.settings_reader(images.now).topic(topic));
+        let settings = batch.settings.entry(id.topic_id).or_insert_with(resolve).clone();
+        let sizes = &mut batch.dir_sizes;
+        let created = self.with_logs(|logs, events| {
+            logs.create_replica(settings, id, assigned, sizes, now, events)
+        });
         if let Err(CreateError::Offline) = &created {
             self.assign_lost(id.clone(), image);
         }

@@ -4,7 +4,7 @@
 //! The metadata cache is updated before any partition, so a decision never sees metadata older than
 //! the record that triggered it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller::{ClusterImage, ConfigResourceType, ImageDelta};
@@ -14,7 +14,7 @@ use replication::time::Now;
 use replication::trace::Why;
 
 use super::ReplicaManager;
-use super::creation::Images;
+use super::creation::{CreationBatch, Images};
 use crate::core::host::FollowedPartition;
 use crate::core::log_manager::CreateError;
 use crate::core::metadata_cache::{MetadataCache, registration};
@@ -118,8 +118,9 @@ impl ReplicaManager {
             assigned.push((id, image));
         }
         // Removals come first, so that they share the sync that precedes the first creation.
+        let mut batch = CreationBatch::default();
         for (id, image) in assigned {
-            match self.replica_for(images, &id, image, now) {
+            match self.replica_for(images, &id, image, &mut batch, now) {
                 Ok(partition) => here.push((partition, image)),
                 Err(CreateError::Offline) => {}
                 Err(CreateError::NoDescriptor) => {
@@ -236,15 +237,16 @@ impl ReplicaManager {
 
     fn apply_configs(&self, metadata: &Arc<MetadataCache>, delta: &ImageDelta, now: Now) {
         let all = delta.changed_configs.iter().any(|r| r.kind == ConfigResourceType::Broker);
+        let topics = delta.changed_configs.iter().filter(|r| r.kind == ConfigResourceType::Topic);
+        let changed: BTreeSet<&str> = topics.map(|resource| &*resource.name).collect();
         let reader = self.settings_reader(metadata);
+        let mut resolved = BTreeMap::new();
         for partition in self.online_partitions() {
             let topic = &partition.id().topic_partition.topic;
-            let changed = delta
-                .changed_configs
-                .iter()
-                .any(|r| r.kind == ConfigResourceType::Topic && r.name == *topic);
-            if all || changed {
-                partition.set_settings(Arc::new(reader.topic(topic)));
+            if all || changed.contains(&**topic) {
+                let resolve = || Arc::new(reader.topic(topic));
+                partition
+                    .set_settings(resolved.entry(topic.clone()).or_insert_with(resolve).clone());
                 self.reconsider_high_watermark(metadata, &partition, now);
             }
         }

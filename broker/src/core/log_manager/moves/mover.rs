@@ -231,7 +231,7 @@ impl LogManager {
         job.catch_up()?;
         job.copy.sync()?;
         // A checkpoint written before the switch would drop the adopted entries.
-        let _checkpoints = self.checkpoints.lock();
+        let _checkpoints = self.lock_checkpoints();
         job.destination.adopt_checkpoints(&job.copy)?;
         job.catch_up()?;
         let mut replica = job.partition.lock();

@@ -1,6 +1,8 @@
 //! Tests of the replica manager together with its log manager.
 
+mod checkpoints;
 mod cleaner;
+mod creation;
 mod descriptors;
 mod dir_failures;
 mod slow_disk;
