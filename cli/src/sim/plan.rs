@@ -33,8 +33,8 @@ pub struct PlanArguments {
     /// Time between a producer's batches, in simulated milliseconds; 0 picks a random value.
     #[arg(long, value_name = "N", default_value_t = 0)]
     interval_ms: u32,
-    /// Number of partitions, from 1 to 3.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=3))]
+    /// Number of partitions, up to 1000; those after the first three are mostly idle.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=i64::from(RunPlan::MAX_PARTITIONS)))]
     partitions: i32,
     /// The topic's min.insync.replicas; 0 picks a random value.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..=3))]

@@ -9,6 +9,7 @@ mod disk_faults;
 mod disk_loss;
 mod event;
 mod generate;
+mod idle_partitions;
 mod io_faults;
 mod options;
 mod perform;
@@ -181,8 +182,9 @@ impl Run<'_> {
         let replicas: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
         let configs: &[(&str, &str)] =
             if self.plan.cleaning { &[("cleanup.policy", "compact")] } else { &[] };
-        let partitions = &replicas[..self.partitions() as usize];
-        self.simulation.create_topic(TOPIC, partitions, configs)?;
+        let partitions: Vec<&[i32]> =
+            replicas.into_iter().cycle().take(self.partitions() as usize).collect();
+        self.simulation.create_topic(TOPIC, &partitions, configs)?;
         let start = self.simulation.now();
         for event in &script.events {
             self.advance(start + event.at)?;
@@ -195,7 +197,7 @@ impl Run<'_> {
     }
 
     fn partitions(&self) -> i32 {
-        self.plan.partitions.clamp(1, 3)
+        self.plan.all_partitions()
     }
 
     fn log(&mut self, what: String) {

@@ -45,6 +45,7 @@ sweeps! {
     default_plan(100, 1000) {}
     unclean_elections(15, 100) { unclean: true }
     three_partitions(8, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
+    idle_partitions(3, 30) { partitions: 12 }
     disk_losses(15, 300) { faults: Faults::NONE, themes: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
     classic_group(10, 100) { partitions: 3, members: 3 }
     mixed_protocol_group(5, 25) { partitions: 3, members: 1, subscribers: 2 }

@@ -106,7 +106,7 @@ impl RunPlan {
 
     fn victim(&self, random: &mut SimRandom) -> Target {
         match random.below(3) {
-            0 => Target::Leader(random.below(self.partitions.clamp(1, 3) as u64) as i32),
+            0 => Target::Leader(random.below(self.busy_partitions() as u64) as i32),
             _ => Target::Node(random.between(1, 4) as i32),
         }
     }
@@ -130,7 +130,7 @@ impl RunPlan {
                 actions.push((at, Action::BackUp));
                 Loss::Restore
             } else if random.one_in(4) {
-                Loss::DeleteLog(random.below(self.partitions.clamp(1, 3) as u64) as i32)
+                Loss::DeleteLog(random.below(self.busy_partitions() as u64) as i32)
             } else if random.one_in(2) {
                 Loss::WipeNode
             } else {

@@ -65,6 +65,7 @@ impl RunPlan {
         self.add_io_faults(seed, &mut events);
         self.add_transactions(seed, &mut events);
         self.add_disk_losses(seed, &mut events, &mut properties);
+        self.add_occasional_writes(seed, &mut events);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 
@@ -175,7 +176,7 @@ impl Generator<'_> {
     }
 
     fn partitions(&self) -> i32 {
-        self.plan.partitions.clamp(1, 3)
+        self.plan.busy_partitions()
     }
 
     fn add_clients(&mut self) {

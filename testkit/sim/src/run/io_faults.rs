@@ -55,7 +55,7 @@ impl RunPlan {
     }
 
     fn io_fault(&self, random: &mut SimRandom) -> Action {
-        let partition = random.below(self.partitions.clamp(1, 3) as u64) as i32;
+        let partition = random.below(self.busy_partitions() as u64) as i32;
         let target = match random.below(3) {
             0 => Target::Leader(partition),
             1 => Target::Follower(partition, random.below(2) as usize),

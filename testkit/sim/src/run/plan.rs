@@ -101,7 +101,8 @@ pub struct RunPlan {
     pub themes: Vec<FaultPattern>,
     /// Delay between a producer's batches; zero picks one at random.
     pub interval: Duration,
-    /// The topic's partition count, from 1 to 3.
+    /// The topic's partition count, from 1 to [`RunPlan::MAX_PARTITIONS`]. The first three are busy,
+    /// and the others are mostly idle.
     pub partitions: i32,
     /// Timeout for each stage of recovery after the faults are cleared, in virtual time.
     pub patience: Duration,
@@ -126,6 +127,20 @@ pub struct RunPlan {
     pub late_ends: bool,
     /// The historical bugs to enable.
     pub bugs: Vec<replication::bugs::Bug>,
+}
+
+impl RunPlan {
+    /// The limit of [`RunPlan::partitions`]. The invariants inspect every replica after every step.
+    pub const MAX_PARTITIONS: i32 = 1000;
+
+    pub(super) fn all_partitions(&self) -> i32 {
+        self.partitions.clamp(1, Self::MAX_PARTITIONS)
+    }
+
+    /// The number of leading partitions that have continuous load and that faults can name.
+    pub(super) fn busy_partitions(&self) -> i32 {
+        self.partitions.clamp(1, 3)
+    }
 }
 
 impl Default for RunPlan {

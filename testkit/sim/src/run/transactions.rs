@@ -40,7 +40,7 @@ impl RunPlan {
             return;
         }
         let random = &mut SimRandom::new(seed ^ 0x7a11_5ac7);
-        let partitions = self.partitions.clamp(1, 3);
+        let partitions = self.busy_partitions();
         let mut actions: Vec<(Duration, Action)> = Vec::new();
         for partition in 0..partitions {
             let near = self.racks.then_some(NodeId(2));

@@ -1,0 +1,66 @@
+//! The workload of partitions beyond the first three. Most never get a record. A few get one now and
+//! then, so they alternate between idle and active in their fetch sessions while faults occur.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::event::{Action, Event};
+use super::plan::RunPlan;
+use crate::clients::{ConsumerSettings, ProducerSettings};
+use crate::random::SimRandom;
+
+/// The most of these partitions that get clients.
+const WRITTEN_PARTITIONS: usize = 5;
+
+impl RunPlan {
+    /// Adds a slow producer and a consumer for a few of the idle partitions.
+    pub(super) fn add_occasional_writes(&self, seed: u64, events: &mut Vec<Event>) {
+        let (first, end) = (self.busy_partitions() as u64, self.all_partitions() as u64);
+        if first == end {
+            return;
+        }
+        let random = &mut SimRandom::new(seed ^ 0x1d1e_1d1e);
+        let written: BTreeSet<i32> =
+            (0..WRITTEN_PARTITIONS).map(|_| random.between(first, end) as i32).collect();
+        let mut actions = Vec::new();
+        for partition in written {
+            let settings = ProducerSettings {
+                keys: if self.cleaning { 8 } else { 0 },
+                may_begin_anew: self.unclean,
+                interval: Duration::from_millis(random.between(600, 4000)),
+                ..ProducerSettings::default()
+            };
+            let start = Duration::from_millis(random.below(self.duration.as_millis() as u64 + 1));
+            actions.push((start, Action::Produce { partition, settings }));
+            let settings =
+                ConsumerSettings { max_wait: Duration::from_millis(500), ..Default::default() };
+            actions.push((Duration::ZERO, Action::Consume { partition, settings }));
+        }
+        for (number, (at, action)) in (events.len() as u32 + 1..).zip(actions) {
+            events.push(Event { number, at, action });
+        }
+        Event::sort_by_time(events);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Simulation;
+    use crate::run::Faults;
+
+    #[test]
+    fn idle_partitions_receive_records() {
+        let plan = |partitions| RunPlan {
+            partitions,
+            faults: Faults::NONE,
+            themes: Vec::new(),
+            ..RunPlan::default()
+        };
+        let (few, many) = (plan(3), plan(20));
+        let known = few.script(1).events.len() as u32;
+        let mut script = many.script(1);
+        script.events.retain(|event| event.number > known);
+        assert!(Simulation::scripted(&script, &many).unwrap().records > 0);
+    }
+}
