@@ -82,6 +82,20 @@ impl FetcherCounts {
     }
 }
 
+/// What all requests of a fetcher have in common.
+struct Target {
+    leader: NodeId,
+    client_id: String,
+    max_wait: Duration,
+}
+
+impl Target {
+    fn of(core: &FetcherCore) -> Self {
+        let client_id = format!("broker-{}-fetcher-{}", core.config.replica_id, core.fetcher_id());
+        Self { leader: core.leader(), client_id, max_wait: core.config.max_wait }
+    }
+}
+
 /// One fetcher: its core, and the loop that drives it.
 pub struct Fetcher<A, E> {
     core: Mutex<FetcherCore>,
@@ -167,6 +181,7 @@ where
     pub async fn run(self: Arc<Self>, mut shutdown: watch::Receiver<bool>) {
         let mut stream: Option<Session> = None;
         let mut correlation_id: i32 = 0;
+        let target = Target::of(&self.core());
         while !*shutdown.borrow() {
             let now = self.environment.now();
             let epoch = self.environment.broker_epoch();
@@ -184,7 +199,7 @@ where
             };
             correlation_id = correlation_id.wrapping_add(1);
             let result = tokio::select! {
-                result = self.round_trip(&mut stream, request, correlation_id) => result,
+                result = self.round_trip(&target, &mut stream, request, correlation_id) => result,
                 _ = shutdown.changed() => return,
             };
             match result {
@@ -250,28 +265,23 @@ where
 
     async fn round_trip(
         &self,
+        target: &Target,
         stream: &mut Option<Session>,
         request: FetcherRequest,
         correlation_id: i32,
     ) -> Result<FetcherResponse, RoundTripError> {
-        let (leader, client_id, max_wait) = {
-            let core = self.core();
-            let config = &core.config;
-            let client_id = format!("broker-{}-fetcher-{}", config.replica_id, core.fetcher_id());
-            (core.leader(), client_id, config.max_wait)
-        };
         if !stream.as_ref().is_some_and(Session::is_usable) {
-            *stream = Some(self.connect(leader).await?);
+            *stream = Some(self.connect(target.leader).await?);
         }
         let Some(connected) = stream.as_mut() else {
             return Err(RoundTripError::NoEndpoint);
         };
-        let limit = self.connection.timeout.saturating_add(max_wait);
+        let limit = self.connection.timeout.saturating_add(target.max_wait);
         let exchange = exchange(
             connected.stream(),
             request,
             correlation_id,
-            &client_id,
+            &target.client_id,
             self.connection.max_frame_bytes,
         );
         tokio::time::timeout(limit, exchange).await.map_err(|_| RoundTripError::TimedOut)?

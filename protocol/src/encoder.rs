@@ -317,12 +317,9 @@ impl Encoder {
         if let Some(tag) = twice.or(taken) {
             return Err(EncodeError::DuplicateTag { tag });
         }
-        let present: Vec<u32> = known
-            .iter()
-            .filter(|known| known.defined && known.set)
-            .map(|known| known.tag)
-            .collect();
-        self.put_unsigned_varint((present.len() + unknown.len()) as u32);
+        let present =
+            known.iter().filter(|known| known.defined && known.set).map(|known| known.tag);
+        self.put_unsigned_varint((present.clone().count() + unknown.len()) as u32);
 
         let mut unknown = unknown.into_iter().peekable();
         for tag in present {

@@ -132,9 +132,9 @@ pub fn parts_len(parts: &[Part]) -> usize {
 }
 
 /// Joins the parts in memory, reading file regions. One part in memory is handed on without a copy.
-pub fn join_parts(parts: Vec<Part>) -> io::Result<Bytes> {
-    if let [Part::Bytes(bytes)] = parts.as_slice() {
-        return Ok(bytes.clone());
+pub fn join_parts(mut parts: Vec<Part>) -> io::Result<Bytes> {
+    if let [Part::Bytes(bytes)] = parts.as_mut_slice() {
+        return Ok(std::mem::take(bytes));
     }
     let mut joined = BytesMut::with_capacity(parts_len(&parts));
     for part in &parts {

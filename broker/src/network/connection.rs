@@ -300,7 +300,7 @@ impl Connection {
         let is_large = is_expensive || size_bytes > LARGE_REQUEST_BYTES;
         let is_observed = self.observer.as_ref().is_some_and(|observer| observer.is_enabled());
         let mut timer = RequestTimer::start(is_observed);
-        let start = RequestStart::read(frame.clone())?;
+        let mut start = RequestStart::read(frame.clone())?;
         let pending = Pending {
             api_key: start.api_key,
             version: start.response_version(),
@@ -317,7 +317,7 @@ impl Connection {
         if !self.shared.service.serves(&info.listener, api_key, api_version) {
             return Err(CloseReason::Unsupported { api_key, version: api_version });
         }
-        let client_id = start.header.client_id.clone();
+        let client_id = start.header.client_id.take();
         let budget_bytes = self.shared.memory.budget_bytes(api_key, is_expensive);
         let body = match run_request_work(is_large, || start.read_body_within(budget_bytes)) {
             Ok(body) => body,
