@@ -48,17 +48,29 @@ pub fn resident_bytes(pid: u32) -> Result<u64> {
 /// ticks otherwise.
 pub fn cpu_time(pid: u32) -> Result<Duration> {
     let mut nanoseconds = 0;
-    let tasks = fs::read_dir(format!("/proc/{pid}/task")).context("the process is gone")?;
-    for task in tasks {
-        let Ok(text) = fs::read_to_string(task?.path().join("schedstat")) else {
-            continue;
-        };
+    for text in thread_files(pid, "schedstat")? {
         nanoseconds += text.split_whitespace().next().map_or(Ok(0), str::parse::<u64>)?;
     }
     if nanoseconds > 0 {
         return Ok(Duration::from_nanos(nanoseconds));
     }
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    time_in_stat(&fs::read_to_string(format!("/proc/{pid}/stat"))?)
+}
+
+/// CPU time of a JVM's JIT compiler threads.
+pub fn jit_time(pid: u32) -> Result<Duration> {
+    // The kernel truncates "C1 CompilerThread0" and "C2 CompilerThread0".
+    let stats = thread_files(pid, "stat")?;
+    stats.iter().filter(|stat| stat.contains(" CompilerThre")).map(|stat| time_in_stat(stat)).sum()
+}
+
+/// The contents of one `/proc` file of every thread. Threads that exit meanwhile are left out.
+fn thread_files(pid: u32, name: &str) -> Result<Vec<String>> {
+    let tasks = fs::read_dir(format!("/proc/{pid}/task")).context("the process is gone")?;
+    Ok(tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join(name)).ok()).collect())
+}
+
+fn time_in_stat(stat: &str) -> Result<Duration> {
     let fields = stat.rsplit_once(')').context("a stat line without a name")?.1;
     let mut ticks = 0;
     // User and system time, the 14th and 15th field of the line.

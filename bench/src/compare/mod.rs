@@ -71,7 +71,7 @@ pub struct Options {
     #[arg(long, value_name = "SECONDS", default_value = "240", value_parser = crate::parse_seconds)]
     min_warm_up: Duration,
     /// Stop warming Kafka after this long, even if its throughput is not flat
-    #[arg(long, value_name = "SECONDS", default_value = "330", value_parser = crate::parse_seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "900", value_parser = crate::parse_seconds)]
     max_warm_up: Duration,
     /// Totals of idle partitions, in increasing order
     #[arg(long, value_delimiter = ',', default_value = "1000,4000,10000")]
