@@ -80,7 +80,7 @@ pub(crate) fn produce_error_meaning(code: i16) -> &'static str {
             "the ISR shrank below min.insync.replicas after the write, which stays in the log"
         }
         ErrorCode::RequestTimedOut => "the write was not committed in time, but may be later",
-        ErrorCode::NotLeaderOrFollower => "the broker is not the leader any more",
+        ErrorCode::NotLeaderOrFollower => "the broker is not the leader",
         ErrorCode::NetworkException => "the connection closed, so the outcome is unknown",
         ErrorCode::KafkaStorageError => "the broker's log directory has failed",
         _ => "the write was not acknowledged",

@@ -501,12 +501,13 @@ impl Scene<'_> {
                 "High watermark is {high_watermark}: all {replicas} replicas have every record, so all are committed."
             ),
         };
-        let detail = match self.decided.is_unclean {
-            true => {
-                "This leader was elected from outside the ISR, so records of earlier leaders may be gone."
-            }
-            false => "Consumers can read the records below the high watermark.",
+        let (rule, detail) = match self.decided.is_unclean {
+            true => (
+                "C09",
+                "This leader was elected from outside the ISR, so records of earlier leaders may be gone.",
+            ),
+            false => ("F03", "Consumers can read the records below the high watermark."),
         };
-        Explanation::new(Tone::Ok, text).because("F03", detail)
+        Explanation::new(Tone::Ok, text).because(rule, detail)
     }
 }

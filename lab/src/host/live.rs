@@ -21,6 +21,7 @@ use testkit::real::control::Site;
 use testkit::real::follow::SharedCluster;
 
 use super::inbox::Inbox;
+use super::node_states::NodeStates;
 use crate::{Lab, LiveCluster, Recording};
 
 /// The time between two updates of the recording.
@@ -49,8 +50,9 @@ pub fn live_site(cluster: SharedCluster, violations: mpsc::Receiver<Violation>) 
     let receiver = inbox.clone();
     cluster.stream_trace(move |node, batch| receiver.lock().push(node, batch, unix_time_us()))?;
     let recording = Arc::new(Mutex::new(Recording::default()));
+    let (focus, node_states) = Default::default();
     let follower =
-        Follower { cluster, recording: recording.clone(), inbox, clock, focus: Mutex::default() };
+        Follower { cluster, recording: recording.clone(), inbox, clock, focus, node_states };
     // The page's first frame needs the nodes.
     follower.record(Some(follower.poll()));
     let (follower, (stop, stopped)) = (Arc::new(follower), mpsc::channel());
@@ -96,6 +98,8 @@ struct Focus {
 struct Poll {
     at_us: u64,
     snapshot: Snapshot,
+    /// The nodes that have changed state since the previous poll.
+    changes: Vec<String>,
     reports: Vec<(TopicPartition, BTreeMap<NodeId, PartitionReport>)>,
 }
 
@@ -106,6 +110,7 @@ struct Follower {
     clock: Clock,
     /// The most recently shown partitions, newest first.
     focus: Mutex<Vec<Focus>>,
+    node_states: Mutex<NodeStates>,
 }
 
 impl Follower {
@@ -156,7 +161,8 @@ impl Follower {
             };
             (partition, self.cluster.partition(&brokers, &request))
         });
-        Poll { at_us, reports: reports.collect(), snapshot }
+        let changes = self.node_states.lock().update(&snapshot);
+        Poll { at_us, reports: reports.collect(), snapshot, changes }
     }
 
     /// Records the events so far, and `poll` at its place among them.
@@ -200,6 +206,7 @@ impl Follower {
 impl Poll {
     fn record(self, recording: &mut Recording) {
         recording.snapshot(self.at_us, &self.snapshot);
+        self.changes.iter().for_each(|text| recording.note(self.at_us, text, false));
         for (partition, reports) in self.reports {
             for (node, report) in reports {
                 recording.details(self.at_us, node, &partition, &report.details);

@@ -9,6 +9,7 @@
 mod files;
 mod inbox;
 mod live;
+mod node_states;
 mod offline;
 mod simulator;
 mod trace_file;

@@ -2,7 +2,7 @@
 
 import { find, h } from "./dom.js";
 import { closeDialog, showError } from "./overlays.js";
-import { compare, cursorOf, enqueue, open, selectPartition } from "./session.js";
+import { compare, cursorOf, enqueue, open, selectPartition, showAsFork } from "./session.js";
 import { activePane, can, notify, state, update } from "./state.js";
 import { call } from "./transport.js";
 import { button, grouped } from "./widgets.js";
@@ -23,6 +23,7 @@ export async function openLocation() {
         );
     } else if (links.length > 0) {
       await open(...links.slice(0, 2).map((link) => ({ link })));
+      if (parameters.has("fork") && state.panes.length === 2) showAsFork();
       const partition = parameters.get("partition");
       if (partition !== null) selectPartition(partition);
     } else if (lesson !== null) await open({ lesson });
@@ -64,6 +65,7 @@ export function share() {
       if (id) parameters.set("lesson", id);
       for (const pane of id ? [] : state.panes)
         parameters.append("run", (await call("share", cursorOf(pane))).link);
+      if (!id && state.panes[1]?.label === "Fork") parameters.set("fork", "1");
       if (!id && state.partition) parameters.set("partition", state.partition);
       showLink(new URL(`#${parameters}`, location.href).href, Boolean(id));
     },

@@ -313,6 +313,15 @@ async function beside(run) {
   ]);
 }
 
+/** Labels two runs as an original and its fork. Actions then go to the fork. */
+export function showAsFork() {
+  const [original, copy] = state.panes;
+  arrange([
+    { shown: original.shown, label: "Original" },
+    { shown: copy.shown, label: "Fork" },
+  ]);
+}
+
 /** Shows a copy of the run next to it. Actions then go to the copy. */
 export function fork() {
   enqueue(async () => {
@@ -341,6 +350,12 @@ export function vary(change) {
       ? await settle(await call("fork", cursorOf(pane)), viewOf(pane))
       : pane.shown;
     const varied = await call("vary", { ...cursorOf(pane), run: copy.run.id, change });
+    const before = state.panes;
+    const linked = state.linked;
+    if (before.length > 1 && !pane.shown.lesson) {
+      const undo = { label: "Undo", choose: () => enqueue(async () => arrange(before, linked)) };
+      notify("The comparison replaced the other run.", "info", undo);
+    }
     arrange(
       [{ shown: copy, label: "Original" }, { shown: await settle(varied, viewOf(pane)) }],
       true,

@@ -31,6 +31,8 @@ test("a link to a comparison restores both runs", async ({ lab, context, simulat
   const other = new LabPage(await context.newPage());
   await other.goto(await lab.shareLink());
   expect(await other.picture()).toEqual(await lab.picture());
+  await expect(other.run("A")).toContainText("Original");
+  await expect(other.run("B")).toContainText("Fork");
 });
 
 test("an export passes `scenario run`, and opens again", async ({ lab, page, simulator }, info) => {
