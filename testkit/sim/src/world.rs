@@ -424,7 +424,8 @@ impl Simulation {
         Ok(false)
     }
 
-    /// Runs until `reached` holds. `what` names the condition in the timeout message.
+    /// Runs until `reached` holds. `what` names the condition in the timeout message. If a slow disk
+    /// is blocking a node, `limit` counts from when that ends.
     ///
     /// # Errors
     /// If a step fails, or with a liveness violation (INV-L1) if `limit` elapses first.
@@ -444,7 +445,8 @@ impl Simulation {
         limit: Duration,
         reached: &mut dyn FnMut(&Simulation) -> bool,
     ) -> Result<()> {
-        let end = self.now() + limit;
+        let blocked_until = self.nodes.values().map(|node| node.busy_until);
+        let end = blocked_until.fold(self.now(), Instant::max) + limit;
         loop {
             if reached(self) {
                 return Ok(());

@@ -5,7 +5,10 @@ mod scripts;
 
 use std::time::Duration;
 
+use protocol::NodeId;
+
 use super::{RunPlan, Script, play};
+use crate::{SimConfig, Simulation};
 
 #[track_caller]
 fn assert_passes(script: &Script, plan: &RunPlan) {
@@ -103,4 +106,20 @@ fn late_end_txn_breaks_atomicity_without_epoch_bumps() {
     assert_passes(&script, &plan);
     let late = RunPlan { late_ends: true, ..plan };
     assert_eq!(play(&script, &late).expect_err("atomicity is violated").by, "X2");
+}
+
+/// A slow disk blocks a node once for every partition, which can last long after the fault has ended.
+/// That time is not part of the recovery that INV-L1 limits.
+#[test]
+fn recovery_timeout_starts_when_a_slow_disk_unblocks_its_node() {
+    let (slow, timeout) = (NodeId(3), Duration::from_secs(10));
+    let mut simulation = Simulation::new(SimConfig::new(1)).unwrap();
+    simulation.wait_until_all_live().unwrap();
+    simulation.stall_syncs(slow, Duration::from_millis(1500));
+    simulation.create_topic("t", &[&[1, 2, 3][..]; 12], &[]).unwrap();
+    simulation.run_for(Duration::from_secs(2)).unwrap();
+    simulation.stall_syncs(slow, Duration::ZERO);
+    assert!(simulation.node(slow).busy_until > simulation.now() + timeout);
+    simulation.run_for(Duration::from_secs(5)).unwrap();
+    simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy).unwrap();
 }
