@@ -219,7 +219,7 @@ impl ControllerState {
         if partition.last_known_elr.len() <= 1 && !logs.is_empty(usual) {
             return None;
         }
-        logs.best(|id| logs.is_electable(id)).filter(|best| !logs.is_empty(*best))
+        logs.best_electable().filter(|best| !logs.is_empty(*best))
     }
 
     /// Notes an election from outside the ISR and ELR. Call this before applying it.
@@ -302,14 +302,23 @@ impl Logs<'_> {
             && !recoveries.non_reporting.contains(&id)
     }
 
-    /// The candidate with the most complete log. Among equals, prefers one that can lead now, then
+    /// The electable replica with the most complete log.
+    fn best_electable(&self) -> Option<NodeId> {
+        self.best(|id| self.is_electable(id), |_| true)
+    }
+
+    /// The candidate with the most complete log. Among equals, prefers one that is available, then
     /// an intact one, then a listed one, then the first in replica order.
-    fn best(&self, is_candidate: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    fn best(
+        &self,
+        is_candidate: impl Fn(NodeId) -> bool,
+        is_available: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
         let listed = &self.partition.last_known_elr;
         let log_of = |id: NodeId| self.recovery.reports.get(&id).map(|report| &report.log);
         let last_leader = listed.first().filter(|_| listed.len() == 1).and_then(|id| log_of(*id));
         let is_intact = |id: NodeId| !self.recovery.lost.contains(&id);
-        let rank = |id: NodeId| (self.is_electable(id), is_intact(id), listed.contains(&id));
+        let rank = |id: NodeId| (is_available(id), is_intact(id), listed.contains(&id));
         // `max_by` returns the last of equal elements.
         let candidates = self.partition.replicas.iter().rev().filter(|id| is_candidate(**id));
         candidates
@@ -327,7 +336,7 @@ impl Logs<'_> {
         let have_listed_reported = reported().count() == listed.len();
         if waited >= RECOVERY_TIMEOUT {
             let has_records = reported().any(|report| !report.log.is_empty());
-            let best = self.best(|id| self.is_electable(id))?;
+            let best = self.best_electable()?;
             if has_records && !self.is_empty(best) {
                 return Some(best);
             }
@@ -339,7 +348,11 @@ impl Logs<'_> {
         if !have_listed_reported || !self.absent().all(is_given_up) {
             return None;
         }
+        // A broker reports before it is unfenced, which must not cost the last known leader a tie.
+        let is_starting =
+            |id: NodeId| listed[..] == [id] && waited < self.state.config.session_timeout;
+        let is_available = |id: NodeId| self.is_electable(id) || is_starting(id);
         // A broker that reported a better log and then went down is worth waiting for.
-        self.best(|_| true).filter(|best| self.is_electable(*best))
+        self.best(|_| true, is_available).filter(|best| self.is_electable(*best))
     }
 }

@@ -39,6 +39,10 @@ impl Cluster {
     }
 
     fn report(&mut self, id: i32, log: Log, is_missing: bool) {
+        self.report_in(self.caught_up_heartbeat(id), log, is_missing);
+    }
+
+    fn report_in(&mut self, mut request: BrokerHeartbeatRequest, log: Log, is_missing: bool) {
         let key = PartitionKey::new(self.topic_id(), 0);
         let epochs = log.0.iter().map(|(epoch, start)| EpochEntry {
             epoch: LeaderEpoch(*epoch),
@@ -50,7 +54,6 @@ impl Cluster {
             missing: is_missing.then_some(key).into_iter().collect(),
             logs: vec![LogReport::new(key, epoch, &epochs, Offset(log.1), Offset(log.2))],
         };
-        let mut request = self.caught_up_heartbeat(id);
         reports.attach_to(&mut request);
         assert_eq!(self.send(1, request).error_code, 0);
     }
@@ -180,6 +183,26 @@ fn last_leader_that_lost_its_tail_waits_for_a_starting_broker_and_yields_c09() {
     assert_eq!(cluster.leader(), -1);
     cluster.report(1, LONG, false);
     assert_eq!(cluster.leader(), 1);
+}
+
+#[test]
+fn last_leader_that_is_still_fenced_wins_a_tie_for_one_session_c09() {
+    for (is_unfenced_in_time, leader) in [(true, 3), (false, 1)] {
+        let mut cluster = after_outage(&[1, 3], 1);
+        cluster.start_with(1, SHORT);
+        cluster.register_in(3, dir(3, 1), false);
+        let starting =
+            BrokerHeartbeatRequest { want_fence: true, ..cluster.caught_up_heartbeat(3) };
+        cluster.report_in(starting, SHORT, false);
+        cluster.wait(SESSION_MS - 1, &[(1, SHORT)]);
+        assert_eq!(cluster.leader(), -1);
+        if is_unfenced_in_time {
+            cluster.report(3, SHORT, false);
+        } else {
+            cluster.wait(1, &[(1, SHORT)]);
+        }
+        assert_eq!(cluster.leader(), leader);
+    }
 }
 
 /// Broker 1 wrote offset 4 in epoch 1. Broker 3 then led again and may have committed its own.
