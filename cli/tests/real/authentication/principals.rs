@@ -72,7 +72,7 @@ fn certificate_subject_is_mapped_to_the_principal() {
 }
 
 #[test]
-fn sasl_plaintext_uses_sendfile_and_lifts_the_size_limit() {
+fn sasl_plaintext_is_zero_copy_and_lifts_the_size_limit() {
     let _permit = permit::shared();
     let nodes = Secured::start(&[("connections.max.reauth.ms", "3600000")]);
     let (mut client, record) = (nodes.client("alice"), vec![7; 800_000]);
