@@ -1,7 +1,6 @@
 //! Runs blocking file operations concurrently. Syncs issued together share a journal commit, so a
 //! thousand of them take far less than a thousand times as long as one.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
@@ -13,11 +12,7 @@ const STALL: Duration = Duration::from_millis(25);
 /// An added thread exits after an item that took less than this. On a fast disk the work is mostly
 /// CPU time, and dozens of runnable threads would delay the ones that serve requests.
 const SLOW_ITEM: Duration = Duration::from_millis(200);
-/// A batch starts with one thread per this many items, within the two bounds below. Even on a fast
-/// disk, two threads spend most of a large batch waiting for their syncs.
-const ITEMS_PER_THREAD: usize = 128;
-const MIN_INITIAL_THREADS: usize = 2;
-const MAX_INITIAL_THREADS: usize = 16;
+const INITIAL_THREADS: usize = 2;
 
 /// Applies `work` to every item on up to `threads` threads, and returns the results in order.
 /// With one thread, or without the `host` feature, the items run in order on the
@@ -47,15 +42,11 @@ pub fn map_in_parallel<T: Send, R: Send>(
 
 /// Calls `step` until it returns false, which it does after `items` calls.
 fn run_on_threads(threads: usize, items: usize, step: &(dyn Fn() -> bool + Sync)) {
-    let finished = AtomicUsize::new(0);
-    // Only the last item wakes the caller, which otherwise polls for a stall.
-    let (all_finished, on_all_finished) = mpsc::channel();
+    let (finished, progress) = mpsc::channel();
     let drain = |is_added: bool| {
         let mut started = Instant::now();
         while step() {
-            if finished.fetch_add(1, Ordering::Relaxed) + 1 == items {
-                let _ = all_finished.send(());
-            }
+            let _ = finished.send(());
             if is_added && started.elapsed() < SLOW_ITEM {
                 break;
             }
@@ -67,14 +58,12 @@ fn run_on_threads(threads: usize, items: usize, step: &(dyn Fn() -> bool + Sync)
             let builder = std::thread::Builder::new().name("disk-io".into());
             builder.spawn_scoped(scope, move || drain(is_added)).ok()
         };
-        let initial = (items / ITEMS_PER_THREAD).clamp(MIN_INITIAL_THREADS, MAX_INITIAL_THREADS);
         let mut running: Vec<ScopedJoinHandle<'_, ()>> =
-            (0..initial.min(threads)).map_while(|_| spawn(false)).collect();
+            (0..INITIAL_THREADS).map_while(|_| spawn(false)).collect();
         let mut left = items;
-        while on_all_finished.recv_timeout(STALL).is_err() {
-            let left_before =
-                std::mem::replace(&mut left, items - finished.load(Ordering::Relaxed));
-            if left < left_before {
+        while left > 0 {
+            if progress.recv_timeout(STALL).is_ok() {
+                left -= 1;
                 continue;
             }
             let busy = running.iter().filter(|thread| !thread.is_finished()).count();
@@ -111,35 +100,17 @@ mod tests {
         assert_eq!(doubled, (0..40).step_by(2).collect::<Vec<_>>());
     }
 
-    /// The number of threads that take part in a batch whose items keep finishing.
-    fn threads_of_large_batch(limit: usize) -> usize {
-        let seen = Mutex::new(HashSet::new());
-        map_in_parallel(vec![(); 10_000], limit, |()| {
-            seen.lock().insert(std::thread::current().id());
-            if seen.lock().len() < MAX_INITIAL_THREADS.min(limit) {
-                std::thread::sleep(Duration::from_millis(1));
-            }
-        });
-        seen.into_inner().len()
-    }
-
-    #[test]
-    fn a_large_batch_uses_more_threads_without_a_stall_but_keeps_to_the_limit() {
-        assert!(threads_of_large_batch(64) >= MAX_INITIAL_THREADS);
-        assert_eq!(threads_of_large_batch(3), 3);
-    }
-
     #[test]
     fn added_threads_exit_once_the_work_is_fast_again() {
         let barrier = Barrier::new(8);
-        let threads = map_in_parallel((0..250).collect(), 8, |item: i32| {
+        let threads = map_in_parallel((0..1000).collect(), 8, |item: i32| {
             if item < 8 {
                 barrier.wait();
             }
             std::thread::sleep(Duration::from_micros(200));
             std::thread::current().id()
         });
-        let late: HashSet<_> = threads[200..].iter().collect();
+        let late: HashSet<_> = threads[900..].iter().collect();
         assert!(late.len() < 8, "every thread was kept");
     }
 }
