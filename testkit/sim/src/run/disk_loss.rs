@@ -98,10 +98,7 @@ impl RunPlan {
                 properties.push(("log.flush.interval.messages".into(), messages));
             }
         }
-        for (at, action) in actions.into_iter().filter(|(at, _)| *at < self.duration) {
-            events.push(Event { number: events.len() as u32 + 1, at, action });
-        }
-        Event::sort_by_time(events);
+        Event::merge(events, actions.into_iter().filter(|(at, _)| *at < self.duration));
     }
 
     fn victim(&self, random: &mut SimRandom) -> Target {

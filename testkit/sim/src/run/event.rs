@@ -24,8 +24,14 @@ pub struct Event {
 }
 
 impl Event {
-    /// Sorts by time, keeping simultaneous events in order.
-    pub(super) fn sort_by_time(events: &mut [Event]) {
+    /// Numbers the actions after the existing events, and merges them in by time. Simultaneous
+    /// events keep their order.
+    pub(super) fn merge(
+        events: &mut Vec<Event>,
+        actions: impl IntoIterator<Item = (Duration, Action)>,
+    ) {
+        let numbered = (events.len() as u32 + 1..).zip(actions);
+        events.extend(numbered.map(|(number, (at, action))| Event { number, at, action }));
         events.sort_by_key(|event| event.at);
     }
 }

@@ -36,10 +36,7 @@ impl RunPlan {
                 ConsumerSettings { max_wait: Duration::from_millis(500), ..Default::default() };
             actions.push((Duration::ZERO, Action::Consume { partition, settings }));
         }
-        for (number, (at, action)) in (events.len() as u32 + 1..).zip(actions) {
-            events.push(Event { number, at, action });
-        }
-        Event::sort_by_time(events);
+        Event::merge(events, actions);
     }
 }
 

@@ -42,16 +42,16 @@ impl RunPlan {
         if !self.faults.single_calls || random.one_in(2) {
             return;
         }
+        let mut actions = Vec::new();
         let mut at = Duration::ZERO;
         loop {
             at += Duration::from_millis(random.between(200, 2500));
             if at >= self.duration {
                 break;
             }
-            let number = events.len() as u32 + 1;
-            events.push(Event { number, at, action: self.io_fault(&mut random) });
+            actions.push((at, self.io_fault(&mut random)));
         }
-        Event::sort_by_time(events);
+        Event::merge(events, actions);
     }
 
     fn io_fault(&self, random: &mut SimRandom) -> Action {

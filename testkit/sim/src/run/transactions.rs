@@ -73,10 +73,7 @@ impl RunPlan {
             }
             actions.extend(self.transaction_fault(random).map(|action| (at, action)));
         }
-        for (number, (at, action)) in (events.len() as u32 + 1..).zip(actions) {
-            events.push(Event { number, at, action });
-        }
-        Event::sort_by_time(events);
+        Event::merge(events, actions);
     }
 
     fn transaction_fault(&self, random: &mut SimRandom) -> Option<Action> {
