@@ -136,31 +136,6 @@ pub fn requests(system: &System, duration: Duration) -> Result<Rows> {
     Ok(rows)
 }
 
-/// acks=all to one partition with one 1 KB request in flight: first alone, then beside each total of
-/// idle partitions, which share its fetch sessions.
-pub fn beside_idle(system: &System, totals: &[i32], duration: Duration) -> Result<Rows> {
-    let load = Load {
-        topic: "busy",
-        partitions: 1,
-        connections: 1,
-        depth: 1,
-        values: 1,
-        value_bytes: 950,
-    };
-    let alone = produce_load(system, &load, duration)?.per_second();
-    let mut rows = vec![("one busy partition".to_owned(), format!("{alone:.0} requests/s"))];
-    let mut created = 0;
-    for total in totals {
-        ensure!(*total > created, "--idle-partitions must increase, but {total} follows {created}");
-        system.create_topic(&format!("idle-{total}"), total - created)?;
-        created = *total;
-        let rate = produce_load(system, &load, duration)?.per_second();
-        let value = format!("{rate:.0} requests/s, {:.0}%", rate / alone * 100.0);
-        rows.push((format!("  beside {total} idle partitions"), value));
-    }
-    Ok(rows)
-}
-
 struct Load<'a> {
     topic: &'a str,
     partitions: i32,

@@ -24,8 +24,6 @@ enum Workload {
     Tail,
     Groups,
     Failover,
-    /// One busy partition beside idle ones; runs only if named
-    IdlePartitions,
     /// A paused follower catches up and rejoins the ISR; runs only if named
     CatchUp,
 }
@@ -40,9 +38,6 @@ pub struct Options {
     /// Run only these workloads; startup is always measured
     #[arg(long, value_delimiter = ',')]
     only: Vec<Workload>,
-    /// Totals of idle partitions in the idle-partitions workload, in increasing order
-    #[arg(long, value_delimiter = ',', default_value = "1000,4000")]
-    idle_partitions: Vec<i32>,
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -82,9 +77,6 @@ fn measure(options: &Options, system: &mut System, column: &mut Column) -> Resul
     if options.only.contains(&Workload::CatchUp) {
         let rate = catch_up::measure(system, catch_up::MEGABYTES, catch_up::Outage::LeavesIsr)?;
         column.add("follower catch-up, until it is in the ISR", format!("{rate:.0} MB/s"));
-    }
-    if options.only.contains(&Workload::IdlePartitions) {
-        column.extend(measure::beside_idle(system, &options.idle_partitions, options.duration)?);
     }
     if selected(Workload::Failover) {
         column.add("gap after SIGKILL of the leader", measure::failover(system)?);
