@@ -303,23 +303,28 @@ function forked(pane, original) {
   notify(`Forked the run at ${seconds(state.at_us)}.`, "info", action);
 }
 
+/**
+ * @param {Shown} original
+ * @param {Shown} copy
+ */
+function arrangeFork(original, copy) {
+  arrange([
+    { shown: original, label: "Original" },
+    { shown: copy, label: "Fork" },
+  ]);
+}
+
 /** @param {RunId} run The run to show on the left of the current one. */
 async function beside(run) {
   const { shown } = activePane();
   const original = await call("frame", { run, at_us: state.at_us, view: viewOf() });
-  arrange([
-    { shown: await settle(original, viewOf()), label: "Original" },
-    { shown, label: "Fork" },
-  ]);
+  arrangeFork(await settle(original, viewOf()), shown);
 }
 
 /** Labels two runs as an original and its fork. Actions then go to the fork. */
 export function showAsFork() {
   const [original, copy] = state.panes;
-  arrange([
-    { shown: original.shown, label: "Original" },
-    { shown: copy.shown, label: "Fork" },
-  ]);
+  arrangeFork(original.shown, copy.shown);
 }
 
 /** Shows a copy of the run next to it. Actions then go to the copy. */
@@ -327,15 +332,9 @@ export function fork() {
   enqueue(async () => {
     const pane = activePane();
     const shown = await settle(await call("fork", cursorOf(pane)), viewOf(pane));
-    if (pane.shown.lesson) update({ playing: true });
-    arrange(
-      pane.shown.lesson
-        ? [{ shown }]
-        : [
-            { shown: pane.shown, label: "Original" },
-            { shown, label: "Fork" },
-          ],
-    );
+    if (!pane.shown.lesson) return arrangeFork(pane.shown, shown);
+    update({ playing: true });
+    arrange([{ shown }]);
   });
 }
 

@@ -151,6 +151,17 @@ test("a run can be replayed with other acks", async ({ lab, simulator }) => {
   await expect(lab.counter("acknowledged", lab.run("A"))).toHaveText("3");
 });
 
+test("Undo restores the run that a comparison replaced", async ({ lab, simulator }) => {
+  await lab.openPaused(simulator);
+  await lab.click("Fork");
+  await lab.click("Compare");
+  await lab.click("acks=1");
+  await expect(lab.run("B")).not.toContainText("Fork");
+  await lab.click("Undo");
+  await expect(lab.run("A")).toContainText("Original");
+  await expect(lab.run("B")).toContainText("Fork");
+});
+
 test("acks=1 loses a write that acks=all does not acknowledge", async ({ lab, simulator }) => {
   await lab.openPaused(simulator);
   await lab.click("Compare");
