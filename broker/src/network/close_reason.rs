@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use protocol::frame::FrameError;
 use protocol::{ApiKey, EncodeError};
+use rustix::net::{RecvFlags, recv};
 
 use super::connection::Connection;
 use super::log_limiter::LogPermit;
@@ -108,9 +109,11 @@ impl Connection {
 
     /// Discards unread input so that closing the socket does not send a reset.
     fn drain(&self) {
+        let Ok(socket) = self.stream.socket() else { return };
         let mut scratch = [0; 4096];
         let mut left = DRAIN_BYTES;
-        while let Ok(read @ 1..) = self.stream.socket().try_read(&mut scratch) {
+        // `try_read` reads nothing until the runtime has seen the socket become readable.
+        while let Ok((_, read @ 1..)) = recv(socket, &mut scratch, RecvFlags::DONTWAIT) {
             left = left.saturating_sub(read);
             if left == 0 {
                 return;

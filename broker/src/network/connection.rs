@@ -19,7 +19,6 @@ use protocol::frame::{RequestStart, encode_response};
 use protocol::messages::{ApiVersionsResponse, ResponseBody, api_versions_response::ApiVersion};
 use protocol::{ApiKey, ErrorCode, Part, parts_len};
 use tokio::io::Interest;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
@@ -521,7 +520,7 @@ async fn read_ahead(
     stream: &mut Stream,
 ) -> ControlFlow<Option<io::Error>, usize> {
     if !inbound.may_read_ahead() {
-        return ControlFlow::Break(wait_for_read_close(stream.socket()).await.err());
+        return ControlFlow::Break(wait_for_read_close(stream).await.err());
     }
     match inbound.read(stream).await {
         Ok(0) => ControlFlow::Break(None),
@@ -531,7 +530,8 @@ async fn read_ahead(
 }
 
 /// Waits for the client to close its side, without consuming the input that precedes the close.
-async fn wait_for_read_close(socket: &TcpStream) -> io::Result<()> {
+async fn wait_for_read_close(stream: &mut Stream) -> io::Result<()> {
+    let socket = stream.socket()?;
     while !socket.ready(Interest::READABLE).await?.is_read_closed() {
         tokio::time::sleep(DISCONNECT_POLL_INTERVAL).await;
     }

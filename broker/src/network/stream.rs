@@ -41,6 +41,12 @@ pub(super) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<RecordReader>>),
     KernelTls(KernelStream),
+    /// The socket was removed by [`Stream::detach`]. All I/O fails until it is put back.
+    Detached,
+}
+
+fn not_connected() -> io::Error {
+    io::ErrorKind::NotConnected.into()
 }
 
 impl Stream {
@@ -62,7 +68,7 @@ impl Stream {
     pub(super) async fn close_notify(&mut self) {
         match self {
             // With kernel TLS, sending an alert needs a socket call that has no safe wrapper.
-            Stream::Plain(_) | Stream::KernelTls(_) => {}
+            Stream::Plain(_) | Stream::KernelTls(_) | Stream::Detached => {}
             Stream::Tls(stream) => {
                 let (_, connection) = stream.get_mut();
                 connection.send_close_notify();
@@ -91,25 +97,36 @@ impl Stream {
                 stream.record_sent(sent.bytes);
                 result
             }
+            Stream::Detached => Err(SendError::Client(not_connected())),
         }
     }
 
     /// Whether the client has disconnected and left no unread input. Consumes nothing.
     pub(super) fn is_disconnected(&self) -> bool {
+        let Ok(socket) = self.socket() else { return true };
         let mut byte = [0];
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-        match rustix::net::recv(self.socket(), &mut byte, flags) {
+        match rustix::net::recv(socket, &mut byte, flags) {
             Ok((_, length)) => length == 0,
             Err(error) => !matches!(error, Errno::AGAIN | Errno::INTR),
         }
     }
 
     /// The underlying socket.
-    pub(super) fn socket(&self) -> &TcpStream {
+    pub(super) fn socket(&self) -> io::Result<&TcpStream> {
         match self {
-            Stream::Plain(socket) => socket,
-            Stream::Tls(stream) => stream.get_ref().0.socket(),
-            Stream::KernelTls(stream) => &stream.socket,
+            Stream::Plain(socket) => Ok(socket),
+            Stream::Tls(stream) => Ok(stream.get_ref().0.socket()),
+            Stream::KernelTls(stream) => Ok(&stream.socket),
+            Stream::Detached => Err(not_connected()),
+        }
+    }
+
+    /// Removes the socket of a plaintext stream and deregisters it from the runtime.
+    pub(super) fn detach(&mut self) -> io::Result<std::net::TcpStream> {
+        match std::mem::replace(self, Stream::Detached) {
+            Stream::Plain(socket) => socket.into_std(),
+            _ => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 }
@@ -141,6 +158,7 @@ impl AsyncRead for Stream {
             Stream::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
             Stream::Tls(stream) => Pin::new(&mut **stream).poll_read(context, buffer),
             Stream::KernelTls(stream) => Pin::new(stream).poll_read(context, buffer),
+            Stream::Detached => Poll::Ready(Err(not_connected())),
         }
     }
 }

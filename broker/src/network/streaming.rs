@@ -10,19 +10,20 @@
 //! out; beyond [`MAX_THREADS`], connections stay on their tasks.
 
 use std::io;
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use protocol::messages::ResponseBody;
-use rustix::io::{Errno, ioctl_fionbio};
-use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::close_reason::CloseReason;
 use super::connection::{Call, Connection};
 use super::request_slot::Outcome;
+use super::stream::Stream;
 use super::writer::{Sent, send_parts_blocking};
 
 /// A response is large if `sendfile` sent at least this much of it.
@@ -109,22 +110,24 @@ impl Connection {
     pub(super) fn serve_with_blocking_socket(
         &mut self,
     ) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
-        let socket = self.stream.socket();
-        let limits = [(Timeout::Recv, NEXT_REQUEST_TIMEOUT), (Timeout::Send, SEND_TIMEOUT)];
-        let set = limits.into_iter().try_for_each(|(which, limit)| {
-            set_socket_timeout(socket, which, Some(limit)) // No effect in non-blocking mode.
-        });
-        set.and_then(|()| ioctl_fionbio(socket, false)).map_err(read_error)?;
-        let left = self.serve_blocking();
-        ioctl_fionbio(self.stream.socket(), true).map_err(read_error)?;
+        // A registered socket would wake the runtime's I/O thread several times per response.
+        let socket = self.stream.detach().map_err(CloseReason::Read)?;
+        make_blocking(&socket).map_err(CloseReason::Read)?;
+        let left = self.serve_blocking(&socket);
+        socket.set_nonblocking(true).map_err(CloseReason::Read)?;
+        let socket = tokio::net::TcpStream::from_std(socket).map_err(CloseReason::Read)?;
+        self.stream = Stream::Plain(socket);
         left
     }
 
-    fn serve_blocking(&mut self) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
+    fn serve_blocking(
+        &mut self,
+        socket: &TcpStream,
+    ) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
         while self.streak.is_worth_a_thread() && !self.handle.slot.is_stopping() {
             let Some(frame) = self.inbound.take_frame()? else {
                 // Only the async task can wait for the memory that a large frame needs.
-                if self.inbound.large_frame_bytes().is_none() && self.read_blocking()? {
+                if self.inbound.large_frame_bytes().is_none() && self.read_blocking(socket)? {
                     continue;
                 }
                 self.streak.end();
@@ -137,31 +140,36 @@ impl Connection {
                 break;
             };
             let Some(Outcome::Response(body)) = outcome else { return Ok(Some((call, outcome))) };
-            self.respond_blocking(call, &body)?;
+            self.respond_blocking(socket, call, &body)?;
         }
         Ok(None)
     }
 
     /// Reads once and returns whether data arrived in time. EOF is left to the async task.
-    fn read_blocking(&mut self) -> Result<bool, CloseReason> {
+    fn read_blocking(&mut self, socket: &TcpStream) -> Result<bool, CloseReason> {
         let mut bytes = [0; 4096];
-        match recv(self.stream.socket(), &mut bytes, RecvFlags::empty()) {
+        match recv(socket, &mut bytes, RecvFlags::empty()) {
             Ok((_, read)) => {
                 self.inbound.take(&bytes[..read]);
                 self.record_received(read);
                 Ok(read > 0)
             }
             Err(Errno::AGAIN | Errno::INTR) => Ok(false),
-            Err(error) => Err(read_error(error)),
+            Err(error) => Err(CloseReason::Read(error.into())),
         }
     }
 
-    fn respond_blocking(&mut self, mut call: Call, body: &ResponseBody) -> Result<(), CloseReason> {
+    fn respond_blocking(
+        &mut self,
+        socket: &TcpStream,
+        mut call: Call,
+        body: &ResponseBody,
+    ) -> Result<(), CloseReason> {
         let mut sent = Sent::default();
         let result = call.pending.encode(body).and_then(|parts| {
             let limits = (self.shared.max_idle, SEND_TIMEOUT);
             let is_running = || !self.handle.slot.is_stopping();
-            Ok(send_parts_blocking(self.stream.socket(), parts, limits, &mut sent, is_running)?)
+            Ok(send_parts_blocking(socket, parts, limits, &mut sent, is_running)?)
         });
         call.timer.times.send = call.timer.end_phase();
         self.end(call, Some(body), &sent);
@@ -169,8 +177,11 @@ impl Connection {
     }
 }
 
-fn read_error(error: Errno) -> CloseReason {
-    CloseReason::Read(io::Error::from(error))
+/// The timeouts have no effect once the socket is non-blocking again.
+fn make_blocking(socket: &TcpStream) -> io::Result<()> {
+    socket.set_read_timeout(Some(NEXT_REQUEST_TIMEOUT))?;
+    socket.set_write_timeout(Some(SEND_TIMEOUT))?;
+    socket.set_nonblocking(false)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -92,7 +92,7 @@ pub async fn send_parts(
 /// Like [`send_parts`], for a blocking socket whose send timeout is `slice`. Once `is_running` returns
 /// false, the response gets one more `slice` to finish, even if the client is still reading.
 pub(super) fn send_parts_blocking(
-    stream: &TcpStream,
+    stream: &std::net::TcpStream,
     parts: Vec<Part>,
     (timeout, slice): (Duration, Duration),
     sent: &mut Sent,
@@ -106,7 +106,7 @@ pub(super) fn send_parts_blocking(
         if !is_running() && stopping_since.get_or_init(Instant::now).elapsed() > slice {
             return Err(ErrorKind::WouldBlock.into());
         }
-        write(stream, step)
+        write(stream.as_fd(), step)
     };
     while !queue.send(sent, write)? {
         if sent.bytes > sent_before {
@@ -266,22 +266,22 @@ fn read_whole(region: &Arc<dyn FileRegion>) -> Result<Bytes, SendError> {
 
 /// Performs one non-blocking write. On success at least one byte was written.
 fn try_step(stream: &TcpStream, step: &Step<'_>) -> io::Result<usize> {
-    stream.try_io(Interest::WRITABLE, || write(stream, step))
+    stream.try_io(Interest::WRITABLE, || write(stream.as_fd(), step))
 }
 
-fn write(stream: &TcpStream, step: &Step<'_>) -> io::Result<usize> {
+fn write(socket: BorrowedFd<'_>, step: &Step<'_>) -> io::Result<usize> {
     match step {
         Step::Buffers { slices, more } => {
             let flags = platform::current().send_flags(*more);
             let mut control = SendAncillaryBuffer::default();
-            Ok(retry_interrupted(|| rustix::net::sendmsg(stream, slices, &mut control, flags))?)
+            Ok(retry_interrupted(|| rustix::net::sendmsg(socket, slices, &mut control, flags))?)
         }
         Step::File { region, position, bytes } => {
             let Some((file, _)) = region.file() else {
                 return Err(io::Error::from(ErrorKind::Unsupported));
             };
             match retry_interrupted(|| {
-                platform::current().sendfile(stream.as_fd(), file, *position, *bytes)
+                platform::current().sendfile(socket, file, *position, *bytes)
             })? {
                 0 => Err(io::Error::from(ErrorKind::UnexpectedEof)),
                 written => Ok(written),
@@ -344,13 +344,12 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn slow_but_steady_reader_does_not_block_shutdown() {
+    #[test]
+    fn slow_but_steady_reader_does_not_block_shutdown() {
         let slice = Duration::from_millis(200);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
-        let stream = TcpStream::connect(address).await.expect("connected");
-        rustix::io::ioctl_fionbio(&stream, false).expect("blocking mode");
+        let stream = std::net::TcpStream::connect(address).expect("connected");
         let (mut reader, _) = listener.accept().expect("accepted");
         std::thread::spawn(move || {
             while reader.read(&mut [0; 1 << 16]).is_ok_and(|read| read > 0) {

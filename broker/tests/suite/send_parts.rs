@@ -358,6 +358,29 @@ async fn streaming_readers_get_threads_and_exact_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn p02_a_streaming_reader_gets_its_responses_before_a_bad_frame_closes_the_connection() {
+    const FETCHES: usize = 20;
+    let disk = Disk::with_bytes(1_100_000);
+    let service = Arc::new(Fetching { region: large_region(&disk), disk_errors: Mutex::default() });
+    let server = start(service, NetworkSettings::default()).await;
+    let mut clients = [Client::connect(&server).await, Client::connect(&server).await];
+    for client in &mut clients {
+        client.send(&fetch_request().repeat(FETCHES)).await;
+    }
+    for _ in 0..FETCHES / 2 {
+        for client in &mut clients {
+            client.receive().await.expect("a response");
+        }
+    }
+    // A frame with a negative size, followed by more bytes than the server reads ahead.
+    clients[0].send(&[0xff; 32 * 1024]).await;
+    for _ in 0..FETCHES / 2 {
+        clients[0].receive().await.expect("a response");
+    }
+    assert_eq!(clients[0].stream.read(&mut [0]).await.expect("a close without a reset"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_streaming_reader_does_not_block_shutdown() {
     let disk = Disk::with_bytes(1_100_000);
     let service = Arc::new(Fetching { region: large_region(&disk), disk_errors: Mutex::default() });
