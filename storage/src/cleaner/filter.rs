@@ -3,9 +3,14 @@
 //! A record is retained if it is beyond the offset map's range, or if it is the latest for its key
 //! and not an expired tombstone. Keyless and aborted records are removed.
 //!
-//! A batch that loses all its records keeps its header in two cases. An active producer's last
-//! batch preserves the sequence and epoch. The new segment's last batch preserves the end offset,
-//! so followers reach the same offset and recovery sees no gap.
+//! A batch that loses all its records keeps its header in three cases:
+//!
+//! - An active producer's last batch preserves the sequence and epoch.
+//! - The new segment's last batch preserves the end offset, so followers reach the same offset and
+//!   recovery sees no gap.
+//! - A leader epoch's first batch preserves the epoch's start offset, which followers and recovery
+//!   derive from the batches. With a later start, a replica that becomes leader would not detect
+//!   uncommitted records of the previous epoch in that gap (T05).
 //!
 //! Record offsets and batch boundaries never change. The first cleaning to retain a tombstone, or a
 //! marker whose transaction has no data left, sets the batch's delete horizon to the current time
@@ -18,7 +23,7 @@ use protocol::records::{
     BATCH_HEADER_BYTES, BatchBuilder, BatchError, BatchView, BuildError, ProducerStamp, ReadBuffer,
     Record, RecordIter, TimestampType,
 };
-use protocol::{Offset, ProducerEpoch, ProducerId};
+use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use super::offset_map::OffsetMap;
 use crate::batches::MAX_RECORDS_BYTES;
@@ -52,6 +57,8 @@ pub(super) struct BatchFilter<'a> {
     pub(super) last_records: &'a BTreeMap<ProducerId, LastRecord>,
     /// The new segment's end offset, exclusive.
     pub(super) end_offset: Offset,
+    /// The highest leader epoch before the batch, or 0: no records can precede epoch 0.
+    pub(super) previous_epoch: LeaderEpoch,
 }
 
 /// A batch's transactional status.
@@ -132,7 +139,10 @@ impl BatchFilter<'_> {
 
     /// Drops a batch with no retained records, or reduces it to its header.
     fn emptied(&self, batch: &BatchView<'_>) -> Retention {
-        if !self.is_last_of_producer(batch) && batch.next_offset() != self.end_offset {
+        let is_needed = self.is_last_of_producer(batch)
+            || batch.next_offset() == self.end_offset
+            || batch.partition_leader_epoch() > self.previous_epoch;
+        if !is_needed {
             return Retention::Drop;
         }
         if batch.count() == 0 {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::records::{BatchView, ReadBuffer};
-use protocol::{Offset, ProducerId};
+use protocol::{LeaderEpoch, Offset, ProducerId};
 
 use super::filter::{BatchFilter, BatchStatus, LastRecord, Retention};
 use super::offset_map::OffsetMap;
@@ -124,6 +124,8 @@ pub struct Cleaning<D: Disk = DynDisk> {
     end_offset: Offset,
     transactions: Transactions,
     next_offset: Offset,
+    /// The highest leader epoch of the batches copied so far.
+    leader_epoch: LeaderEpoch,
     cleaned: Option<CleanedSegment>,
     flushed: bool,
     buffer: ReadBuffer,
@@ -137,6 +139,7 @@ impl<D: Disk> Cleaning<D> {
             end_offset: plan.first_dirty,
             transactions: Transactions::new(&plan.aborted),
             next_offset: Offset::ZERO,
+            leader_epoch: LeaderEpoch(0),
             cleaned: None,
             flushed: false,
             buffer: ReadBuffer::new(),
@@ -450,7 +453,9 @@ impl<D: Disk> Cleaning<D> {
             delete_retention_ms: self.plan.delete_retention_ms,
             last_records: &self.plan.last_records,
             end_offset: self.plan.sources[group.sources.end - 1].end_offset,
+            previous_epoch: self.leader_epoch,
         };
+        self.leader_epoch = self.leader_epoch.max(batch.partition_leader_epoch());
         let retention = match filter.apply(batch, status, &mut self.buffer) {
             Ok(retention) => retention,
             Err(error) => return Ok(Err(error.to_string())),

@@ -193,17 +193,19 @@ fn removes_aborted_records_then_expired_marker() {
 }
 
 #[test]
-fn producers_last_batch_is_retained_empty_with_its_sequence() {
+fn epochs_first_batch_and_producers_last_batch_are_retained_empty() {
     let mut harness = Harness::new(compacted());
-    harness.write(&of_producer(&[1], 1, false));
-    harness.write(&of_producer(&[1], 1, false));
+    for _ in 0..3 {
+        harness.write(&of_producer(&[1], 1, false));
+    }
     harness.write(&plain(&[1]));
     roll_and_commit(&mut harness);
     harness.clean(100).expect("cleans");
     harness.check();
     let bytes = read_all(&harness.log, Offset(0));
-    let empty = BatchViews::new(&bytes).next().expect("one").expect("complete batch");
-    assert_eq!((empty.base_offset().0, empty.count(), empty.base_sequence()), (1, 0, 1));
+    let batches = BatchViews::new(&bytes).map(|batch| batch.expect("complete batch"));
+    let kept = batches.map(|batch| (batch.base_offset().0, batch.count(), batch.base_sequence()));
+    assert_eq!(kept.collect::<Vec<_>>(), [(0, 0, 0), (2, 0, 2), (3, 1, -1)]);
     for crash in [Crash::KeepAll, Crash::LoseUnsynced] {
         harness.log.flush().expect("flushed");
         harness.flushed = harness.log.recovery_point().0;
@@ -211,18 +213,18 @@ fn producers_last_batch_is_retained_empty_with_its_sequence() {
         harness.check();
     }
     // A fetch in the offset gap gets the empty batch and advances past it.
-    let info = harness.log.read(Offset(0), 1, harness.log.log_end(), true).expect("reads");
+    let info = harness.log.read(Offset(1), 1, harness.log.log_end(), true).expect("reads");
     let got = info.records.read().expect("reads");
     assert_eq!(
         BatchViews::new(&got).next().expect("one").expect("complete batch").next_offset().0,
-        2
+        3
     );
 }
 
 #[test]
 fn merges_small_segments_and_preserves_end_offsets() {
     let mut harness = Harness::new(compacted());
-    for _ in 0..40 {
+    for _ in 0..30 {
         harness.write(&plain(&[1, 2]));
     }
     roll_and_commit(&mut harness);
@@ -230,13 +232,13 @@ fn merges_small_segments_and_preserves_end_offsets() {
     assert!(before > 5);
     harness.clean(100).expect("cleans");
     harness.check();
-    assert_eq!(offsets(&harness), [78, 79]);
+    assert_eq!(offsets(&harness), [58, 59]);
     harness.write(&plain(&[1, 2]));
     roll_and_commit(&mut harness);
     harness.clean(100).expect("cleans");
     harness.check();
     assert_eq!(harness.log.segment_count(), 2, "one cleaned and one active segment");
-    assert_eq!(offsets(&harness), [80, 81]);
+    assert_eq!(offsets(&harness), [60, 61]);
 }
 
 #[test]

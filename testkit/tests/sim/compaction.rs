@@ -184,6 +184,48 @@ fn follower_truncates_during_compaction() -> Result<()> {
     Ok(())
 }
 
+/// Broker 3 replicates an epoch only after its first records were compacted away. As the next
+/// leader it must still know where that epoch starts, or broker 1 keeps its uncommitted records.
+#[test]
+fn an_epoch_replicated_after_compaction_still_truncates_the_old_leader() -> Result<()> {
+    let [first, second, third] = [1, 2, 3].map(NodeId);
+    let mut simulation = cluster(eager(3).set("min.insync.replicas", 1))?;
+    let write = |simulation: &mut Simulation, acks, batches| {
+        let settings =
+            ProducerSettings { acks, idempotent: false, keys: 2, batches, ..Default::default() };
+        let producer = simulation.add_producer(simulation.partition_id(TOPIC, 0)?, settings);
+        until(simulation, "all written", |simulation| {
+            simulation.producer(producer).is_some_and(|producer| producer.is_done())
+        })
+    };
+    simulation.isolate(third, Plane::Data);
+    write(&mut simulation, -1, 3)?;
+    simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
+    let log_end = |simulation: &Simulation| simulation.replica(first, TOPIC, 0).unwrap().log_end;
+    let committed = log_end(&simulation);
+    simulation.block_one_way(first, second, Plane::Data);
+    write(&mut simulation, 1, 1)?;
+    ensure!(log_end(&simulation) > committed, "broker 1 has no uncommitted record");
+    simulation.crash(first, CrashKind::KeepPageCache)?;
+    simulation.wait_for_leader(TOPIC, 0, Some(first))?;
+
+    write(&mut simulation, -1, 60)?;
+    simulation.heal_network();
+    simulation.wait_for_isr(TOPIC, 0, &[2, 3])?;
+    // Broker 1 returns only for the controller quorum, until broker 3 leads.
+    simulation.isolate(first, Plane::Data);
+    simulation.start(first)?;
+    simulation.crash(second, CrashKind::KeepPageCache)?;
+    simulation.wait_for_leader(TOPIC, 0, Some(second))?;
+    simulation.start(second)?;
+    let from = simulation.event_count();
+    simulation.heal_network();
+    healthy(&mut simulation)?;
+    let truncated = truncations(&simulation, from, 1);
+    ensure!(truncated.iter().any(|(from, to)| from > to), "broker 1 did not truncate");
+    simulation.check_everything()
+}
+
 #[test]
 fn coordinator_loads_a_compacted_partition_without_losing_commits() -> Result<()> {
     for seed in 0..10 {
