@@ -26,7 +26,7 @@ use clap::Parser;
 enum Command {
     /// Startup, idle cost, produce, fetch, groups and failover on three nodes
     Cluster(cluster::Options),
-    /// Highwater against a warm Kafka, in interleaved rounds; takes about 16 minutes
+    /// Highwater against a warm Kafka, in interleaved rounds; takes 15 to 25 minutes
     #[cfg(target_os = "linux")]
     Compare(compare::Options),
     /// Delays of unrelated requests during slow syncs and mass log creation

@@ -47,7 +47,7 @@ pub fn run(options: &Options) -> Result<()> {
     wait_in_sync(&mut cluster, options)?;
     println!("all replicas in sync: {:.1} s", started.elapsed().as_secs_f64());
     std::thread::sleep(Duration::from_secs(3));
-    show_idle(&cluster, options)?;
+    show_idle(&cluster, options, "after creation")?;
 
     let started = Instant::now();
     cluster.stop(1)?;
@@ -55,7 +55,7 @@ pub fn run(options: &Options) -> Result<()> {
     restart(&mut cluster, options, "a clean stop")?;
     cluster.kill(1)?;
     restart(&mut cluster, options, "kill -9")?;
-    show_idle(&cluster, options)
+    show_idle(&cluster, options, "after the restarts")
 }
 
 fn restart(cluster: &mut Cluster, options: &Options, what: &str) -> Result<()> {
@@ -87,7 +87,7 @@ fn wait_in_sync(cluster: &mut Cluster, options: &Options) -> Result<()> {
 }
 
 /// Prints the CPU usage, memory and open files of each idle node.
-fn show_idle(cluster: &Cluster, options: &Options) -> Result<()> {
+fn show_idle(cluster: &Cluster, options: &Options, when: &str) -> Result<()> {
     let mut before = Vec::new();
     for node in 1..=options.brokers {
         let pid = cluster.pid(node).context("the node is not running")?;
@@ -97,10 +97,11 @@ fn show_idle(cluster: &Cluster, options: &Options) -> Result<()> {
     for (node, pid, before) in before {
         let used = machine::cpu_time(pid)?.saturating_sub(before).as_secs_f64();
         let percent = used / options.duration.as_secs_f64() * 100.0;
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let resident = status.lines().find(|line| line.starts_with("VmRSS")).unwrap_or_default();
+        let resident = machine::resident_bytes(pid)? as f64 / 1e6;
         let files = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
-        println!("idle node {node}: {percent:.1} % of a core, {files} files, {resident}");
+        println!(
+            "idle node {node} {when}: {percent:.1} % of a core, {files} files, {resident:.0} MB"
+        );
     }
     Ok(())
 }

@@ -41,9 +41,9 @@ enum Part {
     CatchUp,
     /// One busy partition alone
     Busy,
-    /// One busy partition beside each total of idle partitions
+    /// One busy partition alone, and beside each number of idle partitions
     IdlePartitions,
-    /// One busy partition beside the largest total, with a consumer assigned to all partitions
+    /// One busy partition beside the largest number, with a consumer assigned to all partitions
     Consumer,
 }
 
@@ -57,7 +57,7 @@ pub struct Options {
     /// Compare with this Highwater binary instead of Kafka
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
-    /// Run only these workloads
+    /// Run only these workloads, separated by commas
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
     /// Measurements of each workload on each system
@@ -73,7 +73,7 @@ pub struct Options {
     /// Stop warming Kafka after this long, even if its throughput is not flat
     #[arg(long, value_name = "SECONDS", default_value = "900", value_parser = crate::parse_seconds)]
     max_warm_up: Duration,
-    /// Totals of idle partitions, in increasing order
+    /// Numbers of idle partitions, separated by commas and in increasing order
     #[arg(long, value_delimiter = ',', default_value = "1000,4000,10000")]
     #[arg(value_parser = value_parser!(i32).range(1..))]
     idle_partitions: Vec<i32>,
@@ -94,7 +94,9 @@ pub struct Options {
 
 impl Options {
     fn selects(&self, part: Part) -> bool {
-        self.only.is_empty() || self.only.contains(&part)
+        // The busy partition alone is the first point of the idle partitions' curve.
+        let is_implied = part == Part::Busy && self.only.contains(&Part::IdlePartitions);
+        self.only.is_empty() || self.only.contains(&part) || is_implied
     }
 
     fn uses_kafka(&self) -> bool {
@@ -159,7 +161,9 @@ pub fn run(options: &Options) -> Result<()> {
     drop(clusters);
 
     results.note(format!(
-        "Cells show the median and range of {} rounds of {:?}. The run took {:.1} minutes.",
+        "Cells show the median and range of {} rounds of {:?}. Ratios and shares are taken within \
+         each round, so their median can differ from the ratio of the medians. The run took {:.1} \
+         minutes.",
         options.rounds,
         options.duration,
         started.elapsed().as_secs_f64() / 60.0
@@ -318,4 +322,21 @@ fn start(system: &mut System, idle: Duration) -> Result<Vec<f64>> {
         system.pids()?.into_iter().map(machine::resident_bytes).sum::<Result<_>>()?;
     let milliseconds = |time: Duration| time.as_secs_f64() * 1e3;
     Ok(vec![milliseconds(ready), milliseconds(first_record), resident as f64 / 1e6])
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn the_idle_partitions_curve_starts_at_zero() {
+        let selects_busy = |only| {
+            let command = crate::Command::parse_from(["bench", "compare", "--only", only]);
+            matches!(command, crate::Command::Compare(options) if options.selects(Part::Busy))
+        };
+        assert!(selects_busy("idle-partitions"));
+        assert!(!selects_busy("fetch"));
+    }
 }

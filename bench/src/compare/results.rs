@@ -172,7 +172,8 @@ impl Results {
             table::print(&self.columns(metrics, Subject::Baseline, "Share of baseline", percent));
             println!(
                 "\nThe baseline for fetch is a bare `sendfile` loop. For the busy partition it is \
-                 the same load on a second Highwater cluster without idle partitions."
+                 the same load on a second Highwater cluster without idle partitions, where the \
+                 consumer reads only the busy one."
             );
         }
         println!();
