@@ -6,7 +6,8 @@
 //!
 //! A single compaction pass is checked more strictly. A removed record must be superseded below
 //! that replica's own high watermark, and a removed tombstone must be in a batch whose delete
-//! horizon has passed on that replica's clock (KIP-534).
+//! horizon has passed on that replica's clock (KIP-534). A new leader can lower a follower's high
+//! watermark during a pass, so the bound is the highest one that the replica has had.
 //!
 //! A crash must not lose the successor of a record that was compacted away. A reopened log is
 //! therefore compared with its earlier contents in the same way, up to its new end offset.
@@ -18,8 +19,7 @@ use protocol::{BrokerEpoch, NodeId, Offset};
 
 use super::partition::{PartitionTracker, record_at};
 use super::{
-    BatchEntry, BrokerFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts, Violation,
-    violation,
+    BatchEntry, BrokerFacts, LogChange, PartitionFacts, RecordEntry, Violation, violation,
 };
 
 /// Checker state for a compacted partition.
@@ -82,22 +82,20 @@ impl Compaction {
                     .all(|record| here.records.contains(record) || self.may_lack(record)))
     }
 
-    /// Checks a replica's log after a compaction pass or a restart.
+    /// Checks a replica's log after a compaction pass or a restart. `end` is the high watermark for
+    /// the former, and the log end for the latter.
     pub(super) fn on_change(
         &mut self,
         node: NodeId,
         before: &[BatchEntry],
-        facts: &ReplicaFacts,
-        change: &LogChange,
+        (end, change): (Offset, &LogChange),
         found: &mut Vec<Violation>,
     ) {
         if change.reopened {
             if let Some(before) = self.down.remove(&node) {
-                let end = facts.log_end;
                 self.check_cleaned(node, &before, &change.appended, (end, change), found);
             }
         } else if change.cleaned {
-            let end = facts.high_watermark;
             self.check_cleaned(node, before, &change.appended, (end, change), found);
             if let Some(changed) = first_change_from(end, before, &change.appended) {
                 let what = format!(

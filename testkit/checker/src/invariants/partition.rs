@@ -25,6 +25,8 @@ pub(super) struct ReplicaTracker {
     pub(super) facts: ReplicaFacts,
     pub(super) batches: Vec<BatchEntry>,
     matched: Offset,
+    /// The highest high watermark since the log was opened, lowered only by truncation.
+    highest_watermark: Offset,
     /// Leader epoch and high watermark at the previous check, while leader.
     leader_watermark: Option<(LeaderEpoch, Offset)>,
     /// Leader epoch and last stable offset at the previous check, while leader.
@@ -98,6 +100,7 @@ impl PartitionTracker {
         }
         let replica = self.replicas.entry(node).or_insert_with(|| ReplicaTracker {
             matched: facts.log_start,
+            highest_watermark: facts.high_watermark,
             facts: facts.clone(),
             batches: Vec::new(),
             leader_watermark: None,
@@ -109,10 +112,13 @@ impl PartitionTracker {
             replica.batches.retain(|batch| batch.next <= end);
             replica.transactions = LogTransactions::of(&replica.batches);
             replica.matched = replica.matched.min(end);
+            replica.highest_watermark = replica.highest_watermark.min(end);
         }
+        replica.highest_watermark = replica.highest_watermark.max(facts.high_watermark);
         if let Some(compaction) = &mut self.compaction {
             let mut here = Vec::new();
-            compaction.on_change(node, &replica.batches, &facts, &change, &mut here);
+            let end = if change.reopened { facts.log_end } else { replica.highest_watermark };
+            compaction.on_change(node, &replica.batches, (end, &change), &mut here);
             if !model.unclean_elections {
                 found.append(&mut here);
             }

@@ -157,3 +157,27 @@ fn i1_detects_divergence_between_compacted_logs() {
     checker.check_logs();
     assert_violated(&checker, "I1");
 }
+
+/// A new leader can lower a follower's high watermark while its cleaner is running.
+#[test]
+fn compaction_may_finish_after_the_high_watermark_went_back() {
+    let mut checker = replicated();
+    let facts = || compacted(follower(2, 5));
+    checker.on_replica(FOLLOWER, &partition(), facts(), LogChange::default());
+    checker.on_replica(FOLLOWER, &partition(), facts(), cleaned(&all_but(&[0, 1]), 0));
+    assert_eq!(checker.violations(), []);
+}
+
+#[test]
+fn k1_detects_a_successor_that_this_replica_has_not_seen_committed() {
+    let truncated = LogChange { cut_to: Some(Offset(2)), ..appended(&all_but(&[0, 1])) };
+    let reopened = LogChange { reopened: true, ..appended(&log()) };
+    for change in [truncated, reopened] {
+        let mut checker = replicated();
+        let facts = || compacted(follower(2, 5));
+        checker.on_replica(FOLLOWER, &partition(), facts(), change);
+        checker.on_replica(FOLLOWER, &partition(), facts(), cleaned(&all_but(&[0]), 0));
+        let is_reported = |found: &Violation| found.to_string().contains("lost the record at 0");
+        assert!(checker.violations().iter().any(is_reported), "{:?}", checker.violations());
+    }
+}
