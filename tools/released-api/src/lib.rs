@@ -1,33 +1,40 @@
 //! Compile-time check that the released Rust API still exists.
 //!
-//! The included files import every public path of the release, call every function with its
-//! released signature, and build every struct and variant. Nothing runs. A compile error here
-//! means that a user's program would break too: restore the item in its crate's `compat` module.
+//! The included files import every public path of each release, call every function with its
+//! released signature, build and destructure every struct and variant, match exhaustive enums
+//! without a wildcard, and implement every trait. Nothing runs. A compile error here means that a
+//! user's program would break too: restore the item in its crate's `compat` module.
 
 #![cfg(test)]
-#![allow(unused, deprecated, clippy::all, reason = "generated code that is only type-checked")]
-
-use std::fmt::{Debug, Display};
-use std::hash::Hash;
+#![allow(
+    unused,
+    deprecated,
+    irrefutable_let_patterns,
+    let_underscore_lock,
+    clippy::all,
+    reason = "generated code that is only type-checked"
+)]
 
 /// Stands for a value of any type.
 fn v<T>() -> T {
     unreachable!("pins are never called")
 }
 
-/// Gives an item a scope of its own, so that all pins can share one name.
+/// Gives items a scope of their own, so that all pins can share one name.
 macro_rules! pin {
-    ($item:item) => {
-        const _: () = { $item };
+    ($($item:item)*) => {
+        const _: () = { $($item)* };
     };
 }
 
-include!("../../../testdata/released/api/protocol.pins");
-include!("../../../testdata/released/api/replication.pins");
-include!("../../../testdata/released/api/storage.pins");
-include!("../../../testdata/released/api/controller.pins");
-include!("../../../testdata/released/api/fetcher.pins");
-include!("../../../testdata/released/api/coordinator.pins");
-include!("../../../testdata/released/api/broker.pins");
-include!("../../../testdata/released/api/testkit.pins");
-include!("../../../testdata/released/api/scenarios.pins");
+macro_rules! pins {
+    ($directory:literal: $($name:ident)*) => {
+        $(include!(concat!("../../../testdata/released/", $directory, stringify!($name), ".pins"));)*
+    };
+}
+
+pins!("api/": protocol replication storage controller fetcher coordinator broker testkit scenarios);
+pins!("c7d1598/api/":
+    protocol replication storage security controller fetcher coordinator broker testkit
+    testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
+);
