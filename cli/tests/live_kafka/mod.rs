@@ -2,6 +2,7 @@
 //! next to them and have `live_kafka` in their name, so the same filter selects them all.
 
 mod admin_tools;
+mod epoch_start;
 mod group_tools;
 mod scenario_files;
 mod scenarios;
