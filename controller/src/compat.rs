@@ -1,7 +1,10 @@
 //! Released names of renamed items. They keep working but are hidden from the documentation.
 
+use std::sync::{Arc, OnceLock};
+
 use protocol::ErrorCode;
 
+use crate::image::{ClientQuotas, ClusterImage, ScramCredentials};
 use crate::quorum::QuorumError;
 use crate::voters::{Voter, VoterSet};
 
@@ -66,5 +69,33 @@ impl VoterSet {
 
     pub fn with_newcomer_voting(&self) -> Self {
         self.with_learner_promoted()
+    }
+}
+
+/// The standard maps that released getters of an image return. Each is built on first use, and
+/// reset by a record that changes it.
+#[derive(Clone, Default)]
+pub(crate) struct ReleasedMaps {
+    pub(crate) quotas: OnceLock<Arc<ClientQuotas>>,
+    pub(crate) credentials: OnceLock<Arc<ScramCredentials>>,
+}
+
+/// A cache does not distinguish images.
+impl PartialEq for ReleasedMaps {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+#[doc(hidden)]
+impl ClusterImage {
+    pub fn quotas(&self) -> &Arc<ClientQuotas> {
+        let all = self.quotas.iter().map(|(entity, values)| (entity.clone(), values.clone()));
+        self.released.quotas.get_or_init(|| Arc::new(all.collect()))
+    }
+
+    pub fn scram_credentials(&self) -> &Arc<ScramCredentials> {
+        let all = self.credentials.iter().map(|(user, own)| (user.clone(), own.clone()));
+        self.released.credentials.get_or_init(|| Arc::new(all.collect()))
     }
 }

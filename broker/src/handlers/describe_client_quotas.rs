@@ -37,7 +37,7 @@ pub(super) fn handle(
         }
     };
     let metadata = core.metadata();
-    let matching = metadata.image.quotas().iter().filter(|(entity, _)| {
+    let matching = metadata.image.client_quotas().filter(|(entity, _)| {
         let has = |(kind, name): (&&str, &NameFilter)| match (entity.part(kind), name) {
             (Some(own), Some(name)) => own == name,
             (own, None) => own.is_some(),

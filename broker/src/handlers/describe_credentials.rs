@@ -18,18 +18,17 @@ pub(super) fn handle(
     request: &DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let metadata = core.metadata();
-    let known = metadata.image.scram_credentials();
     let mut mentions: BTreeMap<&String, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
         *mentions.entry(&user.name).or_default() += 1;
     }
     if mentions.is_empty() {
-        mentions.extend(known.keys().map(|user| (user, 1)));
+        mentions.extend(metadata.image.scram_users().map(|user| (user, 1)));
     }
     let results = mentions.into_iter().map(|(user, count)| {
         let mut result =
             DescribeUserScramCredentialsResult { user: user.clone(), ..Default::default() };
-        let (error, message) = match known.get(user) {
+        let (error, message) = match metadata.image.scram_credentials_of(user) {
             _ if count > 1 => (ErrorCode::DuplicateResource, "the user is listed more than once"),
             None => (ErrorCode::ResourceNotFound, "the user has no SCRAM credential"),
             Some(credentials) => {

@@ -6,6 +6,7 @@ use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Topi
 
 use super::quota::QuotaEntity;
 use super::{BrokerImage, ClusterImage, ImageDelta, PartitionImage, TopicImage};
+use crate::collections::update;
 use crate::config::{ConfigResource, ConfigResourceType};
 use crate::records::{
     self, BrokerChange, Kind, MetadataRecord, Partition, PartitionChange, UnregisterBroker, uuid_of,
@@ -157,15 +158,14 @@ impl ClusterImage {
 
     fn apply_client_quota(&mut self, record: &records::ClientQuota, delta: &mut ImageDelta) {
         let entity = QuotaEntity::from_record(record);
-        let all = Arc::make_mut(&mut self.quotas);
-        let quotas = all.entry(entity.clone()).or_default();
-        match record.value {
-            Some(value) => quotas.insert(record.key.clone(), value),
-            None => quotas.remove(&record.key),
-        };
-        if quotas.is_empty() {
-            all.remove(&entity);
-        }
+        self.released.quotas.take();
+        update(&mut self.quotas, &entity, |quotas| {
+            match record.value {
+                Some(value) => quotas.insert(record.key.clone(), value),
+                None => quotas.remove(&record.key),
+            };
+        });
+        update(&mut self.quota_limits, &record.key, |limits| limits.set(&entity, record.value));
         delta.quotas_changed = true;
     }
 
@@ -239,16 +239,16 @@ impl ClusterImage {
             return Err(ApplyError::DuplicateTopic { name: record.name.clone(), id });
         }
         let name: Arc<str> = record.name.as_str().into();
-        Arc::make_mut(&mut self.topic_ids).insert(Arc::clone(&name), id);
+        self.topic_ids.insert_mut(Arc::clone(&name), id);
+        self.similar_names.insert(&name);
         let topic = TopicImage { name, id, partitions: Default::default() };
-        Arc::make_mut(&mut self.topics).insert(id, Arc::new(topic));
+        self.topics.insert_mut(id, Arc::new(topic));
         delta.created_topics.insert(id);
         Ok(())
     }
 
     fn topic_mut(&mut self, id: TopicId) -> Result<&mut TopicImage, ApplyError> {
-        let topics = Arc::make_mut(&mut self.topics);
-        topics.get_mut(&id).map(Arc::make_mut).ok_or(ApplyError::UnknownTopic(id))
+        self.topics.get_mut(&id).map(Arc::make_mut).ok_or(ApplyError::UnknownTopic(id))
     }
 
     fn apply_partition(
@@ -258,7 +258,8 @@ impl ClusterImage {
     ) -> Result<(), ApplyError> {
         let topic_id = uuid_of(&record.topic_id);
         let partition = Arc::new(PartitionImage::from_record(record));
-        self.topic_mut(topic_id)?.partitions.insert(record.partition, partition);
+        let replaced = self.topic_mut(topic_id)?.partitions.insert(record.partition, partition);
+        self.partition_count += usize::from(replaced.is_none());
         delta.changed_partitions.insert((topic_id, record.partition));
         Ok(())
     }
@@ -285,15 +286,18 @@ impl ClusterImage {
         id: TopicId,
         delta: &mut ImageDelta,
     ) -> Result<(), ApplyError> {
-        let topic =
-            Arc::make_mut(&mut self.topics).remove(&id).ok_or(ApplyError::UnknownTopic(id))?;
-        Arc::make_mut(&mut self.topic_ids).remove(&topic.name);
+        let topic = self.topics.get(&id).cloned().ok_or(ApplyError::UnknownTopic(id))?;
+        self.topics.remove_mut(&id);
+        self.topic_ids.remove_mut(&topic.name);
+        self.similar_names.remove(&topic.name);
+        self.partition_count -= topic.partitions.len();
         let resource = ConfigResource::topic(&*topic.name);
-        if self.configs.contains_key(&resource) {
-            Arc::make_mut(&mut self.configs).remove(&resource);
+        if self.configs.remove_mut(&resource) {
             delta.changed_configs.insert(resource);
         }
-        delta.changed_partitions.retain(|(topic_id, _)| *topic_id != id);
+        for index in topic.partitions.keys() {
+            delta.changed_partitions.remove(&(id, *index));
+        }
         // A topic created and deleted within one delta is omitted.
         if !delta.created_topics.remove(&id) {
             delta.deleted_topics.insert(id, topic);
@@ -311,15 +315,13 @@ impl ClusterImage {
             .and_then(ConfigResourceType::from_code)
             .ok_or(ApplyError::UnknownResourceType(record.resource_type))?;
         let resource = ConfigResource { kind, name: record.resource_name.as_str().into() };
-        let all = Arc::make_mut(&mut self.configs);
-        let configs = Arc::make_mut(all.entry(resource.clone()).or_default());
-        match &record.value {
-            Some(value) => configs.insert(record.key.clone(), value.clone()),
-            None => configs.remove(&record.key),
-        };
-        if configs.is_empty() {
-            all.remove(&resource);
-        }
+        update(&mut self.configs, &resource, |configs| {
+            let configs = Arc::make_mut(configs);
+            match &record.value {
+                Some(value) => configs.insert(record.key.clone(), value.clone()),
+                None => configs.remove(&record.key),
+            };
+        });
         delta.changed_configs.insert(resource);
         Ok(())
     }

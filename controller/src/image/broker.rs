@@ -31,6 +31,10 @@ pub struct SupportedFeature {
     pub max_version: i16,
 }
 
+/// A broker lists this feature in its registration if one of its log directories is on a volume
+/// that ignores case in file names. It is never finalized.
+pub const CASE_INSENSITIVE_FEATURE: &str = "highwater.case.insensitive.log.dir";
+
 /// A broker's registration and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerImage {
@@ -63,6 +67,11 @@ impl BrokerImage {
     /// Whether a replica assigned to this directory may be used (KIP-858).
     pub fn has_online_dir(&self, directory: Uuid) -> bool {
         directory_id::is_online(directory, &self.log_dirs)
+    }
+
+    /// Whether it registered with [`CASE_INSENSITIVE_FEATURE`].
+    pub(crate) fn has_case_insensitive_dir(&self) -> bool {
+        self.features.iter().any(|feature| *feature.name == *CASE_INSENSITIVE_FEATURE)
     }
 
     /// Looks up an endpoint by listener name.

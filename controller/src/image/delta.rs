@@ -57,8 +57,8 @@ impl ImageDelta {
                 }
             }
         }
-        delta.changed_brokers = differing_keys(&before.brokers, &after.brokers);
-        delta.changed_configs = differing_keys(&before.configs, &after.configs);
+        delta.changed_brokers = differing_keys(before.brokers.iter(), after.brokers.iter());
+        delta.changed_configs = differing_keys(before.configs.iter(), after.configs.iter());
         delta.features_changed = before.features != after.features;
         delta.quotas_changed = before.quotas != after.quotas;
         delta.voters_changed = before.voters != after.voters;
@@ -66,11 +66,12 @@ impl ImageDelta {
     }
 }
 
-fn differing_keys<K: Ord + Clone, V: PartialEq>(
-    before: &BTreeMap<K, V>,
-    after: &BTreeMap<K, V>,
+fn differing_keys<'a, K: Ord + Clone + 'a, V: PartialEq + 'a>(
+    before: impl Iterator<Item = (&'a K, &'a V)>,
+    after: impl Iterator<Item = (&'a K, &'a V)>,
 ) -> BTreeSet<K> {
-    let changed = after.iter().filter(|(key, value)| before.get(key) != Some(value));
-    let gone = before.iter().filter(|(key, _)| !after.contains_key(key));
-    insert_all(changed.chain(gone).map(|(key, _)| key.clone()))
+    let (before, after): (BTreeMap<_, _>, BTreeMap<_, _>) = (insert_all(before), insert_all(after));
+    let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
+    let gone = before.iter().filter(|(key, _)| !after.contains_key(*key));
+    insert_all(changed.chain(gone).map(|(key, _)| K::clone(key)))
 }

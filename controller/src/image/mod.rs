@@ -1,9 +1,11 @@
 //! Cluster state built from metadata records. The active controller makes decisions from it and
 //! brokers serve Metadata requests from it.
 //!
-//! An image is copy-on-write: clones are cheap and independent. Records from a correct controller
-//! always apply. An inconsistent record, such as one from a corrupt disk, returns an [`ApplyError`]
-//! and never panics.
+//! An image is copy-on-write: clones are cheap and independent. Topics, configs, quotas, ACLs and
+//! credentials are in persistent maps, so changing one does not copy the others.
+//!
+//! Records from a correct controller always apply. An inconsistent record, such as one from a
+//! corrupt disk, returns an [`ApplyError`] and never panics.
 
 mod apply;
 mod broker;
@@ -11,6 +13,7 @@ mod delta;
 pub mod directory_id;
 pub mod quota;
 mod security;
+mod similar_names;
 mod snapshot;
 mod topic;
 
@@ -23,12 +26,17 @@ use std::sync::Arc;
 use ::security::acl::AclSet;
 use protocol::types::{LeaderEpoch, NodeId, Offset, ProducerId, TopicId};
 
+use self::security::UserCredentials;
+use crate::collections::SharedMap;
+use crate::compat::ReleasedMaps;
 use crate::config::ConfigResource;
 use crate::voters::VoterSet;
+use quota::{QuotaEntity, QuotaLimits, QuotaValues};
+use similar_names::SimilarNames;
 
 pub use self::security::ScramCredentials;
 pub use apply::ApplyError;
-pub use broker::{BrokerImage, BrokerListener, SupportedFeature};
+pub use broker::{BrokerImage, BrokerListener, CASE_INSENSITIVE_FEATURE, SupportedFeature};
 pub use delta::ImageDelta;
 pub use quota::ClientQuotas;
 pub use topic::{LeaderRecoveryState, PartitionImage, TopicImage};
@@ -43,13 +51,19 @@ pub struct ClusterImage {
     pub(crate) offset: Offset,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) brokers: Arc<BTreeMap<NodeId, Arc<BrokerImage>>>,
-    pub(crate) topics: Arc<BTreeMap<TopicId, Arc<TopicImage>>>,
-    pub(crate) topic_ids: Arc<BTreeMap<Arc<str>, TopicId>>,
-    pub(crate) configs: Arc<BTreeMap<ConfigResource, Arc<ConfigMap>>>,
+    pub(crate) topics: SharedMap<TopicId, Arc<TopicImage>>,
+    pub(crate) topic_ids: SharedMap<Arc<str>, TopicId>,
+    pub(crate) similar_names: SimilarNames,
+    /// The number of partitions of all topics.
+    partition_count: usize,
+    pub(crate) configs: SharedMap<ConfigResource, Arc<ConfigMap>>,
     pub(crate) features: Arc<BTreeMap<String, i16>>,
-    pub(crate) quotas: Arc<ClientQuotas>,
+    pub(crate) quotas: SharedMap<QuotaEntity, QuotaValues>,
+    /// The same quotas by their key, such as `producer_byte_rate`.
+    quota_limits: SharedMap<String, QuotaLimits>,
     pub(crate) acls: Arc<AclSet>,
-    pub(crate) credentials: Arc<ScramCredentials>,
+    pub(crate) credentials: SharedMap<String, UserCredentials>,
+    pub(crate) released: ReleasedMaps,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) voters: Arc<VoterSet>,
     /// Controllers that have left the quorum and have not been unregistered.
@@ -65,12 +79,12 @@ impl std::fmt::Debug for ClusterImage {
             .field("offset", &self.offset)
             .field("epoch", &self.epoch)
             .field("brokers", &self.brokers)
-            .field("topics", &self.topics)
+            .field("topics", &self.topics().collect::<Vec<_>>())
             .field("configs", &configs.collect::<Vec<_>>())
             .field("features", &self.features)
-            .field("quotas", &self.quotas)
+            .field("quotas", &self.quotas.iter().collect::<Vec<_>>())
             .field("acls", &self.acls)
-            .field("credentials", &self.credentials)
+            .field("credentials", &self.credentials.iter().collect::<Vec<_>>())
             .field("next_producer_id", &self.next_producer_id)
             .field("voters", &self.voters)
             .finish_non_exhaustive()
@@ -85,13 +99,17 @@ impl Default for ClusterImage {
             offset: Offset::NONE,
             epoch: LeaderEpoch::NONE,
             brokers: Arc::default(),
-            topics: Arc::default(),
-            topic_ids: Arc::default(),
-            configs: Arc::default(),
+            topics: SharedMap::default(),
+            topic_ids: SharedMap::default(),
+            similar_names: SimilarNames::default(),
+            partition_count: 0,
+            configs: SharedMap::default(),
             features: Arc::default(),
-            quotas: Arc::default(),
+            quotas: SharedMap::default(),
+            quota_limits: SharedMap::default(),
             acls: Arc::default(),
-            credentials: Arc::default(),
+            credentials: SharedMap::default(),
+            released: ReleasedMaps::default(),
             next_producer_id: ProducerId(0),
             voters: Arc::default(),
             former_voters: Arc::default(),
@@ -173,6 +191,19 @@ impl ClusterImage {
         self.topics.get(&id).map(|topic| &topic.name)
     }
 
+    /// The topics whose names differ from `name` only in case.
+    pub fn topics_in_other_case<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+        self.similar_names.in_other_case(name).filter_map(|other| self.topic_by_name(other))
+    }
+
+    /// The number of partitions of all topics.
+    pub fn partition_count(&self) -> usize {
+        self.partition_count
+    }
+
     /// One partition.
     pub fn partition(&self, topic: TopicId, partition: i32) -> Option<&Arc<PartitionImage>> {
         self.topics.get(&topic)?.partitions.get(&partition)
@@ -203,8 +234,13 @@ impl ClusterImage {
     }
 
     /// The quotas of users, client ids and addresses.
-    pub fn quotas(&self) -> &Arc<ClientQuotas> {
-        &self.quotas
+    pub fn client_quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &QuotaValues)> {
+        self.quotas.iter()
+    }
+
+    /// The limits of the quota type `key`, such as `producer_byte_rate`. Takes constant time.
+    pub fn quota_limits(&self, key: &str) -> QuotaLimits {
+        self.quota_limits.get(key).cloned().unwrap_or_default()
     }
 
     /// The quorum's voter set. Empty for a static quorum.

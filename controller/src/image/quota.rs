@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use crate::collections::{SharedMap, update};
 use crate::records;
 
 #[doc(hidden)]
@@ -109,8 +110,10 @@ impl QuotaEntity {
     }
 }
 
-/// The quotas of every entity: key to value.
-pub type ClientQuotas = BTreeMap<QuotaEntity, BTreeMap<String, f64>>;
+/// The quotas of one entity: key to value.
+pub type QuotaValues = BTreeMap<String, f64>;
+/// The quotas of every entity.
+pub type ClientQuotas = BTreeMap<QuotaEntity, QuotaValues>;
 
 /// Identifies the clients that share one quota's usage.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,8 +127,9 @@ pub struct QuotaKey {
 /// A lookup table for one quota type.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaLimits {
-    limits: BTreeMap<QuotaEntity, f64>,
-    addresses: BTreeMap<IpAddr, f64>,
+    limits: SharedMap<QuotaEntity, f64>,
+    /// The entities that spell each address. The last one applies.
+    addresses: SharedMap<IpAddr, BTreeMap<QuotaEntity, f64>>,
 }
 
 impl QuotaLimits {
@@ -133,14 +137,25 @@ impl QuotaLimits {
     pub fn of(quotas: &ClientQuotas, key: &str) -> Self {
         let mut limits = Self::default();
         for (entity, values) in quotas {
-            let Some(value) = values.get(key) else { continue };
-            let address = entity.ip.as_ref().and_then(QuotaName::name).and_then(parse_address);
-            if let Some(address) = address {
-                limits.addresses.insert(address, *value);
-            }
-            limits.limits.insert(entity.clone(), *value);
+            limits.set(entity, values.get(key).copied());
         }
         limits
+    }
+
+    /// Sets an entity's limit, or removes it if `value` is `None`.
+    pub(super) fn set(&mut self, entity: &QuotaEntity, value: Option<f64>) {
+        match value {
+            Some(value) => self.limits.insert_mut(entity.clone(), value),
+            None => _ = self.limits.remove_mut(entity),
+        }
+        let address = entity.ip.as_ref().and_then(QuotaName::name).and_then(parse_address);
+        let Some(address) = address else { return };
+        update(&mut self.addresses, &address, |spellings| {
+            match value {
+                Some(value) => spellings.insert(entity.clone(), value),
+                None => spellings.remove(entity),
+            };
+        });
     }
 
     /// Whether no entity has this quota.
@@ -181,7 +196,8 @@ impl QuotaLimits {
     /// The quota of an address.
     pub fn find_address(&self, address: IpAddr) -> Option<f64> {
         let default = QuotaEntity { ip: Some(QuotaName::Default), ..QuotaEntity::default() };
-        self.addresses.get(&address).or_else(|| self.limits.get(&default)).copied()
+        let own = self.addresses.get(&address).and_then(|spellings| spellings.values().next_back());
+        own.or_else(|| self.limits.get(&default)).copied()
     }
 }
 

@@ -7,10 +7,12 @@ use security::acl::{Acl, AclCodes, AclSet};
 use security::scram::{ScramCredential, ScramMechanism};
 
 use super::{ApplyError, ClusterImage};
+use crate::collections::update;
 use crate::records::{AccessControlEntry, MetadataRecord, ScramKeys, UserScramCredential};
 
 /// Credentials by user name and mechanism. Every user has at least one.
-pub type ScramCredentials = BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>;
+pub type ScramCredentials = BTreeMap<String, UserCredentials>;
+pub(super) type UserCredentials = BTreeMap<ScramMechanism, ScramCredential>;
 
 impl AccessControlEntry {
     /// The record that adds `acl`.
@@ -61,9 +63,14 @@ impl ClusterImage {
         &self.acls
     }
 
-    /// All SCRAM credentials.
-    pub fn scram_credentials(&self) -> &Arc<ScramCredentials> {
-        &self.credentials
+    /// The users that have a SCRAM credential, in order.
+    pub fn scram_users(&self) -> impl Iterator<Item = &String> {
+        self.credentials.keys()
+    }
+
+    /// A user's credentials by mechanism. `None` if there are none.
+    pub fn scram_credentials_of(&self, user: &str) -> Option<&UserCredentials> {
+        self.credentials.get(user)
     }
 
     /// A user's credential for one mechanism.
@@ -100,16 +107,16 @@ impl ClusterImage {
     ) -> Result<(), ApplyError> {
         let mechanism =
             ScramMechanism::from_code(code(record.mechanism)).ok_or(ApplyError::UnknownKind)?;
-        let users = Arc::make_mut(&mut self.credentials);
-        let credentials = users.entry(record.user.clone()).or_default();
-        match record.keys.clone() {
-            Some(ScramKeys { salt, stored_key, server_key, iterations }) => credentials
-                .insert(mechanism, ScramCredential { salt, stored_key, server_key, iterations }),
-            None => credentials.remove(&mechanism),
-        };
-        if credentials.is_empty() {
-            users.remove(&record.user);
-        }
+        self.released.credentials.take();
+        update(&mut self.credentials, &record.user, |credentials| {
+            match record.keys.clone() {
+                Some(ScramKeys { salt, stored_key, server_key, iterations }) => credentials.insert(
+                    mechanism,
+                    ScramCredential { salt, stored_key, server_key, iterations },
+                ),
+                None => credentials.remove(&mechanism),
+            };
+        });
         Ok(())
     }
 

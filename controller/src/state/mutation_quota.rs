@@ -18,7 +18,7 @@ use replication::quota::TokenBucket;
 use replication::time::Instant;
 
 use super::{ApiError, ControllerState, RequestContext};
-use crate::image::quota::{QuotaKey, QuotaLimits};
+use crate::image::quota::QuotaKey;
 
 const KEY: &str = "controller_mutation_rate";
 /// Bounds memory, since a client can use any number of client ids.
@@ -66,7 +66,7 @@ impl ControllerState {
         let Some(is_strict) = strictness(version, request) else {
             return;
         };
-        let limits = QuotaLimits::of(self.image.quotas(), KEY);
+        let limits = self.image.quota_limits(KEY);
         let found = limits.find(&Arc::from(user), &Arc::from(context.client_id.as_str()));
         self.mutations.current = found.map(|(quota, client)| QuotaRequest {
             client,

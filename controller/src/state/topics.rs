@@ -3,7 +3,7 @@
 //! A request over the partition limit is rejected entirely. Duplicated topic names do not count
 //! toward the limit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use protocol::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -16,9 +16,8 @@ use security::acl::{Operation, ResourceType};
 use super::duplicates::duplicates;
 use super::partition_change::default_directory;
 use super::{ApiError, ControllerState};
-use crate::collections::insert_all;
 use crate::config::{ConfigCatalogue, ConfigResourceType, validate_topic_configs};
-use crate::image::{ConfigMap, PartitionImage};
+use crate::image::{ClusterImage, ConfigMap, PartitionImage};
 use crate::placement::{UsableBroker, place_replicas};
 use crate::records::{Config, Topic};
 
@@ -28,6 +27,8 @@ pub(super) const MAX_NAME_LENGTH: usize = 249;
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 /// The name reserved for the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
+/// Names whose directories must stay available, although the topics may not exist yet.
+const INTERNAL_TOPICS: [&str; 3] = [METADATA_TOPIC, "__consumer_offsets", "__transaction_state"];
 
 impl ControllerState {
     pub(super) fn on_create_topics(
@@ -52,13 +53,11 @@ impl ControllerState {
             return CreateTopicsResponse { topics: topics.collect(), ..Default::default() };
         }
         // As in Kafka, check collisions against existing topics only, not within the request.
-        let is_new = |topic: &&&CreatableTopic| self.image.topic_id(&topic.name).is_none();
-        let new: BTreeSet<&str> =
-            insert_all(single.iter().filter(is_new).map(|topic| topic.name.as_str()));
+        let existing = self.image.clone();
         let mut topics: Vec<CreatableTopicResult> =
             self.apply_or_validate(request.validate_only, |state| {
                 let created = single.iter().map(|topic| {
-                    let created = state.create_topic(topic, &new);
+                    let created = state.create_topic(topic, &existing);
                     created.unwrap_or_else(|error| not_created(&topic.name, error))
                 });
                 created.collect()
@@ -96,9 +95,9 @@ impl ControllerState {
     fn create_topic(
         &mut self,
         topic: &CreatableTopic,
-        new: &BTreeSet<&str>,
+        existing: &ClusterImage,
     ) -> Result<CreatableTopicResult, ApiError> {
-        self.check_new_name(&topic.name, new)?;
+        self.check_new_name(&topic.name, existing)?;
         let configs = self.check_new_configs(topic)?;
         let assignments = if topic.assignments.is_empty() {
             self.place_new_topic(topic)?
@@ -138,7 +137,7 @@ impl ControllerState {
         Ok(result)
     }
 
-    fn check_new_name(&self, name: &str, new: &BTreeSet<&str>) -> Result<(), ApiError> {
+    fn check_new_name(&self, name: &str, existing: &ClusterImage) -> Result<(), ApiError> {
         if name == METADATA_TOPIC {
             return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
@@ -155,16 +154,25 @@ impl ControllerState {
         if let Some(reason) = invalid_name_reason(name) {
             return invalid(format!("Topic name is invalid: {reason}"));
         }
-        if name.contains(['.', '_']) {
-            // Metric names replace '.' with '_', so such topics would be indistinguishable.
-            let unified = name.replace('.', "_");
-            let existing = self.image.topics_by_name().map(|topic| &*topic.name);
-            let mut existing = existing.filter(|other| !new.contains(other));
-            if let Some(other) = existing.find(|other| other.replace('.', "_") == unified) {
-                return invalid(format!("Topic '{name}' collides with existing topic: {other}"));
-            }
+        // Metric names replace '.' with '_', so such topics would be indistinguishable.
+        if let Some(other) = existing.similar_names.with_metric_name_of(name) {
+            return invalid(format!("Topic '{name}' collides with existing topic: {other}"));
         }
-        Ok(())
+        self.case_collision(name).map_or(Ok(()), invalid)
+    }
+
+    /// Why `name` cannot be used, if a broker could not tell its partition directories from those
+    /// of another topic. Any broker counts, because a reassignment can bring replicas to it.
+    fn case_collision(&self, name: &str) -> Option<String> {
+        let broker = self.image.brokers().find(|broker| broker.has_case_insensitive_dir())?.id;
+        let is_similar = |other: &&str| *other != name && other.eq_ignore_ascii_case(name);
+        let internal = INTERNAL_TOPICS.into_iter().find(is_similar);
+        let other = self.image.similar_names.in_other_case(name).next().or(internal)?;
+        Some(format!(
+            "Topic '{name}' collides with topic '{other}': the names differ only in case, and \
+             broker {broker} has a log directory on a case-insensitive volume. Choose another \
+             name, or put log.dirs on a case-sensitive volume."
+        ))
     }
 
     fn check_new_configs(&self, topic: &CreatableTopic) -> Result<ConfigMap, ApiError> {

@@ -18,8 +18,8 @@ pub struct AclFilter<'a> {
     pattern_type: Option<PatternType>,
     /// Whether wildcards and prefixes that cover `resource_name` are selected too.
     expands_patterns: bool,
-    principal: Option<&'a str>,
-    host: Option<&'a str>,
+    pub(super) principal: Option<&'a str>,
+    pub(super) host: Option<&'a str>,
     operation: Option<Operation>,
     permission: Option<Permission>,
 }
@@ -50,12 +50,17 @@ impl<'a> AclFilter<'a> {
     }
 
     pub(super) fn matches(&self, acl: &Acl) -> bool {
-        self.resource_type.is_none_or(|kind| kind == acl.resource_type)
-            && self.pattern_type.is_none_or(|pattern| pattern == acl.pattern_type)
+        self.matches_pattern(acl)
             && self.operation.is_none_or(|operation| operation == acl.operation)
             && self.permission.is_none_or(|permission| permission == acl.permission)
             && self.principal.is_none_or(|principal| principal == acl.principal)
             && self.host.is_none_or(|host| host == acl.host)
+    }
+
+    /// Whether the filter selects the ACL's resource pattern.
+    pub(super) fn matches_pattern(&self, acl: &Acl) -> bool {
+        self.resource_type.is_none_or(|kind| kind == acl.resource_type)
+            && self.pattern_type.is_none_or(|pattern| pattern == acl.pattern_type)
             && self.resource_name.is_none_or(|name| self.matches_name(name, acl))
     }
 

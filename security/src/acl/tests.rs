@@ -55,7 +55,9 @@ fn patterns_match_by_name_prefix_or_wildcard() {
         let acls = set(&chosen.map(|(_, acl)| acl.clone()).collect::<Vec<_>>());
         for name in names {
             let mut found = Vec::new();
-            acls.for_each_pattern(Topic, name, &mut |entries| found.extend(entries.keys()));
+            acls.for_each_pattern(Topic, name, &mut |entries| {
+                found.extend(entries.keys().map(|acl| &**acl))
+            });
             found.reverse();
             let expected = acls.iter().filter(|acl| name.starts_with(&acl.resource_name));
             assert_eq!(found, expected.collect::<Vec<_>>(), "{name}");

@@ -117,12 +117,16 @@ impl QuotaManager {
 
     /// Applies quota changes from the metadata.
     pub fn on_metadata(&self, quotas: &ClientQuotas, delta: &ImageDelta) {
-        if !delta.quotas_changed {
-            return;
+        if delta.quotas_changed {
+            self.set_limits(&|key| QuotaLimits::of(quotas, key));
         }
+    }
+
+    /// Replaces the limits of every quota type with those that `limits_of` returns for its key.
+    pub(crate) fn set_limits(&self, limits_of: &dyn Fn(&str) -> QuotaLimits) {
         let mut is_on = false;
         for kind in Kind::ALL {
-            let limits = QuotaLimits::of(quotas, kind.key());
+            let limits = limits_of(kind.key());
             // The connection quota is enforced on accept and needs no request metering.
             is_on |= kind != Kind::Connections && !limits.is_empty();
             *self.of(kind).limits.write() = Arc::new(limits);

@@ -10,6 +10,8 @@ mod directories;
 mod elections;
 mod eligible;
 mod events;
+mod growth;
+mod letter_case;
 mod mutation_quota;
 mod random;
 mod reassignment;

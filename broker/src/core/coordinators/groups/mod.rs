@@ -248,7 +248,7 @@ impl GroupCoordinator {
             return false;
         }
         let metadata = self.replicas.metadata();
-        let partitions = metadata.image.topics().map(|topic| topic.partitions.len()).sum();
+        let partitions = metadata.image.partition_count();
         let mut seen = self.seen.lock();
         let changed = !delta.created_topics.is_empty()
             || !delta.deleted_topics.is_empty()
