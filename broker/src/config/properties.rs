@@ -3,10 +3,14 @@
 //! given twice keeps its last value, as in Java. Unlike in Java, a byte order mark is skipped.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 use std::str::Chars;
+
+/// The size limit of a properties file, and of a file that holds a secret.
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// An error reading a properties file.
 #[derive(Debug, thiserror::Error)]
@@ -39,9 +43,19 @@ pub fn read_file(path: &Path) -> Result<BTreeMap<String, String>, PropertiesErro
 
 /// Reads a text file in any encoding that a properties file may have.
 pub(super) fn read_text(path: &Path) -> Result<String, PropertiesError> {
-    std::fs::read(path)
-        .and_then(|bytes| decode(&bytes))
+    read_bounded(path)
         .map_err(|source| PropertiesError::Unreadable { path: path.to_path_buf(), source })
+}
+
+/// Reads and decodes a file. The limit also applies to a pipe or a device, whose size is unknown.
+pub(super) fn read_bounded(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        let reason = format!("it is larger than {} MiB; check the path", MAX_FILE_BYTES >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+    }
+    decode(&bytes)
 }
 
 /// Detects UTF-16, which Windows PowerShell writes, by its byte order mark or its first character.
@@ -214,6 +228,15 @@ fn unicode_unit(characters: &mut Peekable<Chars<'_>>, line: usize) -> Result<u16
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_over_the_limit_is_refused_without_being_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a=b\n").unwrap();
+        file.as_file().set_len(1 << 30).unwrap();
+        let error = read_file(file.path()).unwrap_err().to_string();
+        assert!(error.contains("larger than 16 MiB"), "{error}");
+    }
 
     fn one(text: &str) -> (String, String) {
         let entries = parse(text).expect("well-formed");

@@ -139,7 +139,7 @@ fn read_properties(path: &std::path::Path) -> Result<Settings, ConfigError> {
 /// Reads the file that `variable` names. The error omits the path, because the variable is easily
 /// mistaken for one that holds the password itself.
 fn read_secret(variable: &str, path: &std::path::Path) -> Result<String, ConfigError> {
-    let text = std::fs::read(path).and_then(|bytes| properties::decode(&bytes));
+    let text = properties::read_bounded(path);
     let text = text.map_err(|error| {
         ConfigError::Conflict(format!("cannot read the file that {variable} names: {error}"))
     })?;
