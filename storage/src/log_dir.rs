@@ -4,6 +4,7 @@
 //! mixing their data would corrupt both. The directory is locked while in use, and the clean
 //! shutdown marker is durably removed before any log changes.
 
+use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
@@ -21,6 +22,8 @@ use crate::log::{Log, LogMove, OpenLog, remove_partition_dir};
 use crate::parallel::map_in_parallel;
 
 const LOCK: &str = ".lock";
+/// Exists only if the volume ignores case.
+const LOCK_IN_UPPER_CASE: &str = ".LOCK";
 
 /// The cluster and node that a log directory must belong to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,6 +87,7 @@ pub struct LogDir<D: Disk = DynDisk> {
     meta: MetaProperties,
     clean_shutdown: Option<CleanShutdown>,
     checkpoints: DirCheckpoints,
+    is_case_insensitive: bool,
     /// Releases the directory lock on drop.
     _lock: DynFile,
     disk_type: PhantomData<fn() -> D>,
@@ -120,6 +124,7 @@ impl<D: Disk> LogDir<D> {
             meta: self.meta,
             clean_shutdown: self.clean_shutdown,
             checkpoints: self.checkpoints,
+            is_case_insensitive: self.is_case_insensitive,
             _lock: self._lock,
             disk_type: PhantomData,
         }
@@ -155,6 +160,7 @@ impl<D: Disk> LogDir<D> {
         }
         let clean_shutdown = checkpoint::read_clean_shutdown(disk, path)?;
         let checkpoints = DirCheckpoints::new(disk.clone(), path.to_path_buf());
+        let is_case_insensitive = disk.exists(&path.join(LOCK_IN_UPPER_CASE)).at("stat", path)?;
         let (disk, path) = (disk.clone(), path.to_path_buf());
         Ok(Self {
             disk,
@@ -162,6 +168,7 @@ impl<D: Disk> LogDir<D> {
             meta,
             clean_shutdown,
             checkpoints,
+            is_case_insensitive,
             _lock: lock,
             disk_type: PhantomData,
         })
@@ -253,6 +260,37 @@ impl<D: Disk> LogDir<D> {
         dirs.iter().any(|dir| self.disk.exists(dir).unwrap_or(false))
     }
 
+    /// Whether the volume ignores case in file names, as macOS does by default.
+    pub fn is_case_insensitive(&self) -> bool {
+        self.is_case_insensitive
+    }
+
+    /// The partition whose directory takes the name of `partition`'s, because they differ only in
+    /// case and the volume ignores that.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn partition_in_other_case(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<Option<TopicPartition>, LogError> {
+        if !self.is_case_insensitive {
+            return Ok(None);
+        }
+        partition_in_other_case(&self.disk, &self.path, partition).at("list", &self.path)
+    }
+
+    /// Checks that a log of `partition` here would not share its directory with another one.
+    ///
+    /// # Errors
+    /// If there is a [`LogDir::partition_in_other_case`], or on storage failure.
+    pub fn check_name(&self, partition: &TopicPartition) -> Result<(), LogError> {
+        let Some(other) = self.partition_in_other_case(partition)? else { return Ok(()) };
+        let reason = format!("the volume is case-insensitive, and {other} has this directory");
+        Err(io::Error::new(io::ErrorKind::AlreadyExists, reason))
+            .at("create", &self.path.join(partition.to_string()))
+    }
+
     /// The partitions in the high watermark checkpoint. After a clean shutdown, these are the logs
     /// that the directory held.
     ///
@@ -316,6 +354,7 @@ impl<D: Disk> LogDir<D> {
         config: LogConfig,
         now: Now,
     ) -> Result<Log<D>, LogDirError> {
+        self.check_name(partition)?;
         self.checkpoints.remove_stale(partition)?;
         self.restore_stray(partition, topic_id)?;
         let open = OpenLog {
@@ -435,6 +474,30 @@ impl<D: Disk> LogDir<D> {
         self.write_high_watermarks(high_watermarks)?;
         checkpoint::write_clean_shutdown(&self.disk, &self.path, broker_epoch)
     }
+}
+
+/// Like [`LogDir::partition_in_other_case`], for a log directory that is not open.
+///
+/// # Errors
+/// The directory cannot be read.
+pub fn partition_in_other_case(
+    disk: &DynDisk,
+    log_dir: &Path,
+    partition: &TopicPartition,
+) -> io::Result<Option<TopicPartition>> {
+    let name = partition.to_string();
+    if !disk.exists(&log_dir.join(&name))? {
+        return Ok(None);
+    }
+    let entries = disk.list(log_dir)?;
+    if entries.iter().any(|entry| entry.name == name) {
+        return Ok(None);
+    }
+    let other = entries.iter().find(|entry| entry.name.eq_ignore_ascii_case(&name));
+    Ok(other.and_then(|entry| match dir_kind(&entry.name) {
+        DirKind::Partition(other) => Some(other),
+        _ => None,
+    }))
 }
 
 /// Returns the index of the first directory with the fewest partitions.

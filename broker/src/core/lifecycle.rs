@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller::image::CASE_INSENSITIVE_FEATURE;
 use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::default_features;
 use parking_lot::Mutex;
@@ -121,6 +122,8 @@ struct Inner {
     next_report: usize,
     /// Whether an election is waiting for a report that has not been sent yet.
     has_urgent_report: bool,
+    /// Whether a log directory is on a volume that ignores case in file names.
+    has_case_insensitive_dir: bool,
 }
 
 /// The lifecycle of one broker.
@@ -148,6 +151,7 @@ impl BrokerLifecycle {
             missing_logs: Vec::new(),
             log_reports: BTreeMap::new(),
             next_report: 0,
+            has_case_insensitive_dir: false,
             has_urgent_report: false,
         };
         Arc::new(Self { config, host, inner: Mutex::new(inner) })
@@ -311,6 +315,11 @@ impl BrokerLifecycle {
         RequestBody::BrokerHeartbeat(heartbeat)
     }
 
+    /// Makes the registration report a case-insensitive volume. Call this before the first tick.
+    pub(super) fn report_case_insensitive_dir(&self) {
+        self.inner.lock().has_case_insensitive_dir = true;
+    }
+
     fn registration(&self, inner: &Inner) -> BrokerRegistrationRequest {
         let listeners = self.config.listeners.iter().map(|listener| Listener {
             name: listener.name.clone(),
@@ -325,13 +334,16 @@ impl BrokerLifecycle {
             max_supported_version: feature.max_level,
             ..Feature::default()
         });
+        let case_insensitive = inner
+            .has_case_insensitive_dir
+            .then(|| Feature { name: CASE_INSENSITIVE_FEATURE.to_owned(), ..Feature::default() });
         let log_dirs = self.config.log_dirs.iter().filter(|dir| !inner.offline_dirs.contains(dir));
         BrokerRegistrationRequest {
             broker_id: self.config.node.get(),
             cluster_id: self.config.cluster_id.clone(),
             incarnation_id: self.config.incarnation,
             listeners: listeners.collect(),
-            features: features.collect(),
+            features: features.chain(case_insensitive).collect(),
             rack: self.config.rack.clone(),
             log_dirs: log_dirs.copied().collect(),
             // When re-registering, the logs are intact as of the epoch that this process last held.

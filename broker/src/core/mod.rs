@@ -218,6 +218,9 @@ impl Broker {
         replicas: Arc<ReplicaManager>,
         lifecycle: Arc<BrokerLifecycle>,
     ) -> Arc<Self> {
+        if replicas.logs().has_case_insensitive_dir() {
+            lifecycle.report_case_insensitive_dir();
+        }
         let seed = replicas.seed();
         let groups =
             GroupCoordinator::new(replicas.clone(), host.clone(), config.groups.clone(), seed);
@@ -265,7 +268,9 @@ impl Broker {
     /// a broker that lost records in a crash could resume leading in its old epoch (C02, H11).
     pub fn on_metadata(&self, image: ClusterImage, delta: &ImageDelta, caught_up: bool) {
         let offset: Offset = image.offset();
-        self.quotas.on_metadata(image.quotas(), delta);
+        if delta.quotas_changed {
+            self.quotas.set_limits(&|key| image.quota_limits(key));
+        }
         self.apply_dynamic_configs(&image, delta);
         if let Some(authorization) = &self.authorization
             && (*self.joined.lock() || self.lifecycle.is_registered_in(&image))

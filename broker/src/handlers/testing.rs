@@ -224,9 +224,23 @@ impl TestBroker {
         TestBroker::with_settings(&[], config, &[])
     }
 
+    /// Like [`TestBroker::with_log_dirs`], on another file system.
+    pub(crate) fn on_disk(disk: DynDisk, log_dirs: &[PathBuf]) -> TestBroker {
+        TestBroker::start(&[], handler_config(), disk, log_dirs)
+    }
+
     fn with_settings(
         static_configs: &[(&str, &str)],
         config: HandlerConfig,
+        log_dirs: &[PathBuf],
+    ) -> TestBroker {
+        TestBroker::start(static_configs, config, DynDisk::new(RealDisk), log_dirs)
+    }
+
+    fn start(
+        static_configs: &[(&str, &str)],
+        config: HandlerConfig,
+        disk: DynDisk,
         log_dirs: &[PathBuf],
     ) -> TestBroker {
         let dir = tempfile::tempdir().unwrap();
@@ -248,7 +262,7 @@ impl TestBroker {
             .collect();
         let own = [dir.path().to_path_buf()];
         let log_dirs = if log_dirs.is_empty() { &own } else { log_dirs };
-        let replicas = open_replicas(log_dirs, static_configs, host.clone());
+        let replicas = open_replicas(disk, log_dirs, static_configs, host.clone());
         let lifecycle = BrokerLifecycle::new(lifecycle_config(), host.clone());
         let core = Broker::new("test-cluster".into(), config, host, replicas, lifecycle);
         let broker = TestBroker { core, controller, peers, image: Mutex::default(), clock, dir };
@@ -453,6 +467,7 @@ fn register(id: i32, rack: Option<&str>, fenced: bool) -> MetadataRecord {
 }
 
 fn open_replicas(
+    disk: DynDisk,
     paths: &[PathBuf],
     static_configs: StaticConfigs,
     host: Host,
@@ -473,7 +488,6 @@ fn open_replicas(
         seed: 1,
     };
     let identity = Identity { cluster_id: "test-cluster".into(), node_id: NodeId(1) };
-    let disk = DynDisk::new(RealDisk);
     let mut ids = (9..).map(|byte| Uuid([byte; 16]));
     let dirs = open_dirs(&disk, paths, &identity, || ids.next().unwrap()).unwrap();
     let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };

@@ -79,8 +79,18 @@ pub(crate) enum LogEvent {
 #[derive(Clone, Debug)]
 pub(crate) enum Slot {
     Online(Arc<Partition>),
-    /// The partition's log directory has failed (C08). Requests get `KAFKA_STORAGE_ERROR`.
+    /// The partition's log directory has failed (C08), or cannot hold it. Requests get
+    /// `KAFKA_STORAGE_ERROR`.
     Offline(TopicId),
+}
+
+impl Slot {
+    fn online(&self) -> Option<&Arc<Partition>> {
+        match self {
+            Slot::Online(partition) => Some(partition),
+            Slot::Offline(_) => None,
+        }
+    }
 }
 
 /// Owns the log directories and the table of local partitions.
@@ -193,13 +203,14 @@ impl LogManager {
     /// The partitions in online log directories, sorted by name.
     pub fn online_partitions(&self) -> Vec<Arc<Partition>> {
         let partitions = self.partitions.read();
-        partitions
-            .values()
-            .filter_map(|slot| match slot {
-                Slot::Online(partition) => Some(partition.clone()),
-                Slot::Offline(_) => None,
-            })
-            .collect()
+        partitions.values().filter_map(Slot::online).cloned().collect()
+    }
+
+    /// The online partitions of one topic, sorted by index.
+    pub(crate) fn online_partitions_of(&self, topic: &str) -> Vec<Arc<Partition>> {
+        let names = TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX);
+        let partitions = self.partitions.read();
+        partitions.range(names).filter_map(|(_, slot)| slot.online().cloned()).collect()
     }
 
     /// The number of open log files: one per segment.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::{Offset, TopicIdPartition, Uuid};
+use protocol::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use replication::partition::{LogFacts, PartitionState};
 use replication::time::Now;
 use storage::{FlushScope, Log, LogDirError, LogError};
@@ -15,7 +15,7 @@ use crate::core::settings::TopicSettings;
 
 /// Why a log could not be created.
 pub(crate) enum CreateError {
-    /// Its log directory is offline.
+    /// Its log directory is offline, or cannot hold it.
     Offline,
     /// File descriptors are exhausted; the caller should retry.
     NoDescriptor,
@@ -91,6 +91,34 @@ impl LogManager {
         self.insert(partition.clone());
         sizes.on_created(dir);
         Ok(partition)
+    }
+
+    /// Whether an online log directory is on a volume that ignores case in file names.
+    pub(crate) fn has_case_insensitive_dir(&self) -> bool {
+        let dirs = self.dirs.lock();
+        let mut online = dirs.iter().filter(|state| !state.offline).flat_map(|state| &state.dir);
+        online.any(|dir| dir.is_case_insensitive())
+    }
+
+    /// The partition that has the directory of `name` on a case-insensitive volume, if any.
+    pub(crate) fn partition_in_other_case(
+        &self,
+        name: &TopicPartition,
+        events: &mut Vec<LogEvent>,
+    ) -> Result<Option<TopicPartition>, CreateError> {
+        for (at, dir) in self.open_dirs() {
+            match dir.partition_in_other_case(name) {
+                Ok(None) => {}
+                Ok(other) => return Ok(other),
+                Err(error) => {
+                    self.on_dir_error(at, &error, name, events);
+                    if error.is_out_of_descriptors() {
+                        return Err(CreateError::NoDescriptor);
+                    }
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Wraps a log in a replica that has no role yet.

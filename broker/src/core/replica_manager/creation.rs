@@ -45,9 +45,7 @@ impl ReplicaManager {
         if let Some(Slot::Online(known)) = self.logs.get(&id.topic_partition)
             && known.id().topic_id != id.topic_id
         {
-            let mut changes = FetcherChanges::default();
-            self.remove_replica(&id.topic_partition, known.id().topic_id, &mut changes, now);
-            self.host.fetchers.change(changes.stop, Vec::new());
+            self.remove_unassigned(known.id(), now);
         }
     }
 
@@ -73,6 +71,7 @@ impl ReplicaManager {
             self.mark_lost(id, image, now);
             return Err(CreateError::Offline);
         }
+        self.check_letter_case(&images.now.image, id, image, now)?;
         let assigned = image.directory_of(self.config.node);
         let topic = &id.topic_partition.topic;
         let resolve = || Arc::new(self.settings_reader(images.now).topic(topic));
@@ -138,16 +137,24 @@ impl ReplicaManager {
     pub fn remove_strays(&self) {
         let metadata = self.metadata();
         for partition in self.online_partitions() {
-            let id = partition.id();
-            let image = metadata.image.partition(id.topic_id, id.topic_partition.partition);
-            let ours = image.is_some_and(|image| image.replicas.contains(&self.config.node));
-            if !ours {
-                let mut changes = FetcherChanges::default();
-                self.remove_replica(&id.topic_partition, id.topic_id, &mut changes, self.now());
-                if !changes.stop.is_empty() {
-                    self.host.fetchers.change(changes.stop, Vec::new());
-                }
+            if !self.is_assigned(&metadata.image, partition.id()) {
+                self.remove_unassigned(partition.id(), self.now());
             }
+        }
+    }
+
+    /// Whether the metadata gives this broker a replica of the partition with this topic id.
+    pub(super) fn is_assigned(&self, cluster: &ClusterImage, id: &TopicIdPartition) -> bool {
+        let image = cluster.partition(id.topic_id, id.topic_partition.partition);
+        image.is_some_and(|image| image.replicas.contains(&self.config.node))
+    }
+
+    /// Removes one replica and stops its fetcher.
+    pub(super) fn remove_unassigned(&self, id: &TopicIdPartition, now: Now) {
+        let mut changes = FetcherChanges::default();
+        self.remove_replica(&id.topic_partition, id.topic_id, &mut changes, now);
+        if !changes.stop.is_empty() {
+            self.host.fetchers.change(changes.stop, Vec::new());
         }
     }
 

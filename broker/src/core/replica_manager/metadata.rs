@@ -238,17 +238,17 @@ impl ReplicaManager {
     fn apply_configs(&self, metadata: &Arc<MetadataCache>, delta: &ImageDelta, now: Now) {
         let all = delta.changed_configs.iter().any(|r| r.kind == ConfigResourceType::Broker);
         let topics = delta.changed_configs.iter().filter(|r| r.kind == ConfigResourceType::Topic);
-        let changed: BTreeSet<&str> = topics.map(|resource| &*resource.name).collect();
+        let affected = match all {
+            true => self.online_partitions(),
+            false => topics.flat_map(|topic| self.logs.online_partitions_of(&topic.name)).collect(),
+        };
         let reader = self.settings_reader(metadata);
         let mut resolved = BTreeMap::new();
-        for partition in self.online_partitions() {
+        for partition in affected {
             let topic = &partition.id().topic_partition.topic;
-            if all || changed.contains(&**topic) {
-                let resolve = || Arc::new(reader.topic(topic));
-                partition
-                    .set_settings(resolved.entry(topic.clone()).or_insert_with(resolve).clone());
-                self.reconsider_high_watermark(metadata, &partition, now);
-            }
+            let resolve = || Arc::new(reader.topic(topic));
+            partition.set_settings(resolved.entry(topic.clone()).or_insert_with(resolve).clone());
+            self.reconsider_high_watermark(metadata, &partition, now);
         }
     }
 

@@ -202,6 +202,7 @@ impl LogManager {
     ) -> Result<Option<Duration>, LogError> {
         let partition = job.partition.clone();
         if !job.is_switched() {
+            job.destination.check_name(&partition.id().topic_partition)?;
             let files = partition.lock_files();
             let progress = partition.lock().log.plan_move(&mut job.copy);
             let mut requests = self.moves.requests.lock();

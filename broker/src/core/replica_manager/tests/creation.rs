@@ -10,7 +10,7 @@ use crate::handlers::testing::{TestBroker, topic_id};
 const TOPIC_RESOURCE: i32 = 2;
 
 /// The records of a topic whose replicas have no log directory yet.
-fn unassigned_topic(name: &str, id: u8, partitions: i32) -> Vec<MetadataRecord> {
+pub(super) fn unassigned_topic(name: &str, id: u8, partitions: i32) -> Vec<MetadataRecord> {
     let topic = Topic { name: name.into(), topic_id: Some(topic_id(id).into()) };
     let partitions = (0..partitions).map(|partition| Partition {
         topic_id: Some(topic_id(id).into()),

@@ -5,5 +5,6 @@ mod cleaner;
 mod creation;
 mod descriptors;
 mod dir_failures;
+mod letter_case;
 mod slow_disk;
 mod throttle;
