@@ -9,11 +9,13 @@
 
 use crate::access::ReplicaAccess;
 use crate::core::{FetcherCore, FetcherRequest, FetcherResponse};
+use crate::outage_log::OutageLog;
 use crate::partition::{FetchState, FollowAssignment};
 use crate::wire::{Dial, RoundTripError, Session, exchange};
 use protocol::messages::FetchResponse;
 use protocol::{BrokerEpoch, NodeId, Records, TopicIdPartition};
 use replication::time::Instant;
+use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
@@ -182,6 +184,7 @@ where
         let mut stream: Option<Session> = None;
         let mut correlation_id: i32 = 0;
         let target = Target::of(&self.core());
+        let mut outages = OutageLog::new(target.leader);
         while !*shutdown.borrow() {
             let now = self.environment.now();
             let epoch = self.environment.broker_epoch();
@@ -198,28 +201,27 @@ where
                 continue;
             };
             correlation_id = correlation_id.wrapping_add(1);
+            return_to_worker().await;
+            let was_connected = stream.as_ref().is_some_and(Session::is_usable);
             let result = tokio::select! {
                 result = self.round_trip(&target, &mut stream, request, correlation_id) => result,
                 _ = shutdown.changed() => return,
             };
             match result {
                 Ok(response) => {
+                    outages.on_response();
                     self.counts.add(&response);
                     self.apply(response).await;
                 }
                 Err(error) => {
                     stream = None;
-                    self.on_failure(&error);
+                    let now = self.environment.now();
+                    let endpoint = self.environment.endpoint(target.leader);
+                    outages.on_failure(endpoint, &error, was_connected, now);
+                    self.core().on_request_failed(&*self.access, now);
                 }
             }
         }
-    }
-
-    fn on_failure(&self, error: &RoundTripError) {
-        let now = self.environment.now();
-        let mut core = self.core();
-        tracing::info!(leader = %core.leader(), %error, "request to the leader failed; backing off");
-        core.on_request_failed(&*self.access, now);
     }
 
     /// Waits for new partitions or the next deadline. Returns false if the shutdown sender is
@@ -295,11 +297,26 @@ where
     }
 }
 
+thread_local! {
+    /// Whether this thread may have handed its worker's role to another.
+    static HAS_LEFT_WORKER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// After [`run_blocking`], a task runs outside the runtime's workers until it next waits. This
+/// reschedules it, so that it stops when the worker of an in-process node is frozen.
+#[doc(hidden)]
+pub async fn return_to_worker() {
+    if HAS_LEFT_WORKER.take() {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// Runs `work` on the calling thread. If that is a worker of a multi-threaded runtime, another
 /// thread takes over its tasks meanwhile.
 pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) if tokio::task::try_id().is_some() => {
+            HAS_LEFT_WORKER.set(true);
             tokio::task::block_in_place(work)
         }
         _ => work(),

@@ -34,6 +34,8 @@ pub mod host;
 mod log_starts;
 pub mod manager;
 mod offsets;
+#[cfg(feature = "host")]
+mod outage_log;
 pub mod partition;
 pub mod request;
 mod response;
