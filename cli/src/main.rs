@@ -79,6 +79,18 @@ fn command() -> clap::Command {
 fn run() -> anyhow::Result<()> {
     settings::reject_split_secrets(std::env::args_os())?;
     let arguments = Arguments::from_arg_matches(&command().get_matches())?;
+    // These commands supervise nodes or hold a connection to each.
+    if let None
+    | Some(
+        Command::Up(_)
+        | Command::Lab(_)
+        | Command::Serve(_)
+        | Command::Check(_)
+        | Command::Scenario(_),
+    ) = arguments.command
+    {
+        broker::open_files::raise_limit();
+    }
     match arguments.command {
         None => up::run(&arguments.up),
         Some(Command::Up(arguments)) => up::run(&arguments),

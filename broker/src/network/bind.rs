@@ -9,6 +9,8 @@ use std::net::{Ipv6Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket};
 
+use super::socket_buffers::RECEIVE_BUFFER;
+
 /// The listen backlog of listeners that have no setting for it.
 const DEFAULT_BACKLOG: u32 = 1024;
 
@@ -65,7 +67,9 @@ fn listen(
     socket.set_reuseaddr(true)?;
     // Set before listening: connections inherit it, and the TCP handshake fixes the window scale.
     if let Some(bytes) = receive_buffer_bytes {
-        socket.set_recv_buffer_size(u32::try_from(bytes).unwrap_or(u32::MAX))?;
+        RECEIVE_BUFFER.resize(bytes, |bytes| {
+            socket.set_recv_buffer_size(u32::try_from(bytes).unwrap_or(u32::MAX))
+        });
     }
     socket.bind(address)?;
     socket.listen(backlog)

@@ -29,6 +29,7 @@ use super::memory::RequestMemory;
 use super::observer::ServerObserver;
 use super::request_slot::RequestSlot;
 use super::service::{ConnectionInfo, RequestService};
+use super::socket_buffers::SEND_BUFFER;
 use super::stream::{ListenerTls, Stream};
 use crate::config::{ListenerAddress, NetworkSettings};
 use crate::open_files;
@@ -482,7 +483,9 @@ impl Acceptor {
     fn set_options(&self, stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         if let Some(bytes) = self.server.send_buffer_bytes {
-            rustix::net::sockopt::set_socket_send_buffer_size(stream, bytes)?;
+            SEND_BUFFER.resize(bytes, |bytes| {
+                Ok(rustix::net::sockopt::set_socket_send_buffer_size(stream, bytes)?)
+            });
         }
         Ok(())
     }

@@ -34,6 +34,7 @@ mod observer;
 mod record_reader;
 mod request_slot;
 mod service;
+mod socket_buffers;
 mod stream;
 mod streaming;
 #[cfg(test)]

@@ -8,7 +8,8 @@ use protocol::messages::CreateTopicsResponse;
 use protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use testkit::client::{Client, batch_of, new_topic_request};
 
-use crate::support::{cluster, permit, wait_for};
+use crate::support::process::Process;
+use crate::support::{BINARY, cluster, permit, wait_for};
 
 const LIMIT: &str = "ulimit -n 256; exec \"$0\" \"$@\"";
 const PARTITIONS: i32 = 100;
@@ -77,4 +78,16 @@ fn descriptor_exhaustion_loses_no_log_directory_and_no_record() {
     assert_eq!(written, acknowledged, "all that was acknowledged, and no more");
     let printed = cluster.output(1);
     assert!(printed.contains("open file limit"), "{printed}");
+}
+
+#[test]
+fn a_supervisor_raises_its_soft_limit() {
+    let _permit = permit::shared();
+    // The proxy of three brokers needs more descriptors than this.
+    let mut command = std::process::Command::new("sh");
+    command.args(["-c", "ulimit -Sn 24; exec \"$0\" \"$@\"", BINARY, "up", "--processes"]);
+    let mut up =
+        Process::spawn(command.args(["--control", "0", "--port", "0", "--metrics-port", "0"]));
+    up.wait_for_output("ready bootstrap=");
+    up.interrupt();
 }

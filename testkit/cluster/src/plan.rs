@@ -263,6 +263,8 @@ impl Plan {
 
     /// Starts the fault proxy and every node, without waiting for them to become ready.
     pub(crate) fn launch(self) -> Result<Cluster> {
+        // The proxy holds a listener and several sockets for each pair of nodes.
+        broker::open_files::raise_limit();
         let cluster_id = self.cluster_id()?;
         let (mut settings, mut replication_ports) = (BTreeMap::new(), BTreeMap::new());
         for node in &self.nodes {
