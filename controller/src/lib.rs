@@ -11,7 +11,7 @@
 //! | [`quorum`], [`voters`] | Raft, its storage and its membership |
 //! | [`node`] | one controller: the quorum member plus the active state |
 //! | [`events`] | trace events derived from committed records |
-//! | `rpc`, `client`, `handshake`, `tasks` | gRPC server, the brokers' client, TLS, task supervision |
+//! | `rpc`, `client`, `handshake`, `tasks`, `gate` | gRPC server, the brokers' client, TLS, task supervision, in-process faults |
 //!
 //! The last row and the file-backed quorum storage need the default `host` feature. Everything else
 //! is synchronous and deterministic, and also runs in the simulator.
@@ -29,6 +29,9 @@ mod control_proto;
 #[doc(hidden)]
 pub mod error_responses;
 pub mod events;
+#[cfg(feature = "host")]
+#[doc(hidden)]
+pub mod gate;
 #[cfg(feature = "host")]
 pub mod handshake;
 pub mod image;

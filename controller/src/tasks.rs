@@ -16,6 +16,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinHandle};
 
+use crate::gate::Gate;
+
 tokio::task_local! {
     static CURRENT: TaskGroup;
 }
@@ -35,6 +37,7 @@ pub struct TaskGroup(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     runtime: Handle,
+    gate: Option<Gate>,
     failure: OnceLock<TaskFailure>,
     failed: Notify,
 }
@@ -46,8 +49,13 @@ impl TaskGroup {
     /// If the caller is neither in a group nor on a tokio runtime.
     pub fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_else(|_| {
-            let runtime = Handle::current();
-            Self(Arc::new(Shared { runtime, failure: OnceLock::new(), failed: Notify::new() }))
+            let (runtime, gate) = (Handle::current(), Gate::current());
+            Self(Arc::new(Shared {
+                runtime,
+                gate,
+                failure: OnceLock::new(),
+                failed: Notify::new(),
+            }))
         })
     }
 
@@ -77,6 +85,10 @@ impl TaskGroup {
             if group.failure().is_some() {
                 return Poll::Ready(None);
             }
+            // A runtime polls some more tasks before it notices its shutdown and drops them.
+            if group.gate().is_some_and(Gate::is_killed) {
+                return Poll::Pending;
+            }
             match group.run(task, || future.as_mut().poll(context)) {
                 Ok(poll) => poll.map(Some),
                 Err(_) => Poll::Ready(None),
@@ -99,6 +111,11 @@ impl TaskGroup {
         let failure = self.0.failure.get_or_init(|| TaskFailure { task, cause: cause.to_string() });
         self.0.failed.notify_waiters();
         failure.clone()
+    }
+
+    /// The gate of the node, for its threads outside the runtime.
+    pub(crate) fn gate(&self) -> Option<&Gate> {
+        self.0.gate.as_ref()
     }
 
     /// The first failure, if there was one.

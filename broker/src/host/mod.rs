@@ -31,6 +31,7 @@ mod drive;
 mod errors;
 mod fetchers;
 mod founding;
+mod gated_disk;
 mod health;
 mod kafka_data;
 mod links;

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use controller::gate::Gate;
 use parking_lot::{Condvar, Mutex};
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 
@@ -101,8 +102,9 @@ impl LineLog {
 
     fn start(&self, target: Target) {
         let progress = Arc::clone(&self.progress);
+        let gate = Gate::current();
         let writer =
-            BatchWriter { target, progress, batch: Vec::new(), lines: 0, is_failing: false };
+            BatchWriter { target, gate, progress, batch: Vec::new(), lines: 0, is_failing: false };
         // `write` enforces the limit. The extra slot is for the guard's shutdown message.
         let builder = NonBlockingBuilder::default()
             .buffered_lines_limit(MAX_QUEUED_LINES + 1)
@@ -157,6 +159,7 @@ impl LineLog {
 /// several nodes can append to one file.
 struct BatchWriter {
     target: Target,
+    gate: Option<Gate>,
     progress: Arc<Progress>,
     batch: Vec<u8>,
     lines: u64,
@@ -178,8 +181,13 @@ impl Write for BatchWriter {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let result = self.target.write_all(&self.batch).and_then(|()| self.target.flush());
+        let passed = self.gate.as_ref().map_or(Ok(()), Gate::pass);
+        let result = match passed {
+            Ok(()) => self.target.write_all(&self.batch).and_then(|()| self.target.flush()),
+            Err(killed) => Err(killed.into()),
+        };
         if let Err(error) = &result
+            && passed.is_ok()
             && !self.is_failing
         {
             tracing::warn!(%error, "cannot write the request log or trace file");
@@ -195,5 +203,33 @@ impl Write for BatchWriter {
         self.batch.clear();
         self.progress.batch_done.notify_all();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frozen_node_delays_its_lines_and_a_killed_node_loses_them() {
+        let (gate, log) = (Gate::default(), LineLog::to(Box::new(io::sink())));
+        let start = || {
+            gate.install();
+            log.set_on(true);
+        };
+        std::thread::scope(|scope| drop(scope.spawn(start)));
+        let wait_for = |expected| {
+            (0..30).take_while(|_| log.counts() != expected).for_each(|_| log.flush());
+            assert_eq!(log.counts(), expected);
+        };
+        gate.set_frozen(true);
+        log.write(|| "delayed".to_owned());
+        std::thread::sleep(Duration::from_millis(50));
+        assert_eq!(log.counts(), (0, 0));
+        gate.set_frozen(false);
+        wait_for((1, 0));
+        gate.kill();
+        log.write(|| "lost".to_owned());
+        wait_for((1, 1));
     }
 }

@@ -43,6 +43,8 @@ pub(super) enum CloseReason {
     Idle,
     #[error("server shutdown")]
     Stopping,
+    #[error("the node was killed")]
+    Killed,
     #[error("the TLS session keys reached their usage limit")]
     KeyLimitReached,
     #[error("invalid request: {}{}", .0, protocol_hint(.0))]

@@ -14,12 +14,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
+use controller::gate::Gate;
+use fetcher::host::{return_to_worker, run_blocking};
 use protocol::budget::BudgetError;
 use protocol::frame::{RequestStart, encode_response};
 use protocol::messages::{ApiVersionsResponse, ResponseBody, api_versions_response::ApiVersion};
 use protocol::{ApiKey, ErrorCode, Part, parts_len};
 use tokio::io::Interest;
-use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
@@ -78,6 +79,8 @@ pub(super) struct Connection {
     pub(super) handle: Arc<ConnectionHandle>,
     pub(super) shared: Arc<ConnectionShared>,
     pub(super) streak: Streak,
+    /// Set on an in-process node that can be frozen and killed.
+    pub(super) gate: Option<Gate>,
     observer: Option<Box<dyn RequestObserver>>,
     last_active: Instant,
     idle: Pin<Box<Sleep>>,
@@ -136,6 +139,7 @@ impl Connection {
             idle: Box::pin(tokio::time::sleep(shared.max_idle)),
             handle,
             streak: Streak::new(&shared.streams),
+            gate: Gate::current(),
             observer: shared.observer.clone().map(ServerObserver::observe_connection),
             shared,
             last_active,
@@ -156,7 +160,7 @@ impl Connection {
         };
         (self.reservation, self.expensive) = (None, None);
         self.handle.slot.cancel();
-        if !matches!(reason, CloseReason::Read(_) | CloseReason::Send(_)) {
+        if !matches!(reason, CloseReason::Read(_) | CloseReason::Send(_) | CloseReason::Killed) {
             self.stream.close_notify().await;
         }
         self.finish(&reason);
@@ -279,13 +283,22 @@ impl Connection {
             && let Some(thread) = self.streak.thread()
         {
             self.shared.counters.threads_lent.add(1);
-            let left = tokio::task::block_in_place(|| self.serve_with_blocking_socket())?;
+            let left = run_blocking(|| self.serve_with_blocking_socket())?;
             drop(thread);
+            self.obey_gate().await?;
             if let Some((call, outcome)) = left {
                 self.complete(call, outcome).await?;
             }
         }
         Ok(())
+    }
+
+    /// Keeps a frozen or killed node from responding. A freeze blocks the worker, which this task
+    /// may have left to do blocking work.
+    async fn obey_gate(&mut self) -> Result<(), CloseReason> {
+        let Some(gate) = &self.gate else { return Ok(()) };
+        return_to_worker().await;
+        if gate.is_killed() { Err(CloseReason::Killed) } else { Ok(()) }
     }
 
     /// Decodes and dispatches a request. Also returns the outcome if the handler completed inline.
@@ -371,6 +384,7 @@ impl Connection {
             outcome => outcome,
         };
         drop(permit);
+        self.obey_gate().await?;
         let (response, muted_until) = match &outcome {
             Outcome::Response(body) => (Some(body), None),
             Outcome::Throttled(throttled) => (throttled.0.as_ref(), Some(throttled.1)),
@@ -418,6 +432,7 @@ impl Connection {
             drop(permit);
             parts
         })?;
+        self.obey_gate().await?;
         let mut sent = Sent::default();
         let result = self.stream.send(parts, self.shared.max_idle, &mut sent).await;
         self.record_sent(&sent);
@@ -499,10 +514,7 @@ impl Connection {
 /// and one per worker would stall all other connections, heartbeats and replication. Large requests
 /// therefore run under `block_in_place`, which replaces the worker in the meantime.
 fn run_request_work<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
-    // `block_in_place` requires a multi-threaded runtime.
-    let is_multi_threaded =
-        || Handle::current().runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread;
-    if is_large && is_multi_threaded() { tokio::task::block_in_place(work) } else { work() }
+    if is_large { run_blocking(work) } else { work() }
 }
 
 /// Sleeps until `deadline`, or forever if there is none.

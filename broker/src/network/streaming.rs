@@ -8,6 +8,8 @@
 //! The thread serves only requests that complete inline. The connection returns to its task when a
 //! request is delayed or none arrives promptly. A stalled reader keeps its thread until it times
 //! out; beyond [`MAX_THREADS`], connections stay on their tasks.
+//!
+//! On an in-process node, the thread passes the node's gate before each request and each send.
 
 use std::io;
 use std::net::TcpStream;
@@ -125,6 +127,9 @@ impl Connection {
         socket: &TcpStream,
     ) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
         while self.streak.is_worth_a_thread() && !self.handle.slot.is_stopping() {
+            if self.gate.as_ref().is_some_and(|gate| gate.pass().is_err()) {
+                return Err(CloseReason::Killed);
+            }
             let Some(frame) = self.inbound.take_frame()? else {
                 // Only the async task can wait for the memory that a large frame needs.
                 if self.inbound.large_frame_bytes().is_none() && self.read_blocking(socket)? {
@@ -169,7 +174,14 @@ impl Connection {
         let result = call.pending.encode(body).and_then(|parts| {
             let limits = (self.shared.max_idle, SEND_TIMEOUT);
             let is_running = || !self.handle.slot.is_stopping();
-            Ok(send_parts_blocking(socket, parts, limits, &mut sent, is_running)?)
+            Ok(send_parts_blocking(
+                socket,
+                parts,
+                limits,
+                self.gate.as_ref(),
+                &mut sent,
+                is_running,
+            )?)
         });
         call.timer.times.send = call.timer.end_phase();
         self.end(call, Some(body), &sent);

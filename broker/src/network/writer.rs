@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use controller::gate::Gate;
 use protocol::{FileRegion, Part};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::SendAncillaryBuffer;
 use tokio::io::Interest;
@@ -35,6 +37,9 @@ const MAX_SENDFILE_BYTES: usize = 1024 * 1024;
 
 /// Bytes read from a file at a time on platforms without `sendfile`.
 const COPY_CHUNK_BYTES: usize = 128 * 1024;
+
+/// How often a thread that waits for a stalled reader checks its node's gate.
+const GATE_POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 
 /// Byte counts for a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,6 +100,7 @@ pub(super) fn send_parts_blocking(
     stream: &std::net::TcpStream,
     parts: Vec<Part>,
     (timeout, slice): (Duration, Duration),
+    gate: Option<&Gate>,
     sent: &mut Sent,
     is_running: impl Fn() -> bool,
 ) -> Result<(), SendError> {
@@ -106,7 +112,10 @@ pub(super) fn send_parts_blocking(
         if !is_running() && stopping_since.get_or_init(Instant::now).elapsed() > slice {
             return Err(ErrorKind::WouldBlock.into());
         }
-        write(stream.as_fd(), step)
+        match gate {
+            Some(gate) => write_through_gate(stream, step, gate, slice),
+            None => write(stream.as_fd(), step),
+        }
     };
     while !queue.send(sent, write)? {
         if sent.bytes > sent_before {
@@ -118,6 +127,30 @@ pub(super) fn send_parts_blocking(
         }
     }
     Ok(())
+}
+
+/// Acts like a blocking write with `timeout`, but waits outside the system call, where a freeze or
+/// a kill can reach the thread.
+fn write_through_gate(
+    stream: &std::net::TcpStream,
+    step: &Step<'_>,
+    gate: &Gate,
+    timeout: Duration,
+) -> io::Result<usize> {
+    let began = Instant::now();
+    stream.set_nonblocking(true)?;
+    let result = loop {
+        match gate.run(|| write(stream.as_fd(), step)) {
+            Ok(Err(error))
+                if error.kind() == ErrorKind::WouldBlock && began.elapsed() < timeout => {}
+            Ok(result) => break result,
+            Err(killed) => break Err(io::Error::new(ErrorKind::ConnectionAborted, killed)),
+        }
+        // The next write reports any error of the socket.
+        let _ = poll(&mut [PollFd::new(stream, PollFlags::OUT)], Some(&GATE_POLL_INTERVAL));
+    };
+    stream.set_nonblocking(false)?;
+    result
 }
 
 async fn wait_until_writable(stream: &TcpStream, timeout: Duration) -> Result<(), SendError> {
@@ -358,7 +391,9 @@ mod tests {
         });
         let parts = (0..1 << 16).map(|_| Part::Bytes(Bytes::from_static(&[0; 1024]))).collect();
         let sent =
-            send_parts_blocking(&stream, parts, (slice, slice), &mut Sent::default(), || false);
+            send_parts_blocking(&stream, parts, (slice, slice), None, &mut Sent::default(), || {
+                false
+            });
         assert!(matches!(sent, Err(SendError::Stalled(_))), "{sent:?}");
     }
 }

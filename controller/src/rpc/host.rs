@@ -19,6 +19,7 @@ pub use super::clock::MonotonicClock;
 use super::peers::{PeerContext, Peers};
 use super::tls::ControlSecurity;
 use super::{WaitLog, server};
+use crate::gate::Gate;
 use crate::image::ClusterImage;
 use crate::node::{
     ControllerNode, MetadataRead, NodeConfig, NodeError, NodeSink, NodeStatus, Reply, ReplyToken,
@@ -357,7 +358,12 @@ fn run_thread(
     end: oneshot::Sender<Result<(), HostError>>,
 ) {
     let clock = config.clock;
-    let (node, must_record_voters) = match open(&config, hook) {
+    let open_storage = || FileQuorumStorage::open(&config.folder);
+    let storage = tasks.gate().map_or_else(|| Ok(open_storage()), |gate| gate.run(open_storage));
+    let Ok(storage) = storage else { return };
+    let storage = storage.map_err(NodeError::from);
+    let restored = storage.and_then(|storage| restore(&config, storage.with_write_hook(hook)));
+    let (node, must_record_voters) = match restored {
         Ok(opened) => opened,
         Err(error) => {
             let _ = started.send(Err(error.into()));
@@ -399,11 +405,13 @@ fn run_thread(
     if started.send(Ok((status_receiver, view_receiver))).is_err() {
         return;
     }
-    let result = match tasks.run("the controller thread", || thread.run(queue)) {
+    let result = match tasks.run("the controller thread", || thread.run(queue, tasks.gate())) {
         Ok(result) => result.map_err(HostError::from),
         Err(failure) => Err(HostError::Service(failure.to_string())),
     };
-    if let Err(error) = &result {
+    if let Err(error) = &result
+        && !tasks.gate().is_some_and(Gate::is_killed)
+    {
         tracing::error!(%error, "the controller stopped");
     }
     // Close the storage before reporting the exit.
@@ -412,11 +420,10 @@ fn run_thread(
 }
 
 /// Restores the controller, and returns whether its configured voters have yet to be recorded.
-fn open(
+fn restore(
     config: &HostConfig,
-    hook: WriteHook,
+    storage: FileQuorumStorage,
 ) -> Result<(ControllerNode<FileQuorumStorage>, bool), NodeError> {
-    let storage = FileQuorumStorage::open(&config.folder)?.with_write_hook(hook);
     let mut node = ControllerNode::new(config.node.clone(), storage, config.clock.now())?;
     node.set_bootstrap_credentials(super::initial_users::credentials(&config.folder)?);
     let voters = &node.quorum().config().voters;
@@ -450,10 +457,14 @@ struct Stopping {
 }
 
 impl Thread {
-    fn run(&mut self, queue: &Receiver<Input>) -> Result<(), NodeError> {
+    fn run(&mut self, queue: &Receiver<Input>, gate: Option<&Gate>) -> Result<(), NodeError> {
         loop {
             let wait = self.node.next_wakeup().since(self.clock.now().monotonic);
-            match queue.recv_timeout(wait) {
+            let received = queue.recv_timeout(wait);
+            if gate.is_some_and(|gate| gate.pass().is_err()) {
+                return Ok(());
+            }
+            match received {
                 Ok(input) => self.on_input(input)?,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use broker::config::BrokerConfig;
-use tokio::runtime::Runtime;
+use controller::gate::Gate;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::task::{NodeTask, POLL_INTERVAL, Phase};
 
@@ -22,8 +23,10 @@ const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A kill shuts the runtime down. As with SIGKILL, no peer is notified, nothing is flushed, and
 /// written data stays in the page cache.
 ///
-/// A freeze blocks the worker, so sockets stay open but nothing responds. The controller's thread
-/// keeps ticking, but cannot send or receive.
+/// A freeze blocks the worker, so sockets stay open but nothing responds.
+///
+/// Both faults reach the node's other threads through its gate, at their next file operation, send
+/// or controller step.
 ///
 /// Unlike a child process, the node shares this process's memory, file descriptors and log output.
 #[derive(Debug)]
@@ -33,8 +36,9 @@ pub struct NodeThread {
     task: NodeTask,
     /// The directories that the node locks.
     dirs: Vec<PathBuf>,
+    gate: Gate,
     /// Present while frozen. Dropping it unblocks the worker.
-    gate: Option<mpsc::Sender<()>>,
+    frozen_worker: Option<mpsc::Sender<()>>,
 }
 
 impl NodeThread {
@@ -47,10 +51,14 @@ impl NodeThread {
     }
 
     pub(crate) fn spawn(config: BrokerConfig, cluster_id: &str) -> Result<NodeThread> {
-        let runtime = single_worker_runtime(&format!("node-{}", config.node_id))?;
+        let gate = Gate::default();
+        let installed = gate.clone();
+        let runtime = single_worker(&format!("node-{}", config.node_id))
+            .on_thread_start(move || installed.install())
+            .build()?;
         let dirs = config.log.dirs.iter().chain([&config.log.metadata_dir]).cloned().collect();
         let task = NodeTask::spawn(&runtime, config, cluster_id);
-        Ok(NodeThread { runtime: Some(runtime), task, dirs, gate: None })
+        Ok(NodeThread { runtime: Some(runtime), task, dirs, gate, frozen_worker: None })
     }
 
     /// Whether the node is running. A frozen node counts as running.
@@ -71,7 +79,7 @@ impl NodeThread {
     pub fn kill(mut self) -> Result<()> {
         self.shut_down_runtime();
         let deadline = Instant::now() + FAULT_TIMEOUT;
-        while !self.task.try_release() {
+        while !(self.gate.drain(Duration::ZERO) && self.task.try_release()) {
             ensure!(
                 Instant::now() < deadline,
                 "killed node is still alive after {FAULT_TIMEOUT:?}"
@@ -88,6 +96,7 @@ impl NodeThread {
     }
 
     pub(crate) fn shut_down_runtime(&mut self) {
+        self.gate.kill();
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
@@ -105,33 +114,41 @@ impl NodeThread {
         self.kill()
     }
 
-    /// Freezes the node and returns once its worker is blocked.
+    /// Freezes the node and returns once its worker is blocked and its other threads are held at the
+    /// gate.
     ///
     /// # Errors
-    /// The node is already frozen, or its worker does not yield within 10 seconds.
+    /// The node is already frozen, or one of its threads does not stop within 10 seconds.
     pub fn freeze(&mut self) -> Result<()> {
         let runtime = self.runtime.as_ref().context("the node has exited")?;
-        ensure!(self.gate.is_none(), "the node is already frozen");
-        let (gate, closed) = mpsc::channel::<()>();
+        ensure!(!self.is_frozen(), "the node is already frozen");
+        let (worker, thawed) = mpsc::channel::<()>();
         let (notify, frozen) = mpsc::channel();
         runtime.spawn(async move {
             let _ = notify.send(());
-            // Blocks the only worker until the gate is dropped.
-            let _ = closed.recv();
+            // Blocks the only worker until the sender is dropped.
+            let _ = thawed.recv();
         });
         frozen.recv_timeout(FAULT_TIMEOUT).context("the node is too busy to be frozen")?;
-        self.gate = Some(gate);
+        // The gate closes second, or the worker could be waiting for a lock that is held there.
+        self.gate.set_frozen(true);
+        if !self.gate.drain(FAULT_TIMEOUT) {
+            self.thaw();
+            bail!("the node cannot be frozen: a file operation has taken over {FAULT_TIMEOUT:?}");
+        }
+        self.frozen_worker = Some(worker);
         Ok(())
     }
 
     /// Resumes a frozen node.
     pub fn thaw(&mut self) {
-        self.gate = None;
+        self.gate.set_frozen(false);
+        self.frozen_worker = None;
     }
 
     /// Whether the node is frozen.
     pub fn is_frozen(&self) -> bool {
-        self.gate.is_some()
+        self.frozen_worker.is_some()
     }
 }
 
@@ -151,11 +168,13 @@ fn is_locked(dir: &Path) -> bool {
 }
 
 pub(crate) fn single_worker_runtime(name: &str) -> std::io::Result<Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name(name)
-        .enable_all()
-        .build()
+    single_worker(name).build()
+}
+
+fn single_worker(name: &str) -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(1).thread_name(name).enable_all();
+    builder
 }
 
 /// Hands a bound socket to a runtime.

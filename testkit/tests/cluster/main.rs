@@ -3,4 +3,5 @@
 mod faults;
 mod historical_bugs;
 mod metrics;
+mod node_threads;
 mod supervision;

@@ -1,0 +1,174 @@
+//! Freezing or killing an in-process node stops the threads outside its runtime's worker too.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use testkit::client::{Client, batch_of, fetch_request, new_topic_request};
+use testkit::real::{Cluster, ClusterBuilder};
+
+const TOPIC: &str = "backlog";
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RECORD_BYTES: usize = 900_000;
+/// How long a fault is watched for effects that should not happen.
+const PAUSE: Duration = Duration::from_millis(500);
+/// More than the socket buffers of two connections hold.
+const BUFFERED_BYTES: u64 = 16 << 20;
+
+fn one_node() -> ClusterBuilder {
+    Cluster::builder().brokers(1).in_one_process().timeout(TIMEOUT)
+}
+
+#[track_caller]
+fn wait_until(mut condition: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < TIMEOUT, "timed out");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// A consumer whose requests are queued in advance, so that it keeps its streaming thread however
+/// busy the machine is.
+#[derive(Default)]
+struct Reader {
+    received_bytes: AtomicU64,
+    is_stalled: AtomicBool,
+    is_closed: AtomicBool,
+}
+
+impl Reader {
+    fn start(address: &str) -> Result<Arc<Reader>> {
+        let mut stream = TcpStream::connect(address)?;
+        let mut client = Client::from_stream(stream.try_clone()?);
+        std::thread::spawn(
+            move || while client.send(12, fetch_request(TOPIC, 0, 0).into()).is_ok() {},
+        );
+        let reader = Arc::new(Reader::default());
+        let shared = reader.clone();
+        std::thread::spawn(move || {
+            let mut buffer = vec![0; 1 << 20];
+            while let Ok(read @ 1..) = stream.read(&mut buffer) {
+                shared.received_bytes.fetch_add(read as u64, Ordering::Relaxed);
+                wait_until(|| !shared.is_stalled.load(Ordering::Relaxed));
+            }
+            shared.is_closed.store(true, Ordering::Relaxed);
+        });
+        Ok(reader)
+    }
+
+    fn received(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
+    }
+}
+
+fn two_streaming_readers() -> Result<(Cluster, [Arc<Reader>; 2])> {
+    let mut cluster = one_node().start()?;
+    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    let batch = batch_of(&[&vec![7; RECORD_BYTES]])?;
+    assert_eq!(cluster.client(1)?.produce(TOPIC, 0, -1, batch, TIMEOUT)?.error_code, 0);
+    let readers = [Reader::start(&cluster.address(1))?, Reader::start(&cluster.address(1))?];
+    wait_for_more(&readers);
+    Ok((cluster, readers))
+}
+
+fn wait_for_more(readers: &[Arc<Reader>; 2]) {
+    for reader in readers {
+        let before = reader.received();
+        wait_until(|| reader.received() > before + BUFFERED_BYTES);
+    }
+}
+
+#[test]
+fn a_frozen_node_stops_streaming_until_it_is_thawed() -> Result<()> {
+    let (mut cluster, readers) = two_streaming_readers()?;
+    let received = || readers.iter().map(|reader| reader.received()).sum::<u64>();
+    cluster.freeze(1)?;
+    let before = received();
+    std::thread::sleep(PAUSE);
+    let served = received() - before;
+    assert!(served < BUFFERED_BYTES, "the frozen node served {served} bytes");
+    cluster.thaw(1)?;
+    wait_for_more(&readers);
+    cluster.freeze(1)?;
+    cluster.kill(1)?;
+    wait_until(|| readers.iter().all(|reader| reader.is_closed.load(Ordering::Relaxed)));
+    Ok(())
+}
+
+#[test]
+fn stalled_readers_delay_neither_a_freeze_nor_a_kill() -> Result<()> {
+    let (mut cluster, readers) = two_streaming_readers()?;
+    let stall = |is_stalled| {
+        readers.iter().for_each(|reader| reader.is_stalled.store(is_stalled, Ordering::Relaxed));
+    };
+    stall(true);
+    std::thread::sleep(PAUSE);
+    cluster.freeze(1)?;
+    cluster.thaw(1)?;
+    cluster.kill(1)?;
+    stall(false);
+    wait_until(|| readers.iter().all(|reader| reader.is_closed.load(Ordering::Relaxed)));
+    Ok(())
+}
+
+/// The size of every file and directory under `dir`.
+fn sizes(dir: &Path) -> BTreeMap<PathBuf, u64> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        found.insert(entry.path(), entry.metadata().map_or(0, |metadata| metadata.len()));
+        found.extend(sizes(&entry.path()));
+    }
+    found
+}
+
+#[test]
+fn a_frozen_or_killed_node_changes_no_file() -> Result<()> {
+    const PARTITIONS: usize = 400;
+    let builder = one_node().set("broker.heartbeat.interval.ms", 100);
+    let mut cluster = builder.set("broker.session.timeout.ms", 3000).with_faults(true).start()?;
+    let dir = cluster.data_dir(1);
+    let logs = || {
+        let entries = std::fs::read_dir(&dir).expect("a log directory").flatten();
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(TOPIC)).count()
+    };
+    // Logs are created on blocking and sync threads, which the slow disk keeps busy.
+    cluster.slow_disk(1, Duration::from_millis(100))?;
+    let mut client = cluster.client(1)?;
+    client.send(7, new_topic_request(TOPIC, PARTITIONS as i32, 1).into())?;
+    wait_until(|| logs() > 0);
+    cluster.freeze(1)?;
+    let frozen = sizes(&dir);
+    std::thread::sleep(PAUSE);
+    assert!(sizes(&dir) == frozen, "the frozen node changed its files");
+    cluster.kill(1)?;
+    assert!(sizes(&dir) == frozen, "the killed node changed its files");
+    cluster.slow_disk(1, Duration::ZERO)?;
+    cluster.start(1)?;
+    // Half-created logs are replaced, and stay on disk for a while.
+    wait_until(|| logs() >= PARTITIONS);
+    Ok(())
+}
+
+#[test]
+fn a_frozen_controller_does_not_act_on_its_timers() -> Result<()> {
+    let builder = one_node().controllers(1).set("broker.heartbeat.interval.ms", 100);
+    let mut cluster = builder.set("broker.session.timeout.ms", 1000).start()?;
+    let controller = cluster.nodes().into_iter().max().expect("a controller");
+    let dir = cluster.data_dir(controller);
+    cluster.freeze(controller)?;
+    // A step that had begun may still finish.
+    std::thread::sleep(PAUSE);
+    let frozen = sizes(&dir);
+    // The broker's session expires, and a running controller would write its fencing.
+    std::thread::sleep(3 * PAUSE);
+    assert!(!frozen.is_empty() && sizes(&dir) == frozen, "the frozen controller wrote metadata");
+    cluster.thaw(controller)?;
+    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    Ok(())
+}
