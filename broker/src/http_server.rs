@@ -13,6 +13,10 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+mod allowed_hosts;
+
+pub use allowed_hosts::AllowedHosts;
+
 use crate::network::{ACCEPT_BACKOFF, LogLimiter, LogPermit};
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -150,7 +150,7 @@ impl Node {
                 let core = broker.as_ref().map(|broker| &broker.core);
                 serve_view(agent, &config, core, controller.as_ref());
             }
-            let metrics = observability.serve(listener, controller.as_ref());
+            let metrics = observability.serve(listener, &config, controller.as_ref());
             Ok(Node {
                 broker: ManuallyDrop::new(broker),
                 controller: ManuallyDrop::new(controller),

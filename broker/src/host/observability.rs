@@ -21,6 +21,7 @@ use super::options::NodeOptions;
 use crate::config::BrokerConfig;
 use crate::core::BrokerCore;
 use crate::core::settings::{StaticConfigs, broker_layers};
+use crate::http_server::AllowedHosts;
 use crate::metrics::{
     BrokerSource, CountedTrace, EventLog, Exporter, LineLog, Observer, Sources, TraceCounters,
     TraceFile, TraceRole, http, syncs,
@@ -134,6 +135,7 @@ impl Observability {
     pub(super) fn serve(
         &self,
         listener: Option<TcpListener>,
+        config: &BrokerConfig,
         controller: Option<&ControllerHost>,
     ) -> Option<Endpoint> {
         let listener = listener?;
@@ -146,10 +148,13 @@ impl Observability {
             let exporter = exporter.clone();
             Box::pin(async move { exporter.page().await })
         });
+        let hosts =
+            AllowedHosts::new(config.seeing.metrics_listener.iter().map(|it| it.host.clone()));
         tracing::info!("metrics at http://{address}/metrics");
         Some(Endpoint {
             address,
-            task: TaskGroup::current().spawn("the metrics endpoint", http::serve(listener, render)),
+            task: TaskGroup::current()
+                .spawn("the metrics endpoint", http::serve_at(listener, render, hosts)),
         })
     }
 

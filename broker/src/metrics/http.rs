@@ -6,13 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{ALLOW, CONTENT_TYPE};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use prometheus_client::encoding::prometheus_text;
 use tokio::net::TcpListener;
 
-use crate::http_server;
+use crate::http_server::{self, AllowedHosts};
 
 const MAX_CONNECTIONS: usize = 16;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,8 +32,34 @@ pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
 }
 
 /// Serves the endpoint until the future is dropped.
+///
+/// On loopback it refuses public host names, which only a rebound web page would use. On any other
+/// address it is open to the network, where scrapers use names that the node cannot know.
 pub async fn serve(listener: TcpListener, render: Arc<Render>) {
-    http_server::serve(listener, router(render), MAX_CONNECTIONS, CONNECTION_TIMEOUT).await;
+    serve_at(listener, render, AllowedHosts::default()).await;
+}
+
+/// Like [`serve`], with the names that the listener is configured with.
+pub(crate) async fn serve_at(listener: TcpListener, render: Arc<Render>, hosts: AllowedHosts) {
+    let mut router = router(render);
+    if listener.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback()) {
+        router = router.layer(from_fn_with_state(hosts, require_allowed_host));
+    }
+    http_server::serve(listener, router, MAX_CONNECTIONS, CONNECTION_TIMEOUT).await;
+}
+
+async fn require_allowed_host(
+    State(hosts): State<AllowedHosts>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match hosts.refusal(request.headers()) {
+        Some(reason) => {
+            let text = format!("{reason}, or name it in highwater.metrics.listener\n");
+            (StatusCode::FORBIDDEN, text).into_response()
+        }
+        None => next.run(request).await,
+    }
 }
 
 fn router(render: Arc<Render>) -> Router {

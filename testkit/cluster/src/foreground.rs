@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use broker::config::{BrokerConfig, merge};
+use broker::http_server::AllowedHosts;
 use parking_lot::Mutex;
 use testkit_client::Client;
 
@@ -82,7 +83,8 @@ pub fn run(
         check_settings(&plan, observer)?;
         check_ports(&plan)?;
     }
-    let hosts = spec.advertised.iter().cloned().chain(control.map(str::to_owned)).collect();
+    let names = spec.advertised.iter().chain(&spec.remote).cloned();
+    let hosts = AllowedHosts::new(names.chain(control.map(str::to_owned)));
     let control = control.map(crate::control::bind).transpose()?;
     let mut cluster = match &spec.remote {
         Some(address) => plan.launch_remote(address)?,
@@ -100,7 +102,7 @@ pub fn run(
     let cluster = Arc::new(Mutex::new(cluster));
     let start_server = |listener| {
         let site = observer.site(SharedCluster::new(&cluster)?)?;
-        ControlServer::start(listener, &cluster, site.map(|site| (site, hosts)))
+        ControlServer::start(listener, &cluster, site, hosts)
     };
     let _server = control.map(start_server).transpose()?;
     observer.ready(&endpoints(&cluster.lock().plan, control_address))?;

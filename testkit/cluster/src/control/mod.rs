@@ -1,8 +1,9 @@
 //! The HTTP API for cluster inspection and fault injection (`highwater up --control`).
 //!
 //! The API can kill nodes, so it listens on loopback by default and can require a [`ControlToken`].
-//! To keep web pages from calling it, it rejects any request with an `Origin` header and any POST
-//! that is not `application/json`. `GET /openapi.json` describes the operations.
+//! To keep web pages from calling it, it rejects any request with an `Origin` header or a public
+//! host name, and any POST that is not `application/json`. `GET /openapi.json` describes the
+//! operations.
 
 mod actions;
 mod client;

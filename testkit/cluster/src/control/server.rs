@@ -12,6 +12,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use broker::http_server::AllowedHosts;
 use bytes::Bytes;
 use http_body_util::LengthLimitError;
 use parking_lot::Mutex;
@@ -50,11 +51,13 @@ pub(crate) struct ControlServer {
 }
 
 impl ControlServer {
-    /// Serves the API and, optionally, a site with the host names at which it is configured.
+    /// Serves the API and, optionally, a site. `hosts` are the names that the server is configured
+    /// with.
     pub(crate) fn start(
         listener: std::net::TcpListener,
         cluster: &Arc<Mutex<Cluster>>,
-        site: Option<(Site, Vec<String>)>,
+        site: Option<Site>,
+        hosts: AllowedHosts,
     ) -> Result<Self> {
         let faults = cluster.lock().faults()?.clone();
         let engine = cluster.lock().engine().clone();
@@ -64,13 +67,24 @@ impl ControlServer {
             Some(token) => router.layer(from_fn_with_state(token, require_token)),
             None => router,
         };
-        if let Some((site, hosts)) = site {
-            router = site.router(token, hosts).fallback_service(router);
+        // A browser sends the token only to the host that it was entered for.
+        let hosts = token.is_none().then_some(hosts);
+        if let Some(site) = site {
+            router = site.router(token).fallback_service(router);
         }
-        Self::serve(listener, router)
+        Self::serve(listener, router, hosts)
     }
 
-    pub(super) fn serve(listener: std::net::TcpListener, router: Router) -> Result<Self> {
+    /// Serves `router` at `hosts`, or at any host if that is `None`.
+    pub(super) fn serve(
+        listener: std::net::TcpListener,
+        router: Router,
+        hosts: Option<AllowedHosts>,
+    ) -> Result<Self> {
+        let router = match hosts {
+            Some(hosts) => router.layer(from_fn_with_state(hosts, require_allowed_host)),
+            None => router,
+        };
         let runtime = single_worker_runtime("control-api")?;
         let listener = listen_on(&runtime, listener)?;
         runtime.spawn(broker::http_server::serve(
@@ -99,6 +113,23 @@ fn router(api: &Arc<Api>) -> Router {
     router
 }
 
+/// Wraps the whole server, so that no route can be added without it.
+async fn require_allowed_host(
+    State(hosts): State<AllowedHosts>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Some(reason) = hosts.refusal(request.headers()) else { return next.run(request).await };
+    let message = format!("{reason}, or set {TOKEN_VARIABLE} for `highwater up`");
+    refuse(request, StatusCode::FORBIDDEN, message).await.into_response()
+}
+
+/// Closing a connection with unread data would reset it before the sender reads the response.
+async fn refuse(request: Request, status: StatusCode, message: String) -> ApiError {
+    let _ = read_body(request.into_body(), MAX_BODY_BYTES).await;
+    ApiError::new(status, message)
+}
+
 /// Runs before routing, so that no route can be added without it.
 async fn require_token(
     State(token): State<ControlToken>,
@@ -111,13 +142,11 @@ async fn require_token(
         None => Some("this control API requires a token"),
     };
     let Some(problem) = problem else { return next.run(request).await };
-    // Closing a connection with unread data would reset it before the sender reads the response.
-    let _ = read_body(request.into_body(), MAX_BODY_BYTES).await;
     let message = format!(
         "{problem}; send the cluster's token as `Authorization: Bearer TOKEN`, or set \
          {TOKEN_VARIABLE} or {FILE_VARIABLE} for Highwater's own clients"
     );
-    let error = ApiError::new(StatusCode::UNAUTHORIZED, message);
+    let error = refuse(request, StatusCode::UNAUTHORIZED, message).await;
     ([(WWW_AUTHENTICATE, "Bearer")], error).into_response()
 }
 
@@ -208,7 +237,12 @@ mod tests {
         let cluster = Cluster::builder().brokers(1).in_one_process().with_faults(true).start()?;
         let listener = bind("0")?;
         let address = listener.local_addr()?.to_string();
-        let _server = ControlServer::start(listener, &Arc::new(Mutex::new(cluster)), None)?;
+        let _server = ControlServer::start(
+            listener,
+            &Arc::new(Mutex::new(cluster)),
+            None,
+            AllowedHosts::default(),
+        )?;
         let put = |path: &str| {
             crate::metrics::http(&address, &format!("PUT {path} HTTP/1.1\r\nHost: x\r\n\r\n"))
         };
@@ -227,13 +261,38 @@ mod tests {
     }
 
     #[test]
+    fn every_route_refuses_a_public_host_name() -> Result<()> {
+        let cluster = Cluster::builder().brokers(1).in_one_process().with_faults(true).start()?;
+        let (cluster, listener) = (Arc::new(Mutex::new(cluster)), bind("0")?);
+        let address = listener.local_addr()?.to_string();
+        let hosts = AllowedHosts::new(["kafka.example".to_owned()]);
+        let _server = ControlServer::start(listener, &cluster, None, hosts)?;
+        let send = |line: &str, host: &str| {
+            let headers = format!("Host: {host}\r\nContent-Type: {JSON}\r\nContent-Length: 2");
+            crate::metrics::http(&address, &format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{{}}"))
+        };
+        let all = operations::all();
+        let lines = all.iter().map(|it| format!("{} {}", it.method, it.path.replace("{id}", "1")));
+        for line in lines.chain(["POST /faults/mend-disk", "GET /unknown"].map(str::to_owned)) {
+            let response = send(&line, "rebound.example:9080")?;
+            assert_eq!(response.status, 403, "{line}");
+            assert!(response.body.contains("rebound.example"), "{line}: {}", response.body);
+        }
+        for host in [&address, "localhost:32768", "lab:9080", "[::1]:9080", "kafka.example:19080"] {
+            assert_eq!(send("GET /cluster", host)?.status, 200, "{host}");
+        }
+        assert_eq!(crate::metrics::http(&address, "GET /cluster HTTP/1.0\r\n\r\n")?.status, 200);
+        Ok(())
+    }
+
+    #[test]
     fn only_the_stop_route_has_its_own_timeout() -> Result<()> {
         let builder = Cluster::builder().brokers(3).controllers(1).in_one_process();
         let mut cluster = builder.with_faults(true).start()?;
         cluster.plan.spec.timeout = Duration::ZERO;
         let (cluster, listener) = (Arc::new(Mutex::new(cluster)), bind("0")?);
         let client = ControlClient::new(&listener.local_addr()?.to_string());
-        let _server = ControlServer::start(listener, &cluster, None)?;
+        let _server = ControlServer::start(listener, &cluster, None, AllowedHosts::default())?;
         client.post("/faults/stop", &serde_json::json!({ "node": 1 }))?;
 
         // Without a controller, a controlled shutdown cannot finish before the timeout is checked.

@@ -1,10 +1,9 @@
 //! Serves a web page and its JSON API, alone or beside the control API. The lab is such a site.
 //!
-//! Unlike the control API, a site accepts requests from its own page. It therefore also checks the
-//! `Host` header, because DNS rebinding makes a foreign page look like its own.
+//! Unlike the control API, a site accepts requests from its own page. DNS rebinding makes a foreign
+//! page look like its own, so it relies on the server's check of the `Host` header.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -17,12 +16,12 @@ use axum::http::header::{
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use broker::http_server::AllowedHosts;
 use tokio::sync::Mutex;
 
 use super::ControlToken;
 use super::error::ApiError;
 use super::server::{ControlServer, json_response, read_body, require_json};
-use super::token::TOKEN_VARIABLE;
 
 const API_PATH: &str = "/api";
 const PATHS: [&str; 4] = ["/", "/index.html", "/src/{name}", API_PATH];
@@ -55,14 +54,15 @@ impl Site {
     /// # Errors
     /// The server's thread cannot be started, or the socket has failed.
     pub fn serve(self, listener: std::net::TcpListener) -> Result<SiteServer> {
-        Ok(SiteServer { _server: ControlServer::serve(listener, self.router(None, Vec::new()))? })
+        let hosts = Some(AllowedHosts::default());
+        Ok(SiteServer { _server: ControlServer::serve(listener, self.router(None), hosts)? })
     }
 
-    /// The site's routes. `hosts` are the names that the server is configured with.
-    pub(super) fn router(self, token: Option<ControlToken>, hosts: Vec<String>) -> Router {
+    /// The site's routes.
+    pub(super) fn router(self, token: Option<ControlToken>) -> Router {
         let Site { files, policy, api, max_request_bytes } = self;
         let api = Arc::new(Mutex::new(api));
-        let routes = Arc::new(Routes { files, api, max_request_bytes, token, hosts });
+        let routes = Arc::new(Routes { files, api, max_request_bytes, token });
         let route = any(async move |request: Request| {
             let mut response = routes.respond(request).await.into_response();
             let headers: [(HeaderName, &'static str); 4] = [
@@ -87,7 +87,6 @@ struct Routes {
     api: Arc<Mutex<SiteApi>>,
     max_request_bytes: usize,
     token: Option<ControlToken>,
-    hosts: Vec<String>,
 }
 
 impl Routes {
@@ -117,13 +116,6 @@ impl Routes {
         let (headers, method) = (request.headers(), request.method());
         let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let forbidden = |text: String| ApiError::new(StatusCode::FORBIDDEN, text).into_response();
-        // A browser sends the token only to the host that it was entered for.
-        if self.token.is_none() && !is_trusted(host, &self.hosts) {
-            return Some(forbidden(format!(
-                "the host name {host:?} is not allowed; use the server's IP address or localhost, \
-                 or set {TOKEN_VARIABLE} for `highwater up`"
-            )));
-        }
         let is_own = |origin: &HeaderValue| {
             let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
             origin.is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
@@ -150,24 +142,6 @@ impl Routes {
     }
 }
 
-/// Whether no outsider can point the name in a `Host` header at this server: it is an address, is
-/// not in the public DNS, or is one of `configured`.
-fn is_trusted(header: &str, configured: &[String]) -> bool {
-    let name = host_of(header).to_ascii_lowercase();
-    let is_local = !name.is_empty() && (!name.contains('.') || name.ends_with(".localhost"));
-    is_local
-        || name.parse::<IpAddr>().is_ok()
-        || configured.iter().any(|address| host_of(address).eq_ignore_ascii_case(&name))
-}
-
-/// The host in `HOST`, `HOST:PORT` or `[IPV6]:PORT`.
-fn host_of(address: &str) -> &str {
-    match address.strip_prefix('[') {
-        Some(rest) => rest.split(']').next().unwrap_or(rest),
-        None => address.split(':').next().unwrap_or(address),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -185,9 +159,9 @@ mod tests {
     fn client(token: Option<&str>) -> impl Fn(&str, &str, &str) -> crate::metrics::HttpResponse {
         let listener = crate::control::bind("0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let hosts = vec!["kafka.example:9080".to_owned()];
-        let router = site().router(token.map(|token| token.parse().unwrap()), hosts);
-        let server = ControlServer::serve(listener, router).unwrap();
+        let hosts = token.is_none().then(|| AllowedHosts::new(["kafka.example:9080".to_owned()]));
+        let router = site().router(token.map(|token| token.parse().unwrap()));
+        let server = ControlServer::serve(listener, router, hosts).unwrap();
         move |line, headers, body| {
             let (_server, length) = (&server, body.len());
             let head = format!("{line} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}");

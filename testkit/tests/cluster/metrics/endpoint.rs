@@ -17,6 +17,8 @@ fn only_get_and_head_of_metrics_are_served() {
     let status = |request: &str| http(&address, request).expect("a response").status;
     assert_eq!(status("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"), 200);
     assert_eq!(status("GET /metrics?name=a HTTP/1.0\r\n\r\n"), 200);
+    assert_eq!(status("GET /metrics HTTP/1.1\r\nHost: host.docker.internal:9404\r\n\r\n"), 200);
+    assert_eq!(status("GET /metrics HTTP/1.1\r\nHost: rebound.example:9404\r\n\r\n"), 403);
     assert_eq!(status("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), 404);
     assert_eq!(status("GET /metrics/../etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n"), 404);
     let refused =
