@@ -269,7 +269,11 @@ pub fn run(arguments: &ActionArguments) -> Result<()> {
         format!("{response:#}\n")
     } else {
         let outcome = serde_json::from_value(response);
-        format_outcome(&outcome.context("unexpected response from the control API")?)
+        let outcome: Outcome = outcome.context("unexpected response from the control API")?;
+        if let Some(warning) = &outcome.warning {
+            eprintln!("highwater: warning: {warning}");
+        }
+        format_outcome(&outcome)
     };
     match std::io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),

@@ -102,6 +102,38 @@ fn a_modified_replica_is_reported() {
 }
 
 #[test]
+fn check_and_read_replica_name_the_offset_of_a_damaged_batch() -> anyhow::Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).with_faults(true).start()?;
+    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    produce(&mut RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0)?, 5);
+    let path = cluster.data_dir(1).join(format!("{TOPIC}-0/00000000000000000000.log"));
+    let (intact, read) = (fs::read(&path)?, testkit::model::Action::read_replica(1, TOPIC, 0));
+    let batch_bytes = intact.len() / 5;
+    let mut damaged = intact.clone();
+    damaged[4 * batch_bytes - 2] ^= 1;
+    fs::write(&path, damaged)?;
+
+    let violations = Watcher::new(&cluster.bootstrap(), []).poll()?.violations;
+    let [violation] = &violations[..] else { panic!("{violations:?}") };
+    assert!(violation.what.contains("corrupt batches at offset 3:"), "{}", violation.what);
+    let errors = [
+        cluster.perform(&read).expect_err("the log is damaged").to_string(),
+        format!("{:#}", cluster.read_replica(1, TOPIC, 0).expect_err("the log is damaged")),
+    ];
+    for error in errors {
+        assert!(error.contains("the batch at offset 3 is damaged"), "{error}");
+    }
+
+    cluster.kill(1)?;
+    fs::write(&path, &intact[..intact.len() - 3])?;
+    let torn = cluster.perform(&read)?;
+    assert_eq!(torn.records.map(|records| records.len()), Some(4));
+    assert!(torn.warning.is_some_and(|warning| warning.contains("at offset 4")));
+    Ok(())
+}
+
+#[test]
 fn checking_survives_record_deletion_and_the_loss_of_the_bootstrap_broker() {
     let _permit = permit::shared();
     let mut cluster = start();

@@ -21,6 +21,7 @@ mod authentication;
 mod compat;
 #[cfg(feature = "host")]
 mod connection;
+mod damage;
 #[cfg(feature = "host")]
 pub mod group;
 #[cfg(feature = "host")]
@@ -36,6 +37,8 @@ pub use aborted::Aborted;
 pub use authentication::ClientSecurity;
 #[cfg(feature = "host")]
 pub use connection::Client;
+#[doc(hidden)]
+pub use damage::{Damage, intact_batches};
 pub use records::{ReadRecord, batch_of, read_batches, read_records};
 pub use requests::*;
 pub use responses::{error_name, fetch_partition, produce_partition};

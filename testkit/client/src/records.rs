@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use protocol::Offset;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::records::{BatchBuilder, Batches, ReadBuffer, ReadLimits};
+use protocol::records::{BatchBuilder, ReadBuffer, ReadLimits};
 
-use crate::{Aborted, error_name};
+use crate::{Aborted, error_name, intact_batches};
 
 /// A decoded record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,10 +48,11 @@ fn read_committed_batches(
 ) -> Result<i64> {
     let mut next = from;
     let mut buffer = ReadBuffer::default();
-    for batch in Batches::new(bytes) {
-        let batch = batch?;
-        let view = batch.view();
-        view.check_crc()?;
+    let (batches, damage) = intact_batches(&bytes, from);
+    if let Some(damage) = damage.filter(|damage| !damage.is_incomplete) {
+        return Err(damage.into());
+    }
+    for view in batches {
         let header = view.header();
         if !aborted.covers(&view) && !view.is_control() {
             for record in view.records(&mut buffer, ReadLimits::default().batch_bytes)? {

@@ -172,10 +172,18 @@ fn segment_files(directory: &Path) -> Result<Vec<PathBuf>> {
 /// Reads all segments in a partition directory, in offset order.
 pub(super) fn read_log_files(directory: &Path) -> Result<Vec<ReadRecord>> {
     let mut records = Vec::new();
-    for segment in segment_files(directory)? {
-        let bytes = fs::read(&segment)?;
-        testkit_client::read_batches(bytes.into(), 0, &mut records)
-            .with_context(|| format!("in {}", segment.display()))?;
+    let segments = segment_files(directory)?;
+    for segment in &segments {
+        let mut bytes = fs::read(segment)?;
+        let context = || format!("in {}", segment.display());
+        let base = segment.file_stem().and_then(|name| name.to_str()?.parse().ok()).unwrap_or(0);
+        if let Some(damage) = testkit_client::intact_batches(&bytes, base).1 {
+            if segments.last() != Some(segment) || !damage.is_torn_write(&bytes) {
+                return Err(damage).with_context(context);
+            }
+            bytes.truncate(damage.position);
+        }
+        testkit_client::read_batches(bytes.into(), 0, &mut records).with_context(context)?;
     }
     Ok(records)
 }

@@ -9,6 +9,7 @@ use protocol::records::{
 };
 use protocol::{Offset, TopicPartition};
 use storage::{Disk, DiskFile, DynDisk, OpenMode, checkpoint};
+use testkit_client::intact_batches;
 
 use crate::Record;
 use crate::driver::NodeFiles;
@@ -19,6 +20,21 @@ pub struct ReplicaFiles {
     disk: DynDisk,
     log_dir: PathBuf,
     partition: TopicPartition,
+}
+
+/// The records of a replica, with the first damage among them.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaRead {
+    pub(crate) records: Vec<Record>,
+    pub(crate) damage: Option<LogDamage>,
+}
+
+/// Damage to a log, with a description that names its offset and file.
+#[derive(Debug)]
+pub(crate) enum LogDamage {
+    /// The last write was interrupted or is in progress.
+    TornTail(String),
+    Corrupt(String),
 }
 
 impl ReplicaFiles {
@@ -58,33 +74,52 @@ impl ReplicaFiles {
         Ok(numbered.collect())
     }
 
-    /// Reads the last `limit` data records at or after offset `from`. Like recovery, it ignores a
-    /// torn tail.
+    /// Reads the last `limit` data records at or after offset `from`. It skips the rest of a
+    /// segment from a torn or damaged batch on.
     ///
     /// # Errors
     /// A file cannot be read, which can happen while the broker deletes segments.
     pub fn read_last(&self, from: i64, limit: usize) -> Result<Vec<Record>> {
-        let mut records = Vec::new();
+        Ok(self.read_checked(from, limit)?.records)
+    }
+
+    /// Like [`ReplicaFiles::read_last`], and also reports what it skipped.
+    pub(crate) fn read_checked(&self, from: i64, limit: usize) -> Result<ReplicaRead> {
+        let mut read = ReplicaRead::default();
         let files = self.numbered_files()?;
-        for (base, path) in files.iter().rev().filter(|(_, path)| is_segment(path)) {
-            records.splice(..0, self.read_segment(path, from, limit - records.len())?);
-            if records.len() == limit || *base <= from {
+        let segments = files.iter().rev().filter(|(_, path)| is_segment(path));
+        for (later_segments, (base, path)) in segments.enumerate() {
+            let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all());
+            let bytes = bytes.context(format!("cannot read {}", path.display()))?;
+            let (batches, damage) = intact_batches(&bytes, *base);
+            if let Some(damage) = damage {
+                let text = format!("{damage} (byte {} of {})", damage.position, path.display());
+                let is_tail = later_segments == 0 && damage.is_torn_write(&bytes);
+                read.damage = Some(if is_tail {
+                    LogDamage::TornTail(text)
+                } else {
+                    LogDamage::Corrupt(text)
+                });
+            }
+            let records = Self::last_records(&batches, from, limit - read.records.len())?;
+            read.records.splice(..0, records);
+            if read.records.len() == limit || *base <= from {
                 break;
             }
         }
-        Ok(records)
+        Ok(read)
     }
 
-    /// Like [`ReplicaFiles::read_last`], within one segment.
-    fn read_segment(&self, path: &Path, from: i64, limit: usize) -> Result<VecDeque<Record>> {
+    /// The last `limit` data records of `batches` at or after offset `from`.
+    fn last_records(
+        batches: &[BatchView<'_>],
+        from: i64,
+        limit: usize,
+    ) -> Result<VecDeque<Record>> {
         let mut records = VecDeque::new();
         let mut buffer = ReadBuffer::default();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all());
-        let bytes = bytes.context(format!("cannot read {}", path.display()))?;
-        let batches = BatchViews::new(&bytes).map_while(Result::ok);
-        let intact = batches.take_while(|batch| batch.check_crc().is_ok());
-        for batch in intact.filter(|batch| !batch.is_control()) {
+        for batch in batches.iter().filter(|batch| !batch.is_control()) {
             for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
                 let record = record?;
                 if record.offset.get() >= from {

@@ -52,6 +52,9 @@ pub struct Outcome {
     /// The records that were read or lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Vec<Record>>,
+    /// Why the records that were read are not the whole file: the log ends in a torn write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// The Fetch request of a `poll`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetch: Option<FetchSummary>,

@@ -9,11 +9,11 @@ use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest, MetadataResponse};
-use protocol::records::Batches;
+use protocol::records::BatchView;
 
 use super::checker::{OnlineChecker, SeenBatch, SeenRead, TopicPolicy, WatchedPartition};
 use crate::invariants::Violation;
-use testkit_client::{Client, ClientTls, fetch_request, list_offsets_request};
+use testkit_client::{Client, ClientTls, fetch_request, intact_batches, list_offsets_request};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum bytes fetched from each replica per poll.
@@ -281,24 +281,25 @@ impl Watcher {
         }
         let high_watermark = data.high_watermark;
         let log_start = data.log_start_offset;
-        let bytes = data.records.map_or(Ok(Bytes::new()), |records| records.read());
-        let batches = bytes.map_err(anyhow::Error::from).and_then(parse_batches);
-        match batches {
-            Ok(mut batches) => {
-                batches.retain(|batch| batch.next <= high_watermark);
-                if let Some(last) = batches.last() {
-                    self.cursors.insert(key, last.next);
-                }
-                let read = SeenRead { node: replica, log_start, batches: &batches };
-                self.checker.on_read(partition, policy, &read, &mut report.violations);
-            }
-            Err(error) => report.violations.push(Violation {
+        // The records of a response are in memory, so reading them cannot fail.
+        let bytes: Bytes = data.records.and_then(|it| it.read().ok()).unwrap_or_default();
+        let (batches, damage) = intact_batches(&bytes, cursor.max(log_start));
+        let batches = batches.iter().map(seen_batch);
+        let batches: Vec<_> = batches.filter(|batch| batch.next <= high_watermark).collect();
+        if let Some(last) = batches.last() {
+            self.cursors.insert(key, last.next);
+        }
+        let read = SeenRead { node: replica, log_start, batches: &batches };
+        self.checker.on_read(partition, policy, &read, &mut report.violations);
+        // A response may end with part of a batch.
+        if let Some(damage) = damage.filter(|damage| !damage.is_incomplete) {
+            report.violations.push(Violation {
                 invariant: "I1",
                 what: format!(
-                    "{}-{}: broker {replica} returned corrupt batches at offset {cursor}: {error:#}",
-                    partition.topic, partition.index
+                    "{}-{}: broker {replica} returned corrupt batches at offset {}: {}",
+                    partition.topic, partition.index, damage.offset, damage.cause
                 ),
-            }),
+            });
         }
     }
 }
@@ -368,20 +369,11 @@ fn fetch(client: &mut Client, partition: &WatchedPartition, offset: i64) -> Resu
     client.fetch_with(FETCH_VERSION, request, &partition.topic)
 }
 
-/// Parses the complete batches of a fetch response, ignoring a partial one at the end.
-fn parse_batches(bytes: Bytes) -> Result<Vec<SeenBatch>> {
-    let mut batches = Vec::new();
-    for batch in Batches::new(bytes) {
-        let batch = batch?;
-        let view = batch.view();
-        view.check_crc()?;
-        let header = view.header();
-        batches.push(SeenBatch {
-            base: header.base_offset().get(),
-            next: header.next_offset().get(),
-            epoch: header.partition_leader_epoch().get(),
-            crc: header.crc(),
-        });
+fn seen_batch(batch: &BatchView<'_>) -> SeenBatch {
+    SeenBatch {
+        base: batch.base_offset().get(),
+        next: batch.next_offset().get(),
+        epoch: batch.partition_leader_epoch().get(),
+        crc: batch.crc(),
     }
-    Ok(batches)
 }

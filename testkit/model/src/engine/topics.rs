@@ -18,7 +18,7 @@ use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, er
 use crate::config::{Rejection, check_topic_setting};
 use crate::driver::{Driver, Pending, Request};
 use crate::error::{Error, ErrorKind, Result};
-use crate::log_files::ReplicaFiles;
+use crate::log_files::{LogDamage, ReplicaFiles, ReplicaRead};
 use crate::snapshot::{Partition, State};
 use crate::text::{count, list, quote};
 use crate::{NodeId, Outcome, Record, Tally, Target};
@@ -241,10 +241,22 @@ impl Run<'_> {
         let known = self.driver.snapshot(true)?;
         let known = partition(&known, topic, index);
         let from = known.as_ref().map_or(0, |partition| log_start(partition, node));
-        let records = self.poll(self.lag() / 4, |run| run.read_log(node, topic, index, from))?;
-        let records = records.map_err(|state| Error::not_found(known.err().unwrap_or(state)))?;
+        let read = self.poll(self.lag() / 4, |run| run.read_checked(node, topic, index, from))?;
+        let ReplicaRead { records, damage } =
+            read.map_err(|state| Error::not_found(known.err().unwrap_or(state)))?;
+        let warning = match damage {
+            Some(LogDamage::Corrupt(damage)) => {
+                return Err(Error::wrong_state(format!(
+                    "{topic}-{index} on node {node}: {damage}"
+                )));
+            }
+            Some(LogDamage::TornTail(damage)) => {
+                Some(format!("the log ends in a torn or unfinished write; {damage}"))
+            }
+            None => None,
+        };
         let summary = format!("node {node} has {}", count(records.len(), "record"));
-        Ok(Outcome { node: Some(node), records: Some(records), ..outcome(summary) })
+        Ok(Outcome { node: Some(node), records: Some(records), warning, ..outcome(summary) })
     }
 
     pub(super) fn replica_files(
@@ -266,12 +278,22 @@ impl Run<'_> {
         index: i32,
         from: i64,
     ) -> Result<Observed<Vec<Record>>> {
+        Ok(self.read_checked(node, topic, index, from)?.map(|read| read.records))
+    }
+
+    fn read_checked(
+        &mut self,
+        node: NodeId,
+        topic: &str,
+        index: i32,
+        from: i64,
+    ) -> Result<Observed<ReplicaRead>> {
         let files = self.replica_files(node, topic, index);
-        match files.and_then(|files| files.read_last(from, MAX_RECORDS + 1)) {
-            Ok(records) if records.len() > MAX_RECORDS => Err(Error::wrong_state(format!(
+        match files.and_then(|files| files.read_checked(from, MAX_RECORDS + 1)) {
+            Ok(read) if read.records.len() > MAX_RECORDS => Err(Error::wrong_state(format!(
                 "{topic}-{index} has more than {MAX_RECORDS} records; read it with a consumer"
             ))),
-            records => Ok(records.map_err(|error| format!("{error:#}"))),
+            read => Ok(read.map_err(|error| format!("{error:#}"))),
         }
     }
 
