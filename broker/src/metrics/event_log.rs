@@ -123,6 +123,11 @@ fn broker_change(event: &Event) -> Option<String> {
         Event::Truncated { from, to, .. } if from > to => "log truncated".to_owned(),
         Event::TruncatedFully { .. } => "log fully truncated".to_owned(),
         Event::ReplicaOffline { .. } => "replica offline".to_owned(),
+        Event::FetchStopped { error_code, .. }
+            if *error_code == ErrorCode::FencedLeaderEpoch.code() =>
+        {
+            "fetching paused until the new leader is known".to_owned()
+        }
         _ => return None,
     })
 }
@@ -167,6 +172,7 @@ fn isr_change(from: &Nodes, to: &Nodes) -> String {
 
 fn may_lose_data(event: &Event) -> bool {
     matches!(event, Event::LeaderElected { clean: false, to, .. } if *to != NodeId::NONE)
+        || matches!(event, Event::ReplicaOffline { .. })
 }
 
 /// Events grouped by change and reason, in order of first occurrence.
@@ -271,6 +277,32 @@ mod tests {
                 (false, other_leader.to_string())
             ]
         );
+    }
+
+    #[test]
+    fn a_leader_change_is_one_info_line_and_a_failed_directory_one_warning() {
+        let mut pending = Pending::default();
+        for partition in (0..1000).map(|index| TopicPartition::new("orders", index)) {
+            let error_code = ErrorCode::FencedLeaderEpoch.code();
+            let fenced = Event::FetchStopped {
+                partition: partition.clone(),
+                error_code,
+                why: Why::EpochMismatch,
+            };
+            let offline = Event::ReplicaOffline {
+                partition,
+                leader_epoch: LeaderEpoch(0),
+                why: Why::LogDirectoryFailed,
+            };
+            for event in [fenced, offline] {
+                pending.add(broker_change(&event).unwrap(), &event);
+            }
+        }
+        let [(false, fenced), (true, offline)] = &pending.lines()[..] else {
+            panic!("{:?}", pending.lines())
+        };
+        assert!(fenced.starts_with("1000 partitions") && fenced.contains("fetching paused"));
+        assert!(offline.starts_with("1000 partitions") && offline.contains("replica offline"));
     }
 
     #[test]

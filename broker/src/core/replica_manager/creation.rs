@@ -191,10 +191,6 @@ impl ReplicaManager {
     /// lost.
     pub(super) fn mark_lost(&self, id: &TopicIdPartition, image: &PartitionImage, now: Now) {
         let name = id.topic_partition.clone();
-        tracing::warn!(
-            partition = %name,
-            "replica is offline because its log directory is offline"
-        );
         let event = Event::ReplicaOffline {
             partition: name.clone(),
             leader_epoch: image.leader_epoch,

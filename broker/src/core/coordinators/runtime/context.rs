@@ -149,7 +149,12 @@ impl<'a, S: Shard> Context<'a, S> {
         });
         batch.and_then(|batch| self.append(&batch)).inspect_err(|error| {
             let partition = &self.partition.id().topic_partition;
-            tracing::warn!(%partition, %error, "{} failed to append records", S::NAME);
+            // The shard is about to be unloaded after a leader change, and the client retries.
+            if *error == ErrorCode::NotLeaderOrFollower {
+                tracing::debug!(%partition, %error, "{} failed to append records", S::NAME);
+            } else {
+                tracing::warn!(%partition, %error, "{} failed to append records", S::NAME);
+            }
         })
     }
 
