@@ -1,5 +1,5 @@
 //! Collects the log reports that heartbeats carry to the controller (C09): logs that were missing
-//! at startup, and the epoch and end offset of every leaderless partition's log.
+//! or damaged at startup, and the epoch and end offset of every leaderless partition's log.
 //!
 //! Reports are taken when metadata changes, so sending a heartbeat never needs a partition lock.
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
-use protocol::{TopicId, TopicPartition};
+use protocol::{TopicId, TopicIdPartition, TopicPartition};
 
 use super::lifecycle::BrokerLifecycle;
 use super::log_manager::Slot;
@@ -20,16 +20,25 @@ use super::replica_manager::ReplicaManager;
 pub(super) struct LogReporter {
     replicas: Arc<ReplicaManager>,
     lifecycle: Arc<BrokerLifecycle>,
+    /// Logs that had lost flushed records at startup. They are reported as missing.
+    damaged: BTreeSet<TopicIdPartition>,
     /// Partitions whose reports are out of date. One stays here while its log is being created.
     outdated: Mutex<BTreeSet<(TopicId, i32)>>,
 }
 
 impl LogReporter {
     pub(super) fn new(replicas: Arc<ReplicaManager>, lifecycle: Arc<BrokerLifecycle>) -> Self {
-        LogReporter { replicas, lifecycle, outdated: Mutex::default() }
+        let damaged = replicas.logs().damaged_logs();
+        for id in &damaged {
+            tracing::warn!(
+                partition = %id.topic_partition,
+                "the log ends below its recovery point; its files are damaged or incomplete"
+            );
+        }
+        LogReporter { replicas, lifecycle, damaged, outdated: Mutex::default() }
     }
 
-    /// Finds the replicas that could be elected but have no log. Call this before the
+    /// Finds the replicas that could be elected but have no intact log. Call this before the
     /// first image is applied, which creates empty logs for them.
     pub(super) fn find_missing_logs(&self, image: &ClusterImage) {
         let (node, logs) = (self.replicas.node(), self.replicas.logs());
@@ -40,14 +49,16 @@ impl LogReporter {
             if !matters || logs.may_be_offline(partition.directory_of(node)) {
                 continue;
             }
-            if !logs.has_log(&TopicPartition::new(topic.name.clone(), index), topic.id) {
+            let topic_partition = TopicPartition::new(topic.name.clone(), index);
+            let id = TopicIdPartition { topic_id: topic.id, topic_partition };
+            if !logs.has_log(&id.topic_partition, topic.id) || self.damaged.contains(&id) {
                 missing.push(PartitionKey::new(topic.id, index));
             }
         }
         if !missing.is_empty() {
             tracing::warn!(
                 partitions = missing.len(),
-                "logs assigned to this broker are missing; reporting them so that intact replicas are elected"
+                "logs assigned to this broker are missing or damaged; reporting them so that intact replicas are elected"
             );
         }
         self.lifecycle.set_missing_logs(missing);

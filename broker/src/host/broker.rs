@@ -268,7 +268,7 @@ fn open_core(
             dir_failure_timeout: config.log.dir_failure_timeout,
             heartbeat_interval: config.liveness.heartbeat_interval,
             session_timeout: config.liveness.session_timeout,
-            previous_broker_epoch,
+            previous_broker_epoch: replicas.logs().confirm_clean_shutdown(previous_broker_epoch),
         },
         host.clone(),
     );

@@ -387,7 +387,7 @@ impl SimNode {
             dir_failure_timeout: settings.session_timeout * 4,
             heartbeat_interval: settings.heartbeat_interval,
             session_timeout: settings.session_timeout,
-            previous_broker_epoch,
+            previous_broker_epoch: replicas.logs().confirm_clean_shutdown(previous_broker_epoch),
         };
         let lifecycle = BrokerLifecycle::new(lifecycle, host.clone());
         Ok(Broker::new(CLUSTER_ID.into(), handler_config(settings), host, replicas, lifecycle))

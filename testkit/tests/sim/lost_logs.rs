@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use protocol::NodeId;
 use replication::trace::{Event, Why};
-use storage::Disk;
+use storage::{Disk, DiskFile, OpenMode};
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{SimConfig, Simulation, log_dir};
 
@@ -99,6 +99,41 @@ fn c09_a_lost_disk_log_directory_or_log_waits_for_the_intact_replica() -> Result
         }
         assert_intact_replica_leads(&mut simulation, Duration::from_secs(6), RECORDS)
             .with_context(|| format!("lost {lost}, clean shutdown: {is_clean}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn c09_a_log_damaged_after_a_clean_shutdown_waits_for_the_intact_replica() -> Result<()> {
+    const MAGIC_AT: usize = 16;
+    for damage in ["header", "short file", "record and index", "header, and a second restart"] {
+        let mut simulation = two_replicas(1)?;
+        end_both(&mut simulation, true)?;
+        let disk = simulation.node(VICTIM).disk.clone();
+        let segments = disk.files(&log_dir(0).join(format!("{TOPIC}-0")), ".log");
+        let (path, bytes) = segments.last().context("no segment")?;
+        let last_batch = bytes.len() - bytes.len() / RECORDS;
+        match damage {
+            "short file" => disk.open(path, OpenMode::ReadWrite)?.set_len(last_batch as u64)?,
+            "record and index" => {
+                disk.flip_bit(path, bytes.len() - 2, 0)?;
+                disk.remove_file(&path.with_extension("timeindex"))?;
+            }
+            _ => disk.flip_bit(path, last_batch + MAGIC_AT, 2)?,
+        }
+        if damage.ends_with("restart") {
+            // The broker stops again before it has registered or reported the loss.
+            simulation.start(VICTIM)?;
+            simulation.stop_and_wait(VICTIM)?;
+            simulation.start(VICTIM)?;
+            simulation.run_for(Duration::from_secs(1))?;
+            simulation.start(INTACT)?;
+            healthy(&mut simulation).context(damage)?;
+        } else {
+            assert_intact_replica_leads(&mut simulation, Duration::from_secs(6), RECORDS)
+                .context(damage)?;
+        }
+        assert_eq!(simulation.values(VICTIM, TOPIC, 0).len(), RECORDS, "{damage}");
     }
     Ok(())
 }

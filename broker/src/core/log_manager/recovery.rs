@@ -1,14 +1,16 @@
 //! Loads and recovers logs at startup. The replicas have no role until metadata is applied. Logs
 //! are never truncated to the high watermark here; only leader epochs decide truncation (T01).
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
-use protocol::{TopicIdPartition, TopicPartition, Uuid};
+use protocol::{BrokerEpoch, TopicIdPartition, TopicPartition, Uuid};
 use replication::time::Now;
 use replication::trace::{Event, Why};
+use storage::checkpoint::{RECOVERY_POINTS, read_offsets};
 use storage::log_dir::LoadedLogs;
 use storage::{Disk, DynDisk, LoadOptions, LogDir, LogDirError};
 
@@ -118,6 +120,32 @@ impl LogManager {
         }
         manager.resume_moves(moves);
         Ok(manager)
+    }
+
+    /// The logs that end below their checkpointed recovery point. No crash explains that, so their
+    /// files were damaged and they may lack committed records (C09). Call this before the first
+    /// tick, which can replace the checkpoint.
+    pub(crate) fn damaged_logs(&self) -> BTreeSet<TopicIdPartition> {
+        let mut damaged = BTreeSet::new();
+        for (at, dir) in self.open_dirs() {
+            // Loading has just read this file, and takes the directory offline if it cannot.
+            let points = read_offsets(&self.disk, dir.path(), RECOVERY_POINTS).unwrap_or_default();
+            for (name, recovery_point) in points {
+                if let Some(partition) = self.online(&name)
+                    && partition.dir() == at
+                    && partition.lock().log.log_end_offset() < recovery_point
+                {
+                    damaged.insert(partition.id().clone());
+                }
+            }
+        }
+        damaged
+    }
+
+    /// Returns `epoch`, the result of [`super::previous_broker_epoch`], or -1 if loading found a
+    /// damaged log. The broker then counts as crashed even if it stops before reporting that log.
+    pub fn confirm_clean_shutdown(&self, epoch: BrokerEpoch) -> BrokerEpoch {
+        if self.damaged_logs().is_empty() { epoch } else { BrokerEpoch::NONE }
     }
 
     /// Loads one directory. The outer error is fatal; the inner one only takes the directory
