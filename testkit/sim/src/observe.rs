@@ -9,7 +9,7 @@ use broker::core::partition::{Partition, Replica};
 use bytes::Bytes;
 use controller::config::ConfigLayers;
 use controller::records::{MetadataRecord, encode_batch};
-use controller::{ClusterImage, ConfigResource};
+use controller::{ClusterImage, ConfigResource, LeaderRecoveryState};
 use protocol::records::{Batches, EndTransactionMarker, ReadBuffer};
 use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition, TopicPartition};
 use replication::partition::FetchIsolation;
@@ -47,6 +47,8 @@ pub(super) struct Observer {
     events: usize,
     /// Total segment swaps by all log cleaners.
     cleaned: u64,
+    /// Unclean elections are allowed but none has occurred, so every invariant still applies.
+    pub(super) awaits_unclean_election: bool,
 }
 
 impl Simulation {
@@ -235,6 +237,10 @@ impl Simulation {
         let now = self.nodes[&id].clock.read();
         for event in events {
             self.trace.emit(now, id, event);
+        }
+        if self.observer.awaits_unclean_election && has_unclean_leader(&self.cluster) {
+            self.observer.awaits_unclean_election = false;
+            self.checker.allow_unclean_elections();
         }
         self.checker.on_cluster(cluster_facts(&self.cluster));
         Ok(())
@@ -444,6 +450,12 @@ fn hash(epoch: LeaderEpoch, bytes: &[u8]) -> u64 {
     bytes
         .iter()
         .fold(start, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
+}
+
+/// Whether a leader was just elected from outside its ISR and ELR.
+fn has_unclean_leader(image: &ClusterImage) -> bool {
+    let mut states = image.partitions().map(|(.., partition)| partition.leader_recovery_state);
+    states.any(|state| state == LeaderRecoveryState::Recovering)
 }
 
 fn cluster_facts(image: &ClusterImage) -> ClusterFacts {

@@ -142,10 +142,8 @@ impl Simulation {
         config.network.latency_max = script.latency_max;
         config.settings.snapshots = script.snapshots;
         config.settings.racks = plan.racks;
-        config.model = FaultModel {
-            unclean_elections: plan.unclean,
-            lossy_crashes: plan.faults.lossy_crashes,
-        };
+        config.model =
+            FaultModel { unclean_elections: false, lossy_crashes: plan.faults.lossy_crashes };
         let trace = recording.map_or_else(SimTrace::without_requests, |it| it.trace.clone());
         let mut run = Run {
             simulation: Simulation::traced(config, trace)?,
@@ -166,6 +164,7 @@ impl Simulation {
             has_wiped: false,
             is_restored: false,
         };
+        run.simulation.observer.awaits_unclean_election = plan.unclean;
         if let Some(recording) = recording {
             run.simulation.record_history(recording.history.clone());
         }
@@ -302,7 +301,7 @@ impl Run<'_> {
                 })
             })
         })?;
-        if self.plan.unclean {
+        if self.plan.unclean && !self.simulation.observer.awaits_unclean_election {
             return Ok(());
         }
         for (index, consumer) in &self.committed_consumers {

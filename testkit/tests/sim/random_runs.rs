@@ -44,6 +44,7 @@ macro_rules! sweeps {
 sweeps! {
     default_plan(100, 1000) {}
     unclean_elections(15, 100) { unclean: true }
+    unclean_elections_with_compaction(2, 30) { unclean: true, cleaning: true }
     three_partitions(8, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
     idle_partitions(3, 30) { partitions: 12 }
     disk_losses(15, 300) { faults: Faults::NONE, themes: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
@@ -100,4 +101,24 @@ fn every_kind_of_fault_is_injected() {
         }
     }
     panic!("never injected: {missing:?}");
+}
+
+#[test]
+fn every_invariant_applies_until_an_unclean_election_occurs() {
+    let plan = RunPlan {
+        unclean: true,
+        faults: Faults::NONE,
+        themes: Vec::new(),
+        bugs: vec![replication::bugs::Bug::AckedByAppendAlone],
+        ..RunPlan::default()
+    };
+    let error = Simulation::random(0, &plan).expect_err("a write is acknowledged too early");
+    assert!(format!("{error:#}").contains("INV-I2"), "{error:#}");
+}
+
+#[test]
+fn reads_and_writes_are_corrupted_during_compaction_too() {
+    let plan = RunPlan { cleaning: true, ..RunPlan::default() };
+    let mut scripts = (0..100).map(|seed| format!("{:?}", plan.script(seed).events));
+    assert!(scripts.any(|events| events.contains("FlipsABit")));
 }

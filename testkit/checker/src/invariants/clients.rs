@@ -132,7 +132,7 @@ impl ClientTracker {
         {
             let key = (send.producer, send.partition.clone());
             let before = self.acked.insert(key, offset);
-            if before.is_some_and(|before| before >= offset) && !send.may_repeat {
+            if before.is_some_and(|before| before >= offset) {
                 found.push(violation(
                     "I15",
                     format!(

@@ -6,7 +6,7 @@
 //! | INV-I1 | logs match below their high watermarks | `partition`, `logs` |
 //! | INV-I2 | the leader has every committed record | `partition` |
 //! | INV-I3 | running ISR members and eligible leader replicas (ELR) have every committed record | `partition` |
-//! | INV-I4 | a leader that meets the minimum ISR has a maximal ISR covering the controller's ISR and ELR | `partition` |
+//! | INV-I4 | a leader's maximal ISR covers the controller's ISR, and its ELR if the minimum ISR is met | `partition` |
 //! | INV-I5 | the ISR agrees on committed records | `partition` |
 //! | INV-I6 | reads are repeatable | `partition` |
 //! | INV-I7 | no read passes the high watermark; log start <= last stable <= high watermark <= log end | `clients`, `partition` |
@@ -40,7 +40,7 @@
 //! Unclean elections deliberately give up committed records. A [`FaultModel`] that allows them
 //! disables the checks that depend on those records: INV-I1 (below the high watermark), INV-I2,
 //! INV-I3, INV-I5, INV-I6, INV-I8 (latest offsets), INV-I14, INV-I15 (durability and producer
-//! offset order), INV-K1 to INV-K4, INV-X1 and INV-X2.
+//! offset order), INV-K1, INV-K4, INV-X1 and INV-X2.
 
 mod clients;
 mod cluster;

@@ -119,9 +119,9 @@ impl PartitionTracker {
             let mut here = Vec::new();
             let end = if change.reopened { facts.log_end } else { replica.highest_watermark };
             compaction.on_change(node, &replica.batches, (end, &change), &mut here);
-            if !model.unclean_elections {
-                found.append(&mut here);
-            }
+            // INV-K2 and INV-K3 compare a log only with itself, so no election excuses them.
+            let is_local = |it: &Violation| matches!(it.invariant, "K2" | "K3");
+            found.extend(here.into_iter().filter(|it| !model.unclean_elections || is_local(it)));
         }
         if change.cleaned {
             replica.batches.clear();
@@ -338,8 +338,10 @@ impl PartitionTracker {
         if !facts.is_leader || facts.leader_epoch != controller.leader_epoch {
             return;
         }
-        if facts.effective_isr.len() >= facts.min_isr
-            && !controller.isr.union(&controller.eligible).all(|id| facts.maximal_isr.contains(id))
+        // A leader that cannot commit leaves the ELR complete without waiting for it.
+        let may_commit = facts.effective_isr.len() >= facts.min_isr;
+        if !controller.isr.is_subset(&facts.maximal_isr)
+            || (may_commit && !controller.eligible.is_subset(&facts.maximal_isr))
         {
             found.push(violation(
                 "I4",

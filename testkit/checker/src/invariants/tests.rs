@@ -205,14 +205,17 @@ fn i3_ignores_unregistered_broker() {
 
 #[test]
 fn i4_detects_isr_member_outside_maximal_isr() {
-    let mut checker = healthy();
-    let alone = ReplicaFacts {
-        effective_isr: [LEADER].into(),
-        maximal_isr: [LEADER].into(),
-        ..leader(2, 2)
-    };
-    checker.on_replica(LEADER, &partition(), alone, LogChange::default());
-    assert_violated(&checker, "I4");
+    for min_isr in [1, 2] {
+        let mut checker = healthy();
+        let alone = ReplicaFacts {
+            effective_isr: [LEADER].into(),
+            maximal_isr: [LEADER].into(),
+            min_isr,
+            ..leader(2, 2)
+        };
+        checker.on_replica(LEADER, &partition(), alone, LogChange::default());
+        assert_violated(&checker, "I4");
+    }
 }
 
 #[test]
@@ -454,7 +457,7 @@ fn i15_detects_consumer_or_producer_offset_regression() {
     assert_violated(&checker, "I15");
     let mut checker = Checker::new(FaultModel::default());
     checker.on_send(send("m1", SendOutcome::Acked(Offset(1))));
-    checker.on_send(send("m2", SendOutcome::Acked(Offset(0))));
+    checker.on_send(SendRecord { may_repeat: true, ..send("m2", SendOutcome::Acked(Offset(0))) });
     assert_violated(&checker, "I15");
 }
 
@@ -483,6 +486,17 @@ fn unclean_election_relaxes_only_durability() {
         LogChange::default(),
     );
     assert_violated(&checker, "I7");
+}
+
+#[test]
+fn unclean_elections_do_not_excuse_compaction_that_changes_a_record() {
+    let mut checker = Checker::new(FaultModel { unclean_elections: true, ..FaultModel::default() });
+    let facts = ReplicaFacts { compacts: true, ..leader(0, 1) };
+    checker.on_replica(LEADER, &partition(), facts.clone(), appended(&[batch(0, 1, "m0")]));
+    let changed = LogChange { cleaned: true, ..appended(&[batch(0, 1, "n0")]) };
+    checker.on_replica(LEADER, &partition(), facts, changed);
+    assert_violated(&checker, "K2");
+    assert_violated(&checker, "K3");
 }
 
 #[test]

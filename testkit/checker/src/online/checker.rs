@@ -35,6 +35,19 @@ pub struct TopicPolicy {
     pub unclean_elections: bool,
 }
 
+impl TopicPolicy {
+    /// Whether two committed batches with one base offset contradict each other.
+    fn is_conflict(self, one: &SeenBatch, other: &SeenBatch) -> bool {
+        let is_same_append = (one.next, one.epoch) == (other.next, other.epoch);
+        if is_same_append {
+            // Compaction removes records from a batch, but keeps its offsets and epoch.
+            one.crc != other.crc && !self.is_compacted
+        } else {
+            !self.unclean_elections
+        }
+    }
+}
+
 /// The fingerprint of a fetched batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SeenBatch {
@@ -67,6 +80,8 @@ struct Observed {
     latest: Option<(i64, i32, i32)>,
     /// Batches by base offset, each with the broker that first returned it.
     batches: BTreeMap<i64, (SeenBatch, i32)>,
+    /// The policy under which the latest batches were read.
+    policy: TopicPolicy,
 }
 
 /// Checks the invariants visible to clients: INV-I1, INV-I6, INV-I8 and INV-I10.
@@ -163,15 +178,21 @@ impl OnlineChecker {
         let (Some(first), Some(last)) = (read.batches.first(), read.batches.last()) else {
             return;
         };
-        if policy.is_compacted || policy.unclean_elections {
+        if policy.is_compacted && policy.unclean_elections {
             return;
         }
         let observed = self.partitions.entry(partition.clone()).or_default();
+        let previous = std::mem::replace(&mut observed.policy, policy);
+        if previous != policy && previous != TopicPolicy::default() {
+            // The previous policy allowed these batches to change since they were read.
+            observed.batches.clear();
+        }
         let node = read.node;
         for batch in read.batches {
             match observed.batches.get(&batch.base) {
                 None => {}
                 Some((known, _)) if known == batch => self.batches_compared += 1,
+                Some((known, _)) if !policy.is_conflict(known, batch) => {}
                 Some((known, source)) => found.push(violation(
                     if *source == node { "I6" } else { "I1" },
                     partition,
@@ -186,7 +207,8 @@ impl OnlineChecker {
         let returned =
             |base: &i64| read.batches.binary_search_by_key(base, |batch| batch.base).is_ok();
         let lost = observed.batches.range(first.base.max(read.log_start)..last.next);
-        for (base, (known, source)) in lost.filter(|(base, _)| !returned(base)) {
+        let may_remove = policy.is_compacted || policy.unclean_elections;
+        for (base, (known, source)) in lost.filter(|(base, _)| !may_remove && !returned(base)) {
             found.push(violation(
                 "I6",
                 partition,
@@ -287,5 +309,30 @@ mod tests {
         assert_eq!(read(&mut checker, 2, 0, &[batch(0, 9, 1, 7)]), "I1 I6 I6");
         assert_eq!(read(&mut checker, 1, 5, &all[1..]), "", "retention deleted the first batch");
         assert_eq!(read(&mut checker, 2, 6, &[batch(6, 9, 2, 9)]), "");
+    }
+
+    #[test]
+    fn a_policy_excuses_only_the_changes_that_it_can_cause() {
+        let compacted = TopicPolicy { is_compacted: true, ..PLAIN };
+        let unclean = TopicPolicy { unclean_elections: true, ..PLAIN };
+        let all = [batch(0, 5, 1, 7), batch(5, 6, 1, 8), batch(6, 9, 2, 9)];
+        let compare = |policies: [TopicPolicy; 2], other: &[SeenBatch]| {
+            let (mut checker, mut found) = (OnlineChecker::default(), Vec::new());
+            for (policy, (node, batches)) in policies.into_iter().zip([(1, &all[..]), (2, other)]) {
+                let read = SeenRead { node, log_start: 0, batches };
+                checker.on_read(&partition(), policy, &read, &mut found);
+            }
+            ids(&found).join(" ")
+        };
+        for (other, if_compacted, if_unclean) in [
+            (&[batch(0, 5, 1, 6)][..], "", "I1"),
+            (&[batch(0, 5, 2, 7)], "I1", ""),
+            (&[batch(0, 4, 1, 6)], "I1", ""),
+            (&[all[0], all[2]], "", ""),
+        ] {
+            assert_eq!(compare([compacted; 2], other), if_compacted, "{other:?}");
+            assert_eq!(compare([unclean; 2], other), if_unclean, "{other:?}");
+            assert_eq!(compare([unclean, PLAIN], other), "", "{other:?}");
+        }
     }
 }

@@ -8,8 +8,10 @@
 //! | INV-I10 | the leader of each epoch, as reported by every broker |
 //!
 //! Each poll reads a bounded chunk of every replica, beginning at the log start offset, so a large
-//! log takes many polls to compare. Compacted topics and topics that allow unclean elections are
-//! checked against their weaker guarantees.
+//! log takes many polls to compare. Batches may disappear from compacted topics and from topics
+//! that allow unclean elections. A compacted batch must keep its offsets and epoch, and after an
+//! unclean election the same offsets and epoch must have the same checksum. The batches of a topic
+//! with both settings are not compared.
 
 mod checker;
 #[cfg(feature = "host")]

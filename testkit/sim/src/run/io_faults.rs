@@ -5,8 +5,8 @@
 //!   directory, exits and recovers on restart. It counts as a crash from the moment the fault is
 //!   armed.
 //! - A corrupt read loses nothing. It affects only record bytes, so the receiver detects it by CRC
-//!   and fetches again. A pending fault is disarmed when the process exits, because log recovery
-//!   trusts what it reads, as in Kafka.
+//!   and fetches again, and the log cleaner skips the log. A pending fault is disarmed when the
+//!   process exits, because log recovery would truncate there, which is a data loss.
 //! - A corrupt write is treated like bit rot (`disk_faults.rs`): the disk is replaced later, under
 //!   the preconditions for data loss. A batch corrupted on the leader can never be replicated, so
 //!   leaders are exempt with `min.insync.replicas=1`: they would commit alone and lose those
@@ -67,10 +67,7 @@ impl RunPlan {
         if call == IoOperation::Write {
             flaws.push(IoFaultKind::IsTorn);
         }
-        let may_flip_bit =
-            call == IoOperation::Read || call == IoOperation::Write && may_corrupt_disk;
-        // The log cleaner copies batches without validating them, as in Kafka.
-        if may_flip_bit && !self.cleaning {
+        if call == IoOperation::Read || call == IoOperation::Write && may_corrupt_disk {
             flaws.push(IoFaultKind::FlipsABit);
         }
         let flaw = *random.choose(&flaws).unwrap_or(&IoFaultKind::Fails);
