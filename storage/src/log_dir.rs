@@ -242,10 +242,13 @@ impl<D: Disk> LogDir<D> {
                     loaded.removed.push(entry.name);
                 }
                 DirKind::Future | DirKind::Stray | DirKind::Other => {
-                    tracing::warn!(dir = %self.path.display(), name = entry.name, "skipping directory that is not a live partition");
                     loaded.left_alone.push(entry.name);
                 }
             }
+        }
+        if let Some(first) = loaded.left_alone.first() {
+            let count = loaded.left_alone.len();
+            tracing::warn!(dir = %self.path.display(), count, first, "skipping directories that are not live partitions");
         }
         for opened in map_in_parallel(work, options.threads, |open| Log::open(open, now)) {
             loaded.logs.push(opened?.cast());

@@ -86,6 +86,8 @@ pub(super) struct DirState {
     /// while this is ahead of `synced_renames`.
     pub(super) renames: u64,
     pub(super) synced_renames: u64,
+    /// Logs set aside as strays since the last warning about them.
+    pub(super) new_strays: usize,
 }
 
 /// A log directory as reported by DescribeLogDirs.

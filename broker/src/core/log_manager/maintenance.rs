@@ -116,6 +116,7 @@ impl LogManager {
     /// Runs the tasks that are due.
     pub(crate) fn on_tick(&self, now: Now, events: &mut Vec<LogEvent>) {
         let due = self.take_due(now.monotonic);
+        self.report_strays();
         for (at, error) in self.sync_renames() {
             self.on_dir_error(at, &error, &"syncing deleted partition directories", events);
         }

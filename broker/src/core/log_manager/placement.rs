@@ -211,6 +211,17 @@ impl LogManager {
         dirs.filter_map(|(at, dir)| Some((at, self.sync_renames_in(at, &dir).err()?))).collect()
     }
 
+    /// Logs one warning for each directory that has new strays, since a deleted topic leaves many.
+    pub(super) fn report_strays(&self) {
+        for dir in self.dirs.lock().iter_mut().filter(|dir| dir.new_strays > 0) {
+            let partitions = std::mem::take(&mut dir.new_strays);
+            tracing::warn!(
+                dir = %dir.path.display(), partitions,
+                "replicas are not assigned to this broker; their logs were set aside as *-stray and can be deleted manually"
+            );
+        }
+    }
+
     fn sync_renames_in(&self, at: usize, dir: &storage::LogDir) -> Result<(), LogError> {
         let DirState { renames, synced_renames, .. } = self.dirs.lock()[at];
         if renames > synced_renames {
@@ -245,10 +256,11 @@ impl LogManager {
         match renamed {
             Ok(path) if is_stray => {
                 let TopicIdPartition { topic_id, topic_partition } = removed.id();
-                tracing::warn!(
+                tracing::info!(
                     partition = %topic_partition, %topic_id, path = %path.display(),
-                    "replica is not assigned to this broker; its log was set aside as a stray and can be deleted manually"
+                    "set the log aside as a stray"
                 );
+                self.dirs.lock()[removed.dir()].new_strays += 1;
             }
             Ok(path) => {
                 let delay = removed.settings().log.file_delete_delay;

@@ -106,6 +106,7 @@ impl LogManager {
                 offline,
                 renames: 0,
                 synced_renames: 0,
+                new_strays: 0,
             });
             match loaded {
                 Ok(loaded) => manager.register_logs(at, loaded, reader, now)?,
