@@ -6,9 +6,11 @@ use std::io::IsTerminal;
 
 use broker::log_levels::{self, LevelChange, Levels, LevelsError, LogLevel, LogLevels};
 use broker::metrics::EVENT_LOGGER;
+use controller::gate::Gate;
 use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::writer::MakeWriterExt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
@@ -23,9 +25,11 @@ pub fn start(directives: &str) {
     };
     let levels = levels_of(&targets);
     let (filter, handle) = reload::Layer::new(targets);
+    // The threads of a killed in-process node would report their refused operations as failures.
+    let is_alive = |_: &tracing::Metadata<'_>| !Gate::current().is_some_and(|it| it.is_killed());
     let printer = tracing_subscriber::fmt::layer()
         .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
+        .with_writer(std::io::stderr.with_filter(is_alive))
         .with_target(false);
     if tracing_subscriber::registry().with(filter).with(printer).try_init().is_ok() {
         log_levels::install(Box::new(ReloadableFilter { handle, levels: Mutex::new(levels) }));
