@@ -86,9 +86,13 @@ impl Recording {
     fn apply_to_cluster(&mut self, at_us: u64, event: &Event) {
         match event {
             Event::TopicDeleted { topic, .. } => {
-                let of_topic = self.partitions.iter_mut().filter(|it| *it.name.topic == **topic);
-                of_topic.for_each(|partition| partition.delete(at_us));
-                self.update_config(at_us, topic, |config| *config = Default::default());
+                for index in self.indexes_of(topic).collect::<Vec<_>>() {
+                    self.partitions[index].delete(at_us);
+                }
+                self.slots.on_unused();
+                if let Some(config) = self.configs.get_mut(topic.as_str()) {
+                    config.update(at_us, |config| *config = Default::default());
+                }
             }
             Event::ConfigChanged { resource, key, value, .. } => {
                 let default = (resource == "broker:default").then_some("");

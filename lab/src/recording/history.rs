@@ -19,6 +19,11 @@ impl<T: Clone + Default + PartialEq> History<T> {
         self.versions.back().map(|(_, value)| value)
     }
 
+    /// When the newest value was set.
+    pub(super) fn last_change_us(&self) -> u64 {
+        self.versions.back().map_or(0, |(since, _)| *since)
+    }
+
     /// Changes the newest value. A change that has no effect takes no memory.
     pub(super) fn update(&mut self, at_us: u64, change: impl FnOnce(&mut T)) {
         let mut value = self.last().cloned().unwrap_or_default();

@@ -9,7 +9,7 @@ use replication::trace::{Event, FetchInfo, RequestInfo};
 use testkit::client::CLIENT_ID;
 
 use super::events::{offset, sorted};
-use super::partition::{MAX_MEMBERS, Write};
+use super::partition::{MAX_MEMBERS, Write, member};
 use super::{PartitionIndex, Recording};
 use crate::text::shortened;
 
@@ -179,6 +179,7 @@ impl Recording {
         self.inputs += message.parts.len();
         let (id, mut parts) = (message.id, std::mem::take(&mut message.parts));
         for (index, part, is_new) in &mut parts {
+            self.partitions[*index].last_input_us = at_us;
             *is_new = self.is_new(*index, &message, part);
             self.apply_to_client(at_us, *index, &message, part);
         }
@@ -230,10 +231,8 @@ impl Recording {
         if let Part::ProduceResponse { error: 0, acks, written: Some((from, end)) } = *part {
             history.add_write(node, Write { at_us, from, end, is_acknowledged: acks != Some(0) });
         }
-        if history.clients.len() >= MAX_MEMBERS && !history.clients.contains_key(client) {
-            return;
-        }
-        history.clients.entry(client.clone()).or_default().update(at_us, |state| {
+        let Some(known) = member(&mut history.clients, client.clone(), at_us) else { return };
+        known.update(at_us, |state| {
             state.node = Some(node);
             match part {
                 Part::FetchRequest { offset, .. } => state.position = Some(*offset),

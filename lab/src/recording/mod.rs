@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `history` | a value over time |
 //! | `partition`, `replica` | the recorded state |
+//! | `slots` | gives each partition a position, and reuses those of deleted partitions |
 //! | `events` | applies trace events, which are enough to draw a frame |
 //! | `snapshots` | applies snapshots, node details and record values |
 //! | `messages` | requests and responses, and the acknowledgements and positions that they imply |
@@ -13,6 +14,7 @@ mod history;
 pub(crate) mod messages;
 pub(crate) mod partition;
 pub(crate) mod replica;
+mod slots;
 mod snapshots;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,7 +36,6 @@ pub(crate) const MAX_EVENTS: usize = 200_000;
 const MAX_VERSIONS: usize = 400_000;
 /// The most writes, and the most record values, of all partitions together.
 const MAX_RECORDS: usize = 100_000;
-const MAX_PARTITIONS: usize = 20_000;
 const MAX_NODES: usize = 64;
 const MAX_FAULTS: usize = 256;
 const MAX_VIOLATIONS: usize = 20;
@@ -71,9 +72,10 @@ pub struct Recording {
     /// Sorted by the time at which they were sent.
     pub(crate) messages: VecDeque<Message>,
     next_message: u64,
-    /// In order of their first appearance.
+    /// In order of their first appearance, until positions are reused.
     pub(crate) partitions: Vec<PartitionHistory>,
     pub(crate) names: BTreeMap<TopicPartition, PartitionIndex>,
+    slots: slots::Slots,
     pub(crate) cluster: History<Cluster>,
     pub(crate) faults: History<Vec<Fault>>,
     /// The configuration of each topic. The empty name has the cluster's default.
@@ -288,19 +290,8 @@ impl Recording {
         named.filter(exists).or_else(of_user)
     }
 
-    /// Returns `None` once there are too many partitions.
-    pub(crate) fn index_of(&mut self, name: &TopicPartition) -> Option<PartitionIndex> {
-        let known = self.names.get(name).copied();
-        if known.is_some() || self.partitions.len() >= MAX_PARTITIONS {
-            return known;
-        }
-        self.names.insert(name.clone(), self.partitions.len());
-        self.partitions.push(PartitionHistory::new(name.clone()));
-        Some(self.partitions.len() - 1)
-    }
-
     fn update_config(&mut self, at_us: u64, topic: &str, change: impl FnOnce(&mut TopicConfig)) {
-        if self.configs.len() <= MAX_PARTITIONS || self.configs.contains_key(topic) {
+        if self.configs.len() < slots::MAX_CONFIGS || self.configs.contains_key(topic) {
             self.configs.entry(topic.into()).or_default().update(at_us, change);
         }
     }
@@ -349,12 +340,17 @@ impl Recording {
         let by_time = start + self.written_us.saturating_sub(start) / 4;
         let cutoff = self.events.get(quarter).map_or(by_time, |event| event.at_us.max(by_time));
         let events = self.events.partition_point(|event| event.at_us < cutoff).max(quarter);
+        let messages = self.messages.partition_point(|message| message.sent_us < cutoff);
+        self.drop_history(cutoff, events, messages.max(self.messages.len() / 4));
+    }
+
+    /// Drops the state before `cutoff_us`, and this many of the oldest events and messages.
+    fn drop_history(&mut self, cutoff_us: u64, events: usize, messages: usize) {
         self.events.drain(..events);
         self.first_event += events as u64;
-        let messages = self.messages.partition_point(|message| message.sent_us < cutoff);
-        self.messages.drain(..messages.max(self.messages.len() / 4));
-        self.for_each_history(&mut |history| history.trim(cutoff));
-        self.start_us = Some(cutoff);
+        self.messages.drain(..messages);
+        self.for_each_history(&mut |history| history.trim(cutoff_us));
+        self.start_us = self.start_us.max(Some(cutoff_us));
     }
 
     fn for_each_history(&mut self, visit: &mut dyn FnMut(&mut dyn Trim)) {

@@ -12,6 +12,8 @@ use super::replica::{Epochs, ReplicaState};
 
 /// The most replicas, and the most clients, that a partition keeps.
 pub(super) const MAX_MEMBERS: usize = 32;
+/// A replica or client gives way to a new one only after this long without a change.
+const MEMBER_IDLE_US: u64 = 10_000_000;
 /// The most leader epochs whose acknowledgements and log layouts a partition keeps.
 pub(super) const MAX_EPOCHS: usize = 256;
 
@@ -37,6 +39,8 @@ pub(crate) struct PartitionHistory {
     /// must not undo them.
     pub(super) last_event_us: u64,
     pub(super) last_change_us: u64,
+    /// No recorded event or message about the partition is later than this.
+    pub(super) last_input_us: u64,
 }
 
 /// A partition according to the controller.
@@ -101,6 +105,23 @@ pub(crate) struct Record {
     pub(crate) producer_id: i64,
 }
 
+/// The history of one replica or client. If there are too many, a new one replaces the one that has
+/// been idle longest, or gets `None` if all are active.
+pub(super) fn member<K: Ord + Clone, T: Clone + Default + PartialEq>(
+    members: &mut BTreeMap<K, History<T>>,
+    key: K,
+    at_us: u64,
+) -> Option<&mut History<T>> {
+    if members.len() >= MAX_MEMBERS && !members.contains_key(&key) {
+        let (idlest, history) = members.iter().min_by_key(|(_, it)| it.last_change_us())?;
+        if at_us.saturating_sub(history.last_change_us()) < MEMBER_IDLE_US {
+            return None;
+        }
+        members.remove(&idlest.clone());
+    }
+    Some(members.entry(key).or_default())
+}
+
 impl PartitionHistory {
     pub(super) fn new(name: TopicPartition) -> Self {
         Self {
@@ -117,11 +138,17 @@ impl PartitionHistory {
             last_fetches: BTreeMap::new(),
             last_event_us: 0,
             last_change_us: 0,
+            last_input_us: 0,
         }
     }
 
     pub(crate) fn exists_at(&self, at_us: u64) -> bool {
         self.decided.at(at_us).is_some_and(|decided| decided.exists)
+    }
+
+    /// Whether the partition was deleted, or was only ever requested.
+    pub(super) fn is_unused(&self) -> bool {
+        self.decided.last().is_none_or(|decided| !decided.exists || decided.is_forgotten)
     }
 
     pub(crate) fn is_internal(&self) -> bool {
@@ -138,8 +165,8 @@ impl PartitionHistory {
         node: i32,
         change: impl FnOnce(&mut ReplicaState),
     ) {
-        if self.replicas.len() < MAX_MEMBERS || self.replicas.contains_key(&node) {
-            self.replicas.entry(node).or_default().update(at_us, change);
+        if let Some(replica) = member(&mut self.replicas, node, at_us) {
+            replica.update(at_us, change);
         }
     }
 
@@ -173,6 +200,7 @@ impl PartitionHistory {
         self.clients.values_mut().for_each(|it| it.update(at_us, |it| *it = Default::default()));
         self.totals.update(at_us, |totals| *totals = Totals::default());
         self.layouts.clear();
+        self.last_input_us = at_us;
         (self.writes_from, self.last_event_us, self.last_change_us) = (None, at_us, at_us);
     }
 

@@ -8,7 +8,7 @@ use protocol::TopicPartition;
 use testkit::model::snapshot::{Node, Partition, Replica, State};
 use testkit::model::{Role, Snapshot};
 
-use super::partition::{Details, MAX_MEMBERS, PartitionHistory, Record};
+use super::partition::{Details, MAX_MEMBERS, PartitionHistory, Record, member};
 use super::replica::{Follower, ReplicaState};
 use super::{MAX_NODES, NodeState, Recording};
 use crate::text::shortened;
@@ -48,6 +48,7 @@ impl Recording {
             // A snapshot may leave out the internal topics.
             if is_current && !is_listed && !history.is_internal() {
                 history.decided.update(at_us, |decided| decided.is_forgotten = decided.exists);
+                self.slots.on_unused();
             }
         }
     }
@@ -63,10 +64,8 @@ impl Recording {
         let at_us = self.input(at_us);
         let Some(index) = self.index_of(partition) else { return };
         let history = &mut self.partitions[index];
-        if history.details.len() >= MAX_MEMBERS && !history.details.contains_key(&node) {
-            return;
-        }
-        history.details.entry(node).or_default().update(at_us, |known| {
+        let Some(known) = member(&mut history.details, node, at_us) else { return };
+        known.update(at_us, |known| {
             if *known.of != *details {
                 *known = Details { at_us, of: Arc::new(details.clone()) };
             }

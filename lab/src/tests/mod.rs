@@ -1,5 +1,6 @@
 //! Tests of the JSON API, which they use as the page does.
 
+mod churn;
 mod controls;
 mod explanations;
 mod files;
