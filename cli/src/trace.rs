@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use testkit::history::line;
-use testkit::trace::{TraceLine, html, mermaid, read_operations, read_trace, truncation_warning};
+use testkit::trace::{TraceLine, TraceReader, html, mermaid};
 
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -41,20 +41,10 @@ pub struct TraceArguments {
 /// Prints the converted trace.
 pub fn run(arguments: &TraceArguments) -> Result<()> {
     let path = arguments.file.display();
-    let unreadable = || format!("cannot read {path}");
-    // The trace is read twice, which a pipe does not allow.
-    let piped = (!arguments.file.is_file()).then(|| std::fs::read(&arguments.file));
-    let piped = piped.transpose().with_context(unreadable)?;
-    let open = || -> Result<Box<dyn BufRead + '_>> {
-        Ok(match &piped {
-            Some(bytes) => Box::new(bytes.as_slice()),
-            None => Box::new(BufReader::new(File::open(&arguments.file).with_context(unreadable)?)),
-        })
-    };
-    if let Some(warning) = truncation_warning(open()?) {
-        eprintln!("highwater: warning: {path}: {warning}");
-    }
-    let (file, partition) = (open()?, arguments.partition.as_deref());
+    let file = File::open(&arguments.file).with_context(|| format!("cannot read {path}"))?;
+    let warn = |warning| eprintln!("highwater: warning: {path}: {warning}");
+    let file = TraceReader::new(BufReader::new(file), warn);
+    let partition = arguments.partition.as_deref();
     let text = match arguments.format {
         Format::Html => lab_page(file, partition, &path.to_string()),
         Format::Table => events(file, partition).map(|lines| html(&lines, &path.to_string())),
@@ -72,9 +62,13 @@ pub fn run(arguments: &TraceArguments) -> Result<()> {
 }
 
 /// Streams the file, because a real node's trace can be larger than memory.
-fn lab_page(file: impl BufRead, partition: Option<&str>, title: &str) -> Result<String> {
+fn lab_page(
+    file: TraceReader<impl BufRead, impl FnMut(String)>,
+    partition: Option<&str>,
+    title: &str,
+) -> Result<String> {
     let mut exists = false;
-    let mut events = testkit::trace::events(file).filter(|event| {
+    let mut events = file.events().filter(|event| {
         let (Ok((line, _)), Some(wanted)) = (event, partition) else { return true };
         let own = line.partition();
         exists |= own.as_deref() == Some(wanted);
@@ -88,8 +82,11 @@ fn lab_page(file: impl BufRead, partition: Option<&str>, title: &str) -> Result<
     }
 }
 
-fn events(file: impl BufRead, partition: Option<&str>) -> Result<Vec<TraceLine>> {
-    let mut lines = read_trace(file)?;
+fn events(
+    file: TraceReader<impl BufRead, impl FnMut(String)>,
+    partition: Option<&str>,
+) -> Result<Vec<TraceLine>> {
+    let mut lines = file.sorted_events()?;
     if let Some(wanted) = partition {
         let exists = lines.iter().any(|line| line.partition().as_deref() == Some(wanted));
         ensure!(exists, "the trace has no events for partition {wanted}");
@@ -98,8 +95,11 @@ fn events(file: impl BufRead, partition: Option<&str>) -> Result<Vec<TraceLine>>
     Ok(lines)
 }
 
-fn history(file: impl BufRead, partition: Option<&str>) -> Result<String> {
-    let mut operations = read_operations(file)?;
+fn history(
+    file: TraceReader<impl BufRead, impl FnMut(String)>,
+    partition: Option<&str>,
+) -> Result<String> {
+    let mut operations = file.operations()?;
     ensure!(
         !operations.is_empty(),
         "the trace has no client operations; record a run with clients using `sim --trace` \

@@ -1,7 +1,7 @@
 //! `kafka-consumer-groups --reset-offsets`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -244,7 +244,15 @@ fn parse_duration(text: &str) -> Result<i64> {
 }
 
 fn read_csv(path: &Path) -> Result<Vec<Row>> {
-    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    /// Enough for the export of 200,000 partitions, the most in one request, with the longest names.
+    const MAX_BYTES: u64 = 128 << 20;
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    if bytes.len() as u64 > MAX_BYTES {
+        bail!("{} is larger than {} MiB; split it", path.display(), MAX_BYTES >> 20);
+    }
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     let rows = parse_csv(&text.with_context(|| format!("{} is not UTF-8", path.display()))?);
     rows.with_context(|| path.display().to_string())

@@ -115,7 +115,7 @@ pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
     let mut operations = Vec::new();
     let mut open: BTreeMap<u64, String> = BTreeMap::new();
     let mut retired = BTreeSet::new();
-    for line in json_lines::lines(from) {
+    for line in json_lines::lines(from, |start| start.starts_with(b"{")) {
         let line = line?;
         let number = line.number;
         ensure!(!line.is_cut, "line {number} is incomplete; delete it to check the rest");

@@ -62,11 +62,7 @@ impl TraceLine {
 /// # Errors
 /// Reports the number of the first invalid line.
 pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
-    let mut lines = events(from).map(|event| Ok(event?.0)).collect::<Result<Vec<_>>>()?;
-    lines.sort_by_key(|line| line.at_us);
-    let first_us = lines.first().map_or(0, |line| line.at_us);
-    lines.iter_mut().for_each(|line| line.at_us -= first_us);
-    Ok(lines)
+    TraceReader::new(from, |_| {}).sorted_events()
 }
 
 /// Reads a trace one event at a time, each with the request that it reports on. The events are in
@@ -74,15 +70,7 @@ pub fn read_trace(from: impl BufRead) -> Result<Vec<TraceLine>> {
 pub fn events(
     from: impl BufRead,
 ) -> impl Iterator<Item = Result<(TraceLine, Option<RequestInfo>)>> {
-    let is_operation = |object: &Value| object.get(OPERATION).is_some();
-    let events =
-        objects(from).filter(move |line| !line.as_ref().is_ok_and(|it| is_operation(&it.1)));
-    events.map(|line| {
-        let (number, mut object) = line?;
-        let request = object.get_mut("request").map(Value::take).unwrap_or_default();
-        let request = serde_json::from_value(request).with_context(|| invalid_event(number))?;
-        Ok((serde_json::from_value(object).with_context(|| invalid_event(number))?, request))
-    })
+    TraceReader::new(from, |_| {}).events()
 }
 
 /// Appends client operations to a trace.
@@ -101,32 +89,94 @@ pub fn write_operations(operations: &[Operation], to: &mut dyn Write) -> io::Res
 /// # Errors
 /// Fails on the first line that is invalid JSON or an invalid operation.
 pub fn read_operations(from: impl BufRead) -> Result<Vec<Operation>> {
-    let mut text = String::new();
-    for object in objects(from) {
-        if let Some(operation) = object?.1.get(OPERATION) {
-            text += &format!("{operation}\n");
-        }
-    }
-    history::read_history(text.as_bytes()).context("invalid client history in trace")
+    TraceReader::new(from, |_| {}).operations()
 }
 
 /// A warning if the trace's last line is incomplete. The readers skip such a line.
 pub fn truncation_warning(trace: impl BufRead) -> Option<String> {
-    let number = json_lines::lines(trace).last()?.ok().filter(is_skipped)?.number;
-    Some(format!("line {number} is incomplete and was skipped; the trace's writer was interrupted"))
+    let mut warning = None;
+    TraceReader::new(trace, |text| warning = Some(text)).lines().for_each(drop);
+    warning
 }
 
-fn is_skipped(line: &Line) -> bool {
-    line.is_cut && line.number > 1
+/// Reads a trace in one pass, as a pipe requires, and reports an incomplete last line.
+#[derive(Debug)]
+pub struct TraceReader<R, W> {
+    from: R,
+    warn: W,
 }
 
-/// Parses the non-empty lines as JSON, paired with their line numbers.
-fn objects(from: impl BufRead) -> impl Iterator<Item = Result<(u64, Value)>> {
-    json_lines::lines(from).filter(|line| !line.as_ref().is_ok_and(is_skipped)).map(|line| {
-        let line = line?;
-        let object = serde_json::from_str(line.text()?);
-        Ok((line.number, object.with_context(|| invalid_event(line.number))?))
-    })
+impl<R: BufRead, W: FnMut(String)> TraceReader<R, W> {
+    /// `warn` gets the [`truncation_warning`], if reading reaches such a line.
+    pub fn new(from: R, warn: W) -> Self {
+        Self { from, warn }
+    }
+
+    /// See [`events`].
+    pub fn events(self) -> impl Iterator<Item = Result<(TraceLine, Option<RequestInfo>)>> {
+        let is_operation = |object: &Value| object.get(OPERATION).is_some();
+        let events =
+            self.objects().filter(move |line| !line.as_ref().is_ok_and(|it| is_operation(&it.1)));
+        events.map(|line| {
+            let (number, mut object) = line?;
+            let request = object.get_mut("request").map(Value::take).unwrap_or_default();
+            let request = serde_json::from_value(request).with_context(|| invalid_event(number))?;
+            Ok((serde_json::from_value(object).with_context(|| invalid_event(number))?, request))
+        })
+    }
+
+    /// See [`read_trace`].
+    ///
+    /// # Errors
+    /// Reports the number of the first invalid line.
+    pub fn sorted_events(self) -> Result<Vec<TraceLine>> {
+        let mut lines = self.events().map(|event| Ok(event?.0)).collect::<Result<Vec<_>>>()?;
+        lines.sort_by_key(|line| line.at_us);
+        let first_us = lines.first().map_or(0, |line| line.at_us);
+        lines.iter_mut().for_each(|line| line.at_us -= first_us);
+        Ok(lines)
+    }
+
+    /// See [`read_operations`].
+    ///
+    /// # Errors
+    /// Fails on the first line that is invalid JSON or an invalid operation.
+    pub fn operations(self) -> Result<Vec<Operation>> {
+        let mut text = String::new();
+        for object in self.objects() {
+            if let Some(operation) = object?.1.get(OPERATION) {
+                text += &format!("{operation}\n");
+            }
+        }
+        history::read_history(text.as_bytes()).context("invalid client history in trace")
+    }
+
+    fn lines(self) -> impl Iterator<Item = Result<Line>> {
+        let Self { from, mut warn } = self;
+        json_lines::lines(from, starts_operation).filter(move |line| match line {
+            Ok(Line { number: number @ 2.., is_cut: true, .. }) => {
+                warn(format!(
+                    "line {number} is incomplete and was skipped; the trace's writer was interrupted"
+                ));
+                false
+            }
+            _ => true,
+        })
+    }
+
+    /// Parses the lines as JSON, paired with their line numbers.
+    fn objects(self) -> impl Iterator<Item = Result<(u64, Value)>> {
+        self.lines().map(|line| {
+            let line = line?;
+            let object = serde_json::from_str(line.text()?);
+            Ok((line.number, object.with_context(|| invalid_event(line.number))?))
+        })
+    }
+}
+
+fn starts_operation(line: &[u8]) -> bool {
+    let key = line.strip_prefix(b"{").map(<[u8]>::trim_ascii_start);
+    key.is_some_and(|key| key.starts_with(format!("\"{OPERATION}\"").as_bytes()))
 }
 
 fn invalid_event(number: u64) -> String {
