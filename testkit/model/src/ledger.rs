@@ -1,9 +1,13 @@
 //! Remembers what was produced and acknowledged, to find lost and duplicated records.
 
+mod audit;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::Record;
+use audit::Audit;
+pub(crate) use audit::Findings;
 
 /// The number of acknowledged, lost and duplicated records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,6 +42,8 @@ pub struct Ledger {
     partitions: BTreeMap<(String, i32), Produced>,
     /// The number of acknowledged records in topics that were deleted.
     deleted: usize,
+    /// What repeated checks of a partition have established so far.
+    audits: BTreeMap<(String, i32), Audit>,
 }
 
 impl Ledger {
@@ -61,6 +67,9 @@ impl Ledger {
     /// Notes a batch that was acknowledged at offset `base`. A repeated acknowledgement of the same
     /// records counts once.
     pub fn acknowledged(&mut self, topic: &str, partition: i32, base: i64, values: &[String]) {
+        if let Some(audit) = self.audits.get_mut(&(topic.to_owned(), partition)) {
+            audit.unconfirmed.extend((base..).zip(values.iter().cloned()));
+        }
         let produced = self.entry(topic, partition);
         for (offset, value) in (base..).zip(values) {
             let is_new = produced.acknowledged.insert((offset, value.clone()));
@@ -73,6 +82,7 @@ impl Ledger {
         let of_topic = self.partitions.iter().filter(|((name, _), _)| name == topic);
         self.deleted += of_topic.map(|(_, produced)| produced.acknowledged.len()).sum::<usize>();
         self.partitions.retain(|(name, _), _| name != topic);
+        self.audits.retain(|(name, _), _| name != topic);
     }
 
     /// The counts of deleted topics, whose records were acknowledged but are not lost.
@@ -87,24 +97,23 @@ impl Ledger {
 
     /// The acknowledged values that `log` lacks. Records below `log_start` were deleted, not lost.
     pub fn lost(&self, topic: &str, partition: i32, log_start: i64, log: &[Record]) -> Vec<String> {
-        let is_lost = |(offset, value): &&(i64, String)| {
-            let found = log.binary_search_by_key(offset, |record| record.offset);
-            *offset >= log_start && !found.is_ok_and(|at| log[at].value.as_ref() == Some(value))
-        };
         let acknowledged = self.get(topic, partition).into_iter().flat_map(|it| &it.acknowledged);
-        acknowledged.filter(is_lost).map(|(_, value)| value.clone()).collect()
+        acknowledged
+            .filter(|record| is_lost(record, log_start, log))
+            .map(|(_, value)| value.clone())
+            .collect()
     }
 
     /// The surplus copies in `log`: those of a value beyond the first, and beyond the number of
     /// its acknowledgements. This includes values from other producers.
     pub fn duplicated(&self, topic: &str, partition: i32, log: &[Record]) -> Vec<String> {
-        let expected = self.get(topic, partition).map(|produced| &produced.expected);
+        let produced = self.get(topic, partition);
         let mut copies: BTreeMap<&String, usize> = BTreeMap::new();
         let mut surplus = Vec::new();
         for value in log.iter().filter_map(|record| record.value.as_ref()) {
             let seen = copies.entry(value).or_default();
             *seen += 1;
-            if *seen > expected.and_then(|it| it.get(value)).map_or(1, |count| (*count).max(1)) {
+            if *seen > allowed_copies(produced, value) {
                 surplus.push(value.clone());
             }
         }
@@ -120,6 +129,15 @@ impl Ledger {
         tally.lost += self.lost(of.0, of.1, log_start, log).len();
         tally.duplicated += duplicated.len();
     }
+}
+
+fn is_lost((offset, value): &(i64, String), log_start: i64, log: &[Record]) -> bool {
+    let found = log.binary_search_by_key(offset, |record| record.offset);
+    *offset >= log_start && !found.is_ok_and(|at| log[at].value.as_ref() == Some(value))
+}
+
+fn allowed_copies(produced: Option<&Produced>, value: &str) -> usize {
+    produced.and_then(|it| it.expected.get(value)).map_or(1, |count| (*count).max(1))
 }
 
 #[cfg(test)]

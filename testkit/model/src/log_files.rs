@@ -1,5 +1,7 @@
 //! Reads and shortens a replica's log through its files, on a real or simulated disk.
 
+mod appended;
+
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
@@ -8,11 +10,14 @@ use protocol::records::{
     BatchBuilder, BatchView, BatchViews, ProducerStamp, ReadBuffer, ReadLimits, TimestampType,
 };
 use protocol::{Offset, TopicPartition};
+use storage::log_dir::partition_in_other_case;
 use storage::{Disk, DiskFile, DynDisk, OpenMode, checkpoint};
 use testkit_client::intact_batches;
 
 use crate::Record;
 use crate::driver::NodeFiles;
+
+pub(crate) use appended::{Appended, LogCursor};
 
 /// The files of one replica.
 #[derive(Debug)]
@@ -46,7 +51,7 @@ impl ReplicaFiles {
         let partition = TopicPartition::new(topic, partition);
         let mut result = Ok(None);
         for log_dir in &files.log_dirs {
-            match files.disk.exists(&log_dir.join(partition.to_string())) {
+            match has_dir(&files.disk, log_dir, &partition) {
                 Ok(true) => {
                     let (disk, log_dir) = (files.disk.clone(), log_dir.clone());
                     return Ok(Some(Self { disk, log_dir, partition }));
@@ -184,6 +189,12 @@ impl ReplicaFiles {
         }
         Ok(())
     }
+}
+
+/// On a case-insensitive volume, a directory of that name may be another topic's.
+fn has_dir(disk: &DynDisk, log_dir: &Path, partition: &TopicPartition) -> std::io::Result<bool> {
+    Ok(disk.exists(&log_dir.join(partition.to_string()))?
+        && partition_in_other_case(disk, log_dir, partition)?.is_none())
 }
 
 fn is_segment(path: &Path) -> bool {

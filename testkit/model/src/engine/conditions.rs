@@ -273,21 +273,18 @@ impl Run<'_> {
             return Ok(());
         }
         let (index, from) = (seen.partition, log_start(seen, seen.leader));
-        let log = match serving(snapshot, seen) {
-            Ok(()) => self.read_log(seen.leader, topic, index, from)?,
+        let findings = match serving(snapshot, seen) {
+            Ok(()) => self.audit_log(seen.leader, topic, index, from)?,
             Err(_) => Err("no leader is serving".to_owned()),
         };
-        let ledger = self.engine.ledger();
         for (field, expected) in [("lost", &condition.lost), ("duplicated", &condition.duplicated)]
         {
             let Some(expected) = expected else { continue };
-            match &log {
-                Ok(log) if field == "lost" => {
-                    result.values(field, expected, ledger.lost(topic, index, from, log), true);
+            match &findings {
+                Ok(found) if field == "lost" => {
+                    result.values(field, expected, found.lost.clone(), true)
                 }
-                Ok(log) => {
-                    result.values(field, expected, ledger.duplicated(topic, index, log), true)
-                }
+                Ok(found) => result.values(field, expected, found.duplicated.clone(), true),
                 Err(state) => result.mismatch(field, list(expected), format!("unknown: {state}")),
             }
         }

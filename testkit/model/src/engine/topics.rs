@@ -18,6 +18,7 @@ use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, er
 use crate::config::{Rejection, check_topic_setting};
 use crate::driver::{Driver, Pending, Request};
 use crate::error::{Error, ErrorKind, Result};
+use crate::ledger::Findings;
 use crate::log_files::{LogDamage, ReplicaFiles, ReplicaRead};
 use crate::snapshot::{Partition, State};
 use crate::text::{count, list, quote};
@@ -54,6 +55,12 @@ impl std::fmt::Debug for InFlight {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:?} to node {}", self.produce, self.node)
     }
+}
+
+fn too_many_records(topic: &str, index: i32) -> Error {
+    Error::wrong_state(format!(
+        "{topic}-{index} has more than {MAX_RECORDS} records; read it with a consumer"
+    ))
 }
 
 impl Run<'_> {
@@ -290,10 +297,26 @@ impl Run<'_> {
     ) -> Result<Observed<ReplicaRead>> {
         let files = self.replica_files(node, topic, index);
         match files.and_then(|files| files.read_checked(from, MAX_RECORDS + 1)) {
-            Ok(read) if read.records.len() > MAX_RECORDS => Err(Error::wrong_state(format!(
-                "{topic}-{index} has more than {MAX_RECORDS} records; read it with a consumer"
-            ))),
+            Ok(read) if read.records.len() > MAX_RECORDS => Err(too_many_records(topic, index)),
             read => Ok(read.map_err(|error| format!("{error:#}"))),
+        }
+    }
+
+    /// Finds the lost and duplicated values in a replica's records from offset `from`.
+    pub(super) fn audit_log(
+        &mut self,
+        node: NodeId,
+        topic: &str,
+        index: i32,
+        from: i64,
+    ) -> Result<Observed<Findings>> {
+        let files = self.replica_files(node, topic, index);
+        let audit = |files: ReplicaFiles| {
+            self.engine.ledger().audit((topic, index), &files, from, MAX_RECORDS)
+        };
+        match files.and_then(audit) {
+            Ok(findings) => findings.map(Ok).ok_or_else(|| too_many_records(topic, index)),
+            Err(error) => Ok(Err(format!("{error:#}"))),
         }
     }
 
