@@ -9,29 +9,28 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::messages::RequestBody;
-use protocol::types::{LeaderEpoch, NodeId, Offset};
+use protocol::types::{NodeId, Offset};
 use replication::time::{Instant, Now};
-use replication::trace::{Event, NoTrace, TraceSink};
+use replication::trace::{NoTrace, TraceSink};
 use tokio::sync::{oneshot, watch};
 
 use super::authorization::CallerPolicy;
 pub use super::clock::MonotonicClock;
+use super::effects::Effects;
 use super::peers::{PeerContext, Peers};
 use super::tls::ControlSecurity;
 use super::{WaitLog, server};
 use crate::gate::Gate;
 use crate::image::ClusterImage;
 use crate::node::{
-    ControllerNode, MetadataRead, NodeConfig, NodeError, NodeSink, NodeStatus, Reply, ReplyToken,
+    ControllerNode, MetadataRead, NodeConfig, NodeError, NodeStatus, Reply, ReplyToken,
 };
 use crate::quorum::{
     FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, WriteHook,
     check_voters, record_voters,
 };
-use crate::records::MetadataRecord;
 use crate::state::RequestContext;
 use crate::tasks::TaskGroup;
-use crate::voters::VoterSet;
 
 #[doc(hidden)]
 pub use crate::compat::rpc::*;
@@ -552,48 +551,6 @@ impl Thread {
             }
         }
         Ok(())
-    }
-}
-
-struct Effects {
-    peers: Peers,
-    waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
-    node: NodeId,
-    clock: MonotonicClock,
-    trace: Arc<dyn TraceSink>,
-}
-
-impl NodeSink for Effects {
-    fn send(&mut self, to: NodeId, message: Bytes) {
-        self.peers.send(to, message);
-    }
-
-    fn voters(&mut self, voters: &VoterSet) {
-        self.peers.update_voters(voters);
-    }
-
-    fn reply(&mut self, token: ReplyToken, reply: Reply) {
-        if let Some(waiting) = self.waiting.remove(&token.0) {
-            // The caller may have timed out.
-            let _ = waiting.send(reply);
-        }
-    }
-
-    // Metadata readers watch the status and read the log at their own pace.
-    fn committed(&mut self, _offset: Offset, _epoch: LeaderEpoch, _records: &[MetadataRecord]) {}
-
-    fn replaced(&mut self, _image: &ClusterImage) {}
-
-    fn events(&mut self, _offset: Option<Offset>, leads: bool, events: Vec<Event>) {
-        if leads {
-            for event in events {
-                self.trace.emit(self.clock.now(), self.node, event);
-            }
-        }
-    }
-
-    fn wants_events(&self) -> bool {
-        self.trace.is_enabled()
     }
 }
 

@@ -9,6 +9,7 @@ mod authorization;
 mod caller;
 mod clock;
 mod discovery;
+mod effects;
 pub mod host;
 mod incoming;
 mod initial_users;
