@@ -111,6 +111,8 @@ pub struct Replicas {
     pub flushing: Mutex<Option<i32>>,
     pub log_start_moves: Mutex<Option<u64>>,
     pub log_reads: AtomicUsize,
+    /// The delay that the follower replication quota requires.
+    pub throttle: Duration,
 }
 
 impl Replicas {
@@ -222,6 +224,10 @@ impl ReplicaAccess for Replicas {
             log.start = log.start.max(data.log_start_offset.get().min(log.high_watermark));
         });
         self.log(partition)
+    }
+
+    fn hold(&self, _: &TopicIdPartition) -> Duration {
+        self.throttle
     }
 
     fn is_flushing(&self, partition: &TopicIdPartition) -> bool {

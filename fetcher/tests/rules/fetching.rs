@@ -238,3 +238,18 @@ fn records_are_not_acknowledged_until_flushed_while_other_partitions_continue() 
     assert!(requested(&after).contains(&(0, 2, 0)), "{after:?}");
     assert_eq!(after.max_wait_ms, 500);
 }
+
+#[test]
+fn lag_is_the_distance_to_the_high_watermark_and_only_a_lagging_partition_is_throttled() {
+    for (high_watermark, lag, delayed_until) in [(2, 0, None), (3, 0, None), (10, 7, Some(at(70)))]
+    {
+        let throttle = std::time::Duration::from_millis(70);
+        let replicas = Replicas { throttle, ..Replicas::with(vec![Log::default()]) };
+        let mut core = core();
+        core.add_partitions(&replicas, [assignment(0, 0)], at(0));
+        let leader = Leader::new(0, vec![Log { high_watermark, ..Log::of(&[(0, 3)]) }]);
+        round(&mut core, &replicas, &leader, at(0));
+        let state = core.partition(&tip(0)).unwrap();
+        assert_eq!((state.lag, state.delayed_until), (Some(lag), delayed_until));
+    }
+}

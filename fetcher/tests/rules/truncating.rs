@@ -4,7 +4,7 @@ use super::fake::{
     Leader, Log, Replicas, assignment, at, core, error_data, poll, poll_fetch, requested, round,
     tip,
 };
-use fetcher::{FetcherRequest, FetcherResponse, PartitionFailure, Phase};
+use fetcher::{FetcherCore, FetcherRequest, FetcherResponse, PartitionFailure, Phase};
 use protocol::LeaderEpoch;
 use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::FetchableTopicResponse;
@@ -187,15 +187,43 @@ fn t11_a_fenced_list_offsets_request_stops_the_partition() {
 fn t10_a_list_offsets_response_from_an_earlier_epoch_does_not_truncate() {
     let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
     let mut core = core();
-    core.add_partitions(&replicas, [assignment(0, 2)], at(0));
-    poll(&mut core, &replicas, at(0)).unwrap();
-    core.on_response(&replicas, respond(error_data(0, 1)), at(0));
-    let request = poll(&mut core, &replicas, at(0)).unwrap();
+    let request = query_offsets(&mut core, &replicas);
     core.add_partitions(&replicas, [assignment(0, 3)], at(0));
     let leader = Leader::new(2, vec![Log::of(&[(2, 20)])]);
     core.on_response(&replicas, leader.respond(&request), at(0));
     assert_eq!(replicas.log_of(0).end, 30);
     assert_eq!(requested(&poll_fetch(&mut core, &replicas, at(0))), [(0, 30, 2)]);
+}
+
+#[test]
+fn t10_a_list_offsets_response_for_an_earlier_assignment_does_not_truncate() {
+    let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
+    let mut core = core();
+    let request = query_offsets(&mut core, &replicas);
+    core.remove_partitions([&tip(0)]);
+    core.add_partitions(&replicas, [assignment(0, 2)], at(0));
+    let leader = Leader::new(2, vec![Log::of(&[(2, 20)])]);
+    core.on_response(&replicas, leader.respond(&request), at(0));
+    assert_eq!(replicas.log_of(0).end, 30);
+}
+
+#[test]
+fn t11_an_unknown_leader_log_end_backs_off_without_truncating() {
+    let replicas = Replicas::with(vec![Log::of(&[(2, 30)])]);
+    let mut core = core();
+    let request = query_offsets(&mut core, &replicas);
+    let leader = Leader::new(2, vec![Log { end: -1, ..Log::default() }]);
+    core.on_response(&replicas, leader.respond(&request), at(0));
+    assert!(replicas.take_calls().is_empty());
+    assert_eq!(core.next_wakeup(at(0)), Some(at(1000)));
+}
+
+/// Follows partition 0 in epoch 2, and returns the request that follows `OFFSET_OUT_OF_RANGE`.
+fn query_offsets(core: &mut FetcherCore, replicas: &Replicas) -> FetcherRequest {
+    core.add_partitions(replicas, [assignment(0, 2)], at(0));
+    poll(core, replicas, at(0)).unwrap();
+    core.on_response(replicas, respond(error_data(0, 1)), at(0));
+    poll(core, replicas, at(0)).unwrap()
 }
 
 #[test]
