@@ -1,0 +1,39 @@
+"""Describes the public interface of the installed package. As a script, prints it as JSON."""
+
+import inspect
+import json
+from typing import Any, get_args
+
+import highwater
+
+
+def parameters(function: Any) -> list[list[str | None]]:  # noqa: ANN401
+    """The name, kind and default of each parameter."""
+    return [
+        [each.name, each.kind.name, None if each.default is each.empty else repr(each.default)]
+        for each in inspect.signature(function).parameters.values()
+    ]
+
+
+def describe() -> dict[str, dict[str, list[Any]]]:
+    """Maps each public name to the parameters of a function, or to the facts about anything else."""
+    items: dict[str, dict[str, list[Any]]] = {}
+    for name in highwater.__all__:
+        value = getattr(highwater, name)
+        if not inspect.isclass(value):
+            items[name] = {"facts": [f"includes {each!r}" for each in get_args(value)]}
+            continue
+        items[name] = {"facts": [f"extends {base.__name__}" for base in value.__mro__[1:]]}
+        for member, attribute in inspect.getmembers(value):
+            if member.startswith("_") and member not in ("__init__", "__enter__", "__exit__"):
+                continue
+            if inspect.isfunction(attribute):
+                items[f"{name}.{member}"] = {"parameters": parameters(attribute)}
+            elif isinstance(attribute, property):
+                items[f"{name}.{member}"] = {"facts": ["is a property"]}
+    return items
+
+
+if __name__ == "__main__":
+    lines = [f"  {json.dumps(name)}: {json.dumps(item)}" for name, item in describe().items()]
+    print("{\n" + ",\n".join(lines) + "\n}")
