@@ -1,6 +1,7 @@
 //! JAAS configuration: the value of `sasl.jaas.config`, and files with named sections.
 //!
-//! Any token may be part of a password, so errors give a line number and never quote the text.
+//! Text that Kafka accepts is split into the same tokens as by Java's `StreamTokenizer`. Any token
+//! may be part of a password, so errors give a line number and never quote the text.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,7 +37,7 @@ impl LoginModule {
     pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
         let mut parser = Parser::new(text);
         let module = parser.module()?;
-        match parser.skip_blanks()? {
+        match parser.skip_blanks() {
             "" => Ok(module),
             _ => Err(parser.error("nothing after the login module's semicolon")),
         }
@@ -66,17 +67,17 @@ impl JaasFile {
     /// Parses the contents of a file.
     pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
         let (mut parser, mut sections) = (Parser::new(text), BTreeMap::new());
-        while !parser.skip_blanks()?.is_empty() {
+        while !parser.skip_blanks().is_empty() {
             let name = parser.value("a section name such as KafkaServer")?;
             if sections.contains_key(&name) {
                 return Err(parser.error("each section only once"));
             }
             parser.require('{', "{ after the section name")?;
             let mut modules = Vec::new();
-            while !parser.take('}')? {
+            while !parser.take('}') {
                 modules.push(parser.module()?);
             }
-            parser.take(';')?;
+            parser.take(';');
             sections.insert(name, modules);
         }
         Ok(JaasFile(sections))
@@ -122,89 +123,130 @@ pub fn file_in_jvm_options(options: &str) -> Option<&str> {
 struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
+    /// The first quote or comment without an end, and what it lacks. Java accepts those, but they
+    /// are the likely cause of a later error.
+    unclosed: Option<(&'a str, &'static str)>,
+}
+
+/// Java's white space: the control characters and the space, but nothing beyond ASCII.
+fn is_blank(char: char) -> bool {
+    char <= ' '
+}
+
+fn is_line_break(char: char) -> bool {
+    matches!(char, '\n' | '\r')
 }
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Self {
-        Parser { text, rest: text.trim_start_matches('\u{feff}') }
+        Parser { text, rest: text.trim_start_matches('\u{feff}'), unclosed: None }
     }
 
     fn error(&self, expected: &'static str) -> JaasError {
-        let read = &self.text[..self.text.len() - self.rest.len()];
+        let (rest, expected) = self.unclosed.unwrap_or((self.rest, expected));
+        let read = &self.text[..self.text.len() - rest.len()];
         JaasError { line: 1 + read.matches('\n').count(), expected }
     }
 
-    /// Skips white space and comments, and returns what is left. Environment variables often keep
-    /// the line continuations of a properties file, so those are skipped too.
-    fn skip_blanks(&mut self) -> Result<&'a str, JaasError> {
+    /// Skips white space and comments, and returns what is left. A single slash starts a comment
+    /// too, even directly after a word. Environment variables often keep the line continuations of
+    /// a properties file, so those are skipped as well.
+    fn skip_blanks(&mut self) -> &'a str {
         loop {
-            self.rest = self.rest.trim_start();
-            self.rest = if let Some(comment) = self.rest.strip_prefix("//") {
-                comment.trim_start_matches(|char| char != '\n' && char != '\r')
-            } else if let Some(comment) = self.rest.strip_prefix("/*") {
-                comment.split_once("*/").ok_or_else(|| self.error("*/ to end the comment"))?.1
+            self.rest = self.rest.trim_start_matches(is_blank);
+            self.rest = if let Some(comment) = self.rest.strip_prefix("/*") {
+                let after = comment.split_once("*/").map(|(_, after)| after);
+                if after.is_none() {
+                    self.unclosed.get_or_insert((comment, "*/ to end the comment"));
+                }
+                after.unwrap_or_default()
+            } else if let Some(comment) = self.rest.strip_prefix('/') {
+                comment.trim_start_matches(|char| !is_line_break(char))
             } else if let Some(rest) = self.rest.strip_prefix('\\')
-                && rest.starts_with(char::is_whitespace)
+                && rest.starts_with(is_blank)
             {
                 rest
             } else {
-                return Ok(self.rest);
+                return self.rest;
             };
         }
     }
 
-    fn take(&mut self, symbol: char) -> Result<bool, JaasError> {
-        let rest = self.skip_blanks()?.strip_prefix(symbol);
+    fn take(&mut self, symbol: char) -> bool {
+        let rest = self.skip_blanks().strip_prefix(symbol);
         self.rest = rest.unwrap_or(self.rest);
-        Ok(rest.is_some())
+        rest.is_some()
     }
 
     fn require(&mut self, symbol: char, expected: &'static str) -> Result<(), JaasError> {
-        if self.take(symbol)? { Ok(()) } else { Err(self.error(expected)) }
+        if self.take(symbol) { Ok(()) } else { Err(self.error(expected)) }
     }
 
     /// Reads a word or a quoted string.
     fn value(&mut self, expected: &'static str) -> Result<String, JaasError> {
-        let rest = self.skip_blanks()?;
+        let rest = self.skip_blanks();
         // Quotes that were escaped for a properties file count as quotes.
         if let Some(quote) = ["\"", "'", "\\\""].into_iter().find(|quote| rest.starts_with(quote)) {
-            return self.quoted(quote);
+            return Ok(self.quoted(quote));
         }
-        let ends_word = |char: char| char.is_whitespace() || "=;{}\"'\\".contains(char);
+        let ends_word = |char: char| is_blank(char) || "=;/\"'{}\\".contains(char);
         let (word, after) = rest.split_at(rest.find(ends_word).unwrap_or(rest.len()));
         self.rest = after;
         if word.is_empty() { Err(self.error(expected)) } else { Ok(word.to_owned()) }
     }
 
-    fn quoted(&mut self, quote: &str) -> Result<String, JaasError> {
-        let (mut chars, mut value) = (self.rest[quote.len()..].chars(), String::new());
+    /// Reads up to the closing quote or the end of the line.
+    fn quoted(&mut self, quote: &str) -> String {
+        let mut value = String::new();
+        self.rest = &self.rest[quote.len()..];
         loop {
-            if let Some(rest) = chars.as_str().strip_prefix(quote) {
+            if let Some(rest) = self.rest.strip_prefix(quote) {
                 self.rest = rest;
-                return Ok(value);
+                return value;
             }
-            let next = match chars.next() {
-                Some('\\') => chars.next().map(|char| match char {
-                    'n' => '\n',
-                    'r' => '\r',
-                    't' => '\t',
-                    other => other,
-                }),
-                other => other.filter(|char| !matches!(char, '\n' | '\r')),
+            let mut chars = self.rest.chars();
+            let Some(char) = chars.next().filter(|char| !is_line_break(*char)) else {
+                self.unclosed.get_or_insert((self.rest, "a closing quote"));
+                return value;
             };
-            value.push(next.ok_or_else(|| self.error("a closing quote"))?);
+            self.rest = chars.as_str();
+            value.extend(if char == '\\' { self.escape() } else { Some(char) });
         }
+    }
+
+    /// Reads what follows a backslash: the longest octal byte, a C escape, or any character.
+    fn escape(&mut self) -> Option<char> {
+        let digits = self.rest.bytes().take(3).take_while(u8::is_ascii_digit).count();
+        for length in (1..=digits).rev() {
+            if let Ok(byte) = u8::from_str_radix(&self.rest[..length], 8) {
+                self.rest = &self.rest[length..];
+                return Some(byte.into());
+            }
+        }
+        let char = self.rest.chars().next()?;
+        self.rest = &self.rest[char.len_utf8()..];
+        Some(match char {
+            'a' => '\x07',
+            'b' => '\x08',
+            'f' => '\x0c',
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            'v' => '\x0b',
+            other => other,
+        })
     }
 
     fn module(&mut self) -> Result<LoginModule, JaasError> {
         const FLAG: &str = "`required` after the login module's class name";
-        const OPTION: &str = "name=\"value\", or a semicolon after the last option";
+        const OPTION: &str = "name=\"value\", or a semicolon after the last option (outside \
+                              quotes, / starts a comment)";
         let class = self.value("the class name of a login module")?;
         if !CONTROL_FLAGS.contains(&self.value(FLAG)?.to_lowercase().as_str()) {
             return Err(self.error(FLAG));
         }
         let mut options = BTreeMap::new();
-        while !self.take(';')? {
+        while !self.take(';') {
             let name = self.value(OPTION)?;
             self.require('=', OPTION)?;
             options.insert(name, self.value(OPTION)?);
@@ -279,5 +321,26 @@ mod tests {
             assert_eq!(file_in_jvm_options(&options.replace("FLAG", flag)), Some("/a"));
         }
         assert_eq!(file_in_jvm_options("-Xmx1g"), None);
+    }
+
+    /// Text that Kafka accepts has the same options here. `tools/tls-fixtures/record` wrote the data.
+    #[test]
+    fn options_are_those_that_kafka_reads() {
+        let (mut compared, mut different) = (0, Vec::new());
+        for line in include_str!("../../testdata/tls/jaas.jsonl").lines() {
+            let case: serde_json::Value = serde_json::from_str(line).unwrap();
+            let text = format!("M required {};", case["options"].as_str().unwrap());
+            let file = JaasFile::parse(&format!("KafkaServer {{ {text} }};"));
+            let in_file = file.map(|file| file.section("KafkaServer").unwrap()[0].clone());
+            for (form, read) in [("inline", LoginModule::parse(&text)), ("file", in_file)] {
+                let read = read.ok().map(|module| module.options);
+                let expected = serde_json::from_value(case[form].clone()).ok();
+                compared += usize::from(expected.is_some());
+                if expected.is_some() && read != expected {
+                    different.push(format!("{form} {text:?}: {read:?}, not {expected:?}"));
+                }
+            }
+        }
+        assert!(compared > 100 && different.is_empty(), "{compared} compared: {different:#?}");
     }
 }

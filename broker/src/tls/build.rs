@@ -7,7 +7,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use security::stores::pem;
-use security::trust::{Trust, certified_key};
+use security::trust::{Trust, certified_key, crypto_provider};
 
 use super::error::TlsError;
 use super::settings::{ClientAuth, KeyStore, TlsSettings};
@@ -122,7 +122,7 @@ fn check_names(
 }
 
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
-    let (mut provider, wanted) = (ring::default_provider(), &settings.cipher_suites);
+    let (mut provider, wanted) = (crypto_provider(), &settings.cipher_suites);
     if !wanted.is_empty() {
         let is_suite = |name: &str| name.starts_with("TLS_") || name.starts_with("SSL_");
         check_names(wanted, cipher_suite_names(), is_suite)?;

@@ -43,7 +43,8 @@ fn explain_certificate_error(reason: &CertificateError, text: String) -> String 
         }
         CertificateError::BadSignature => format!(
             "{text}: the issuer of the peer's certificate has the same name as a CA in \
-             ssl.truststore but a different key"
+             ssl.truststore but a different key, or its key is unsupported, such as RSA under \
+             2048 bits"
         ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             format!(
@@ -51,6 +52,7 @@ fn explain_certificate_error(reason: &CertificateError, text: String) -> String 
              subjectAltName, or set ssl.endpoint.identification.algorithm to an empty value"
             )
         }
+        CertificateError::Other(cause) => format!("invalid peer certificate: {cause}"),
         _ => text,
     }
 }

@@ -1,7 +1,9 @@
 //! The principal of a TLS client: its certificate's subject, mapped by
 //! `ssl.principal.mapping.rules`.
 
+mod classes;
+mod pattern;
 mod rules;
-mod subject;
+pub(crate) mod subject;
 
 pub use rules::PrincipalMapper;

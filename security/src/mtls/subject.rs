@@ -18,8 +18,8 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The subject of a DER certificate. Other fields are not parsed, since TLS has verified them.
-pub(super) fn of(certificate: &[u8]) -> Option<String> {
+/// The subject of a DER certificate. Other fields are not parsed.
+pub(crate) fn of(certificate: &[u8]) -> Option<String> {
     let signed = Vec::<AnyRef<'_>>::from_der(certificate).ok()?.first()?.to_der().ok()?;
     let fields = Vec::<AnyRef<'_>>::from_der(&signed).ok()?;
     // The optional version and the serial number precede the algorithm, issuer, validity and subject.

@@ -4,10 +4,14 @@ use bytes::Buf;
 use jks::{KeyStore, KeyStoreError, KeyStoreOptions};
 use pkcs8::der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
+use sha1::{Digest, Sha1};
 
+use super::password::utf_16;
 use super::{KeyEntry, StoreError};
 
 const PRIVATE_KEY_TAG: u32 = 1;
+/// The format hashes this between the password and the contents.
+const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
 
 /// The key entry with the first alias.
 pub(super) fn key_entry(
@@ -24,7 +28,7 @@ pub(super) fn key_entry(
     let encrypted = store.get_raw_private_key_entry(&alias).map_err(|_| damaged())?.private_key;
     EncryptedPrivateKeyInfo::from_der(&encrypted).map_err(|_| damaged())?;
     let entry = store
-        .get_private_key_entry(&alias, &latin1(key_password))
+        .get_private_key_entry(&alias, &utf_16(key_password))
         .map_err(|_| StoreError::wrong_key_password())?;
     let chain = entry.certificate_chain.into_iter().map(|certificate| certificate.content);
     Ok(Some(KeyEntry { key: entry.private_key, chain: chain.collect() }))
@@ -42,22 +46,27 @@ pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Vec<u8
 
 /// As in Java, the integrity check is skipped if there is no password.
 fn load(bytes: &[u8], password: Option<&str>) -> Result<KeyStore, StoreError> {
-    check_lengths(bytes).ok_or_else(damaged)?;
+    let (contents, digest) = bytes.split_at(contents_length(bytes).ok_or_else(damaged)?);
     let mut store = KeyStore::with_options(KeyStoreOptions {
         ordered_aliases: true,
         case_exact_aliases: true,
+        password_bytes: <[u8]>::to_vec,
         ..KeyStoreOptions::default()
     });
-    match store.load(bytes, &latin1(password.unwrap_or_default())) {
-        Ok(()) => Ok(store),
-        Err(KeyStoreError::InvalidDigest) if password.is_none() => Ok(store),
-        Err(KeyStoreError::InvalidDigest) => Err(StoreError::StorePassword),
-        Err(_) => Err(damaged()),
+    // The library's own integrity check cannot take a password beyond Latin-1.
+    if !matches!(store.load(bytes, &[]), Ok(()) | Err(KeyStoreError::InvalidDigest)) {
+        return Err(damaged());
+    }
+    let hash = |password| Sha1::digest([&utf_16(password), DIGEST_SALT, contents].concat());
+    match password.is_none_or(|password| digest.starts_with(&hash(password))) {
+        true => Ok(store),
+        false => Err(StoreError::StorePassword),
     }
 }
 
-/// Checks that every length and count fits in the file, because the library allocates them first.
-fn check_lengths(mut rest: &[u8]) -> Option<()> {
+/// The length of the file up to its digest. Checks that every length and count fits in the file,
+/// because the library allocates them first.
+fn contents_length(bytes: &[u8]) -> Option<usize> {
     fn skip(rest: &mut &[u8], length: usize) -> Option<()> {
         *rest = rest.get(length..)?;
         Some(())
@@ -70,7 +79,7 @@ fn check_lengths(mut rest: &[u8]) -> Option<()> {
         let length = rest.try_get_u32().ok()?;
         skip(rest, length as usize)
     }
-    let rest = &mut rest;
+    let rest = &mut &bytes[..];
     let (_magic, version) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
     for _ in 0..rest.try_get_u32().ok()? {
         let tag = rest.try_get_u32().ok()?;
@@ -88,12 +97,7 @@ fn check_lengths(mut rest: &[u8]) -> Option<()> {
             skip_bytes(rest)?;
         }
     }
-    Some(())
-}
-
-/// The library widens each byte to a UTF-16 unit, so it cannot represent characters beyond Latin-1.
-fn latin1(password: &str) -> Vec<u8> {
-    password.chars().map(|char| u8::try_from(char).unwrap_or(b'?')).collect()
+    Some(bytes.len() - rest.len())
 }
 
 fn damaged() -> StoreError {

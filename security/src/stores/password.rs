@@ -5,7 +5,7 @@ use cbc::cipher::{BlockCipher, BlockDecryptMut, KeyInit, KeyIvInit};
 use pkcs8::der::{Decode, Encode};
 use pkcs8::pkcs5::pbes2;
 use pkcs8::spki::AlgorithmIdentifierOwned;
-use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
+use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use sha1::Sha1;
 
@@ -71,13 +71,23 @@ impl Legacy<'_> {
         C: BlockCipher + BlockDecryptMut + KeyInit,
     {
         let (salt, rounds) = (self.parameters.salt.as_bytes(), self.parameters.iterations);
-        let derive =
-            |kind, bytes| derive_key_utf8::<Sha1>(self.password, salt, kind, rounds, bytes);
-        let key = derive(Pkcs12KeyType::EncryptionKey, key_bytes).ok()?;
-        let iv = derive(Pkcs12KeyType::Iv, IV_BYTES).ok()?;
+        let password = pkcs12_password(self.password);
+        let derive = |kind, bytes| derive_key::<Sha1>(&password, salt, kind, rounds, bytes);
+        let key = derive(Pkcs12KeyType::EncryptionKey, key_bytes);
+        let iv = derive(Pkcs12KeyType::Iv, IV_BYTES);
         let cipher = cbc::Decryptor::<C>::new_from_slices(&key, &iv).ok()?;
         cipher.decrypt_padded_vec_mut::<Pkcs7>(self.data).ok()
     }
+}
+
+/// A password as Java's `char`s, in big-endian order.
+pub(super) fn utf_16(password: &str) -> Vec<u8> {
+    password.encode_utf16().flat_map(u16::to_be_bytes).collect()
+}
+
+/// The form of a password from which PKCS12 derives keys.
+pub(super) fn pkcs12_password(password: &str) -> Vec<u8> {
+    utf_16(&format!("{password}\0"))
 }
 
 fn check_cost(kdf: &pbes2::Kdf<'_>) -> Result<(), StoreError> {

@@ -10,7 +10,7 @@ use pkcs8::der::oid::ObjectIdentifier;
 use pkcs8::der::oid::db::{rfc5911, rfc5912};
 use pkcs8::der::{self, AnyRef, Decode};
 use pkcs12::cert_type::CertBag;
-use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
+use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use pkcs12::mac_data::MacData;
 use pkcs12::pfx::Pfx;
 use pkcs12::safe_bag::SafeBag;
@@ -111,8 +111,9 @@ where
     D: Digest + FixedOutputReset + BlockSizeUser,
 {
     let (salt, bytes) = (mac.mac_salt.as_bytes(), <D as Digest>::output_size());
-    let key = derive_key_utf8::<D>(password, salt, Pkcs12KeyType::Mac, mac.iterations, bytes);
-    let hmac = <SimpleHmac<D> as Mac>::new_from_slice(&key.ok()?).ok()?;
+    let password = password::pkcs12_password(password);
+    let key = derive_key::<D>(&password, salt, Pkcs12KeyType::Mac, mac.iterations, bytes);
+    let hmac = <SimpleHmac<D> as Mac>::new_from_slice(&key).ok()?;
     Mac::chain_update(hmac, data).verify_slice(mac.mac.digest.as_bytes()).ok()
 }
 

@@ -106,3 +106,17 @@ fn damaged_stores_are_rejected_without_a_panic_or_a_large_allocation() {
     let error = password::check_iterations(i32::MAX.into()).unwrap_err();
     assert!(error.to_string().contains("the limit is"), "{error}");
 }
+
+#[test]
+fn passwords_may_have_any_character() {
+    let (store, key_password) = (Some("störe-€-🔑"), Some("këy-€-🔑"));
+    for (name, key_password) in
+        [("unicode.jks", key_password), ("unicode.p12", None), ("unicode-legacy.p12", None)]
+    {
+        let read = read_key_store(&path(name), store, key_password).expect(name);
+        assert_eq!(key(&read.key, None), key(&text("node.key"), None), "{name}");
+        assert!(read_trust_store(&path(name), store).is_ok(), "{name}");
+        let similar = read_trust_store(&path(name), Some("störe-?-?"));
+        assert_eq!(similar, Err(StoreError::StorePassword), "{name}");
+    }
+}

@@ -1,208 +1,211 @@
-//! Validates the certificates that rustls rejects for their form alone.
-//!
-//! This is the basic path validation of RFC 5280: signatures, validity periods, CA flags, path
-//! lengths and key usages. A path with name constraints or another critical extension is rejected,
-//! since it is not evaluated here.
+//! Finds a path from a peer's certificate to the trust store, and validates it (RFC 5280).
 
-use rustls::CertificateError;
-use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
-use rustls::server::ParsedCertificate;
-use x509_cert::der::oid::ObjectIdentifier;
-use x509_cert::der::oid::db::{rfc4519, rfc5280};
-use x509_cert::der::{AnyRef, Decode, Encode, Reader, SliceReader};
-use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
-use x509_cert::spki::AlgorithmIdentifierOwned;
-use x509_cert::{Certificate, TbsCertificate, Version};
+use std::cell::Cell;
 
-use super::Trust;
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use x509_cert::der::oid::db::rfc5280;
 
-/// Bounds the signature checks that a peer can cause.
-const MAX_INTERMEDIATES: usize = 8;
-const EVALUATED_EXTENSIONS: [ObjectIdentifier; 4] = [
-    rfc5280::ID_CE_BASIC_CONSTRAINTS,
-    rfc5280::ID_CE_EXT_KEY_USAGE,
-    rfc5280::ID_CE_KEY_USAGE,
-    rfc5280::ID_CE_SUBJECT_ALT_NAME,
-];
+use super::alt_names::GeneralName;
+use super::asn1::{INTEGER, Result};
+use super::certificate::{Certificate, Role};
+use super::name::Name;
+use super::{Trust, constraints, policy};
 
-/// A certificate of any version.
-pub(super) struct Parsed<'a> {
-    der: &'a [u8],
-    certificate: Certificate,
+/// Java's limit on the certificates that a peer presents.
+const MAX_CERTIFICATES: usize = 10;
+/// Java's limit on the intermediates of a path that was not presented in order.
+const MAX_UNORDERED_INTERMEDIATES: usize = 5;
+/// Bounds the work that a peer can cause with certificates that all issued each other.
+const MAX_SIGNATURE_CHECKS: usize = 32;
+
+/// The validation of one peer. A path starts with the leaf, and excludes the trust anchor.
+pub(super) struct Validation<'a> {
+    trust: &'a Trust,
+    now: UnixTime,
+    /// The DNS name that the leaf must cover, if any.
+    host: Option<String>,
+    signature_checks: Cell<usize>,
 }
 
-impl<'a> Parsed<'a> {
-    pub(super) fn new(der: &'a [u8]) -> Option<Self> {
-        Some(Parsed { der, certificate: Certificate::from_der(der).ok()? })
+impl<'a> Validation<'a> {
+    pub(super) fn new(trust: &'a Trust, now: UnixTime, host: Option<String>) -> Self {
+        Validation { trust, now, host, signature_checks: Cell::new(0) }
     }
 
-    /// Parses `der` if it is a version 1 certificate.
-    pub(super) fn version_1(der: &'a [u8]) -> Option<Self> {
-        Parsed::new(der).filter(Parsed::is_version_1)
-    }
-
-    pub(super) fn is_accepted_only_by_java(&self, trust: &Trust) -> bool {
-        self.is_version_1() || self.ca_constraints().is_some() || self.is_in(trust)
-    }
-
-    /// The `SubjectPublicKeyInfo`.
-    pub(super) fn public_key(&self) -> Option<Vec<u8>> {
-        self.fields().subject_public_key_info.to_der().ok()
-    }
-
-    /// Whether this certificate's key made `signature`.
-    pub(super) fn has_signed(
+    /// Checks that `leaf` is itself trusted, or that a trusted CA issued it for `role`.
+    pub(super) fn run(
         &self,
-        algorithm: &dyn SignatureVerificationAlgorithm,
-        message: &[u8],
-        signature: &[u8],
-    ) -> bool {
-        let info = &self.fields().subject_public_key_info;
-        let verifies = |key| algorithm.verify_signature(key, message, signature).is_ok();
-        is_algorithm(&info.algorithm, &algorithm.public_key_alg_id())
-            && info.subject_public_key.as_bytes().is_some_and(verifies)
-    }
-
-    /// Whether the certificate is valid for a host name or address (RFC 2818).
-    pub(super) fn covers(&self, name: &ServerName<'_>) -> bool {
-        let der = CertificateDer::from(self.der);
-        let by_rustls = ParsedCertificate::try_from(&der)
-            .and_then(|parsed| rustls::client::verify_server_name(&parsed, name));
-        if by_rustls.is_ok() {
-            return true;
+        leaf: &Certificate<'_>,
+        others: &[CertificateDer<'_>],
+        role: Role,
+    ) -> Result<()> {
+        if others.len() >= MAX_CERTIFICATES {
+            return Err(leaf.refusal(&format!("has a chain of more than {MAX_CERTIFICATES}")));
         }
-        let (ServerName::DnsName(host), Ok(alternatives)) =
-            (name, self.fields().get::<SubjectAltName>())
-        else {
-            return false;
-        };
-        let alternatives = alternatives.map(|(_, names)| names.0).unwrap_or_default();
-        if alternatives.iter().any(|name| matches!(name, GeneralName::DnsName(_))) {
-            return false;
+        let others: Vec<_> =
+            others.iter().map(|der| Certificate::parse(der)).collect::<Result<_>>()?;
+        if self.anchors(&leaf.subject).any(|anchor| anchor.der == leaf.der) {
+            return leaf.check_dates(self.now);
         }
-        // The last common name is the most specific.
-        let attributes = self.fields().subject.0.iter().flat_map(|part| part.0.iter());
-        let Some(common) = attributes.rev().find(|attribute| attribute.oid == rfc4519::CN) else {
-            return false;
-        };
-        let (common, host): (&[u8], &str) = (common.value.value(), host.as_ref());
-        match (common.strip_prefix(b"*."), host.split_once('.')) {
-            (Some(domain), Some((_, own))) => domain.eq_ignore_ascii_case(own.as_bytes()),
-            _ => common.eq_ignore_ascii_case(host.as_bytes()),
-        }
-    }
-
-    /// Checks that the certificate is trusted, or that a trusted one issued it for `purpose`.
-    pub(super) fn validate(
-        &self,
-        trust: &Trust,
-        intermediates: &[CertificateDer<'_>],
-        purpose: ObjectIdentifier,
-        now: UnixTime,
-    ) -> Result<(), CertificateError> {
-        self.check_dates(now)?;
-        if self.is_in(trust) {
-            return Ok(());
-        }
-        self.check_extensions(purpose)?;
-        let anchors: Vec<_> =
-            trust.certificates.iter().filter_map(|der| Parsed::new(der)).collect();
-        let offered = intermediates.iter().take(MAX_INTERMEDIATES);
-        let offered: Vec<_> = offered.filter_map(|der| Parsed::new(der)).collect();
-        let mut subject = self;
-        for below in 0..=offered.len() {
-            // Version 1 has no CA flag, so only the trust store can make such an issuer.
-            let is_anchor = |anchor: &Parsed<'_>| anchor.is_version_1() || anchor.may_issue(below);
-            let mut issuers = anchors.iter().filter(|anchor| subject.is_issued_by(anchor, trust));
-            if issuers.any(|anchor| is_anchor(anchor) && !anchor.has_name_constraints()) {
-                return Ok(());
+        if let Some(path) = self.ordered_path(leaf, &others) {
+            self.validate(&path)?;
+            for pair in path.windows(2).rev() {
+                self.check_signature(pair[0], pair[1])?;
             }
-            subject = offered
-                .iter()
-                .find(|issuer| issuer.may_issue(below) && subject.is_issued_by(issuer, trust))
-                .ok_or(CertificateError::UnknownIssuer)?;
-            subject.check_dates(now)?;
-            subject.check_extensions(purpose)?;
-        }
-        Err(CertificateError::UnknownIssuer)
-    }
-
-    fn fields(&self) -> &TbsCertificate {
-        &self.certificate.tbs_certificate
-    }
-
-    fn is_version_1(&self) -> bool {
-        self.fields().version == Version::V1 && self.fields().extensions.is_none()
-    }
-
-    fn is_in(&self, trust: &Trust) -> bool {
-        trust.certificates.iter().any(|trusted| trusted.as_ref() == self.der)
-    }
-
-    fn ca_constraints(&self) -> Option<BasicConstraints> {
-        let (_, constraints) = self.fields().get::<BasicConstraints>().ok()??;
-        constraints.ca.then_some(constraints)
-    }
-
-    fn has_name_constraints(&self) -> bool {
-        let mut extensions = self.fields().extensions.iter().flatten();
-        extensions.any(|extension| extension.extn_id == rfc5280::ID_CE_NAME_CONSTRAINTS)
-    }
-
-    /// Whether this is a CA that may have `below` intermediates under it.
-    fn may_issue(&self, below: usize) -> bool {
-        let allows_depth = |constraints: BasicConstraints| {
-            constraints.path_len_constraint.is_none_or(|limit| below <= usize::from(limit))
-        };
-        let usage = self.fields().get::<KeyUsage>();
-        self.ca_constraints().is_some_and(allows_depth)
-            && usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.key_cert_sign()))
-    }
-
-    fn is_issued_by(&self, issuer: &Parsed<'_>, trust: &Trust) -> bool {
-        // The signature covers the original bytes, which encoding the fields again may not give.
-        let signed = AnyRef::from_der(self.der)
-            .and_then(|outer| SliceReader::new(outer.value())?.tlv_bytes());
-        let (Ok(signed), Some(signature)) = (signed, self.certificate.signature.as_bytes()) else {
-            return false;
-        };
-        self.fields().issuer == issuer.fields().subject
-            && trust.algorithms().all.iter().any(|algorithm| {
-                is_algorithm(&self.fields().signature, &algorithm.signature_alg_id())
-                    && issuer.has_signed(*algorithm, signed, signature)
-            })
-    }
-
-    fn check_dates(&self, now: UnixTime) -> Result<(), CertificateError> {
-        let validity = &self.fields().validity;
-        if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
-            Err(CertificateError::NotValidYet)
-        } else if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
-            Err(CertificateError::Expired)
         } else {
-            Ok(())
+            self.search(&[leaf], &others)?;
         }
+        leaf.check_role(role)
     }
 
-    fn check_extensions(&self, purpose: ObjectIdentifier) -> Result<(), CertificateError> {
-        let extensions = self.fields().extensions.iter().flatten();
-        let mut critical = extensions.filter(|extension| extension.critical);
-        if self.has_name_constraints()
-            || critical.any(|extension| !EVALUATED_EXTENSIONS.contains(&extension.extn_id))
-        {
-            return Err(CertificateError::UnhandledCriticalExtension);
+    fn anchors(&self, subject: &Name) -> impl Iterator<Item = Certificate<'a>> {
+        let named = self.trust.anchors.iter().filter(move |anchor| anchor.subject == *subject);
+        named.filter_map(|anchor| Certificate::parse(&anchor.der).ok())
+    }
+
+    /// The presented chain up to the trust store, if it is in order. Java then tries no other path.
+    fn ordered_path<'c>(
+        &self,
+        leaf: &'c Certificate<'c>,
+        others: &'c [Certificate<'c>],
+    ) -> Option<Vec<&'c Certificate<'c>>> {
+        let (mut path, mut issuer) = (vec![leaf], &leaf.issuer);
+        for next in others {
+            if next.subject != *issuer {
+                return None;
+            }
+            if self.anchors(issuer).any(|anchor| anchor.public_key.der == next.public_key.der) {
+                break;
+            }
+            path.push(next);
+            issuer = &next.issuer;
         }
-        match self.fields().get::<ExtendedKeyUsage>() {
-            Ok(None) => Ok(()),
-            Ok(Some((_, usages))) if usages.0.contains(&purpose) => Ok(()),
-            _ => Err(CertificateError::InvalidPurpose),
+        self.anchors(issuer).next().map(|_| path)
+    }
+
+    /// Extends `path` with `others` until it is valid. The error is the last that has a cause.
+    fn search<'c>(
+        &self,
+        path: &[&'c Certificate<'c>],
+        others: &'c [Certificate<'c>],
+    ) -> Result<()> {
+        let Err(mut error) = self.validate(path) else { return Ok(()) };
+        let Some(top) = path.last().filter(|_| path.len() <= MAX_UNORDERED_INTERMEDIATES) else {
+            return Err(error);
+        };
+        for next in others {
+            if next.subject != top.issuer || path.iter().any(|used| used.der == next.der) {
+                continue;
+            }
+            let result = next
+                .check_may_issue()
+                .and_then(|()| self.check_signature(top, next))
+                .and_then(|()| self.search(&[path, &[next]].concat(), others));
+            match result {
+                Ok(()) => return Ok(()),
+                Err(UnknownIssuer) => {}
+                Err(cause) => error = cause,
+            }
+        }
+        Err(error)
+    }
+
+    /// Validates `path` below any anchor. The caller checks the signatures within the path.
+    fn validate(&self, path: &[&Certificate<'_>]) -> Result<()> {
+        let top = path.last().ok_or(UnknownIssuer)?;
+        let mut result = Err(UnknownIssuer);
+        for anchor in self.anchors(&top.issuer) {
+            result = result.or_else(|_| {
+                self.check_signature(top, &anchor)?;
+                self.validate_below(&anchor, top, path)
+            });
+        }
+        result
+    }
+
+    fn validate_below(
+        &self,
+        anchor: &Certificate<'_>,
+        top: &Certificate<'_>,
+        path: &[&Certificate<'_>],
+    ) -> Result<()> {
+        // Older versions have no CA flag, so being in the trust store has to do.
+        if anchor.is_version_3 {
+            anchor.check_may_issue()?;
+        }
+        if !top.identifies(anchor)? {
+            return Err(top.refusal("has the authority key identifier of another CA certificate"));
+        }
+        let (leaf, intermediates) = path.split_first().ok_or(UnknownIssuer)?;
+        let intermediates: Vec<_> = intermediates.iter().rev().copied().collect();
+        for certificate in path {
+            certificate.check_dates(self.now)?;
+            certificate.check_critical_extensions()?;
+        }
+        check_issuers(&intermediates)?;
+        for (depth, ca) in intermediates.iter().enumerate() {
+            if !ca.is_self_issued() {
+                check_names(anchor, &intermediates[..depth], ca, None)?;
+            }
+        }
+        check_names(anchor, &intermediates, leaf, self.host.as_deref())?;
+        policy::check(&intermediates, leaf)
+    }
+
+    fn check_signature(&self, subject: &Certificate<'_>, issuer: &Certificate<'_>) -> Result<()> {
+        self.signature_checks.set(self.signature_checks.get() + 1);
+        if self.signature_checks.get() > MAX_SIGNATURE_CHECKS {
+            return Err(
+                subject.refusal("has too many possible issuers; present its chain in order")
+            );
+        }
+        let all = self.trust.algorithms().all.iter();
+        let mut algorithms = all
+            .filter(|own| own.signature_alg_id().as_ref() == subject.signature_algorithm)
+            .peekable();
+        if algorithms.peek().is_none() {
+            return Err(subject.refusal(
+                "has an unsupported signature algorithm, such as one with SHA-1; reissue it with SHA-256",
+            ));
+        }
+        match algorithms.any(|own| issuer.has_signed(*own, subject.signed, subject.signature)) {
+            true => Ok(()),
+            false => Err(BadSignature),
         }
     }
 }
 
-/// Compares an identifier with one from rustls, which omits the enclosing sequence.
-fn is_algorithm(identifier: &AlgorithmIdentifierOwned, expected: &[u8]) -> bool {
-    let der = identifier.to_der().unwrap_or_default();
-    AnyRef::from_der(&der).is_ok_and(|sequence| sequence.value() == expected)
+/// Checks that each intermediate, from the top, is a CA that allows as many others below it.
+fn check_issuers(intermediates: &[&Certificate<'_>]) -> Result<()> {
+    for (depth, ca) in intermediates.iter().enumerate() {
+        // A root without extensions replaces its key by issuing a certificate to itself.
+        let is_new_root_key = depth == 0 && !ca.is_version_3 && ca.is_self_issued();
+        if !is_new_root_key {
+            ca.check_may_issue()?;
+        }
+        let below = intermediates[depth + 1..].iter().filter(|own| !own.is_self_issued()).count();
+        let limit = ca.field(rfc5280::ID_CE_BASIC_CONSTRAINTS, INTEGER)?;
+        if limit.is_some_and(|limit| below > limit.count()) {
+            return Err(ca.refusal("has more CAs below it than its path length allows"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the names of `certificate` against the constraints of the CAs above it.
+///
+/// Java ignores those of the anchor. They apply here, but not to a common name that is only a user's
+/// name. `host` counts as a name, because a wildcard would otherwise evade the constraints.
+fn check_names(
+    anchor: &Certificate<'_>,
+    intermediates: &[&Certificate<'_>],
+    certificate: &Certificate<'_>,
+    host: Option<&str>,
+) -> Result<()> {
+    let mut implied: Vec<_> =
+        host.map(|host| GeneralName::Dns(host.to_owned())).into_iter().collect();
+    constraints::check(anchor, certificate, &implied)?;
+    implied.extend(constraints::implied_names(certificate)?);
+    intermediates.iter().try_for_each(|ca| constraints::check(ca, certificate, &implied))
 }

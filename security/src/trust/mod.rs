@@ -1,34 +1,37 @@
 //! Verifies the certificates of TLS peers as Java does.
 //!
-//! rustls applies the rules of the public web. Its verdict stands unless the peer's certificate is
-//! of a kind that only Java accepts, which `chain.rs` then validates:
-//!
-//! - It is X.509 version 1, as from `openssl x509 -req` without extensions.
-//! - It is marked as a CA, as from `openssl req -x509`.
-//! - It is itself in the trust store.
-//! - It has no DNS `subjectAltName`, and its common name is the host name.
+//! rustls's own verifier applies the rules of the public web, which differ from Java's both ways:
+//! it lets any trusted certificate issue others and ignores key usages and policies, but rejects
+//! old versions, directory name constraints and host names in the common name. So `chain.rs`
+//! validates every path, and `tests/kafka` compares its verdicts with Kafka's.
 
+mod alt_names;
+mod asn1;
+mod certificate;
 mod chain;
+mod constraints;
+mod name;
+mod policy;
+mod provider;
 
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    verify_tls13_signature_with_raw_key,
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, InconsistentKeys,
-    RootCertStore, SignatureScheme,
+    SignatureScheme,
 };
-use x509_cert::der::oid::db::rfc5280::{ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
 
-use self::chain::Parsed;
+use self::certificate::{Certificate, Role};
+use self::chain::Validation;
+use self::name::Name;
+pub use self::provider::crypto_provider;
 
 /// Pairs a certificate chain of any X.509 version with its private key.
 ///
@@ -41,10 +44,9 @@ pub fn certified_key(
 ) -> Result<Arc<SingleCertAndKey>, Error> {
     let key = provider.key_provider.load_private_key(key)?;
     let certified = CertifiedKey::new(chain, key);
-    match Parsed::version_1(certified.end_entity_cert()?) {
-        Some(own) if own.public_key().as_deref() == certified.key.public_key().as_deref() => {}
-        Some(_) => return Err(InconsistentKeys::KeyMismatch.into()),
-        None => certified.keys_match()?,
+    let own = Certificate::parse(certified.end_entity_cert()?)?.public_key.der;
+    if certified.key.public_key().as_deref() != Some(own) {
+        return Err(InconsistentKeys::KeyMismatch.into());
     }
     Ok(Arc::new(certified.into()))
 }
@@ -52,13 +54,18 @@ pub fn certified_key(
 /// The certificates of a trust store.
 #[derive(Debug)]
 pub struct Trust {
-    certificates: Vec<CertificateDer<'static>>,
-    roots: Arc<RootCertStore>,
+    anchors: Vec<Anchor>,
     provider: Arc<CryptoProvider>,
 }
 
+#[derive(Debug)]
+struct Anchor {
+    der: CertificateDer<'static>,
+    subject: Name,
+}
+
 impl Trust {
-    /// Trusts `certificates` and those that they issued.
+    /// Trusts `certificates`, and those that the CAs among them issued.
     ///
     /// # Errors
     /// A certificate is malformed.
@@ -66,11 +73,11 @@ impl Trust {
         certificates: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Trust, Error> {
-        let mut roots = RootCertStore::empty();
-        for certificate in &certificates {
-            roots.add(certificate.clone())?;
+        let mut anchors = Vec::new();
+        for der in certificates {
+            anchors.push(Anchor { subject: Certificate::parse(&der)?.subject, der });
         }
-        Ok(Trust { certificates, roots: Arc::new(roots), provider })
+        Ok(Trust { anchors, provider })
     }
 
     /// A verifier of servers, which also checks their host names if `checks_names` is set.
@@ -78,10 +85,8 @@ impl Trust {
     /// # Errors
     /// There are no trusted certificates.
     pub fn servers(self, checks_names: bool) -> Result<Arc<dyn ServerCertVerifier>, Error> {
-        let (roots, provider) = (self.roots.clone(), self.provider.clone());
-        let strict = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
-        let strict = strict.map_err(|error| Error::General(error.to_string()))?;
-        Ok(Arc::new(ServerVerifier { trust: self, strict, checks_names }))
+        self.check_not_empty()?;
+        Ok(Arc::new(ServerVerifier { trust: self, checks_names }))
     }
 
     /// A verifier of clients, which need not have a certificate unless `is_required` is set.
@@ -89,10 +94,19 @@ impl Trust {
     /// # Errors
     /// There are no trusted certificates.
     pub fn clients(self, is_required: bool) -> Result<Arc<dyn ClientCertVerifier>, Error> {
-        let (roots, provider) = (self.roots.clone(), self.provider.clone());
-        let strict = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-        let strict = strict.map_err(|error| Error::General(error.to_string()))?;
-        Ok(Arc::new(ClientVerifier { trust: self, strict, is_required }))
+        self.check_not_empty()?;
+        let mut subjects = Vec::new();
+        for anchor in &self.anchors {
+            subjects.push(Certificate::parse(&anchor.der)?.subject_der.to_vec().into());
+        }
+        Ok(Arc::new(ClientVerifier { trust: self, subjects, is_required }))
+    }
+
+    fn check_not_empty(&self) -> Result<(), Error> {
+        match self.anchors.is_empty() {
+            true => Err(Error::General("there are no trusted certificates".to_owned())),
+            false => Ok(()),
+        }
     }
 
     fn algorithms(&self) -> &WebPkiSupportedAlgorithms {
@@ -105,12 +119,10 @@ impl Trust {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(old) = Parsed::version_1(certificate) else {
-            return verify_tls12_signature(message, certificate, signed, self.algorithms());
-        };
+        let signer = Certificate::parse(certificate)?;
         let schemes = self.algorithms().mapping.iter();
         let mut candidates = schemes.filter(|own| own.0 == signed.scheme).flat_map(|own| own.1);
-        if candidates.any(|algorithm| old.has_signed(*algorithm, message, signed.signature())) {
+        if candidates.any(|algorithm| signer.has_signed(*algorithm, message, signed.signature())) {
             Ok(HandshakeSignatureValid::assertion())
         } else {
             Err(CertificateError::BadSignature.into())
@@ -123,19 +135,14 @@ impl Trust {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match Parsed::version_1(certificate).and_then(|old| old.public_key()) {
-            Some(key) => {
-                verify_tls13_signature_with_raw_key(message, &key.into(), signed, self.algorithms())
-            }
-            None => verify_tls13_signature(message, certificate, signed, self.algorithms()),
-        }
+        let key = Certificate::parse(certificate)?.public_key.der.into();
+        verify_tls13_signature_with_raw_key(message, &key, signed, self.algorithms())
     }
 }
 
 #[derive(Debug)]
 struct ServerVerifier {
     trust: Trust,
-    strict: Arc<WebPkiServerVerifier>,
     checks_names: bool,
 }
 
@@ -145,33 +152,14 @@ impl ServerCertVerifier for ServerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let strict = &self.strict;
-        let Err(error) =
-            strict.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
-        else {
-            return Ok(ServerCertVerified::assertion());
-        };
-        // rustls checks the name last, so every other check has passed.
-        let is_about_name = matches!(
-            error,
-            Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }
-            )
-        );
-        if is_about_name && !self.checks_names {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let is_candidate = |leaf: &Parsed<'_>| match is_about_name {
-            true => leaf.covers(name),
-            false => leaf.is_accepted_only_by_java(&self.trust),
-        };
-        let leaf = Parsed::new(end_entity).filter(is_candidate).ok_or(error)?;
-        leaf.validate(&self.trust, intermediates, ID_KP_SERVER_AUTH, now)?;
-        if self.checks_names && !leaf.covers(name) {
-            return Err(CertificateError::NotValidForName.into());
+        let leaf = Certificate::parse(end_entity)?;
+        let host = alt_names::dns_name(name).filter(|_| self.checks_names);
+        Validation::new(&self.trust, now, host).run(&leaf, intermediates, Role::Server)?;
+        if self.checks_names {
+            alt_names::check_host(&leaf, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -195,14 +183,14 @@ impl ServerCertVerifier for ServerVerifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.strict.supported_verify_schemes()
+        self.trust.algorithms().supported_schemes()
     }
 }
 
 #[derive(Debug)]
 struct ClientVerifier {
     trust: Trust,
-    strict: Arc<dyn ClientCertVerifier>,
+    subjects: Vec<DistinguishedName>,
     is_required: bool,
 }
 
@@ -212,7 +200,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.strict.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -221,12 +209,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if let Err(error) = self.strict.verify_client_cert(end_entity, intermediates, now) {
-            let leaf = Parsed::new(end_entity);
-            let leaf =
-                leaf.filter(|leaf| leaf.is_accepted_only_by_java(&self.trust)).ok_or(error)?;
-            leaf.validate(&self.trust, intermediates, ID_KP_CLIENT_AUTH, now)?;
-        }
+        let leaf = Certificate::parse(end_entity)?;
+        Validation::new(&self.trust, now, None).run(&leaf, intermediates, Role::Client)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -249,7 +233,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.strict.supported_verify_schemes()
+        self.trust.algorithms().supported_schemes()
     }
 }
 

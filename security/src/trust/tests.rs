@@ -19,7 +19,7 @@ fn certificates(names: &str) -> Vec<CertificateDer<'static>> {
 }
 
 fn trust(names: &str) -> Trust {
-    Trust::new(certificates(names), Arc::new(rustls::crypto::ring::default_provider())).unwrap()
+    Trust::new(certificates(names), Arc::new(crypto_provider())).unwrap()
 }
 
 fn time(years: u64) -> UnixTime {
@@ -83,20 +83,20 @@ fn the_common_name_does_not_count_beside_a_dns_name() {
 }
 
 #[test]
-fn only_an_unconstrained_ca_can_issue() {
+fn only_a_ca_can_issue_and_only_within_its_constraints() {
     for (chain, trusted) in [
         ("v1-below-intermediate", "ca"),
         ("v1-below-node node", "ca"),
         ("v1-below-node", "node"),
         ("v1-below-v1 v1", "ca"),
         ("v1-below-constrained constrained", "ca"),
-        ("v1-below-constrained", "constrained"),
         ("v1-too-deep too-deep intermediate", "ca"),
         ("self-signed self-signed", "ca"),
     ] {
         assert!(client(&certificates(chain), trusted).is_err(), "{chain}");
         assert!(server(chain, trusted, None).is_err(), "{chain}");
     }
+    assert!(server("v1-below-constrained", "constrained", Some("localhost")).is_err());
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn a_changed_certificate_is_rejected() {
 
 /// Runs a handshake in memory with a server that presents `v1.crt` and signs with `key`.
 fn handshake(key: &str, version: &'static rustls::SupportedProtocolVersion) -> Result<(), Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     let key = provider.key_provider.load_private_key(pem::private_key(key, None).unwrap())?;
     let identity = SingleCertAndKey::from(CertifiedKey::new(certificates("v1"), key));
     let server = rustls::ServerConfig::builder_with_provider(provider.clone())
@@ -150,4 +150,43 @@ fn a_version_1_certificate_is_useless_without_its_key() {
         let other = handshake(include_str!("../../../testdata/tls/common-name.key"), version);
         assert_eq!(other, Err(CertificateError::BadSignature.into()));
     }
+}
+
+#[test]
+fn both_ends_of_the_validity_period_are_inclusive() {
+    use x509_cert::der::Decode;
+    let chain = certificates("v1");
+    let validity = x509_cert::Certificate::from_der(&chain[0]).unwrap().tbs_certificate.validity;
+    let [first, last] = [validity.not_before, validity.not_after].map(|end| end.to_unix_duration());
+    let (verifier, second) = (trust("ca").clients(true).unwrap(), Duration::from_secs(1));
+    let at = |now| verifier.verify_client_cert(&chain[0], &[], UnixTime::since_unix_epoch(now));
+    assert!(at(first).is_ok() && at(last).is_ok());
+    assert_eq!(at(first - second).err(), Some(CertificateError::NotValidYet.into()));
+    assert_eq!(at(last + second).err(), Some(CertificateError::Expired.into()));
+}
+
+#[test]
+fn damaged_certificates_are_rejected_without_a_panic() {
+    let (der, verifier) = (certificates("node").remove(0), trust("ca").clients(true).unwrap());
+    let verify = |der: &[u8]| verifier.verify_client_cert(&der.into(), &[], time(DURING));
+    assert!(verify(&der).is_ok() && verify(&[&der[..], &[0]].concat()).is_err());
+    for at in 0..der.len() {
+        let mut changed = der.to_vec();
+        changed[at] ^= 0x01;
+        assert!(verify(&der[..at]).is_err() && verify(&changed).is_err(), "{at}");
+    }
+}
+
+#[test]
+fn the_certificate_request_lists_the_trusted_subjects() {
+    for is_required in [false, true] {
+        let verifier = trust("ca").clients(is_required).unwrap();
+        assert_eq!(verifier.client_auth_mandatory(), is_required);
+        let [subject] = verifier.root_hint_subjects() else { panic!("one subject") };
+        let subject: x509_cert::name::Name =
+            x509_cert::der::Decode::from_der(subject.as_ref()).unwrap();
+        assert_eq!(subject.to_string(), "CN=ca");
+    }
+    let empty = || Trust::new(Vec::new(), Arc::new(crypto_provider())).unwrap();
+    assert!(empty().clients(true).is_err() && empty().servers(true).is_err());
 }
