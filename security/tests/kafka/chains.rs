@@ -24,6 +24,9 @@ const STRICTER: &[&str] = &[
     "root: malformed key usage",
     "intermediate: malformed key usage",
     "leaf: malformed key usage",
+    "leaf: version 4",
+    "trusted leaf: version 4",
+    "permitted ip:10.0.0.0/255.0.0.0 for ip:a00::1",
     "root permits example.com for dns:other.org",
     "wildcard common name below constraints as a.other.org",
     "500 names below 500 subtrees",
@@ -43,6 +46,8 @@ const STRICTER: &[&str] = &[
 const LAXER: &[&str] = &[
     "root: malformed date",
     "root: short date",
+    "trusted leaf: critical malformed key usage",
+    "excluded ip:10.0.0.0/255.0.0.0 for ip:a00::1",
     "excluded ip:fd00::/ff00:: for ip:253.0.0.1",
     "host kafka_1 for dns:kafka_1",
 ];
