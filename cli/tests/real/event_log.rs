@@ -45,3 +45,21 @@ fn stopping_a_broker_that_leads_nothing_is_not_logged_as_a_timeout() {
         assert!(line.contains("(C03"), "{line}");
     }
 }
+
+#[test]
+fn a_follower_warns_once_with_the_address_of_a_leader_that_it_cannot_reach() {
+    let _permit = permit::shared();
+    let builder = cluster().set("broker.session.timeout.ms", 600_000);
+    let mut cluster = builder.set("replica.fetch.backoff.ms", 10).start().expect("a cluster");
+    cluster.create_topic("orders", &[&[1, 2]], &[]).expect("a topic");
+    cluster.kill(1).expect("node 1 is killed");
+    let warnings = || -> Vec<String> {
+        let is_match = |line: &&str| line.contains("WARN") && line.contains("reach the leader");
+        cluster.output(2).lines().filter(is_match).map(str::to_owned).collect()
+    };
+    let warning = retry("a warning", || warnings().pop().with_context(|| cluster.output(2)));
+    assert!(warning.contains("leader=1 address=127.0.0.1:"), "{warning}");
+    // Dozens of retries fit in this pause.
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    assert!(warnings().len() <= 2, "{:?}", warnings());
+}
