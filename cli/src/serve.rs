@@ -87,7 +87,13 @@ async fn serve(
     let (id, is_broker) = (config.node_id, config.roles.broker);
     let own = config.listeners.broker.iter().chain(&config.listeners.controller);
     let listeners = own.map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let mut node = Node::start(config, NodeOptions::new(cluster_id)).await?;
+    // Starting can wait for the controllers, but only before it opens any log.
+    let mut node = tokio::select! {
+        biased;
+        node = Node::start(config, NodeOptions::new(cluster_id)) => node?,
+        () = &mut end_of_stdin => return Ok(()),
+        () = &mut shutdown => return Ok(()),
+    };
     tracing::info!(%id, %listeners, version = env!("CARGO_PKG_VERSION"), "node started");
     let serving = arguments.container.then(|| node.serving());
     let announce = async move {

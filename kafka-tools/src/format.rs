@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::{BrokerConfig, merge};
-use broker::host::{INITIAL_VOTERS_FILE, reject_kafka_data, write_bootstrap_credentials};
+use broker::host::{INITIAL_VOTERS_FILE, stored_cluster_id, write_bootstrap_credentials};
 use clap::{ArgGroup, Args, Subcommand};
 use protocol::Uuid;
 use storage::checkpoint::{META_PROPERTIES, read_meta_properties};
@@ -112,7 +112,8 @@ fn format(options: &FormatOptions, out: &mut dyn Write) -> Result<()> {
     let config = read_config(&options.config)?;
     let (voters, voter_directory_id) = initial_voters(options, &config)?;
     let mut dirs = directories(&config);
-    reject_kafka_data(&dirs)?;
+    // This rejects Kafka's data by the node's own rule, which depends on its roles.
+    stored_cluster_id(&config)?;
     for dir in dirs.clone() {
         let Some(meta) = read_meta_properties(&RealDisk, &dir)? else { continue };
         let path = dir.display();

@@ -37,11 +37,11 @@ impl LockedDirs {
 }
 
 /// Locks the directories, verifies that they belong to this node and formats the empty ones, before
-/// any data is written. The metadata directory must be usable; the others may be offline.
+/// any data is written. The metadata directory must be usable; the others may be offline. They must
+/// have passed [`kafka_data::verify`].
 pub(super) fn lock_dirs(config: &BrokerConfig, cluster_id: &str) -> Result<LockedDirs, StartError> {
     let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     let metadata = &config.log.metadata_dir;
-    kafka_data::reject_in(config)?;
     let (disk, write_hook) = open_disk(config)?;
     let logs = open_dirs(&disk, &config.log.dirs, &identity, new_uuid);
     let mut logs = logs.map_err(StartupError::from)?;

@@ -43,7 +43,8 @@ pub struct Node {
 
 impl Node {
     /// Starts the node. On return its ports are bound; the broker serves requests once it has
-    /// registered and caught up with the metadata.
+    /// registered and caught up with the metadata. If Kafka's tool formatted a broker-only node's
+    /// directory and it has logs, this waits for the controllers to confirm that they are ours.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running after an error.
@@ -123,6 +124,7 @@ impl Node {
             if let Some(task) = &agent_task {
                 options.trace = task.trace_sink(options.trace);
             }
+            super::kafka_data::verify(&config, &options.cluster_id, &security).await?;
             let dirs = run_blocking(|| lock_dirs(&config, &options.cluster_id))?;
             let controller = if config.roles.controller {
                 let options = observability.with_trace_sinks(TraceRole::Controller, &options);
