@@ -1,17 +1,21 @@
-//! Checks the released command line, HTTP routes, JSON keys, metric names and scenario names.
+//! Checks the released command line, HTTP routes, JSON keys, metric names, and scenario and
+//! lesson names.
 
 use std::collections::BTreeSet;
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 
-use anyhow::ensure;
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::{BINARY, Upgraded, fixture, highwater, retry};
+use crate::{
+    BINARY, KillOnDrop, RELEASE_0017139, RELEASE_C7D1598, RELEASES, Upgraded, highwater, lines,
+    retry,
+};
 
-fn released(name: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(fixture(name)).unwrap();
-    assert!(!text.trim().is_empty(), "{name} is empty");
-    text.lines().map(str::to_owned).collect()
+/// The distinct lines of all releases.
+fn released(name: &str) -> BTreeSet<String> {
+    RELEASES.iter().flat_map(|release| lines(release, name)).collect()
 }
 
 /// Whether the argument parser knows every word. Nothing runs: parsing stops at `--help`, or at a
@@ -20,13 +24,16 @@ fn is_known(line: &str) -> bool {
     let words = line.trim_end_matches(" VALUE").split(' ');
     let output = Command::new(BINARY).args(words).arg("--help").output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
-    let lacks_value = error.contains("a value is required") || error.contains("invalid value");
+    // A flag that accepts hyphens takes `--help` as its value, and parsing stops for another reason.
+    let causes = ["a value is required", "invalid value", "required arguments were not provided"];
+    let lacks_value = causes.iter().any(|cause| error.contains(cause));
     output.status.success() || (line.ends_with(" VALUE") && lacks_value)
 }
 
 #[test]
 fn released_commands_and_flags_exist() {
     assert!(!is_known("up --no-such-flag VALUE") && !is_known("fault no-such-command"));
+    assert!(!is_known("topics --no-such-flag VALUE"));
     let mut missing = released("flags.txt");
     missing.retain(|line| !is_known(line));
     assert!(missing.is_empty(), "{missing:?}");
@@ -35,10 +42,20 @@ fn released_commands_and_flags_exist() {
 #[test]
 fn released_scenarios_exist() {
     let list = highwater(&["scenario", "list"]);
-    let names: Vec<_> = list.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    // The first column has the id, and the third the name.
+    let names: Vec<_> =
+        list.lines().flat_map(|line| line.split_whitespace().step_by(2).take(2)).collect();
     let mut missing = released("scenarios.txt");
     missing.retain(|name| !names.contains(&name.as_str()));
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn released_lessons_keep_their_names_and_numbers() {
+    for (number, name) in (1..).zip(lines(RELEASE_C7D1598, "lessons.txt")) {
+        let show = |name: &str| highwater(&["lesson", "show", name]);
+        assert_eq!(show(&number.to_string()), show(&name), "{name}");
+    }
 }
 
 /// Sends `route`, such as `GET /cluster`, and returns the status and the body.
@@ -54,7 +71,7 @@ fn request(address: &str, route: &str, body: &str) -> (u16, String) {
 
 #[test]
 fn released_routes_exist() {
-    let cluster = Upgraded::start("clean-stop.tar.gz", true);
+    let cluster = Upgraded::start(RELEASE_0017139, "clean-stop.tar.gz", true);
     let send = |route: &str, body: &str| request(&cluster.control, route, body);
     assert_eq!(send("POST /faults/no-such-route", "{").0, 404);
     for mut route in released("routes.txt") {
@@ -70,26 +87,39 @@ fn released_routes_exist() {
     }
 }
 
+/// The path of every key. The elements of an array share their paths.
 fn key_paths(value: &Value, path: &str) -> BTreeSet<String> {
-    match value {
+    let mut paths = match value {
         Value::Array(items) => items.iter().flat_map(|item| key_paths(item, path)).collect(),
         Value::Object(map) => {
             map.iter().flat_map(|(key, item)| key_paths(item, &format!("{path}.{key}"))).collect()
         }
-        _ => BTreeSet::from([path.to_owned()]),
-    }
+        _ => BTreeSet::new(),
+    };
+    paths.insert(path.to_owned());
+    paths
+}
+
+fn ensure_keys(released: &Value, current: &str) -> Result<()> {
+    let missing = &key_paths(released, "") - &key_paths(&serde_json::from_str(current)?, "");
+    ensure!(missing.is_empty(), "missing JSON keys: {missing:?}");
+    Ok(())
+}
+
+fn json(lines: &[String]) -> Value {
+    serde_json::from_str(&lines.concat()).unwrap()
 }
 
 #[test]
 fn released_json_keys_and_metrics_exist() {
-    let cluster = Upgraded::start("clean-stop.tar.gz", true);
-    let keys = |text: &str| key_paths(&serde_json::from_str(text).unwrap(), "");
+    let cluster = Upgraded::start(RELEASE_0017139, "clean-stop.tar.gz", true);
+    let first = json(&lines(RELEASE_0017139, "cluster.json"));
     retry(|| {
-        let current = keys(&request(&cluster.control, "GET /cluster", "").1);
-        let missing = &keys(&released("cluster.json").concat()) - &current;
-        ensure!(missing.is_empty(), "missing JSON keys: {missing:?}");
+        ensure_keys(&first, &request(&cluster.control, "GET /cluster", "").1)?;
 
-        let (_, page) = request(&cluster.metrics, "GET /metrics", "");
+        // Only a node that leads a partition has the metrics of followers.
+        let pages = cluster.metrics.each_ref().map(|node| request(node, "GET /metrics", "").1);
+        let page = pages.concat();
         let mut missing = released("metrics.txt");
         missing.retain(|family| !page.contains(&format!("# TYPE {family}\n")));
         // Process metrics come from /proc.
@@ -97,4 +127,48 @@ fn released_json_keys_and_metrics_exist() {
         ensure!(missing.is_empty(), "missing metrics: {missing:?}");
         Ok(())
     });
+}
+
+#[test]
+fn control_api_responses_keep_their_keys() {
+    let cluster = Upgraded::start(RELEASE_C7D1598, "clean-stop.tar.gz", true);
+    for line in lines(RELEASE_C7D1598, "responses.jsonl") {
+        let exchange = json(&[line]);
+        let route = exchange["route"].as_str().unwrap();
+        let check = |body: &str| {
+            let (status, response) = request(&cluster.control, route, body);
+            ensure!((200..300).contains(&status), "{route}: {response}");
+            ensure_keys(&exchange["response"], &response).context(route.to_owned())
+        };
+        match &exchange["body"] {
+            Value::Null => retry(|| check("")),
+            body => check(&body.to_string()).unwrap(),
+        }
+    }
+}
+
+#[test]
+fn json_ready_line_keeps_its_keys() {
+    let mut command = Command::new(BINARY);
+    let metrics = format!("--metrics-port={}", testkit::real::free_port_range(1).unwrap());
+    command.args(["up", "--quiet", "--json", "--brokers=1", "--port=0", "--control=0", &metrics]);
+    let data = tempfile::tempdir().unwrap();
+    command.arg("--data").arg(data.path()).stdout(Stdio::piped());
+    let mut up = KillOnDrop(command.spawn().unwrap());
+    let ready = BufReader::new(up.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
+    ensure_keys(&json(&lines(RELEASE_C7D1598, "ready.json")), &ready).unwrap();
+}
+
+#[test]
+fn traces_and_histories_keep_their_keys() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    highwater(&["scenario", "run", "X01", "--trace", path]);
+    let trace = std::fs::read_to_string(path).unwrap();
+    let history = highwater(&["trace", path, "--to", "history"]);
+    for (name, current) in [("trace.jsonl", trace), ("history.jsonl", history)] {
+        let released = released(name).into_iter().map(|line| json(&[line])).collect();
+        let current = format!("[{}]", current.lines().collect::<Vec<_>>().join(","));
+        ensure_keys(&released, &current).context(name).unwrap();
+    }
 }

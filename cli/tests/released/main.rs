@@ -1,26 +1,50 @@
-//! Compatibility with the released version: its stored data opens whole, and its flags, routes,
-//! JSON keys, metric names and scenario names still exist.
+//! Compatibility with the released versions: their stored data opens whole, their flags, routes,
+//! JSON keys and names still exist, and their test APIs behave the same.
 //!
-//! The released binary wrote the fixtures in `testdata/released`. The Rust API is pinned by
-//! `tools/released-api`.
+//! The released binaries wrote the fixtures in `testdata/released`. The signatures of the Rust API
+//! are pinned by `tools/released-api`.
 
+mod files;
+mod heal;
 mod interface;
+mod kafka_formatted;
+mod secured;
 mod stored_data;
+mod test_api;
 
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use tempfile::TempDir;
-use testkit::real::free_row;
+use tempfile::{NamedTempFile, TempDir};
+use testkit::real::free_port_range;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/released").join(name)
+/// The directories of the releases in `testdata/released`.
+const RELEASES: [&str; 2] = [RELEASE_0017139, RELEASE_C7D1598];
+const RELEASE_0017139: &str = ".";
+const RELEASE_C7D1598: &str = "c7d1598";
+
+fn fixture(release: &str, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/released").join(release).join(name)
+}
+
+fn lines(release: &str, name: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(fixture(release, name)).unwrap();
+    assert!(!text.trim().is_empty(), "{release}/{name} is empty");
+    text.lines().map(str::to_owned).collect()
+}
+
+fn unpack(release: &str, archive: &str) -> TempDir {
+    let data = tempfile::tempdir().unwrap();
+    let file = File::open(fixture(release, archive)).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(data.path()).unwrap();
+    data
 }
 
 /// Runs the binary, which must succeed, and returns its standard output.
@@ -44,21 +68,20 @@ fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> T {
 
 /// `highwater up`, running on a copy of a released data directory.
 struct Upgraded {
-    child: Child,
+    child: KillOnDrop,
     brokers: [String; 3],
     control: String,
-    metrics: String,
+    metrics: [String; 3],
     _data: TempDir,
 }
 
 impl Upgraded {
-    fn start(archive: &str, with_control: bool) -> Self {
-        let data = tempfile::tempdir().unwrap();
-        let file = std::fs::File::open(fixture(archive)).unwrap();
-        tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(data.path()).unwrap();
-        let port = free_row(13).unwrap();
+    fn start(release: &str, archive: &str, with_control: bool) -> Self {
+        let data = unpack(release, archive);
+        let port = free_port_range(13).unwrap();
         let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
-        let (brokers, control, metrics) = ([0, 2, 4].map(address), address(9), address(10));
+        let (brokers, metrics) = ([0, 2, 4].map(address), [10, 11, 12].map(address));
+        let control = address(9);
         let child = Command::new(BINARY)
             .args(["up", "--quiet", "--data"])
             .arg(data.path())
@@ -70,17 +93,46 @@ impl Upgraded {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut cluster = Self { child, brokers, control, metrics, _data: data };
-        let stdout = BufReader::new(cluster.child.stdout.as_mut().unwrap());
+        let mut cluster = Self { child: KillOnDrop(child), brokers, control, metrics, _data: data };
+        let stdout = BufReader::new(cluster.child.0.stdout.as_mut().unwrap());
         let ready = stdout.lines().map(Result::unwrap).find(|line| line.starts_with("ready"));
         assert_eq!(ready, Some(format!("ready bootstrap={}", cluster.brokers.join(","))));
         cluster
     }
 }
 
-impl Drop for Upgraded {
+/// `highwater serve`, running on an unpacked archive.
+struct Served {
+    child: KillOnDrop,
+    log: NamedTempFile,
+}
+
+impl Served {
+    /// The voter listens on `controller_port`.
+    fn start(data: &Path, properties: &str, controller_port: u16, settings: &[String]) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        let child = Command::new(BINARY)
+            .current_dir(data)
+            .env_remove("CLUSTER_ID")
+            .args(["serve", properties])
+            .arg(format!("--set=controller.quorum.voters=1@127.0.0.1:{controller_port}"))
+            .args(settings.iter().map(|setting| format!("--set={setting}")))
+            .stderr(log.reopen().unwrap())
+            .spawn()
+            .unwrap();
+        Self { child: KillOnDrop(child), log }
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap()
+    }
+}
+
+struct KillOnDrop(Child);
+
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }

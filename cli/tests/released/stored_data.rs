@@ -6,7 +6,7 @@ use protocol::messages::{DescribeConfigsRequest, ListGroupsRequest, ListTransact
 use testkit::client::{Client, batch_of, fetch_request};
 use testkit::group::GroupClient;
 
-use crate::{TIMEOUT, Upgraded, fixture, highwater, retry};
+use crate::{RELEASES, TIMEOUT, Upgraded, fixture, highwater, retry};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
@@ -97,34 +97,41 @@ impl Upgraded {
 
 #[test]
 fn data_from_a_clean_stop_opens_whole() {
-    let cluster = Upgraded::start("clean-stop.tar.gz", false);
-    cluster.assert_orders(10);
-    cluster.assert_configs();
-    cluster.assert_group("classic", 3);
-    cluster.assert_group("consumer", 7);
-    cluster.assert_transactions(&[("committed", "CompleteCommit"), ("aborted", "CompleteAbort")]);
+    for release in RELEASES {
+        let cluster = Upgraded::start(release, "clean-stop.tar.gz", false);
+        cluster.assert_orders(10);
+        cluster.assert_configs();
+        cluster.assert_group("classic", 3);
+        cluster.assert_group("consumer", 7);
+        cluster
+            .assert_transactions(&[("committed", "CompleteCommit"), ("aborted", "CompleteAbort")]);
+    }
 }
 
 #[test]
 fn data_from_a_crash_opens_whole() {
-    let cluster = Upgraded::start("crash.tar.gz", false);
-    cluster.assert_orders(20);
-    cluster.assert_configs();
-    cluster.assert_group("classic", 15);
-    cluster.assert_group("consumer", 7);
-    cluster.assert_transactions(&[
-        ("committed", "CompleteCommit"),
-        ("aborted", "CompleteAbort"),
-        ("open", "Ongoing"),
-    ]);
+    for release in RELEASES {
+        let cluster = Upgraded::start(release, "crash.tar.gz", false);
+        cluster.assert_orders(20);
+        cluster.assert_configs();
+        cluster.assert_group("classic", 15);
+        cluster.assert_group("consumer", 7);
+        cluster.assert_transactions(&[
+            ("committed", "CompleteCommit"),
+            ("aborted", "CompleteAbort"),
+            ("open", "Ongoing"),
+        ]);
+    }
 }
 
 #[test]
 fn released_trace_and_history_are_readable() {
-    let (trace, history) = (fixture("trace.jsonl"), fixture("history.jsonl"));
-    let convert = |format| highwater(&["trace", trace.to_str().unwrap(), "--to", format]);
-    assert_eq!(convert("history"), std::fs::read_to_string(&history).unwrap());
-    assert!(convert("mermaid").contains("sequenceDiagram"));
-    assert!(convert("html").contains("<table"));
-    highwater(&["check", "--history", history.to_str().unwrap()]);
+    for release in RELEASES {
+        let (trace, history) = (fixture(release, "trace.jsonl"), fixture(release, "history.jsonl"));
+        let convert = |format| highwater(&["trace", trace.to_str().unwrap(), "--to", format]);
+        assert_eq!(convert("history"), std::fs::read_to_string(&history).unwrap());
+        assert!(convert("mermaid").contains("sequenceDiagram"));
+        assert!(convert("html").contains("<table"));
+        highwater(&["check", "--history", history.to_str().unwrap()]);
+    }
 }
