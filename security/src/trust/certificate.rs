@@ -1,4 +1,4 @@
-//! The fields of an X.509 certificate of any version, and the checks that need no other certificate.
+//! The fields of an X.509 certificate of any version, and the checks on a single certificate.
 
 use std::sync::Arc;
 use std::time::Duration;

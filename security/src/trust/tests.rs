@@ -190,3 +190,21 @@ fn the_certificate_request_lists_the_trusted_subjects() {
     let empty = || Trust::new(Vec::new(), Arc::new(crypto_provider())).unwrap();
     assert!(empty().clients(true).is_err() && empty().servers(true).is_err());
 }
+
+#[test]
+fn an_ecdsa_scheme_takes_every_curve_in_tls_1_2_and_its_own_first() {
+    use rustls::pki_types::alg_id::*;
+    let curves = [ECDSA_P256, ECDSA_P384, ECDSA_P521];
+    let schemes = [
+        (SignatureScheme::ECDSA_NISTP256_SHA256, ECDSA_SHA256),
+        (SignatureScheme::ECDSA_NISTP384_SHA384, ECDSA_SHA384),
+        (SignatureScheme::ECDSA_NISTP521_SHA512, ECDSA_SHA512),
+    ];
+    let mapping = crypto_provider().signature_verification_algorithms.mapping;
+    for ((scheme, hash), own) in schemes.into_iter().zip(curves) {
+        let algorithms = mapping.iter().find(|entry| entry.0 == scheme).unwrap().1;
+        let keys: Vec<_> = algorithms.iter().map(|entry| entry.public_key_alg_id()).collect();
+        assert!(keys[0] == own && curves.iter().all(|curve| keys.contains(curve)), "{scheme:?}");
+        assert!(algorithms.iter().all(|entry| entry.signature_alg_id() == hash), "{scheme:?}");
+    }
+}
