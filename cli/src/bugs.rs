@@ -3,7 +3,7 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use replication::bugs::Bug;
+use replication::bugs::HistoricalBug;
 
 /// The `--bug` option.
 #[derive(Clone, Debug, Default, Args)]
@@ -15,11 +15,11 @@ pub struct BugArgument {
 
 impl BugArgument {
     /// Resolves the names. Fails if one is unknown.
-    pub fn bugs(&self) -> Result<Vec<Bug>> {
+    pub fn bugs(&self) -> Result<Vec<HistoricalBug>> {
         let mut bugs = Vec::new();
         for name in &self.names {
-            let Some(bug) = scenarios::file::bug_named(name) else {
-                let known: Vec<String> = Bug::ALL
+            let Some(bug) = HistoricalBug::named(name) else {
+                let known: Vec<String> = HistoricalBug::ALL
                     .iter()
                     .map(|bug| (bug.name(), bug.description()))
                     .map(|(name, about)| format!("  {name} ({}): {}", about.origin, about.what))
@@ -41,14 +41,14 @@ impl BugArgument {
 mod tests {
     use super::*;
 
-    fn resolve(name: &str) -> Result<Vec<Bug>> {
+    fn resolve(name: &str) -> Result<Vec<HistoricalBug>> {
         BugArgument { names: vec![name.into()] }.bugs()
     }
 
     #[test]
     fn current_and_released_names_select_the_same_bug() {
         for name in ["unverified-transaction", "transaction-begun-unasked"] {
-            assert_eq!(resolve(name).expect("a known bug"), [Bug::TransactionBegunUnasked]);
+            assert_eq!(resolve(name).expect("a known bug"), [HistoricalBug::UnverifiedTransaction]);
         }
     }
 

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use replication::bugs::Bug;
+use replication::bugs::HistoricalBug;
 use scenarios::file::RunOptions;
 use testkit::sim::{Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink};
 
@@ -70,14 +70,25 @@ pub struct SimArguments {
 /// The workload to run for each seed.
 enum Workload {
     /// A randomized run, restricted to the events in `only` unless that is empty.
-    Run { plan: RunPlan, only: BTreeSet<u32>, recording: Option<Recording> },
+    Run {
+        plan: RunPlan,
+        bugs: Vec<HistoricalBug>,
+        only: BTreeSet<u32>,
+        recording: Option<Recording>,
+    },
     /// A scripted scenario.
-    Scenario { scenario: Runnable, bugs: Vec<Bug> },
+    Scenario { scenario: Runnable, bugs: Vec<HistoricalBug> },
 }
 
 impl Workload {
-    fn script(&self, plan: &RunPlan, only: &BTreeSet<u32>, seed: u64) -> Script {
-        let mut script = plan.script(seed);
+    fn script(
+        &self,
+        plan: &RunPlan,
+        bugs: &[HistoricalBug],
+        only: &BTreeSet<u32>,
+        seed: u64,
+    ) -> Script {
+        let mut script = plan.script(seed).with_bugs(bugs);
         if !only.is_empty() {
             script.events.retain(|event| only.contains(&event.number));
         }
@@ -86,8 +97,8 @@ impl Workload {
 
     fn run_seed(&self, seed: u64) -> Outcome {
         let result = match self {
-            Workload::Run { plan, only, recording } => {
-                let script = self.script(plan, only, seed);
+            Workload::Run { plan, bugs, only, recording } => {
+                let script = self.script(plan, bugs, only, seed);
                 play_and_record(&script, plan, recording.as_ref()).map(|report| RunStats {
                     simulated: report.simulated,
                     steps: report.steps,
@@ -101,16 +112,20 @@ impl Workload {
 
     fn shrink_seed(&self, seed: u64, budget: usize) -> Option<Shrunk> {
         match self {
-            Workload::Run { plan, only, .. } if budget > 0 => {
+            Workload::Run { plan, bugs, only, .. } if budget > 0 => {
                 eprintln!("shrinking seed {seed}");
-                shrink(&self.script(plan, only, seed), plan, budget)
+                shrink(&self.script(plan, bugs, only, seed), plan, budget)
             }
             _ => None,
         }
     }
 }
 
-fn run_scenario(scenario: &Runnable, bugs: &[Bug], seed: u64) -> Result<RunStats, RunFailure> {
+fn run_scenario(
+    scenario: &Runnable,
+    bugs: &[HistoricalBug],
+    seed: u64,
+) -> Result<RunStats, RunFailure> {
     let result = catch_unwind(AssertUnwindSafe(|| {
         let mut last = None;
         for run in scenario.runs() {
@@ -143,7 +158,8 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         None => thread::available_parallelism().map_or(1, usize::from),
     };
     ensure!(jobs > 0, "--jobs must be at least 1");
-    let plan = arguments.plan.plan()?;
+    let plan = arguments.plan.plan();
+    let bugs = arguments.plan.bug.bugs()?;
     let only: BTreeSet<u32> = arguments.only_events.iter().copied().collect();
     ensure!(
         only.is_empty() || arguments.seed.is_some(),
@@ -168,15 +184,15 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     let recording = Recording::default();
     let workload = match &arguments.scenario {
         Some(name) => {
-            let default = RunPlan { bugs: plan.bugs.clone(), ..RunPlan::default() };
             ensure!(
-                plan == default,
+                plan == RunPlan::default(),
                 "--scenario defines its own faults and clients; remove those options (--bug is allowed)"
             );
-            Workload::Scenario { scenario: select_one(name)?, bugs: default.bugs }
+            Workload::Scenario { scenario: select_one(name)?, bugs }
         }
         None => Workload::Run {
-            plan: plan.clone(),
+            plan,
+            bugs,
             only,
             recording: files.any_requested().then(|| recording.clone()),
         },
@@ -190,14 +206,14 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
                 arguments.plan.bug.to_command_line()
             )
         }
-        None => plan.command(seed, &arguments.only_events),
+        None => arguments.plan.command(seed, &arguments.only_events),
     };
     let summary = run_all(arguments, jobs, &workload, &reproduce);
     files.write(&recording.history, |file| recording.trace.write_lines(file))?;
     summary.finish(&reproduce, &|seed| {
         let shrunk = workload.shrink_seed(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
-        let command = plan.command(seed, &numbers);
+        let command = arguments.plan.command(seed, &numbers);
         Some((shrunk, command))
     })
 }

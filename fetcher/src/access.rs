@@ -108,6 +108,18 @@ pub trait ReplicaAccess {
         offset: Offset,
     ) -> Result<(), ReplicaError>;
 
+    /// Prepares to copy a leader's log that starts at `log_start_offset` and lacks tombstones or
+    /// markers below `removal_offset`: records that offset, and empties the log (T13).
+    fn restart_copy(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        log_start_offset: Offset,
+        _removal_offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        self.truncate_fully_and_start_at(partition, leader_epoch, log_start_offset)
+    }
+
     /// Appends the records, then adopts the leader's log start offset and high watermark, capped at
     /// the local log end. Returns the resulting offsets.
     fn append_from_leader(
@@ -180,6 +192,16 @@ impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
         data: LeaderData,
     ) -> Result<ReplicaLog, ReplicaError> {
         self.0.append_from_leader(partition, data)
+    }
+
+    fn restart_copy(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        log_start_offset: Offset,
+        removal_offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        self.0.restart_copy(partition, leader_epoch, log_start_offset, removal_offset)
     }
 
     fn hold(&self, partition: &TopicIdPartition) -> Duration {

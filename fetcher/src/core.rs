@@ -14,7 +14,7 @@ use crate::partition::{FetchState, FollowAssignment, Phase, key_of};
 use crate::request::{self, OffsetQuery};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 use replication::fetch_session::{
     FetchSessionHandler, PACED_PARTITIONS, PartitionKey, request_pacing,
 };
@@ -94,6 +94,8 @@ pub struct FetcherCore {
     /// Partitions whose log is being flushed, and since when.
     pub(crate) flushing: BTreeMap<PartitionKey, Instant>,
     pub(crate) flush_check_at: Option<Instant>,
+    /// The leader's removal offset when each partition last restarted its log in this epoch (T13).
+    pub(crate) copied_at: BTreeMap<PartitionKey, Offset>,
     /// Partitions that need a ListOffsets request.
     needs_offsets: BTreeSet<PartitionKey>,
     pub(crate) in_flight: Option<InFlight>,
@@ -115,6 +117,7 @@ impl FetcherCore {
             delayed: BTreeSet::new(),
             flushing: BTreeMap::new(),
             flush_check_at: None,
+            copied_at: BTreeMap::new(),
             needs_offsets: BTreeSet::new(),
             in_flight: None,
             backoff_until: None,
@@ -194,6 +197,7 @@ impl FetcherCore {
         if let Some(until) = state.delayed_until {
             self.delayed.remove(&(until, key.clone()));
         }
+        self.copied_at.remove(key);
         self.needs_offsets.remove(key);
         self.session.remove(key);
         Some(state)
@@ -327,8 +331,8 @@ impl FetcherCore {
         let log = access.log(partition).and_then(|log| {
             // Bug (KIP-101): this may be the last copy of committed records above the high
             // watermark.
-            let use_high_watermark =
-                log.latest_epoch.is_none() || bugs::is_active(Bug::TruncateToHighWatermark);
+            let use_high_watermark = log.latest_epoch.is_none()
+                || bugs::is_active(HistoricalBug::TruncateToHighWatermark);
             if use_high_watermark && log.high_watermark < log.log_end_offset {
                 access.truncate_to(partition, state.leader_epoch, log.high_watermark)?;
                 return access.log(partition);
@@ -426,7 +430,10 @@ impl FetcherCore {
         let Some(state) = self.partitions.get_mut(key) else {
             return;
         };
-        tracing::warn!(partition = %state.partition.topic_partition, %failure, "stopped fetching");
+        // Fencing is part of every leader change. The broker summarizes its trace events.
+        if !matches!(failure, PartitionFailure::Fenced(_)) {
+            tracing::warn!(partition = %state.partition.topic_partition, %failure, "stopped fetching");
+        }
         access.on_partition_failed(&state.partition, &failure);
         state.phase = Phase::Failed(failure);
         state.lag = None;
@@ -445,7 +452,9 @@ impl FetcherCore {
         now: Instant,
     ) {
         match error {
-            ReplicaError::Corrupt(_) | ReplicaError::NotFollower => {
+            // The role has changed, and the partition is about to be removed.
+            ReplicaError::NotFollower => self.delay(access, key, ErrorCode::None, now),
+            ReplicaError::Corrupt(_) => {
                 tracing::info!(?key, %error, "local replica operation failed; backing off");
                 self.delay(access, key, ErrorCode::None, now);
             }

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use crate::access::{ByRef, LeaderData, PartitionFailure, ReplicaAccess};
 use crate::core::{FetcherCore, FetcherResponse, InFlight};
-use crate::partition::Phase;
+use crate::partition::{FetchState, Phase};
 use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, LeaderEpoch, Offset, SessionId};
 use replication::EpochEndOffset;
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 use replication::fetch_session::{PartitionKey, ResponseVerdict};
+use replication::removal;
 use replication::time::Instant;
 use replication::trace::{Event, Why};
 use replication::truncation::{self, FetchOutcome, FetchPoint, FetchResponseStep, Truncation};
@@ -128,14 +129,19 @@ impl FetcherCore {
                 why: Why::StaleFetchAnswer,
             }),
             Ok(FetchResponseStep::Truncate(truncation)) => {
-                if bugs::is_active(Bug::WatermarkFromDivergingAnswer)
+                if bugs::is_active(HistoricalBug::WatermarkFromDivergingResponse)
                     && self.adopt_watermark_before_truncating(access, key, &data, now)
                 {
                     return; // Bug (KAFKA-14704): that high watermark describes a different log.
                 }
                 self.on_diverging(access, key, diverging, truncation, now);
             }
-            Ok(FetchResponseStep::Append) => self.on_data(access, key, data, now),
+            Ok(FetchResponseStep::Append) => match removal::reported(&data) {
+                Some(removal) if self.copied_at.get(key) != Some(&removal) => {
+                    self.restart_copy(access, key, Offset(data.log_start_offset), removal, now);
+                }
+                _ => self.on_data(access, key, data, now),
+            },
             Ok(FetchResponseStep::ResolveOutOfRange) => {
                 self.queue_offset_query(key, Phase::AskingLatest)
             }
@@ -212,6 +218,30 @@ impl FetcherCore {
                 if !throttle.is_zero() {
                     self.delay_for(access, key, (ErrorCode::None, throttle), now);
                 }
+            }
+            Err(error) => self.on_replica_error(access, key, error, now),
+        }
+    }
+
+    /// Starts again from the leader's log start offset, because the leader may have removed a
+    /// tombstone or marker that belongs to the records copied so far (T13).
+    fn restart_copy(
+        &mut self,
+        access: &dyn ReplicaAccess,
+        key: &PartitionKey,
+        log_start_offset: Offset,
+        removal_offset: Offset,
+        now: Instant,
+    ) {
+        let Some(FetchState { partition, leader_epoch, .. }) = self.partitions.get(key) else {
+            return;
+        };
+        let emptied =
+            access.restart_copy(partition, *leader_epoch, log_start_offset, removal_offset);
+        match emptied.and_then(|()| access.log(partition)) {
+            Ok(log) => {
+                self.copied_at.insert(key.clone(), removal_offset);
+                self.resume_at(key, &log);
             }
             Err(error) => self.on_replica_error(access, key, error, now),
         }

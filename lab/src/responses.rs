@@ -4,7 +4,7 @@ use scenarios::file::MAX_FILE_BYTES;
 use scenarios::lesson::{self, Page};
 use serde::Serialize;
 use serde_json::{Value, json};
-use testkit::Bug;
+use testkit::HistoricalBug;
 
 use crate::frame::Frame;
 use crate::recording::{MAX_EVENTS, Recording};
@@ -83,7 +83,7 @@ pub(crate) fn hello(source: Source) -> Value {
     let entry = |id, title, summary| json!({ "id": id, "title": title, "summary": summary });
     let lessons = lesson::list().iter().map(|it| entry(it.name, it.title, it.summary));
     let comparisons = COMPARISONS.iter().map(|it| entry(it.id, it.title, it.summary));
-    let bugs = Bug::ALL.into_iter().map(|bug| {
+    let bugs = HistoricalBug::ALL.iter().map(|bug| {
         let description = bug.description();
         json!({ "name": bug.name(), "origin": description.origin, "summary": description.what })
     });

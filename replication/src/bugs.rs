@@ -1,6 +1,6 @@
 //! Historical replication bugs that the simulator can switch on.
 //!
-//! Each bug sits next to the correct rule as `if bugs::is_active(Bug::X) { ... }`, so tests can show
+//! Each bug sits next to the correct rule as `if bugs::is_active(HistoricalBug::X) { ... }`, so tests can show
 //! the damage it does and that an invariant detects it.
 //!
 //! A bug is in effect only while a simulator call is on the thread's stack ([`SimulationScope`]).
@@ -16,7 +16,8 @@ pub use crate::compat::bugs::*;
 /// A deliberately incorrect variant of a replication rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
-pub enum Bug {
+#[non_exhaustive]
+pub enum HistoricalBug {
     /// Truncates to the high watermark instead of by leader epoch (T01).
     TruncateToHighWatermark,
     /// Compares end offsets without comparing their epochs (T03).
@@ -34,17 +35,17 @@ pub enum Bug {
     /// Advances the high watermark below `min.insync.replicas` (H06).
     WatermarkUnderMinIsr,
     /// Adopts the high watermark of a diverging response (T08).
-    WatermarkFromDivergingAnswer,
+    WatermarkFromDivergingResponse,
     /// Lets the latest offset go backwards after a failover (H02).
     LatestOffsetGoesBack,
     /// Acknowledges acks=all before the records are replicated (H07).
     AckedByAppendAlone,
     /// Holds an unclean election although it is disabled (C05).
-    UncleanLeaderUnasked,
+    UncleanElectionWhenDisabled,
     /// Leaves the epoch cache untouched on truncation (T04, INV-I9).
     EpochsOutliveTruncation,
     /// Restarts the fetcher only when the leader id changes (T07).
-    SameLeaderNotFollowedAnew,
+    FollowerIgnoresEpochBump,
     /// Admits fenced or shutting-down brokers to the ISR (H10).
     FencedReplicaJoins,
     /// Does not re-evaluate the high watermark after an ISR change (H04).
@@ -52,15 +53,17 @@ pub enum Bug {
     /// Keeps a replica in the ELR after an unclean shutdown (C06).
     UncleanReplicaStaysEligible,
     /// Skips transaction verification, which can stall the last stable offset (X03, KIP-890).
-    TransactionBegunUnasked,
+    UnverifiedTransaction,
     /// Advances the last stable offset before the marker is committed (X03).
     StableBeforeMarkerIsCommitted,
+    /// Removes tombstones and markers without regard to other replicas, as Kafka 4.4.0 does (T13).
+    UncoordinatedCompaction,
 }
 
 /// The name, origin and effect of a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Description {
-    /// A stable identifier. Use [`Bug::name`] for display.
+    /// A stable identifier. Use [`HistoricalBug::name`] for display.
     pub name: &'static str,
     /// The KIP or JIRA ticket that describes the bug.
     pub origin: &'static str,
@@ -72,37 +75,43 @@ const fn description(name: &'static str, origin: &'static str, what: &'static st
     Description { name, origin, what }
 }
 
-impl Bug {
+impl HistoricalBug {
     /// Every bug, in declaration order.
-    pub const ALL: [Bug; 19] = [
-        Bug::TruncateToHighWatermark,
-        Bug::OneStepEpochLookup,
-        Bug::NoEpochFencing,
-        Bug::WatermarkFromProposedIsr,
-        Bug::WatermarkFromCommittedIsr,
-        Bug::StaleBrokerEpochJoins,
-        Bug::JoinsBelowEpochStart,
-        Bug::WatermarkUnderMinIsr,
-        Bug::WatermarkFromDivergingAnswer,
-        Bug::LatestOffsetGoesBack,
-        Bug::AckedByAppendAlone,
-        Bug::UncleanLeaderUnasked,
-        Bug::EpochsOutliveTruncation,
-        Bug::SameLeaderNotFollowedAnew,
-        Bug::FencedReplicaJoins,
-        Bug::WatermarkWaitsForNextFetch,
-        Bug::UncleanReplicaStaysEligible,
-        Bug::TransactionBegunUnasked,
-        Bug::StableBeforeMarkerIsCommitted,
+    pub const ALL: &'static [HistoricalBug] = &[
+        HistoricalBug::TruncateToHighWatermark,
+        HistoricalBug::OneStepEpochLookup,
+        HistoricalBug::NoEpochFencing,
+        HistoricalBug::WatermarkFromProposedIsr,
+        HistoricalBug::WatermarkFromCommittedIsr,
+        HistoricalBug::StaleBrokerEpochJoins,
+        HistoricalBug::JoinsBelowEpochStart,
+        HistoricalBug::WatermarkUnderMinIsr,
+        HistoricalBug::WatermarkFromDivergingResponse,
+        HistoricalBug::LatestOffsetGoesBack,
+        HistoricalBug::AckedByAppendAlone,
+        HistoricalBug::UncleanElectionWhenDisabled,
+        HistoricalBug::EpochsOutliveTruncation,
+        HistoricalBug::FollowerIgnoresEpochBump,
+        HistoricalBug::FencedReplicaJoins,
+        HistoricalBug::WatermarkWaitsForNextFetch,
+        HistoricalBug::UncleanReplicaStaysEligible,
+        HistoricalBug::UnverifiedTransaction,
+        HistoricalBug::StableBeforeMarkerIsCommitted,
+        HistoricalBug::UncoordinatedCompaction,
     ];
+
+    /// Finds a bug by its current or released name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|bug| bug.name() == name || bug.description().name == name)
+    }
 
     /// The name shown to users. `--bug` accepts both this and [`Description::name`].
     pub const fn name(self) -> &'static str {
         match self {
-            Bug::WatermarkFromDivergingAnswer => "watermark-from-diverging-response",
-            Bug::UncleanLeaderUnasked => "unclean-election-when-disabled",
-            Bug::SameLeaderNotFollowedAnew => "follower-ignores-epoch-bump",
-            Bug::TransactionBegunUnasked => "unverified-transaction",
+            HistoricalBug::WatermarkFromDivergingResponse => "watermark-from-diverging-response",
+            HistoricalBug::UncleanElectionWhenDisabled => "unclean-election-when-disabled",
+            HistoricalBug::FollowerIgnoresEpochBump => "follower-ignores-epoch-bump",
+            HistoricalBug::UnverifiedTransaction => "unverified-transaction",
             _ => self.description().name,
         }
     }
@@ -110,100 +119,105 @@ impl Bug {
     /// Returns the bug's name, origin and effect.
     pub const fn description(self) -> Description {
         match self {
-            Bug::TruncateToHighWatermark => description(
+            HistoricalBug::TruncateToHighWatermark => description(
                 "truncate-to-high-watermark",
                 "KIP-101",
                 "a new follower truncates its log to its high watermark",
             ),
-            Bug::OneStepEpochLookup => description(
+            HistoricalBug::OneStepEpochLookup => description(
                 "one-step-epoch-lookup",
                 "KIP-279",
                 "divergence detection compares end offsets and ignores their epochs",
             ),
-            Bug::NoEpochFencing => description(
+            HistoricalBug::NoEpochFencing => description(
                 "no-epoch-fencing",
                 "KIP-320",
                 "fetches and ISR changes with a mismatched leader epoch are accepted",
             ),
-            Bug::WatermarkFromProposedIsr => description(
+            HistoricalBug::WatermarkFromProposedIsr => description(
                 "watermark-from-proposed-isr",
                 "KIP-497",
                 "the high watermark ignores replicas whose removal from the ISR is pending",
             ),
-            Bug::WatermarkFromCommittedIsr => description(
+            HistoricalBug::WatermarkFromCommittedIsr => description(
                 "watermark-from-committed-isr",
                 "KIP-497",
                 "the high watermark ignores a replica whose addition to the ISR is pending",
             ),
-            Bug::StaleBrokerEpochJoins => description(
+            HistoricalBug::StaleBrokerEpochJoins => description(
                 "stale-broker-epoch-joins",
                 "KIP-903",
                 "a fetch from before a broker's restart lets it join the ISR",
             ),
-            Bug::JoinsBelowEpochStart => description(
+            HistoricalBug::JoinsBelowEpochStart => description(
                 "joins-below-epoch-start",
                 "KIP-320, its TLA+ model",
                 "a replica joins the ISR at a new leader's stale high watermark",
             ),
-            Bug::WatermarkUnderMinIsr => description(
+            HistoricalBug::WatermarkUnderMinIsr => description(
                 "watermark-under-min-isr",
                 "KIP-966",
                 "the high watermark advances below min.insync.replicas",
             ),
-            Bug::WatermarkFromDivergingAnswer => description(
+            HistoricalBug::WatermarkFromDivergingResponse => description(
                 "watermark-from-diverging-answer",
                 "KAFKA-14704",
                 "a follower adopts a diverging response's high watermark before truncating",
             ),
-            Bug::LatestOffsetGoesBack => description(
+            HistoricalBug::LatestOffsetGoesBack => description(
                 "latest-offset-goes-back",
                 "KIP-207",
                 "a new leader reports a high watermark below its epoch start offset",
             ),
-            Bug::AckedByAppendAlone => description(
+            HistoricalBug::AckedByAppendAlone => description(
                 "acked-by-append-alone",
                 "H07",
                 "acks=all is acknowledged as soon as the leader has the records",
             ),
-            Bug::UncleanLeaderUnasked => description(
+            HistoricalBug::UncleanElectionWhenDisabled => description(
                 "unclean-leader-unasked",
                 "KIP-106",
                 "a replica outside the ISR is elected although unclean election is disabled",
             ),
-            Bug::EpochsOutliveTruncation => description(
+            HistoricalBug::EpochsOutliveTruncation => description(
                 "epochs-outlive-truncation",
                 "KAFKA-10706",
                 "log truncation does not truncate the epoch cache",
             ),
-            Bug::SameLeaderNotFollowedAnew => description(
+            HistoricalBug::FollowerIgnoresEpochBump => description(
                 "same-leader-not-followed-anew",
                 "KAFKA-7164",
                 "a follower keeps its old leader epoch if the leader id is unchanged",
             ),
-            Bug::FencedReplicaJoins => description(
+            HistoricalBug::FencedReplicaJoins => description(
                 "fenced-replica-joins",
                 "KIP-841",
                 "fenced and shutting-down brokers can join the ISR",
             ),
-            Bug::WatermarkWaitsForNextFetch => description(
+            HistoricalBug::WatermarkWaitsForNextFetch => description(
                 "watermark-waits-for-next-fetch",
                 "KAFKA-13091",
                 "a confirmed ISR change does not advance the high watermark",
             ),
-            Bug::UncleanReplicaStaysEligible => description(
+            HistoricalBug::UncleanReplicaStaysEligible => description(
                 "unclean-replica-stays-eligible",
                 "KIP-966",
                 "a replica stays eligible for leadership after an unclean shutdown",
             ),
-            Bug::TransactionBegunUnasked => description(
+            HistoricalBug::UnverifiedTransaction => description(
                 "transaction-begun-unasked",
                 "KIP-890",
                 "a leader appends a transaction's first batch without coordinator verification",
             ),
-            Bug::StableBeforeMarkerIsCommitted => description(
+            HistoricalBug::StableBeforeMarkerIsCommitted => description(
                 "stable-before-marker-is-committed",
                 "KIP-98, X03",
                 "the last stable offset passes a transaction whose marker only the leader has",
+            ),
+            HistoricalBug::UncoordinatedCompaction => description(
+                "uncoordinated-compaction",
+                "Kafka 4.4.0, T13",
+                "a follower continues past tombstones and markers that the leader has removed",
             ),
         }
     }
@@ -218,12 +232,12 @@ thread_local! {
 
 /// Whether `bug` is in effect.
 #[inline]
-pub fn is_active(bug: Bug) -> bool {
-    ON.get() & (1 << bug as u8) != 0
+pub fn is_active(bug: impl Into<HistoricalBug>) -> bool {
+    ON.get() & (1 << bug.into() as u8) != 0
 }
 
 /// Selects exactly these bugs for this thread's later [`SimulationScope`]s.
-pub fn select(bugs: &[Bug]) {
+pub fn enable(bugs: &[HistoricalBug]) {
     SELECTED.set(bugs.iter().fold(0, |on, bug| on | 1 << *bug as u8));
 }
 
@@ -269,17 +283,19 @@ mod tests {
 
     #[test]
     fn bugs_have_unique_names_and_are_listed_in_order() {
-        for (at, bug) in Bug::ALL.into_iter().enumerate() {
+        for (at, bug) in HistoricalBug::ALL.iter().copied().enumerate() {
             assert_eq!(bug as usize, at);
-            let same = Bug::ALL.iter().filter(|b| b.description().name == bug.description().name);
+            let same = HistoricalBug::ALL
+                .iter()
+                .filter(|b| b.description().name == bug.description().name);
             assert_eq!(same.count(), 1, "{bug:?}");
         }
     }
 
     #[test]
     fn selected_bugs_are_on_only_within_a_scope_even_if_it_unwinds() {
-        let bug = Bug::AckedByAppendAlone;
-        select(&[bug]);
+        let bug = HistoricalBug::AckedByAppendAlone;
+        enable(&[bug]);
         assert!(!is_active(bug));
         let panicked = std::panic::catch_unwind(|| {
             let _outer = SimulationScope::enter();

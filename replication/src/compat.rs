@@ -8,7 +8,11 @@ use crate::purgatory::StandingWatch;
 use crate::quota::{Measured, QuotaWindow, Rate};
 use crate::{Instant, LogOffsetMetadata, PartitionState};
 
+mod bug;
+
 pub(crate) mod bugs {
+    pub use super::bug::{Bug, select};
+
     #[cfg(feature = "historical-bugs")]
     pub use crate::bugs::is_active as is_on;
 

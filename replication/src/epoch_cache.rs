@@ -8,7 +8,7 @@
 
 use protocol::{LeaderEpoch, Offset};
 
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 
 /// A leader epoch and its start offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -222,7 +222,7 @@ pub fn validate_fetch_position(
     if end.is_undefined() || fetch_offset < log_start {
         return FetchPosition::OutOfRange;
     }
-    if bugs::is_active(Bug::OneStepEpochLookup) && end.end_offset >= fetch_offset {
+    if bugs::is_active(HistoricalBug::OneStepEpochLookup) && end.end_offset >= fetch_offset {
         return FetchPosition::Ok; // Bug (KIP-279): the end may belong to a different epoch.
     }
     if end.epoch < last_fetched_epoch || end.end_offset < fetch_offset {

@@ -12,7 +12,7 @@
 
 use protocol::Offset;
 
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use crate::log_offset::LogOffsetMetadata;
 
 /// One follower's inputs to the high watermark calculation.
@@ -42,7 +42,7 @@ pub fn candidate_high_watermark(
     followers: impl IntoIterator<Item = FollowerProgress>,
 ) -> Option<LogOffsetMetadata> {
     // Bug (KIP-966): records are committed on fewer replicas than the topic guarantees.
-    if confirmed_isr < effective_min_isr && !bugs::is_active(Bug::WatermarkUnderMinIsr) {
+    if confirmed_isr < effective_min_isr && !bugs::is_active(HistoricalBug::WatermarkUnderMinIsr) {
         return None;
     }
     let mut candidate = leader_log_end;

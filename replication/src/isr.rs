@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 
 /// Whether a leader that was elected uncleanly has recovered (KIP-704).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -177,13 +177,13 @@ impl IsrState {
 
     /// Whether `replica` is in the maximal ISR.
     pub fn is_maximal_member(&self, replica: NodeId) -> bool {
-        if bugs::is_active(Bug::WatermarkFromProposedIsr)
+        if bugs::is_active(HistoricalBug::WatermarkFromProposedIsr)
             && let IsrState::PendingShrink { leaving, .. } = self
         {
             // Bug (KIP-497): the controller may reject the shrink and elect a leaving replica.
             return self.effective().contains(&replica) && !leaving.contains(&replica);
         }
-        if bugs::is_active(Bug::WatermarkFromCommittedIsr) {
+        if bugs::is_active(HistoricalBug::WatermarkFromCommittedIsr) {
             // Bug (KIP-497): the controller may already have added the replica and can elect it.
             return self.effective().contains(&replica);
         }

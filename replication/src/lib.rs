@@ -14,6 +14,7 @@
 //! | [`purgatory`], [`timer`], [`delayed_fetch`], [`delayed_produce`] | delayed requests |
 //! | [`producer_state`] | idempotence and transactions |
 //! | [`quota`] | rate measurement and throttling |
+//! | [`removal`] | replication after compaction has removed tombstones and markers |
 //! | [`trace`], [`bugs`] | trace events, switchable historical bugs |
 //!
 //! # Contract with the host
@@ -84,6 +85,7 @@ pub mod preferred_replica;
 pub mod producer_state;
 pub mod purgatory;
 pub mod quota;
+pub mod removal;
 pub mod replica_state;
 pub mod time;
 pub mod timer;

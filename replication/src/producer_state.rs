@@ -23,7 +23,7 @@ pub use validation::ProducerStateError;
 #[doc(hidden)]
 pub use crate::compat::producer_state::*;
 
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use protocol::types::{Offset, ProducerEpoch, ProducerId};
 use sequence::NO_SEQUENCE;
 use std::collections::BTreeMap;
@@ -274,7 +274,7 @@ impl ProducerStateManager {
         // An empty transaction does not affect the last stable offset and needs no index entry.
         let first_offset = entry.current_transaction_first_offset.take()?;
         self.ongoing.remove(&first_offset);
-        if !bugs::is_active(Bug::StableBeforeMarkerIsCommitted) {
+        if !bugs::is_active(HistoricalBug::StableBeforeMarkerIsCommitted) {
             self.unreplicated.insert(first_offset, batch.base_offset);
         }
         let last_stable_offset =

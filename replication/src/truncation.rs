@@ -14,7 +14,7 @@
 
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use crate::epoch_cache::{EpochEndOffset, LeaderEpochCache};
 
 #[doc(hidden)]
@@ -131,7 +131,7 @@ pub fn decide_truncation(diverging: EpochEndOffset, log: &FollowerLog<'_>) -> Tr
         (log.high_watermark, true)
     } else {
         let own = log.epochs.end_offset_for(diverging.epoch, log.log_end);
-        if own.is_undefined() || bugs::is_active(Bug::OneStepEpochLookup) {
+        if own.is_undefined() || bugs::is_active(HistoricalBug::OneStepEpochLookup) {
             // Bug (KIP-279): if the epoch is known, the logs may diverge below this offset.
             (diverging.end_offset, true)
         } else if own.epoch != diverging.epoch {

@@ -74,6 +74,8 @@ pub struct Runner<'a> {
     watched: Vec<Watched>,
     /// The value of each Produce request whose response the script has not read.
     pub(crate) unanswered: Vec<(PendingRequest, String)>,
+    /// Whether compaction removes acknowledged records, so that they cannot be counted.
+    pub(crate) is_compacted: bool,
     text: String,
     events: Vec<BackendEvent>,
 }
@@ -108,6 +110,7 @@ impl<'a> Runner<'a> {
             // A Kafka cluster is reused for several scenarios.
             runner.with_ledger(|ledger| *ledger = Ledger::default());
             runner.watch(TOPIC, 0);
+            runner.is_compacted = scenario.configs.contains(&("cleanup.policy", "compact"));
             runner.backend.create_topic(TOPIC, replicas, scenario.configs)?;
             runner.step(&format!("create a topic with replicas {replicas:?}"))?;
             (scenario.script)(runner)
@@ -132,6 +135,7 @@ impl<'a> Runner<'a> {
             columns,
             watched: Vec::new(),
             unanswered: Vec::new(),
+            is_compacted: false,
             text: String::new(),
             events: Vec::new(),
         };

@@ -11,10 +11,10 @@ use scenarios::{
     Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated, select, source,
     unsupported_on_real,
 };
-use testkit::Bug;
+use testkit::HistoricalBug;
 use testkit::backend::SimBackend;
 use testkit::model::BackendKind;
-use testkit::sim::bugs::switch_on;
+use testkit::sim::bugs::enable;
 
 /// The scenarios named in `HIGHWATER_SCENARIOS`, or all of them. An unknown name fails the test.
 fn selected() -> Vec<&'static Scenario> {
@@ -150,24 +150,28 @@ fn the_rules_and_the_scenarios_cite_each_other() {
 #[test]
 fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
     for (bug, name) in [
-        (Bug::TruncateToHighWatermark, "truncation/kip-101-restart"),
-        (Bug::OneStepEpochLookup, "truncation/kip-279-unknown-epoch"),
-        (Bug::EpochsOutliveTruncation, "truncation/kip-279-several-epochs"),
-        (Bug::WatermarkFromDivergingAnswer, "truncation/diverging-response"),
-        (Bug::SameLeaderNotFollowedAnew, "truncation/stale-fetch-response"),
-        (Bug::LatestOffsetGoesBack, "high-watermark/monotonic-offsets"),
-        (Bug::AckedByAppendAlone, "brokers/zombie-leader"),
-        (Bug::JoinsBelowEpochStart, "isr/join-at-epoch-start"),
-        (Bug::WatermarkUnderMinIsr, "high-watermark/below-min-isr"),
-        (Bug::WatermarkFromCommittedIsr, "isr/ineligible-replica"),
-        (Bug::FencedReplicaJoins, "isr/ineligible-replica"),
-        (Bug::UncleanLeaderUnasked, "elections/unclean-disabled"),
-        (Bug::UncleanReplicaStaysEligible, "elections/last-known-leader"),
-        (Bug::WatermarkWaitsForNextFetch, "fetch/lagging-follower"),
+        (HistoricalBug::TruncateToHighWatermark, "truncation/kip-101-restart"),
+        (HistoricalBug::OneStepEpochLookup, "truncation/kip-279-unknown-epoch"),
+        (HistoricalBug::EpochsOutliveTruncation, "truncation/kip-279-several-epochs"),
+        (HistoricalBug::WatermarkFromDivergingResponse, "truncation/diverging-response"),
+        (HistoricalBug::FollowerIgnoresEpochBump, "truncation/stale-fetch-response"),
+        (HistoricalBug::LatestOffsetGoesBack, "high-watermark/monotonic-offsets"),
+        (HistoricalBug::AckedByAppendAlone, "brokers/zombie-leader"),
+        (HistoricalBug::JoinsBelowEpochStart, "isr/join-at-epoch-start"),
+        (HistoricalBug::WatermarkUnderMinIsr, "high-watermark/below-min-isr"),
+        (HistoricalBug::WatermarkFromCommittedIsr, "isr/ineligible-replica"),
+        (HistoricalBug::FencedReplicaJoins, "isr/ineligible-replica"),
+        (HistoricalBug::UncleanElectionWhenDisabled, "elections/unclean-disabled"),
+        (HistoricalBug::UncleanReplicaStaysEligible, "elections/last-known-leader"),
+        (HistoricalBug::WatermarkWaitsForNextFetch, "fetch/lagging-follower"),
+        (HistoricalBug::UncoordinatedCompaction, "compaction/missed-tombstone"),
+        (HistoricalBug::UncoordinatedCompaction, "compaction/missed-abort"),
+        (HistoricalBug::UncoordinatedCompaction, "compaction/missed-commit"),
+        (HistoricalBug::UncoordinatedCompaction, "compaction/later-abort"),
     ] {
         let scenario = find(name).unwrap();
         let mut backend = SimBackend::start(scenario.needs, TRANSCRIPT_SEED).unwrap();
-        switch_on(&[bug]).unwrap();
+        enable(&[bug]);
         let result = run(scenario, &mut backend, &mut |_| {});
         assert!(result.is_err_and(|error| error.is::<Failure>()), "{name} misses {bug:?}");
     }

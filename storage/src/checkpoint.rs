@@ -6,6 +6,7 @@
 //! | file | location | lines after the version (0) and entry count |
 //! |---|---|---|
 //! | `leader-epoch-checkpoint` | partition | `epoch start_offset` |
+//! | `removal-offset-checkpoint` (Highwater only) | partition | `epoch offset` |
 //! | `replication-offset-checkpoint` (high watermarks) | log dir | `topic partition offset` |
 //! | `recovery-point-offset-checkpoint` | log dir | `topic partition offset` |
 //! | `log-start-offset-checkpoint` | log dir | `topic partition offset` |
@@ -32,6 +33,8 @@ pub const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// Name of a partition's file with its leader epochs.
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
+/// Name of a partition's file with its [`crate::Log::removal_offset`].
+pub(crate) const REMOVAL_OFFSET: &str = "removal-offset-checkpoint";
 /// Name of a partition's file with its topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// Name of the file that identifies a log directory's cluster and node.
@@ -149,8 +152,16 @@ pub fn write_offsets<D: Disk>(
 /// # Errors
 /// [`LogError::CorruptFile`] if the file is malformed.
 pub fn read_leader_epochs<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<(LeaderEpoch, Offset)>> {
+    read_epoch_offsets(disk, dir, LEADER_EPOCHS)
+}
+
+pub(crate) fn read_epoch_offsets<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    name: &str,
+) -> Result<Vec<(LeaderEpoch, Offset)>> {
     let mut epochs = Vec::new();
-    read_checkpoint(disk, &dir.join(LEADER_EPOCHS), |fields| {
+    read_checkpoint(disk, &dir.join(name), |fields| {
         let [epoch, start] = fields else { return None };
         epochs.push((LeaderEpoch(epoch.parse().ok()?), Offset(start.parse().ok()?)));
         Some(())
@@ -164,11 +175,20 @@ pub fn write_leader_epochs<D: Disk>(
     dir: &Path,
     epochs: &[(LeaderEpoch, Offset)],
 ) -> Result<()> {
+    write_epoch_offsets(disk, dir, LEADER_EPOCHS, epochs)
+}
+
+pub(crate) fn write_epoch_offsets<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    name: &str,
+    epochs: &[(LeaderEpoch, Offset)],
+) -> Result<()> {
     let mut text = format!("0\n{}\n", epochs.len());
     for (epoch, start) in epochs {
         text.push_str(&format!("{epoch} {start}\n"));
     }
-    write_atomically(disk, dir, LEADER_EPOCHS, text.as_bytes())
+    write_atomically(disk, dir, name, text.as_bytes())
 }
 
 /// Reads the topic id from `partition.metadata`, or returns `None` if the file does not exist.

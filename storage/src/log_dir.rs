@@ -251,7 +251,13 @@ impl<D: Disk> LogDir<D> {
             tracing::warn!(dir = %self.path.display(), count, first, "skipping directories that are not live partitions");
         }
         for opened in map_in_parallel(work, options.threads, |open| Log::open(open, now)) {
-            loaded.logs.push(opened?.cast());
+            let log = opened?;
+            let (partition, clean) = (log.topic_partition(), log.cleaner_offset());
+            if clean != cleaned.get(partition).copied() {
+                // The records that replace the lost ones must not count as clean after a restart.
+                self.checkpoints.set(checkpoint::CLEANER_OFFSETS, partition, clean)?;
+            }
+            loaded.logs.push(log.cast());
         }
         Ok(loaded)
     }

@@ -42,7 +42,7 @@
 //!
 //! # Historical bugs
 //!
-//! `SimConfig::bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
+//! `SimConfig::with_bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
 //! checkers detect them. Real nodes never have them. The `historical-bugs` feature is not needed.
 
 pub mod backend;
@@ -54,7 +54,9 @@ mod compat;
 pub use compat::stage;
 
 #[doc(inline)]
+#[doc(hidden)]
 pub use replication::bugs::Bug;
+pub use replication::bugs::HistoricalBug;
 #[doc(inline)]
 pub use testkit_checker::{history, invariants, online, trace};
 #[doc(inline)]

@@ -160,6 +160,8 @@ pub struct ReplicaCounts {
     pub replication_bytes_out: Counter,
     /// The log cleaner.
     pub cleaner: CleanerCounts,
+    /// Compacted logs that kept expired tombstones and markers for a follower in the last scan.
+    pub(crate) logs_awaiting_followers: Counter,
 }
 
 impl ReplicaCounts {

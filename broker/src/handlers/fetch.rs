@@ -27,7 +27,7 @@ use protocol::messages::fetch_response::{
     PartitionData,
 };
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ApiKey, BrokerEpoch, ErrorCode, Message, NodeId, Records};
+use protocol::{ApiKey, BrokerEpoch, ErrorCode, Message, NodeId, Offset, Records};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey, is_paced};
 use replication::partition::{FetchIsolation, FetchReader};
 use replication::trace::RequestInfo;
@@ -35,7 +35,7 @@ use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::{Meter, throttled};
-use crate::core::replica_manager::{FetchParams, FetchResult};
+use crate::core::replica_manager::{FetchParams, FetchResult, RemovalOffsets};
 use crate::core::{Broker, CallContext, Outcome, Responder};
 
 /// The frame's length prefix, which Kafka counts towards the quota.
@@ -44,6 +44,8 @@ const SIZE_PREFIX_BYTES: usize = 4;
 const FIRST_FOLLOWER_FETCH_VERSION: i16 = 11;
 /// The first version whose response can identify the current leader.
 pub(super) const FIRST_LEADER_HINT_VERSION: i16 = 16;
+/// The first version with tagged fields.
+const FIRST_FLEXIBLE_VERSION: i16 = 12;
 /// The first version that names topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The last version without `KAFKA_STORAGE_ERROR`.
@@ -83,8 +85,11 @@ pub(super) fn handle(
     let hints_for =
         (!is_follower && version >= FIRST_LEADER_HINT_VERSION).then(|| context.listener.clone());
     let core_for_reply = core.clone();
-    let on_done =
-        Box::new(move |context: FetchContext, results: Vec<FetchResult>, count_sent: &dyn Fn()| {
+    let on_done = Box::new(
+        move |context: FetchContext,
+              results: Vec<FetchResult>,
+              removal_offsets,
+              count_sent: &dyn Fn()| {
             let core = &core_for_reply;
             if let Some(meter) = &meter
                 && let Some(outcome) =
@@ -93,14 +98,21 @@ pub(super) fn handle(
                 return reply(outcome);
             }
             count_sent();
-            let mut response =
-                build_response(core, context, results, version, hints_for.as_deref());
+            let mut response = build_response(
+                core,
+                context,
+                results,
+                &removal_offsets,
+                version,
+                hints_for.as_deref(),
+            );
             if version >= FIRST_TOPIC_ID_VERSION && has_entries_after_zero_id(&response) {
                 let error_code = ErrorCode::UnknownServerError.code();
                 response = FetchResponse { error_code, session_id, ..FetchResponse::default() };
             }
             reply(Outcome::Answer(response.into()));
-        });
+        },
+    );
     let trace = core.replicas.trace_request(|| request_info(&request, context));
     let delayed = core.replicas.fetch_as(access, params, fetch_context, trace, on_done);
     context.cancel_with_client(delayed);
@@ -207,6 +219,7 @@ pub(super) fn build_response(
     core: &Broker,
     mut context: FetchContext,
     mut results: Vec<FetchResult>,
+    removal_offsets: &RemovalOffsets,
     version: i16,
     hints_for: Option<&str>,
 ) -> FetchResponse {
@@ -218,7 +231,7 @@ pub(super) fn build_response(
             leaders.push(leader);
         }
     }
-    let responses = by_topic(results, version);
+    let responses = by_topic(results, removal_offsets, version);
     let metadata = core.metadata();
     FetchResponse {
         error_code: session.error_code,
@@ -233,11 +246,13 @@ pub(super) fn build_response(
 
 fn by_topic(
     results: impl IntoIterator<Item = FetchResult>,
+    removal_offsets: &RemovalOffsets,
     version: i16,
 ) -> Vec<FetchableTopicResponse> {
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     for result in results {
-        push(&mut responses, result, version);
+        let removal_offset = removal_offsets.get(&result.slot).copied();
+        push(&mut responses, result, removal_offset, version);
     }
     responses
 }
@@ -252,7 +267,10 @@ fn throttle_if_over_quota(
     version: i16,
 ) -> Option<Outcome> {
     let returned = results.iter().filter(|result| context.includes(*result)).cloned();
-    let response = FetchResponse { responses: by_topic(returned, version), ..Default::default() };
+    let response = FetchResponse {
+        responses: by_topic(returned, &RemovalOffsets::new(), version),
+        ..Default::default()
+    };
     let bytes = SIZE_PREFIX_BYTES + response.encoded_size(version).unwrap_or(0);
     let throttle = core.quotas.on_fetched(meter, bytes, core.host.clock.now().monotonic);
     if throttle.is_zero() {
@@ -276,7 +294,12 @@ fn has_entries_after_zero_id(response: &FetchResponse) -> bool {
 }
 
 /// Appends a partition, reusing the last topic entry if it matches.
-fn push(responses: &mut Vec<FetchableTopicResponse>, result: FetchResult, version: i16) {
+fn push(
+    responses: &mut Vec<FetchableTopicResponse>,
+    result: FetchResult,
+    removal_offset: Option<Offset>,
+    version: i16,
+) {
     let belongs = |topic: &FetchableTopicResponse| match &result.key.topic {
         TopicKey::Id(id) => topic.topic_id == *id,
         TopicKey::Name(name) => topic.topic.as_str() == name.as_ref(),
@@ -290,7 +313,11 @@ fn push(responses: &mut Vec<FetchableTopicResponse>, result: FetchResult, versio
         responses.push(topic);
     }
     if let Some(topic) = responses.last_mut() {
-        topic.partitions.push(partition_data(result, version));
+        let mut data = partition_data(result, version);
+        if let Some(offset) = removal_offset.filter(|_| version >= FIRST_FLEXIBLE_VERSION) {
+            replication::removal::report(&mut data, offset);
+        }
+        topic.partitions.push(data);
     }
 }
 

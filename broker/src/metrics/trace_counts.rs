@@ -68,7 +68,10 @@ impl TraceCounters {
                 self.records_truncated.add((from.get() - to.get()).unsigned_abs());
                 self.truncated(partition, "epoch");
             }
-            // These records are not divergent: the leader has deleted them too.
+            // These records are not divergent: they are copied again, or the leader has deleted them.
+            Event::TruncatedFully { partition, from, to, .. } if from >= to => {
+                self.truncated(partition, "compaction");
+            }
             Event::TruncatedFully { partition, .. } => self.truncated(partition, "log_start"),
             _ => {}
         }

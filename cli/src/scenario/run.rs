@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use replication::bugs::Bug;
+use replication::bugs::HistoricalBug;
 use scenarios::Failure;
 use scenarios::file::{RunOptions, UserCommand};
 use testkit::history::Recorder;
@@ -69,7 +69,7 @@ pub struct RunArguments {
 struct Plan {
     backend: BackendKind,
     seed: Option<u64>,
-    bugs: Vec<Bug>,
+    bugs: Vec<HistoricalBug>,
     files: RunFiles,
     command: Option<UserCommand>,
 }

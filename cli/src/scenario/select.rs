@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
 use scenarios::{Scenario, TRANSCRIPT_SEED, unsupported_on_real};
-use testkit::Bug;
+use testkit::HistoricalBug;
 use testkit::backend::{Backend, KafkaBackend, RealBackend, SimBackend};
 use testkit::model::BackendKind;
 use testkit::real::Cluster;
-use testkit::sim::bugs::switch_on;
+use testkit::sim::bugs::enable;
 
 /// A built-in scenario or a file.
 #[derive(Debug)]
@@ -54,17 +54,17 @@ impl Runnable {
     }
 
     /// The nodes have `bugs` in addition to those of a file. The default seed is the file's.
-    pub fn start_simulated(&self, seed: Option<u64>, bugs: &[Bug]) -> Result<SimBackend> {
+    pub fn start_simulated(&self, seed: Option<u64>, bugs: &[HistoricalBug]) -> Result<SimBackend> {
         let (backend, own) = match self {
             Self::BuiltIn(scenario) => {
-                (SimBackend::start(scenario.needs, seed.unwrap_or(TRANSCRIPT_SEED))?, &[][..])
+                (SimBackend::start(scenario.needs, seed.unwrap_or(TRANSCRIPT_SEED))?, Vec::new())
             }
             Self::File(file) => {
                 let seed = seed.or(file.seed).unwrap_or(TRANSCRIPT_SEED);
-                (file.start_simulated(seed)?, &file.bugs[..])
+                (file.start_simulated(seed)?, file.historical_bugs())
             }
         };
-        switch_on(&[own, bugs].concat())?;
+        enable(&[&own, bugs].concat());
         Ok(backend)
     }
 

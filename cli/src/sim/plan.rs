@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, RunPlan};
@@ -83,13 +82,13 @@ fn name_parser(names: impl IntoIterator<Item = &'static str>) -> PossibleValuesP
 }
 
 impl PlanArguments {
-    /// Builds the plan. Fails if a requested bug is unavailable.
-    pub fn plan(&self) -> Result<RunPlan> {
+    /// Builds the plan, without the bugs.
+    pub fn plan(&self) -> RunPlan {
         let has = |names: &[String], name: &str| {
             names.is_empty() || names.iter().any(|it| preferred_name(it) == preferred_name(name))
         };
         let losses = FaultPattern::DISK_LOSSES.into_iter();
-        Ok(RunPlan {
+        RunPlan {
             duration: Duration::from_secs(self.duration),
             patience: Duration::from_secs(self.timeout),
             faults: Faults::named(|name| has(&self.faults, name)),
@@ -109,8 +108,15 @@ impl PlanArguments {
             cleaning: self.compaction,
             racks: self.racks,
             unclean: self.unclean,
-            bugs: self.bug.bugs()?,
-        })
+            ..RunPlan::default()
+        }
+    }
+
+    /// The command that repeats the run of `seed`, restricted to `only_events` unless that is empty.
+    pub fn command(&self, seed: u64, only_events: &[u32]) -> String {
+        let command = self.plan().command(seed, only_events);
+        let (options, events) = command.split_at(self.plan().command(seed, &[]).len());
+        format!("{options}{}{events}", self.bug.to_command_line())
     }
 }
 
@@ -121,9 +127,13 @@ mod tests {
     use super::*;
 
     fn plan_of(options: &str) -> RunPlan {
+        arguments(options).plan()
+    }
+
+    fn arguments(options: &str) -> PlanArguments {
         let command = PlanArguments::augment_args(Command::new("sim").no_binary_name(true));
         let matches = command.try_get_matches_from(options.split_whitespace()).expect("options");
-        PlanArguments::from_arg_matches(&matches).expect("options").plan().expect("valid plan")
+        PlanArguments::from_arg_matches(&matches).expect("options")
     }
 
     #[test]
@@ -161,7 +171,7 @@ mod tests {
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");
-            assert_eq!(plan_of(options).command(8, &[1, 12]), command);
+            assert_eq!(arguments(options).command(8, &[1, 12]), command);
         }
     }
 }

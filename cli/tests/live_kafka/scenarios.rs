@@ -144,6 +144,22 @@ fn a_scenario_on_kafka_writes_a_valid_history() {
     crate::real::simulator::run_scenario_and_check_history(&["H01", "--kafka"]);
 }
 
+/// Shows that `--bug uncoordinated-compaction` is Kafka's behaviour (T13).
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn kafka_fails_the_compaction_scenarios() -> Result<()> {
+    let _permit = permit::exclusive();
+    kafka::launcher();
+    let mut kafka = KafkaBackend::start_kafka(find("T13")?.needs)?;
+    for scenario in scenarios::select("compaction")? {
+        kafka.clear()?;
+        let result = run_portable(scenario, &mut kafka, &mut |line| println!("{line}"));
+        let error = format!("{:#}", result.err().context("Kafka passes")?);
+        ensure!(error.contains("assertion failed"), "{}: {error}", scenario.name);
+    }
+    Ok(())
+}
+
 #[test]
 fn known_differences_refer_to_compared_scenarios() {
     for known in table().expect("a table") {

@@ -1,8 +1,10 @@
 //! What the nodes log during a failover.
 
 use anyhow::Context;
+use testkit::client::{batch_of, elect_leaders_request, reassignment_request};
+use testkit::real::{LinkFilter, Message, Plane};
 
-use crate::support::{Presets, cluster, permit, retry};
+use crate::support::{Presets, TIMEOUT, cluster, permit, retry};
 
 #[test]
 fn a_failover_of_many_partitions_is_logged_in_a_few_lines_with_reasons() {
@@ -62,4 +64,35 @@ fn a_follower_warns_once_with_the_address_of_a_leader_that_it_cannot_reach() {
     // Dozens of retries fit in this pause.
     std::thread::sleep(std::time::Duration::from_millis(500));
     assert!(warnings().len() <= 2, "{:?}", warnings());
+}
+
+#[test]
+fn an_ordinary_leader_change_logs_no_warning_for_each_partition() -> anyhow::Result<()> {
+    const PARTITIONS: i32 = 16;
+    let _permit = permit::shared();
+    let mut cluster = cluster().with_faults(true).start()?;
+    let replicas: &[i32] = &[1, 2, 3];
+    cluster.create_topic("orders", &[replicas; PARTITIONS as usize], &[])?;
+    let mut client = cluster.client(1)?;
+    client.produce("orders", 0, -1, batch_of(&[b"record"])?, TIMEOUT)?;
+    cluster.wait_for_log_end(3, "orders", 0, 1)?;
+    // Without new metadata, broker 3 learns of the change from the old leader, which fences it.
+    let to_three = LinkFilter { from: None, to: Some(3), plane: Some(Plane::Control) };
+    cluster.hold(Message::MetadataStream, to_three)?;
+    let mut election = elect_leaders_request("orders", 0, 0);
+    election.topic_partitions = None;
+    for partition in 0..PARTITIONS {
+        client.call(0, reassignment_request("orders", partition, &[2, 1, 3]))?;
+    }
+    client.call(2, election)?;
+    let output = retry("the fenced fetches", || {
+        let output = cluster.output(3);
+        // Up to three partitions are listed instead of being summarized.
+        let is_logged = output.contains("fetching paused") || output.contains("stopped after");
+        anyhow::ensure!(is_logged, "{output}");
+        Ok(output)
+    });
+    let is_partition_warning = |line: &str| line.contains("WARN") && line.contains("orders-");
+    assert!(!output.lines().any(is_partition_warning), "{output}");
+    Ok(())
 }

@@ -10,7 +10,7 @@ use protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
 
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 
 use super::ControllerState;
 use super::partition_change::Election;
@@ -102,7 +102,7 @@ impl ControllerState {
         }
         // Injected bug (KIP-320): without fencing, a deposed leader could overwrite the current
         // ISR.
-        let is_fencing = !bugs::is_active(Bug::NoEpochFencing);
+        let is_fencing = !bugs::is_active(HistoricalBug::NoEpochFencing);
         if is_fencing && leader_epoch < partition.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
@@ -136,11 +136,11 @@ impl ControllerState {
     fn is_eligible(&self, partition: &PartitionImage, (id, epoch): Member) -> bool {
         // A replica whose log directory has failed since the proposal is ineligible too (C08).
         let mut may_lead = self.image.may_lead(id, partition);
-        if bugs::is_active(Bug::FencedReplicaJoins) {
+        if bugs::is_active(HistoricalBug::FencedReplicaJoins) {
             may_lead = self.image.has_online_replica(id, partition); // Injected bug (KIP-841).
         }
         let skip_epoch_check =
-            epoch == BrokerEpoch::NONE || bugs::is_active(Bug::StaleBrokerEpochJoins); // Injected bug (KIP-903).
+            epoch == BrokerEpoch::NONE || bugs::is_active(HistoricalBug::StaleBrokerEpochJoins); // Injected bug (KIP-903).
         self.image
             .broker(id)
             .is_some_and(|broker| may_lead && (skip_epoch_check || epoch == broker.epoch))

@@ -8,7 +8,7 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use protocol::types::{NodeId, TopicId};
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 
 use super::eligible::MIN_INSYNC_REPLICAS;
 use super::partition_change::{Election, PartitionChangeBuilder};
@@ -33,7 +33,7 @@ impl ControllerState {
     /// Removes a broker from every ISR and ELR after an unclean shutdown, because it may have lost
     /// committed records (C06). With ELR disabled, equals [`Self::remove_from_isrs`].
     pub(super) fn handle_unclean_shutdown(&mut self, id: NodeId) {
-        if !self.is_elr_enabled() || bugs::is_active(Bug::UncleanReplicaStaysEligible) {
+        if !self.is_elr_enabled() || bugs::is_active(HistoricalBug::UncleanReplicaStaysEligible) {
             return self.remove_from_isrs(id); // With ELR enabled, an injected bug (KIP-966).
         }
         let is_affected = |partition: &PartitionImage| {
@@ -114,7 +114,7 @@ impl ControllerState {
     }
 
     fn election_of(&self, topic: TopicId) -> Election {
-        if bugs::is_active(Bug::UncleanLeaderUnasked) {
+        if bugs::is_active(HistoricalBug::UncleanElectionWhenDisabled) {
             return Election::Unclean; // Injected bug (KIP-106): data loss without opting in.
         }
         if self.is_unclean_election_enabled(topic) { Election::Unclean } else { Election::Online }

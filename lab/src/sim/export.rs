@@ -48,7 +48,7 @@ impl Run {
     pub(super) fn draft(&self, at_us: u64) -> (Draft, u64) {
         let (kept, end_us) = self.prefix(at_us);
         let mut draft = Draft::new(&self.file.title, self.file.cluster.clone());
-        (draft.seed, draft.bugs) = (Some(self.seed), self.file.bugs.clone());
+        (draft.seed, draft.historical_bugs) = (Some(self.seed), self.file.historical_bugs());
         let mut now_us = self.boot_us;
         for entry in &self.entries[..kept] {
             pause(&mut draft.steps, entry.start_us - now_us);

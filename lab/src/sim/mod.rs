@@ -19,7 +19,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use protocol::TopicPartition;
 use replication::time::Instant;
-use scenarios::file::{ScenarioFile, bug_named};
+use scenarios::file::ScenarioFile;
 use scenarios::lesson;
 use testkit::model::action::Consume;
 use testkit::model::{Action, BackendKind};
@@ -204,7 +204,7 @@ impl Runs {
             description: run.file.description.clone(),
             variant: run.variant.clone(),
             seed: Some(run.seed),
-            bugs: run.file.bugs.iter().map(|bug| bug.name()).collect(),
+            bugs: run.file.historical_bugs().iter().map(|bug| bug.name()).collect(),
             open_ended: run.halted.is_none() && !is_in_lesson,
             scripted: run.script.is_some(),
             halted: run.halted.clone(),
@@ -248,9 +248,8 @@ impl Runs {
             Change::Bug { bug, on } => {
                 let unknown =
                     || Error::invalid(format!("there is no bug {:?}", shortened(bug, 100)));
-                let bug = bug_named(bug).ok_or_else(unknown)?;
-                file.bugs.retain(|known| *known != bug);
-                file.bugs.extend(on.then_some(bug));
+                let bug = testkit::HistoricalBug::named(bug).ok_or_else(unknown)?;
+                file.set_bug(bug, *on);
                 (format!("{} {}", if *on { "With" } else { "Without" }, bug.name()), run.acks)
             }
         };

@@ -14,7 +14,7 @@ use testkit::backend::SimBackend;
 use testkit::model::action::Acks;
 use testkit::model::{self, Action, Condition, Outcome};
 use testkit::sim::Simulation;
-use testkit::sim::bugs::switch_on;
+use testkit::sim::bugs;
 
 use super::tap::{SharedTap, Tap};
 use super::{MAX_RUN_US, micros};
@@ -81,8 +81,8 @@ fn pause_us(action: &Action) -> Option<u64> {
 impl Run {
     /// Starts the cluster of a file that has no variants.
     pub(super) fn boot(file: Arc<ScenarioFile>, seed: u64) -> anyhow::Result<Self> {
-        let mut config = SimBackend::config_for(&file.cluster, file.fault_model(), seed)?;
-        config.bugs.clone_from(&file.bugs);
+        let config = SimBackend::config_for(&file.cluster, file.fault_model(), seed)?
+            .with_bugs(&file.historical_bugs());
         let mut simulation =
             Simulation::with_controllers(config, file.cluster.dedicated_controllers())?;
         let recording = Arc::new(Mutex::new(Recording::with_messages()));
@@ -128,7 +128,8 @@ impl Run {
     /// Prepares for a request: bugs belong to the thread, and each request has its own allowance.
     pub(super) fn resume(&mut self) -> Result<()> {
         self.allow_work(REQUEST_WORK);
-        Ok(switch_on(&self.file.bugs)?)
+        bugs::enable(&self.file.historical_bugs());
+        Ok(())
     }
 
     fn allow_work(&mut self, work: u64) {

@@ -5,7 +5,7 @@
 use protocol::{LeaderEpoch, NodeId, Offset};
 
 use super::{LeaderState, LogFacts, PartitionState, Role};
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use crate::delayed_produce::ack_status;
 use crate::epoch_cache::{
     EpochEndOffset, FetchPosition, LeaderEpochCache, validate_fetch_position,
@@ -54,7 +54,7 @@ impl PartitionState {
     /// one is `UNKNOWN_LEADER_EPOCH`, and -1 always passes. This precedes the leadership check.
     pub fn check_leader_epoch(&self, requested: LeaderEpoch) -> Result<(), PartitionError> {
         let current = self.leader_epoch;
-        if bugs::is_active(Bug::NoEpochFencing) {
+        if bugs::is_active(HistoricalBug::NoEpochFencing) {
             return Ok(()); // Bug (KIP-320): the peer may be in a different leader epoch.
         }
         match requested {
@@ -205,7 +205,7 @@ impl PartitionState {
 
     fn check_offset_available(&self) -> Result<(), PartitionError> {
         let high_watermark = self.high_watermark.offset;
-        if bugs::is_active(Bug::LatestOffsetGoesBack) {
+        if bugs::is_active(HistoricalBug::LatestOffsetGoesBack) {
             return Ok(()); // Bug (KIP-207): the previous leader may have returned more.
         }
         match self.leader_epoch_start() {
@@ -245,7 +245,7 @@ impl PartitionState {
             Ok(_) => return AckStatus::Failed(PartitionError::NotLeaderOrFollower),
             Err(error) => return AckStatus::Failed(error),
         };
-        if bugs::is_active(Bug::AckedByAppendAlone) {
+        if bugs::is_active(HistoricalBug::AckedByAppendAlone) {
             return AckStatus::Acknowledged; // Bug (H07): only the leader may have the records.
         }
         ack_status(

@@ -5,7 +5,7 @@ use super::{
     Effects, HighWatermarkMove, LogFacts, PartitionRegistration, PartitionState, Role, RoleChange,
     Wake,
 };
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use crate::error::PartitionError;
 use crate::log_offset::LogOffsetMetadata;
 use crate::trace::{Event, Why};
@@ -21,7 +21,7 @@ impl PartitionState {
     ) -> (RoleChange, Effects) {
         let led_before = self.is_leader();
         let mut restart_fetcher = led_before || registration.leader_epoch > self.leader_epoch;
-        if bugs::is_active(Bug::SameLeaderNotFollowedAnew) {
+        if bugs::is_active(HistoricalBug::FollowerIgnoresEpochBump) {
             // Bug (KAFKA-7164): another broker may have led between the two epochs.
             restart_fetcher = led_before || registration.leader != self.leader;
         }

@@ -7,7 +7,7 @@ use protocol::{BrokerEpoch, NodeId};
 
 use super::leader::is_isr_eligible;
 use super::{BrokerMetadata, Effects, LeaderState, LogFacts, PartitionState, Role};
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use crate::isr::{
     AlterPartitionErrorKind, AlterPartitionResponse, ConfirmedPartition, IsrProposal, IsrState,
     LeaderRecoveryState, ProposedMember, node_set,
@@ -40,7 +40,7 @@ impl PartitionState {
             && is_isr_eligible(replica, state, brokers)
             && log_end >= self.high_watermark.offset
             // A new leader's high watermark may be below the committed offset (KIP-320).
-            && (log_end >= leader.epoch_start || bugs::is_active(Bug::JoinsBelowEpochStart));
+            && (log_end >= leader.epoch_start || bugs::is_active(HistoricalBug::JoinsBelowEpochStart));
         if !may_join {
             return Effects::default();
         }
@@ -210,7 +210,7 @@ impl PartitionState {
             events: vec![event],
             ..Effects::default()
         };
-        if bugs::is_active(Bug::WatermarkWaitsForNextFetch) {
+        if bugs::is_active(HistoricalBug::WatermarkWaitsForNextFetch) {
             return effects; // Bug (KAFKA-13091): another fetch may never arrive.
         }
         effects.then(self.maybe_increment_high_watermark(log, brokers, now, Why::IsrConfirmed))

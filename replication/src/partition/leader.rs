@@ -9,7 +9,7 @@ use super::{
     BrokerMetadata, Effects, HighWatermarkMove, LeaderState, LogFacts, PartitionRegistration,
     PartitionState, Role, RoleChange, Wake,
 };
-use crate::bugs::{self, Bug};
+use crate::bugs::{self, HistoricalBug};
 use crate::epoch_cache::EpochEntry;
 use crate::error::PartitionError;
 use crate::high_watermark::{FollowerProgress, advance, candidate_high_watermark};
@@ -148,7 +148,7 @@ impl PartitionState {
         let is_stale = fetch.broker_epoch != protocol::BrokerEpoch::NONE
             && brokers.broker(replica).is_some_and(|status| status.epoch > fetch.broker_epoch);
         // Bug (KIP-903): the broker may have lost data since it sent this fetch.
-        if is_stale && !bugs::is_active(Bug::StaleBrokerEpochJoins) {
+        if is_stale && !bugs::is_active(HistoricalBug::StaleBrokerEpochJoins) {
             return Err(PartitionError::StaleBrokerEpoch { replica });
         }
         let offset = fetch.fetch_offset.offset;
@@ -277,8 +277,8 @@ pub(super) fn is_isr_eligible(
     };
     let broker_epoch_matches = fetched == protocol::BrokerEpoch::NONE
         || fetched == status.epoch
-        || bugs::is_active(Bug::StaleBrokerEpochJoins); // Bug (KIP-903).
-    if bugs::is_active(Bug::FencedReplicaJoins) {
+        || bugs::is_active(HistoricalBug::StaleBrokerEpochJoins); // Bug (KIP-903).
+    if bugs::is_active(HistoricalBug::FencedReplicaJoins) {
         return broker_epoch_matches; // Bug (KIP-841): the broker may be down or stopping.
     }
     broker_epoch_matches && !status.fenced && !status.in_controlled_shutdown

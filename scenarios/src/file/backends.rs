@@ -125,8 +125,8 @@ impl ScenarioFile {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn simulation(&self, seed: u64) -> Result<Simulation> {
-        let mut config = SimBackend::config_for(&self.cluster, self.fault_model(), seed)?;
-        config.bugs.clone_from(&self.bugs);
+        let config = SimBackend::config_for(&self.cluster, self.fault_model(), seed)?
+            .with_bugs(&self.historical_bugs());
         let controllers = self.cluster.dedicated_controllers();
         let mut simulation = Simulation::with_controllers(config, controllers)?;
         if self.expect_violation {

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use testkit::Bug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, ClusterSetup};
+use testkit::{Bug, HistoricalBug};
 
 use super::VERSION;
 use super::mistake::printable;
@@ -31,6 +31,9 @@ pub struct Draft {
     /// The simulator's seed.
     pub seed: Option<u64>,
     /// The historical bugs that the nodes have.
+    pub historical_bugs: Vec<HistoricalBug>,
+    /// More of them, as the released type.
+    #[doc(hidden)]
     pub bugs: Vec<Bug>,
     /// Whether the run violates an invariant.
     pub expect_violation: bool,
@@ -51,7 +54,9 @@ impl Draft {
     /// Returns the file's text, with one line per topic and step. It is not checked against the
     /// format's limits; [`super::ScenarioFile::parse`] does that.
     pub fn to_yaml(&self) -> String {
-        let bugs: Vec<&str> = self.bugs.iter().map(|bug| bug.name()).collect();
+        let released = self.bugs.iter().map(|bug| bug.name());
+        let bugs: Vec<&str> =
+            released.chain(self.historical_bugs.iter().map(|bug| bug.name())).collect();
         let header = [
             ("version", json!(VERSION)),
             ("title", json!(self.title)),

@@ -59,9 +59,9 @@ mod yaml;
 use std::ops::Range;
 use std::sync::Arc;
 
-use testkit::Bug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, ClusterSetup};
+use testkit::{Bug, HistoricalBug};
 
 pub use answer::Answer;
 #[cfg(feature = "host")]
@@ -119,8 +119,10 @@ pub struct ScenarioFile {
     pub only: Option<Vec<BackendKind>>,
     /// The simulator's seed, unless the user chooses another.
     pub seed: Option<u64>,
-    /// The historical bugs that the nodes have.
+    /// The part of [`ScenarioFile::historical_bugs`] that the released type can name.
+    #[doc(hidden)]
     pub bugs: Vec<Bug>,
+    later_bugs: Vec<HistoricalBug>,
     /// Whether the run must violate an invariant. It then continues after the violation.
     pub expect_violation: bool,
     /// The words that a lesson defines.

@@ -17,7 +17,7 @@ use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
 use super::{
     CommandStep, EventStep, LessonStep, MAX_TERMS, Question, ScenarioFile, Step, StepAction, Term,
-    VERSION, bug_named, variants,
+    VERSION, variants,
 };
 
 /// The keys that a step can have besides its action.
@@ -40,7 +40,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
     let file_name = origin.rsplit('/').next().unwrap_or(origin);
     let limits = ["only", "bugs", "expect_violation", "variants"];
     let limit = limits.into_iter().find_map(|key| root.get(key));
-    let file = ScenarioFile {
+    let mut file = ScenarioFile {
         name: file_name.rsplit_once('.').map_or(file_name, |(stem, _)| stem).to_owned(),
         title: one_line(&header.title),
         description: header.description,
@@ -48,7 +48,8 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
         aliases: header.aliases,
         only: backends(&root, &mut report),
         seed: header.seed,
-        bugs: header.bugs.iter().filter_map(|name| bug_named(name)).collect(),
+        bugs: Vec::new(),
+        later_bugs: Vec::new(),
         expect_violation: header.expect_violation,
         terms: terms(&root, &mut report),
         variants: variants::parse(&root, &mut report),
@@ -59,6 +60,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
         source: Arc::new(source),
         only_position: limit.map_or(Position::START, |limit| limit.position),
     };
+    file.add_bugs(&header.bugs);
     // An invalid step is missing from the list, so its partner would be reported as well.
     if report.count() == 0 {
         variants::check_questions(&file, &mut report);

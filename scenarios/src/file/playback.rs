@@ -5,7 +5,7 @@ use testkit::backend::{BackendEvent, EventFormatter};
 use testkit::model::action::CreateTopic;
 use testkit::model::{self, Action, BackendKind, Outcome};
 use testkit::sim::Simulation;
-use testkit::sim::bugs::switch_on;
+use testkit::sim::bugs;
 
 use super::answer::{Answer, Checker, Evidence};
 use super::mistake::printable;
@@ -134,7 +134,7 @@ impl Playback {
     /// Fails if the step fails, or if the run ends without the violation that the file expects.
     pub fn step(&mut self, cluster: &mut dyn Performer) -> Result<Option<Played>> {
         // The selection belongs to the thread, which may also run other simulations.
-        switch_on(&self.file.bugs)?;
+        bugs::enable(&self.file.historical_bugs());
         if let Some(events) = &mut self.events {
             events.catch_up(cluster.simulation());
         }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use testkit::Bug;
+use testkit::HistoricalBug;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 use utoipa::{PartialSchema, ToSchema};
 
@@ -95,7 +95,8 @@ fn generate() -> Value {
         "minItems": 1,
     });
     definitions.insert("Backends".into(), backends);
-    definitions.insert("Bug".into(), json!({ "type": "string", "enum": Bug::ALL.map(Bug::name) }));
+    let bugs: Vec<&str> = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect();
+    definitions.insert("Bug".into(), json!({ "type": "string", "enum": bugs }));
     definitions["Variant"]["properties"]["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
     let variants = json!({
         "type": "array",

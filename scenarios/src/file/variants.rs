@@ -1,7 +1,7 @@
 //! Historical bugs, and variants: runs of one file that differ in their bugs or in some steps.
 
 use serde::Deserialize;
-use testkit::Bug;
+use testkit::{Bug, HistoricalBug};
 use utoipa::ToSchema;
 
 use super::mistake::{Report, quoted, suggest};
@@ -31,12 +31,34 @@ pub struct Variant {
     pub expect_violation: bool,
 }
 
-/// Finds a historical bug by its current or released name.
+/// Like [`HistoricalBug::named`], for the released type.
+#[doc(hidden)]
 pub fn bug_named(name: &str) -> Option<Bug> {
-    Bug::ALL.into_iter().find(|bug| bug.name() == name || bug.description().name == name)
+    HistoricalBug::named(name).and_then(Bug::of)
 }
 
 impl ScenarioFile {
+    /// The historical bugs that the nodes have.
+    pub fn historical_bugs(&self) -> Vec<HistoricalBug> {
+        self.bugs.iter().map(|bug| (*bug).into()).chain(self.later_bugs.iter().copied()).collect()
+    }
+
+    /// Gives the nodes a bug, or takes it from them.
+    pub fn set_bug(&mut self, bug: HistoricalBug, is_on: bool) {
+        self.bugs.retain(|known| bug != (*known).into());
+        self.later_bugs.retain(|known| bug != *known);
+        match Bug::of(bug) {
+            Some(released) => self.bugs.extend(is_on.then_some(released)),
+            None => self.later_bugs.extend(is_on.then_some(bug)),
+        }
+    }
+
+    pub(super) fn add_bugs(&mut self, names: &[String]) {
+        for bug in names.iter().filter_map(|name| HistoricalBug::named(name)) {
+            self.set_bug(bug, true);
+        }
+    }
+
     /// Returns one file without variants for each variant, or else a copy of this file.
     pub fn runs(&self) -> Vec<ScenarioFile> {
         if self.variants.is_empty() {
@@ -45,7 +67,7 @@ impl ScenarioFile {
         let run = |variant: &Variant| {
             let mut file = Self { variants: Vec::new(), ..self.clone() };
             file.variant = Some(prose(variant.title.as_ref().unwrap_or(&variant.name)));
-            file.bugs.extend(variant.bugs.iter().filter_map(|name| bug_named(name)));
+            file.add_bugs(&variant.bugs);
             file.expect_violation |= variant.expect_violation;
             file.steps.retain(|step| step.is_in(variant));
             file
@@ -56,7 +78,9 @@ impl ScenarioFile {
     /// Whether any run has a bug or expects a violation.
     pub(super) fn needs_simulator(&self) -> bool {
         let has_faults = |it: &Variant| it.expect_violation || !it.bugs.is_empty();
-        self.expect_violation || !self.bugs.is_empty() || self.variants.iter().any(has_faults)
+        self.expect_violation
+            || !self.historical_bugs().is_empty()
+            || self.variants.iter().any(has_faults)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The built-in scenarios: files in `scenarios/library`, and the scripts in these modules.
 
+mod compaction;
 mod fetch;
 mod high_watermark;
 mod isr;
@@ -13,7 +14,7 @@ use crate::catalog::{Entry, script};
 use crate::embedded::yaml;
 
 /// The subjects, in the order that they are listed.
-pub(crate) const SUBJECTS: [&str; 10] = [
+pub(crate) const SUBJECTS: [&str; 11] = [
     "truncation",
     "high-watermark",
     "isr",
@@ -23,6 +24,7 @@ pub(crate) const SUBJECTS: [&str; 10] = [
     "elections",
     "topics",
     "producers",
+    "compaction",
     "quorum",
 ];
 
@@ -84,6 +86,10 @@ pub(crate) static ENTRIES: &[Entry] = &[
     script("producers/state-after-failover", producers::state_after_failover::SCENARIO),
     script("producers/read-committed", producers::read_committed::SCENARIO),
     script("producers/follower-state", producers::follower_state::SCENARIO),
+    script("compaction/missed-tombstone", compaction::TOMBSTONE),
+    script("compaction/missed-abort", compaction::ABORT),
+    script("compaction/missed-commit", compaction::COMMIT),
+    script("compaction/later-abort", compaction::LATER_ABORT),
     script("quorum/durable-vote", quorum::durable_vote::SCENARIO),
     script("quorum/leadership-transfer", quorum::leadership_transfer::SCENARIO),
     script("quorum/lost-majority", quorum::lost_majority::SCENARIO),

@@ -32,6 +32,7 @@ impl Runner<'_> {
     /// Prints how many records were acknowledged, and how many the logs now lack or repeat.
     pub(crate) fn print_count(&mut self) {
         let count = match self.backend.tally() {
+            _ if self.is_compacted => "not counted, because the topic is compacted".to_owned(),
             Ok(tally) => tally.to_string(),
             Err(error) => format!("cannot be counted: {error}"),
         };

@@ -1,6 +1,7 @@
 //! The steps that scripts call, as [`crate::Runner`] methods grouped by subject.
 
 mod actions;
+mod compaction;
 mod controllers;
 mod faults;
 mod ledger;

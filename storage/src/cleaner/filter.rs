@@ -30,6 +30,14 @@ use crate::batches::MAX_RECORDS_BYTES;
 use crate::patch::{self, HeaderBytes};
 
 /// The result of filtering a batch.
+#[derive(Debug)]
+pub(super) struct Filtered {
+    pub(super) retention: Retention,
+    /// Whether a tombstone or marker is removed because of its delete horizon (T13).
+    pub(super) has_expired: bool,
+}
+
+/// What becomes of a batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Retention {
     /// Copy the batch unchanged.
@@ -54,6 +62,8 @@ pub(super) struct BatchFilter<'a> {
     pub(super) map: &'a OffsetMap,
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: i64,
+    /// Whether the batch may lose tombstones or a marker once its delete horizon has passed.
+    pub(super) may_expire: bool,
     pub(super) last_records: &'a BTreeMap<ProducerId, LastRecord>,
     /// The new segment's end offset, exclusive.
     pub(super) end_offset: Offset,
@@ -91,39 +101,44 @@ impl BatchFilter<'_> {
         batch: &BatchView<'_>,
         status: BatchStatus,
         buffer: &mut ReadBuffer,
-    ) -> Result<Retention, FilterError> {
-        let horizon_passed = batch.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms);
+    ) -> Result<Filtered, FilterError> {
+        let horizon_passed =
+            self.may_expire && batch.delete_horizon().is_some_and(|horizon| horizon <= self.now_ms);
         let (discard_all, obsolete_marker) = match status {
             BatchStatus::Data => (false, false),
             BatchStatus::Aborted => (true, false),
             BatchStatus::Marker { is_obsolete } => (is_obsolete && horizon_passed, is_obsolete),
         };
         if discard_all || batch.count() == 0 {
-            return Ok(self.emptied(batch));
+            let has_expired = obsolete_marker && batch.count() > 0;
+            return Ok(Filtered { retention: self.emptied(batch), has_expired });
         }
         let records = batch.records(buffer, MAX_RECORDS_BYTES)?;
         let mut kept = 0;
-        let mut has_tombstone = false;
+        let (mut has_tombstone, mut has_expired) = (false, false);
         for record in records.clone() {
             let record = record?;
             if batch.is_control() || self.retains(&record, horizon_passed) {
                 kept += 1;
                 has_tombstone |= record.value.is_none() && !batch.is_control();
+            } else if horizon_passed {
+                has_expired |= self.retains(&record, false);
             }
         }
         let new_horizon = (has_tombstone || obsolete_marker) && batch.delete_horizon().is_none();
-        if kept == 0 {
-            return Ok(self.emptied(batch));
-        }
-        if kept == batch.count() && !new_horizon {
-            return Ok(Retention::Keep);
-        }
         let horizon = if new_horizon {
             Some(self.now_ms.saturating_add(self.delete_retention_ms.max(0)))
         } else {
             batch.delete_horizon()
         };
-        self.rewrite(batch, records, horizon, horizon_passed).map(Retention::Rewrite)
+        let retention = if kept == 0 {
+            self.emptied(batch)
+        } else if kept == batch.count() && !new_horizon {
+            Retention::Keep
+        } else {
+            Retention::Rewrite(self.rewrite(batch, records, horizon, horizon_passed)?)
+        };
+        Ok(Filtered { retention, has_expired })
     }
 
     fn retains(&self, record: &Record<'_>, horizon_passed: bool) -> bool {

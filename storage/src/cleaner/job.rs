@@ -9,7 +9,7 @@ use std::sync::Arc;
 use protocol::records::{BatchView, ReadBuffer};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
-use super::filter::{BatchFilter, BatchStatus, LastRecord, Retention};
+use super::filter::{BatchFilter, BatchStatus, Filtered, LastRecord, Retention};
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
 use crate::batches::MAX_RECORDS_BYTES;
@@ -17,7 +17,7 @@ use crate::disk::Disk;
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{LogError, Result};
 use crate::files;
-use crate::log::FlushTicket;
+use crate::log::{FlushTicket, Removal};
 use crate::scan::{BatchScan, Step};
 use crate::segment::{BatchSummary, IndexLimits, Segment};
 use crate::txn_index::AbortedTransaction;
@@ -52,6 +52,10 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) truncations: u64,
     pub(crate) sources: Vec<Source>,
     pub(crate) first_dirty: Offset,
+    /// The log's removal offset, including the segments finished so far.
+    pub(crate) removal: Removal,
+    /// The highest removal offset that the cleaning may produce.
+    pub(crate) removal_limit: Offset,
     pub(crate) last_records: BTreeMap<ProducerId, LastRecord>,
     /// The aborted transactions of all sources, first offsets ascending.
     pub(crate) aborted: Vec<AbortedTransaction>,
@@ -91,6 +95,8 @@ pub enum CleaningStep {
 pub(crate) struct CleanedSegment {
     pub(crate) sources: Vec<Source>,
     pub(crate) segment: Segment,
+    /// The log's new removal offset, if an expired tombstone or marker was removed.
+    pub(crate) removal: Option<Removal>,
 }
 
 /// Adjacent source segments being merged into one.
@@ -104,6 +110,8 @@ struct Group {
     batches: Vec<BatchSummary>,
     /// Bytes of the batches retained so far.
     retained_bytes: u64,
+    /// The end of the last batch that lost an expired tombstone or marker.
+    removed_below: Option<Offset>,
 }
 
 #[derive(Debug)]
@@ -151,6 +159,12 @@ impl<D: Disk> Cleaning<D> {
     /// The end offset of the clean section after this pass. Valid once the offset map is built.
     pub fn end_offset(&self) -> Offset {
         self.end_offset
+    }
+
+    /// Keeps the expired tombstones and markers whose removal would make a follower at `offset`
+    /// restart its log (T13). Call this before the first step.
+    pub fn retain_for_follower(&mut self, offset: Offset) {
+        self.plan.removal_limit = self.plan.removal_limit.min(offset);
     }
 
     /// Progress so far.
@@ -334,6 +348,7 @@ impl<D: Disk> Cleaning<D> {
             pending: Vec::new(),
             batches: Vec::new(),
             retained_bytes: 0,
+            removed_below: None,
         }));
         Ok(CleaningStep::Worked(0))
     }
@@ -451,15 +466,22 @@ impl<D: Disk> Cleaning<D> {
             map,
             now_ms: self.plan.now_ms,
             delete_retention_ms: self.plan.delete_retention_ms,
+            // Any removal raises the removal offset, so there must be room for that.
+            may_expire: batch.next_offset().max(self.plan.removal.offset.next())
+                <= self.plan.removal_limit,
             last_records: &self.plan.last_records,
             end_offset: self.plan.sources[group.sources.end - 1].end_offset,
             previous_epoch: self.leader_epoch,
         };
         self.leader_epoch = self.leader_epoch.max(batch.partition_leader_epoch());
-        let retention = match filter.apply(batch, status, &mut self.buffer) {
-            Ok(retention) => retention,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
+        let Filtered { retention, has_expired } =
+            match filter.apply(batch, status, &mut self.buffer) {
+                Ok(filtered) => filtered,
+                Err(error) => return Ok(Err(error.to_string())),
+            };
+        if has_expired {
+            group.removed_below = Some(batch.next_offset());
+        }
         match retention {
             Retention::Keep => group.take(batch.as_bytes(), batch),
             Retention::Rewrite(bytes) => match BatchView::parse(&bytes) {
@@ -491,7 +513,11 @@ impl<D: Disk> Cleaning<D> {
         group.segment.mark_synced();
         self.stats.written_bytes += group.segment.size_bytes();
         let sources = self.plan.sources[group.sources.clone()].to_vec();
-        self.cleaned = Some(CleanedSegment { sources, segment: group.segment });
+        let removal = group.removed_below.map(|end| {
+            self.plan.removal.offset = end.max(self.plan.removal.offset.next());
+            self.plan.removal
+        });
+        self.cleaned = Some(CleanedSegment { sources, segment: group.segment, removal });
         self.phase = Phase::Install(group.sources);
         Ok(())
     }

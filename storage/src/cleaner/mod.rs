@@ -20,6 +20,7 @@
 //! | `filter.rs` | record retention and delete horizons (KIP-534) |
 //! | `job.rs` | the step state machine |
 //! | `../log/clean.rs` | the cleanable range and the segment swap |
+//! | `../log/removal.rs` | what followers must know about expired tombstones and markers (T13) |
 //! | `../log/recover_dir.rs` | recovery of an interrupted swap |
 
 mod filter;

@@ -6,17 +6,18 @@
 //! The swap follows Kafka's protocol: sync the new `.cleaned` files, rename them to `.swap`, rename
 //! the old files to `.deleted`, then drop the `.swap` suffix. The directory is synced between the
 //! rename steps so that `recover_dir.rs` can interpret any crash state. Slices of the old files
-//! stay readable (F08). The syncs belong to a [`Swap`], so they can run without the partition lock.
+//! stay readable (F08). A segment that lacks a tombstone or marker first checkpoints the new removal
+//! offset (T13). The syncs belong to a [`Swap`], so they can run without the partition lock.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use protocol::{Offset, ProducerId};
+use protocol::{LeaderEpoch, Offset, ProducerId};
 use replication::time::Now;
 
-use super::Log;
+use super::{Log, Removal};
 use crate::cleaner::{CleanedSegment, Cleaning, LastRecord, Source};
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
@@ -64,6 +65,8 @@ pub struct Swap {
 /// The renames that the next sync makes durable.
 #[derive(Debug)]
 enum SwapStage {
+    /// Nothing is renamed yet, and the sync writes this removal offset.
+    Removing(Removal, Box<CleanedSegment>),
     /// The new segment has the `.swap` suffix.
     Staged(Box<CleanedSegment>),
     /// The old segments are `.deleted`, and the new one with this base offset serves reads.
@@ -72,13 +75,23 @@ enum SwapStage {
     Renamed,
 }
 
+impl SwapStage {
+    fn staged(mut cleaned: Box<CleanedSegment>) -> Result<Self> {
+        cleaned.segment.rename_suffix(".swap")?;
+        Ok(Self::Staged(cleaned))
+    }
+}
+
 impl Swap {
     /// Syncs the partition directory. Pass the result to [`Log::continue_swap`].
     ///
     /// # Errors
     /// Returns an error on storage failure.
     pub fn sync(&self) -> Result<()> {
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)
+        match &self.stage {
+            SwapStage::Removing(removal, _) => removal.write(&self.disk, &self.dir),
+            _ => self.disk.sync_dir(&self.dir).at("sync", &self.dir),
+        }
     }
 }
 
@@ -173,6 +186,11 @@ impl<D: Disk> Log<D> {
             truncations: self.truncations,
             sources,
             first_dirty: cleanable.first_dirty,
+            removal: Removal {
+                epoch: self.latest_epoch().unwrap_or(LeaderEpoch::NONE),
+                offset: self.removal_offset(),
+            },
+            removal_limit: end,
             last_records,
             aborted,
             flush,
@@ -219,15 +237,17 @@ impl<D: Disk> Log<D> {
         if let Some(ticket) = cleaning.flushed() {
             self.complete_flush(&ticket);
         }
-        let Some(mut cleaned) = cleaning.take_cleaned() else {
+        let Some(cleaned) = cleaning.take_cleaned() else {
             return Ok(None);
         };
         self.run_interruptible(|log| {
             if !log.is_being_cleaned_by(cleaning) || log.range_of(&cleaned.sources).is_none() {
                 return cleaned.segment.remove_files().map(|()| None);
             }
-            cleaned.segment.rename_suffix(".swap")?;
-            let stage = SwapStage::Staged(Box::new(cleaned));
+            let stage = match cleaned.removal {
+                Some(removal) => SwapStage::Removing(removal, Box::new(cleaned)),
+                None => SwapStage::staged(Box::new(cleaned))?,
+            };
             Ok(Some(Swap { disk: log.disk.clone(), dir: log.dir.clone(), stage }))
         })
     }
@@ -247,6 +267,7 @@ impl<D: Disk> Log<D> {
         self.run_interruptible(|log| {
             synced?;
             let stage = match swap.stage {
+                SwapStage::Removing(_, cleaned) => Some(SwapStage::staged(cleaned)?),
                 SwapStage::Staged(cleaned) => log.replace_sources(*cleaned, now)?,
                 SwapStage::Replaced(base_offset) => {
                     let at = log.segment_at(base_offset);
@@ -278,6 +299,7 @@ impl<D: Disk> Log<D> {
             self.segments[range.clone()].iter().skip(1).map(Segment::base_offset).collect();
         self.segments.splice(range, [segment]);
         self.swaps += 1;
+        self.removal = cleaned.removal.or(self.removal);
         self.remove_snapshots(|offset| replaced.contains(&offset))?;
         Ok(Some(SwapStage::Replaced(base_offset)))
     }

@@ -13,6 +13,7 @@
 //! | `epoch_checkpoint.rs` | when `leader-epoch-checkpoint` is written (T12) |
 //! | `producers.rs` | producer state snapshots and rebuilding (X02) |
 //! | `clean.rs` | the cleanable range and the segment swap |
+//! | `removal.rs` | the bound on removed tombstones and markers (T13) |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
 //! | `relocate.rs` | moving to another log directory |
 //! | `repair.rs` | file descriptor exhaustion |
@@ -26,6 +27,7 @@ mod producers;
 mod read;
 mod recover_dir;
 mod relocate;
+mod removal;
 mod repair;
 mod retention;
 mod timestamps;
@@ -55,6 +57,8 @@ pub use open::OpenLog;
 pub use read::FetchDataInfo;
 pub(crate) use relocate::sync_parent;
 pub use relocate::{LogMove, MoveProgress};
+pub use removal::AdoptedRemoval;
+pub(crate) use removal::Removal;
 pub use repair::Repair;
 pub use retention::remove_partition_dir;
 pub use timestamps::TimestampAndOffset;
@@ -101,6 +105,8 @@ pub struct Log<D: Disk = DynDisk> {
     truncations: u64,
     /// The first offset that has not been cleaned.
     cleaner_offset: Option<Offset>,
+    /// See [`Log::removal_offset`].
+    removal: Option<Removal>,
     /// The number of cleaned segments swapped in.
     swaps: u64,
     epoch_checkpoint: epoch_checkpoint::EpochCheckpoint,
@@ -139,6 +145,7 @@ impl<D: Disk> Log<D> {
             was_empty: self.was_empty,
             truncations: self.truncations,
             cleaner_offset: self.cleaner_offset,
+            removal: self.removal,
             swaps: self.swaps,
             epoch_checkpoint: self.epoch_checkpoint,
             pending_sync: self.pending_sync,

@@ -66,6 +66,7 @@ impl<D: Disk> Log<D> {
         producers.clear(Offset::ZERO);
         let checkpointed_epochs = checkpoint::read_leader_epochs(disk, &dir)?;
         let mut log = Log {
+            removal: if is_new { None } else { super::Removal::read(disk, &dir)? },
             topic_id: checkpoint::read_topic_id(disk, &dir)?,
             epochs: LeaderEpochCache::from_entries(epoch_entries(checkpointed_epochs.clone())),
             disk: disk.clone(),
@@ -152,8 +153,8 @@ impl<D: Disk> Log<D> {
     /// producer state between consecutive segments.
     ///
     /// A segment can lose its tail at a batch boundary while its successor survives, so a gap
-    /// counts as data loss. Compacted ranges are exempt: Kafka's cleaner leaves such gaps, although
-    /// Highwater's does not.
+    /// counts as data loss. Ranges that may have been cleaned, and so were flushed, are exempt:
+    /// Kafka's cleaner leaves such gaps, although Highwater's does not.
     fn recover_segment(
         &mut self,
         at: usize,
@@ -187,7 +188,8 @@ impl<D: Disk> Log<D> {
         let truncated_bytes = truncated_bytes?;
         let next = self.segments.get(at + 1).map(Segment::base_offset);
         let compacted = |next| {
-            self.config.compact || self.cleaner_offset.is_some_and(|cleaned| next <= cleaned)
+            (self.config.compact && next <= self.recovery_point)
+                || self.cleaner_offset.is_some_and(|cleaned| next <= cleaned)
         };
         let end = self.segments[at].next_offset();
         let follows = |next| end == next || (end < next && compacted(next));
@@ -204,7 +206,7 @@ impl<D: Disk> Log<D> {
         Ok(keep_next)
     }
 
-    /// Ensures that neither the log start offset nor the recovery point exceeds the log end offset.
+    /// Ensures that the log start offset, recovery point and cleaner offset are within the log.
     fn reconcile_offsets(&mut self, clean: bool, now: Now) -> Result<()> {
         let end = self.segments.last().map(Segment::next_offset);
         let start = self.log_start_offset;
@@ -220,6 +222,7 @@ impl<D: Disk> Log<D> {
         }
         let end = self.log_end_offset();
         self.recovery_point = if clean { end } else { self.recovery_point.min(end) };
+        self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(end));
         Ok(())
     }
 

@@ -53,6 +53,7 @@ struct CopiedFile {
 struct Position {
     end: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,
+    removal: Option<super::Removal>,
     /// The log's entry in each checkpoint file of its log directory.
     checkpoints: [(&'static str, Option<Offset>); 4],
 }
@@ -134,6 +135,10 @@ impl LogMove {
         if self.synced.is_none() {
             if !self.moved.topic_id.is_zero() {
                 checkpoint::write_topic_id(&self.disk, &self.future, self.moved.topic_id)?;
+            }
+            // A change to it restarts the copy.
+            if let Some(removal) = copied.removal {
+                removal.write(&self.disk, &self.future)?;
             }
             sync_parent(&self.disk, &self.future)?;
         }
@@ -257,7 +262,7 @@ impl<D: Disk> Log<D> {
             (checkpoint::LOG_START_OFFSETS, self.checkpointed_log_start()),
             (checkpoint::CLEANER_OFFSETS, self.cleaner_offset),
         ];
-        copy.planned = Some(Position { end, epochs, checkpoints });
+        copy.planned = Some(Position { end, epochs, removal: self.removal, checkpoints });
         self.move_progress(copy)
     }
 

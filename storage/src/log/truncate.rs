@@ -7,7 +7,7 @@
 //! with [`crate::LogDir::lower_checkpoints`].
 
 use protocol::Offset;
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 use replication::time::Now;
 
 use super::{FlushScope, Log, snapshot_path};
@@ -97,7 +97,7 @@ impl<D: Disk> Log<D> {
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(new_end));
         self.remove_snapshots(|offset| offset > new_end)?;
         // The injected bug (KAFKA-10706) keeps entries that may conflict with the new leader's.
-        if !bugs::is_active(Bug::EpochsOutliveTruncation) {
+        if !bugs::is_active(HistoricalBug::EpochsOutliveTruncation) {
             self.epochs.truncate_from_end(new_end);
         }
         self.reload_producers(now)?;

@@ -14,7 +14,7 @@ use storage::{
 use crate::cleaner_harness::{Harness, Write, names};
 use crate::common::{DIR, LogBuilder, now, read_all, records, small};
 
-fn compacted() -> LogConfig {
+pub fn compacted() -> LogConfig {
     LogConfig {
         segment_bytes: 700,
         index_interval_bytes: 100,
@@ -25,31 +25,31 @@ fn compacted() -> LogConfig {
     }
 }
 
-fn plain(keys: &[u8]) -> Write {
+pub fn plain(keys: &[u8]) -> Write {
     let records = keys.iter().map(|key| (*key, true)).collect();
     Write { records, compression: Compression::None, producer: 0, transactional: false }
 }
 
-fn tombstone(key: u8) -> Write {
+pub fn tombstone(key: u8) -> Write {
     Write { records: vec![(key, false)], ..plain(&[]) }
 }
 
-fn of_producer(keys: &[u8], producer: i64, transactional: bool) -> Write {
+pub fn of_producer(keys: &[u8], producer: i64, transactional: bool) -> Write {
     Write { producer, transactional, ..plain(keys) }
 }
 
 /// Rolls the log and advances the high watermark, making every record cleanable.
-fn roll_and_commit(harness: &mut Harness) {
+pub fn roll_and_commit(harness: &mut Harness) {
     harness.log.roll(now(harness.clock_ms)).expect("rolls");
     harness.commit_to(i64::MAX);
 }
 
-fn offsets(harness: &Harness) -> Vec<i64> {
+pub fn offsets(harness: &Harness) -> Vec<i64> {
     let bytes = read_all(&harness.log, Offset(0));
     records(&bytes).into_iter().map(|(offset, _)| offset).collect()
 }
 
-fn cleaned(writes: &[Write]) -> Harness {
+pub fn cleaned(writes: &[Write]) -> Harness {
     let mut harness = Harness::new(compacted());
     for write in writes {
         harness.write(write);

@@ -15,5 +15,6 @@ mod log_dir;
 mod model;
 mod moves;
 mod recovery;
+mod removal;
 mod retention;
 mod truncation;

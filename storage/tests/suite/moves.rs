@@ -177,3 +177,16 @@ fn a_stale_or_partial_log_is_not_loaded_while_the_other_directory_is_offline() {
         (Path::new("/a/t-0"), log.log_end_offset())
     );
 }
+
+#[test]
+fn the_removal_offset_moves_with_the_log() -> Result<()> {
+    let disk = SimDisk::unordered();
+    let (dirs, mut log) = source_log(&disk);
+    let adopted = log.begin_adoption(protocol::LeaderEpoch(3), Offset(7));
+    adopted.write()?;
+    log.complete_adoption(&adopted);
+    move_while_writing(&disk, &dirs[1], &mut log, &mut Promised::default())?;
+    let (_, logs) = restart(&disk.after_crash(Crash::LoseUnsynced), [true, true]);
+    assert_eq!((logs[0].parent_dir(), logs[0].removal_offset()), (Path::new("/b"), Offset(7)));
+    Ok(())
+}

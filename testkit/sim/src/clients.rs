@@ -259,9 +259,16 @@ impl Simulation {
             }
         }
         let id = self.clients.len() as u32 + 1;
+        let has_keys = partitions.iter().any(|partition| {
+            let topic = controller::ConfigResource::topic(&*partition.topic_partition.topic);
+            let configs = self.cluster.configs(&topic);
+            let policy = configs.and_then(|configs| configs.get("cleanup.policy"));
+            policy.is_some_and(|policy| policy.contains("compact"))
+        });
         let views = partitions.into_iter();
         let views = views.map(|partition| LeaderView::new(partition, &self.node_ids, id as usize));
-        let producer = SimTransactionalProducer::new(id, views.collect(), settings);
+        let mut producer = SimTransactionalProducer::new(id, views.collect(), settings);
+        producer.has_keys = has_keys;
         self.clients.insert(id, Client::TransactionalProducer(producer));
         self.schedule(self.now(), WorldEvent::ClientTimer { client: id });
         id

@@ -19,6 +19,12 @@ pub(crate) mod root {
 }
 
 pub(crate) mod bugs {
+    /// See [`crate::bugs::enable`]. Never fails.
+    pub fn switch_on(bugs: &[replication::bugs::Bug]) -> anyhow::Result<()> {
+        replication::bugs::select(bugs);
+        Ok(())
+    }
+
     /// Every build can enable every bug.
     pub fn ensure_built_in(_bugs: &[replication::bugs::Bug]) -> anyhow::Result<()> {
         Ok(())

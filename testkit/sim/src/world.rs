@@ -49,7 +49,7 @@ pub struct SimConfig {
     /// atomicity (KIP-890). If false, such requests are dropped. INV-X2 holds for these producers
     /// only under that assumption.
     pub late_ends: bool,
-    /// The historical bugs that the nodes have; see [`super::bugs`].
+    /// Historical bugs that the nodes have. [`SimConfig::with_bugs`] accepts all of them.
     pub bugs: Vec<replication::bugs::Bug>,
 }
 
@@ -184,9 +184,9 @@ impl Simulation {
         Self::build(config, 0, trace)
     }
 
-    pub(super) fn build(config: SimConfig, controllers: i32, trace: SimTrace) -> Result<Self> {
+    pub(super) fn build(mut config: SimConfig, controllers: i32, trace: SimTrace) -> Result<Self> {
         // This also disables any bugs left on by an earlier simulation on this thread.
-        super::bugs::switch_on(&config.bugs)?;
+        config.enable_bugs();
         let mut random = SimRandom::new(config.seed);
         let network = Network::new(config.network, random.fork());
         let time = VirtualTime::default();

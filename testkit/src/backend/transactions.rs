@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest};
-use protocol::records::{BatchBuilder, ProducerStamp};
+use protocol::records::{BatchBuilder, BatchViews, ProducerStamp};
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, RequestBody, ResponseBody, Uuid};
 
-use super::requests::{as_text, build_batch};
+use super::requests::{TIMESTAMP_MS, as_text};
 use super::{Backend, CONSUMER, FetchParams, Node, PendingRequest, one_fetch};
 use crate::client::{
     CoordinatorType, add_partitions_to_txn_request, end_txn_request, fetch_partition,
@@ -151,18 +151,42 @@ impl dyn Backend + '_ {
         sequence: i32,
         value: &str,
     ) -> Result<PendingRequest> {
-        let stamp = ProducerStamp {
-            id: ProducerId(producer.producer_id),
-            epoch: ProducerEpoch(producer.epoch),
-            base_sequence: sequence,
-        };
-        let builder = BatchBuilder::new(Offset::ZERO).producer(stamp).transactional();
+        self.send_record(node, topic, (None, Some(value)), Some((producer, sequence)))
+    }
+
+    /// Sends one key and value with `acks=all`, without waiting for the response. `within` is the
+    /// producer and sequence number, if the record is transactional.
+    pub fn send_record(
+        &mut self,
+        node: Node,
+        topic: &str,
+        (key, value): (Option<&str>, Option<&str>),
+        within: Option<(&TransactionalProducer, i32)>,
+    ) -> Result<PendingRequest> {
+        let mut builder = BatchBuilder::new(Offset::ZERO);
+        if let Some((producer, base_sequence)) = within {
+            let (id, epoch) = (ProducerId(producer.producer_id), ProducerEpoch(producer.epoch));
+            builder = builder.producer(ProducerStamp { id, epoch, base_sequence }).transactional();
+        }
+        builder.append(TIMESTAMP_MS, key.map(str::as_bytes), value.map(str::as_bytes), [])?;
         let request = ProduceRequest {
-            transactional_id: Some(producer.id.clone()),
-            ..produce_request(topic, 0, -1, build_batch(builder, &[value])?, Duration::from_secs(5))
+            transactional_id: within.map(|(producer, _)| producer.id.clone()),
+            ..produce_request(topic, 0, -1, builder.build()?, Duration::from_secs(5))
         };
         // Version 11 is the last in which the producer adds the partition explicitly.
         self.send(node, 11, request.into())
+    }
+
+    /// Whether a broker's log still has the record or transaction marker at `offset`, which must have
+    /// had a batch to itself.
+    pub fn has_record(&mut self, node: Node, topic: &str, offset: i64) -> Result<bool> {
+        let params = FetchParams { offset, ..CONSUMER };
+        let request = one_fetch(topic, Uuid::ZERO, params, Duration::ZERO);
+        let data = fetch_partition(self.request(node, params.version, request)?)?;
+        ensure!(data.error_code == 0, "fetch failed: {}", ErrorCode::from_code(data.error_code));
+        let bytes = data.records.unwrap_or_default().read()?;
+        let first = BatchViews::new(&bytes).next().transpose()?;
+        Ok(first.is_some_and(|batch| batch.base_offset().get() == offset && batch.count() > 0))
     }
 
     /// Fetches with `read_committed` isolation. Fails on an error response.

@@ -18,6 +18,7 @@ mod log_dirs;
 mod lost_logs;
 mod racks;
 mod random_runs;
+mod removal;
 mod rule_coverage;
 mod snapshots;
 mod support;

@@ -56,6 +56,7 @@ sweeps! {
     follower_fetching_with_unclean_elections(5, 50) { racks: true, unclean: true }
     follower_fetching_with_compaction(3, 15) { racks: true, cleaning: true }
     transactions(10, 100) { transactions: 2 }
+    transactions_with_compaction(5, 60) { transactions: 2, cleaning: true }
     transactions_with_follower_fetching(5, 50) { transactions: 2, racks: true }
     transactions_on_three_partitions(5, 50) { transactions: 3, partitions: 3 }
 }

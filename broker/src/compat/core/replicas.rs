@@ -348,6 +348,16 @@ impl<D: Disk> ReplicaAccess for ReplicaManager<D> {
         self.inner.append_from_leader(partition, data)
     }
 
+    fn restart_copy(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        log_start_offset: Offset,
+        removal_offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        self.inner.restart_copy(partition, leader_epoch, log_start_offset, removal_offset)
+    }
+
     fn hold(&self, partition: &TopicIdPartition) -> Duration {
         self.inner.hold(partition)
     }

@@ -6,6 +6,9 @@
 //! hold the partition lock while copying or syncing. The next tick is due when
 //! `log.cleaner.io.max.bytes.per.second` allows, or after `log.cleaner.backoff.ms` when idle.
 //!
+//! A leader keeps expired tombstones and markers for as long as a follower that is fetching needs
+//! them (T13).
+//!
 //! A corrupt log is reported once and skipped until restart, but keeps serving requests. Only an
 //! I/O failure takes its directory offline (C08).
 
@@ -14,7 +17,7 @@ use std::time::Duration;
 
 use controller::ConfigCatalogue;
 use controller::config::{ConfigLayers, ConfigValue};
-use protocol::{Offset, TopicIdPartition};
+use protocol::{NodeId, Offset, TopicIdPartition};
 use replication::time::{Instant, Now};
 use storage::cleaner::{Cleaning, CleaningStep, OffsetMap};
 use storage::{Cleanable, LogError};
@@ -197,10 +200,19 @@ impl LogManager {
         let (partition, cleanable) = self.dirtiest(cleaner, now, events)?;
         let cleaning = {
             let mut replica = partition.lock();
-            replica.log.begin_cleaning(&cleanable, now)
+            let awaited = awaited_follower(&replica, &cleanable, now);
+            replica.log.begin_cleaning(&cleanable, now).map(|cleaning| (cleaning, awaited))
         };
         match cleaning {
-            Ok(cleaning) => {
+            Ok((mut cleaning, awaited)) => {
+                if let Some((follower, log_end)) = awaited {
+                    tracing::info!(
+                        partition = %partition.id().topic_partition, %follower, %log_end,
+                        "keeping expired tombstones and transaction markers until the follower has caught up; \
+                         if it cannot, stop it or reassign the partition (T13)"
+                    );
+                    cleaning.retain_for_follower(log_end);
+                }
                 let seed = [self.config.seed, cleanable.first_dirty.0.unsigned_abs()];
                 let bytes = settings.map_bytes / settings.threads.max(1);
                 let map = OffsetMap::new(bytes, settings.load_factor, seed);
@@ -221,6 +233,7 @@ impl LogManager {
     ) -> Option<(Arc<Partition>, Cleanable)> {
         let mut best: Option<(Arc<Partition>, Cleanable)> = None;
         let (mut dirtiest, mut most_overdue_ms) = (0.0_f64, 0);
+        let mut awaiting = 0;
         for partition in self.online_partitions() {
             let id = partition.id();
             let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id)
@@ -234,7 +247,11 @@ impl LogManager {
                 if !replica.has_role() {
                     continue;
                 }
-                replica.log.cleanable(last_stable_offset(&replica), now)
+                let cleanable = replica.log.cleanable(last_stable_offset(&replica), now);
+                if let Ok(Some(cleanable)) = &cleanable {
+                    awaiting += u64::from(awaited_follower(&replica, cleanable, now).is_some());
+                }
+                cleanable
             };
             match cleanable {
                 Ok(Some(cleanable)) => {
@@ -251,6 +268,7 @@ impl LogManager {
                 Err(error) => self.on_cleaning_failed(&partition, &error, events),
             }
         }
+        self.counts.logs_awaiting_followers.set(awaiting);
         let counts = &self.counts.cleaner;
         counts.max_dirty_percent.set((dirtiest * 100.0) as u64);
         counts.max_compaction_delay_ms.set(most_overdue_ms.unsigned_abs());
@@ -345,6 +363,16 @@ fn install(files: &FilesGuard<'_>, cleaning: &mut Cleaning, now: Now) -> Result<
         next = partition.lock().log.continue_swap(swap, synced, cleaning, now)?;
     }
     Ok(is_accepted)
+}
+
+/// The slowest fetching follower and its log end offset, if that is within the range to be cleaned.
+fn awaited_follower(
+    replica: &Replica,
+    cleanable: &Cleanable,
+    now: Now,
+) -> Option<(NodeId, Offset)> {
+    let slowest = replication::removal::slowest_follower(&replica.state, now.monotonic);
+    slowest.filter(|(_, log_end)| *log_end < cleanable.first_uncleanable)
 }
 
 fn last_stable_offset(replica: &Replica) -> Offset {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use protocol::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, TopicPartition};
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 use replication::producer_state::sequence::NO_SEQUENCE;
 
 use super::{Partition, Replica};
@@ -177,7 +177,8 @@ impl Replica {
     ) -> Result<(), ErrorCode> {
         let (id, epoch) = producer;
         // The historical bug skips verification, as Kafka did before KIP-890.
-        if self.has_transaction(id, epoch) || bugs::is_active(Bug::TransactionBegunUnasked) {
+        if self.has_transaction(id, epoch) || bugs::is_active(HistoricalBug::UnverifiedTransaction)
+        {
             return Ok(());
         }
         let at = (epoch, self.state.leader_epoch());

@@ -17,7 +17,7 @@ use replication::trace::FetchCompletion;
 use replication::{LogOffsetMetadata, PartitionError};
 use security::acl::Access;
 
-use super::fetch::{FetchParams, FetchReply};
+use super::fetch::{FetchParams, OnFetched};
 use super::{ReplicaManager, RequestTrace};
 use crate::core::partition::{Partition, Replica};
 
@@ -62,7 +62,7 @@ pub(super) struct DelayedFetch {
     pub(super) access: Option<Access>,
     pub(super) wait: FetchWait,
     pub(super) context: FetchContext,
-    pub(super) reply: FetchReply,
+    pub(super) reply: OnFetched,
     /// The reason found by the last evaluation of the condition.
     pub(super) completion: Cell<Option<FetchCompletion>>,
     pub(super) trace: Option<Box<RequestTrace>>,

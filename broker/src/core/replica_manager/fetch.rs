@@ -15,6 +15,7 @@
 //! wait keeps its position in the response. Denied partitions also come last and end no wait.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -118,6 +119,13 @@ impl PartitionResult for FetchResult {
 /// as sent. Call that before responding, and only if the response includes the records.
 pub type FetchReply = Box<dyn FnOnce(FetchContext, Vec<FetchResult>, &dyn Fn()) + Send>;
 
+/// The removal offsets that a follower must receive with the records (T13).
+pub(crate) type RemovalOffsets = BTreeMap<PartitionSlot, Offset>;
+
+/// A [`FetchReply`] that also receives the removal offsets.
+pub(crate) type OnFetched =
+    Box<dyn FnOnce(FetchContext, Vec<FetchResult>, RemovalOffsets, &dyn Fn()) + Send>;
+
 impl ReplicaManager {
     /// Reads the partitions and calls `reply`, immediately or later. If the fetch is delayed,
     /// returns a handle for cancelling the wait.
@@ -127,6 +135,8 @@ impl ReplicaManager {
         context: FetchContext,
         reply: FetchReply,
     ) -> Option<DelayedRequest> {
+        let reply: OnFetched =
+            Box::new(|context, results, _, count_sent| reply(context, results, count_sent));
         self.fetch_as(None, params, context, self.trace_request(Default::default), reply)
     }
 
@@ -138,7 +148,7 @@ impl ReplicaManager {
         mut params: FetchParams,
         mut context: FetchContext,
         mut trace: Option<Box<RequestTrace>>,
-        reply: FetchReply,
+        reply: OnFetched,
     ) -> Option<DelayedRequest> {
         params.max_bytes = params.max_bytes.min(self.config.fetch_max_bytes);
         params.min_bytes = params.min_bytes.min(params.max_bytes);
@@ -146,12 +156,13 @@ impl ReplicaManager {
         let mut pass = ReadPass::new(self, &params, access.as_ref(), now, trace.is_some());
         let wait = pass.read(&mut context);
         let is_complete = pass.is_complete(&wait);
+        let removal_offsets = std::mem::take(&mut pass.removal_offsets);
         let (results, sent, served) = pass.finish();
         if is_complete {
             if let Some(trace) = trace {
                 self.trace_fetch(*trace, None, (&params, &context), (&results, &served));
             }
-            reply(context, results, &|| self.count_bytes_out(&params, &sent));
+            reply(context, results, removal_offsets, &|| self.count_bytes_out(&params, &sent));
             return None;
         }
         let deadline = now.monotonic + params.max_wait;
@@ -207,12 +218,13 @@ impl ReplicaManager {
             fetch;
         let mut pass = ReadPass::new(self, &params, access.as_ref(), self.now(), trace.is_some());
         pass.read_again(&mut context, &wait);
+        let removal_offsets = std::mem::take(&mut pass.removal_offsets);
         let (results, sent, served) = pass.finish();
         if let Some(trace) = trace {
             let completion = forced.or(completion.get());
             self.trace_fetch(*trace, completion, (&params, &context), (&results, &served));
         }
-        reply(context, results, &|| self.count_bytes_out(&params, &sent));
+        reply(context, results, removal_offsets, &|| self.count_bytes_out(&params, &sent));
     }
 
     /// Records a response's bytes in the metrics and the replication throttle.

@@ -1,5 +1,5 @@
 //! The fetchers' access to local replicas: appending the leader's records, adopting its high
-//! watermark and log start offset, and truncating on divergence (T03, T04, T08, T11).
+//! watermark and log start offset, and truncating on divergence (T03, T04, T08, T11, T13).
 //!
 //! Writes are rejected once the partition no longer follows the fetcher's leader epoch (T10).
 //!
@@ -116,6 +116,28 @@ impl ReplicaManager {
         files.flush(FlushScope::Pending).map(Ok)
     }
 
+    /// Makes the leader's removal offset durable before any record is copied. Returns whether the
+    /// log has records.
+    fn adopt_removal_offset(
+        &self,
+        partition: &Partition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<bool, ReplicaError> {
+        let files = partition.lock_files();
+        let replica = partition.lock();
+        check_follows(&replica.state, leader_epoch)?;
+        let adopted = replica.log.begin_adoption(leader_epoch, offset);
+        drop(replica);
+        if let Err(error) = adopted.write() {
+            drop(files);
+            return Err(self.replica_error(partition, error));
+        }
+        let mut replica = partition.lock();
+        replica.log.complete_adoption(&adopted);
+        Ok(replica.log.size_bytes() > 0)
+    }
+
     fn append_locked(
         &self,
         replica: &mut Replica,
@@ -196,6 +218,27 @@ impl ReplicaAccess for ReplicaManager {
         self.truncate(partition, leader_epoch, offset, Removal::All)
     }
 
+    fn restart_copy(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        log_start_offset: Offset,
+        removal_offset: Offset,
+    ) -> Result<(), ReplicaError> {
+        let found = self.followed(partition)?;
+        if !self
+            .logs
+            .blocking(|| self.adopt_removal_offset(&found, leader_epoch, removal_offset))?
+        {
+            return Ok(());
+        }
+        tracing::info!(
+            partition = %partition.topic_partition, %removal_offset,
+            "copying the log again, because the leader has removed tombstones or transaction markers that this replica may have missed (T13)"
+        );
+        self.truncate(partition, leader_epoch, log_start_offset, Removal::All)
+    }
+
     fn append_from_leader(
         &self,
         partition: &TopicIdPartition,
@@ -267,7 +310,6 @@ impl ReplicaAccess for ReplicaManager {
     }
 
     fn on_partition_failed(&self, partition: &TopicIdPartition, failure: &PartitionFailure) {
-        tracing::warn!(partition = %partition.topic_partition, %failure, "fetching stopped");
         let error_code = match failure {
             PartitionFailure::Fenced(_) => protocol::ErrorCode::FencedLeaderEpoch.code(),
             PartitionFailure::Replica(_) => protocol::ErrorCode::UnknownServerError.code(),

@@ -11,7 +11,7 @@ use replication::fetch_session::{
 use replication::partition::{FetchIsolation, FetchReader, LogFacts};
 use replication::time::Now;
 use replication::trace::{Event, Why};
-use replication::{FollowerFetch, LogOffsetMetadata, PartitionError};
+use replication::{FollowerFetch, LogOffsetMetadata, PartitionError, removal};
 use storage::LogError;
 
 use super::append::log_error_code;
@@ -43,6 +43,8 @@ pub(super) struct PartitionRead {
     at_end: bool,
     /// No returned record is at or above this offset. `None` if there are no records.
     pub(super) end_offset: Option<Offset>,
+    /// The log's removal offset, if a follower receives records from below it (T13).
+    pub(super) removal_offset: Option<Offset>,
     pub(super) deferred: DeferredEffects,
     pub(super) failure: Option<LogError>,
 }
@@ -50,7 +52,15 @@ pub(super) struct PartitionRead {
 impl PartitionRead {
     fn of(result: FetchResult) -> Self {
         let deferred = DeferredEffects::default();
-        Self { result, watched: None, at_end: false, end_offset: None, deferred, failure: None }
+        Self {
+            result,
+            watched: None,
+            at_end: false,
+            end_offset: None,
+            removal_offset: None,
+            deferred,
+            failure: None,
+        }
     }
 }
 
@@ -220,6 +230,10 @@ impl ReplicaManager {
         }
         let end_offset =
             (!data.records.is_empty()).then(|| data.upper_bound_offset.min(bound.offset));
+        let is_copying = end_offset.is_some() && matches!(params.reader, FetchReader::Replica(_));
+        let removal_offset = is_copying
+            .then(|| removal::to_report(replica.log.removal_offset(), fetch.fetch_offset))
+            .flatten();
         result.records = data.records;
         let parked = ParkedPartition {
             start: Some(data.start),
@@ -235,7 +249,14 @@ impl ReplicaManager {
         let at_end = data.start.offset == bound.offset
             && partition_bytes(&parked, &Ok(readable_end(replica, &watched, bound))) == Ok(0);
         let watched = Some(watched);
-        Ok(PartitionRead { watched, at_end, end_offset, deferred, ..PartitionRead::of(result) })
+        Ok(PartitionRead {
+            watched,
+            at_end,
+            end_offset,
+            removal_offset,
+            deferred,
+            ..PartitionRead::of(result)
+        })
     }
 
     /// Records a follower's position, which may expand the ISR and advance the high watermark.

@@ -15,7 +15,7 @@ use security::acl::{Access, Operation, ResourceType};
 use storage::LogError;
 
 use super::delayed_fetch::{FetchWait, WatchedPartition};
-use super::fetch::{FetchParams, FetchResult};
+use super::fetch::{FetchParams, FetchResult, RemovalOffsets};
 use super::partition_read::{ReadRequest, error_result};
 use super::request_trace::ServedRange;
 use super::{LookupError, ReplicaManager};
@@ -44,6 +44,8 @@ pub(super) struct ReadPass<'a> {
     unknown: Vec<FetchResult>,
     watched: Vec<WatchedPartition>,
     bytes_read: BytesRead,
+    /// See [`RemovalOffsets`].
+    pub(super) removal_offsets: RemovalOffsets,
     /// One entry for each of `results`, if the request is traced.
     served: Option<Vec<ServedRange>>,
     total_bytes: usize,
@@ -70,6 +72,7 @@ impl<'a> ReadPass<'a> {
             unknown: Vec::new(),
             watched: Vec::new(),
             bytes_read: Vec::new(),
+            removal_offsets: RemovalOffsets::new(),
             served: is_traced.then(Vec::new),
             total_bytes: 0,
             respond_now: false,
@@ -206,6 +209,7 @@ impl<'a> ReadPass<'a> {
             || result.diverging_epoch.is_some()
             || result.preferred_read_replica.is_some();
         self.push(result, requested, read.end_offset);
+        self.removal_offsets.extend(read.removal_offset.map(|offset| (slot, offset)));
         if let Some(read) = read.watched.filter(|_| is_first) {
             self.watched.push(WatchedPartition { slot, partition: partition.clone(), read });
         }

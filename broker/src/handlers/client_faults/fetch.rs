@@ -54,14 +54,20 @@ pub(super) fn handle(
         forgotten: Vec::new(),
     };
     let (broker, listener) = (core.clone(), context.listener.clone());
-    let on_done = move |_: FetchContext, mut results: Vec<FetchResult>, count_sent: &dyn Fn()| {
+    let on_done = move |_: FetchContext,
+                        mut results: Vec<FetchResult>,
+                        removal_offsets,
+                        count_sent: &dyn Fn()| {
         count_sent();
         for result in &mut results {
             result.slot = slots.get(&result.key).copied().unwrap_or(result.slot);
         }
         results.extend(failed);
         let hints_for = (version >= fetch::FIRST_LEADER_HINT_VERSION).then_some(&*listener);
-        respond(reply, fetch::build_response(&broker, session, results, version, hints_for));
+        respond(
+            reply,
+            fetch::build_response(&broker, session, results, &removal_offsets, version, hints_for),
+        );
     };
     let (read, trace) =
         (sessions.new_context(read, now), core.replicas.trace_request(Default::default));

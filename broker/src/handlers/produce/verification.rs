@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use coordinator::transactions::{ProducerIdAndEpoch, TxnPartition};
 use protocol::ErrorCode;
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 use replication::time::Instant;
 
 use super::{ProduceParams, Slot};
@@ -56,7 +56,7 @@ pub(super) fn append(
         return super::append(core, params, slots, entries, reply);
     };
     let add = params.version >= FIRST_ADDING_VERSION;
-    if !add && bugs::is_active(Bug::TransactionBegunUnasked) {
+    if !add && bugs::is_active(HistoricalBug::UnverifiedTransaction) {
         return super::append(core, params, slots, entries, reply);
     }
     let broker = core.clone();

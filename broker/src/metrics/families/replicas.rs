@@ -239,5 +239,10 @@ fn add_cleaner(page: &mut Page, replicas: &ReplicaManager, now: Instant) {
         "Cleaner threads that have died. Always 0, because that stops the node.",
         counts.dead.get(),
     );
+    page.gauge(
+        "highwater_logs_awaiting_followers",
+        "Compacted logs that keep expired tombstones and markers until a follower catches up.",
+        replicas.counts().logs_awaiting_followers.get(),
+    );
     page.counter("highwater_logs_cleaned_total", "Logs cleaned.", counts.cleaned.get());
 }

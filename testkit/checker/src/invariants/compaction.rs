@@ -1,8 +1,8 @@
-//! Log compaction invariants (INV-K1 to INV-K4).
+//! Log compaction invariants (INV-K1 to INV-K5).
 //!
 //! The checker never compacts its copy of the committed log, so it knows every offset of every key.
 //! A replica may lack a record that is superseded by a later committed one, is a tombstone that
-//! some replica validly expired, or has no key.
+//! some replica validly expired, belongs to an aborted transaction, or has no key.
 //!
 //! A single compaction pass is checked more strictly. A removed record must be superseded below
 //! that replica's own high watermark, and a removed tombstone must be in a batch whose delete
@@ -12,21 +12,27 @@
 //! A crash must not lose the successor of a record that was compacted away. A reopened log is
 //! therefore compared with its earlier contents in the same way, up to its new end offset.
 
+mod table;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::{BrokerEpoch, NodeId, Offset};
+use protocol::{BrokerEpoch, NodeId, Offset, ProducerId};
 
 use super::partition::{PartitionTracker, record_at};
 use super::{
-    BatchEntry, BrokerFacts, LogChange, PartitionFacts, RecordEntry, Violation, violation,
+    BatchEntry, BrokerFacts, LogChange, PartitionFacts, RecordEntry, TxnPart, Violation, violation,
 };
 
 /// Checker state for a compacted partition.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
-    /// Committed offsets of each key, ascending.
+    /// Committed offsets of each key, ascending. A transaction's count from its commit marker on.
     offsets: BTreeMap<Bytes, Vec<Offset>>,
+    /// The records of each producer's open transaction.
+    open: BTreeMap<ProducerId, Vec<RecordEntry>>,
+    /// The records of aborted transactions.
+    aborted: BTreeSet<Offset>,
     /// Tombstones that some replica has validly removed.
     expired: BTreeSet<Offset>,
     /// The logs of replicas that are down, as last seen.
@@ -42,9 +48,30 @@ impl Compaction {
 
     /// Indexes newly committed batches.
     pub(super) fn on_committed(&mut self, batches: &[BatchEntry]) {
-        for record in batches.iter().flat_map(|batch| &batch.records) {
+        for batch in batches {
+            let producer = batch.producer.0;
+            match batch.part {
+                TxnPart::None => self.index(&batch.records),
+                TxnPart::Records => {
+                    self.open.entry(producer).or_default().extend_from_slice(&batch.records)
+                }
+                TxnPart::Marker { commits } => {
+                    let records = self.open.remove(&producer).unwrap_or_default();
+                    if commits {
+                        self.index(&records);
+                    } else {
+                        self.aborted.extend(records.iter().map(|record| record.offset));
+                    }
+                }
+            }
+        }
+    }
+
+    fn index(&mut self, records: &[RecordEntry]) {
+        for record in records {
             if let Some(key) = &record.key {
-                self.offsets.entry(key.clone()).or_default().push(record.offset);
+                let offsets = self.offsets.entry(key.clone()).or_default();
+                offsets.insert(offsets.partition_point(|at| *at < record.offset), record.offset);
             }
         }
     }
@@ -58,10 +85,11 @@ impl Compaction {
         self.is_replaced_below(record, Offset(i64::MAX)) || self.expired.contains(&record.offset)
     }
 
-    /// Returns whether a later record with the same key is committed below `end`. Records without a
-    /// key are always removable.
+    /// Returns whether a later record with the same key is committed below `end`. Aborted records and
+    /// those without a key are always removable.
     fn is_replaced_below(&self, record: &RecordEntry, end: Offset) -> bool {
-        let Some(key) = &record.key else {
+        let Some(key) = record.key.as_ref().filter(|_| !self.aborted.contains(&record.offset))
+        else {
             return true;
         };
         let Some(offsets) = self.offsets.get(key) else {
@@ -212,6 +240,27 @@ fn check_retained(
 }
 
 impl PartitionTracker {
+    /// Every running, registered ISR or ELR member gives a reader the committed table (INV-K5).
+    pub(super) fn check_tables(
+        &self,
+        controller: &PartitionFacts,
+        brokers: &BTreeMap<NodeId, BrokerFacts>,
+        found: &mut Vec<Violation>,
+    ) {
+        if self.compaction().is_none() {
+            return;
+        }
+        for member in controller.isr.union(&controller.eligible) {
+            let registered = brokers.get(member).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+            if let Some(replica) = self.replicas().get(member)
+                && replica.facts.broker_epoch == registered
+            {
+                let range = (replica.facts.log_start, self.true_high_watermark());
+                found.extend(table::check(*member, &replica.batches, self.committed(), range));
+            }
+        }
+    }
+
     /// Every running, registered ISR member has the latest committed record of each key (INV-K4).
     pub(super) fn check_latest_per_key(
         &self,

@@ -28,6 +28,7 @@
 //! | INV-K2 | compaction changes nothing at or above the high watermark | `compaction` |
 //! | INV-K3 | retained records keep their contents and offsets | `compaction` |
 //! | INV-K4 | the whole ISR has the latest committed record of each key | `compaction` |
+//! | INV-K5 | every replica that may lead gives a `read_committed` reader the same table | `compaction` |
 //! | INV-L1 | after faults heal, leaders are elected, ISRs recover, requests complete and all records are read | the simulator |
 //! | INV-X1 | `read_committed` returns all records of committed transactions and none of other transactions | `transactions` |
 //! | INV-X2 | a transaction has one outcome, consistent with its producer's request and response | `transactions` |
@@ -326,6 +327,12 @@ impl Checker {
                 self.cluster.brokers(),
                 &mut found,
             );
+            // A wrong value can be overwritten before the next comparison of the full logs.
+            if let Some(controller) = self.cluster.partition(&partition)
+                && !self.model.unclean_elections
+            {
+                tracker.check_tables(controller, self.cluster.brokers(), &mut found);
+            }
             self.add(&partition.topic_partition.to_string(), found);
         }
     }
@@ -408,7 +415,7 @@ impl Checker {
     }
 
     /// Compares the full logs of running replicas pairwise (INV-I1), and checks that the latest
-    /// record of each key survives (INV-K4).
+    /// record of each key survives (INV-K4, INV-K5).
     pub fn check_logs(&mut self) {
         let mut found = Vec::new();
         for (partition, tracker) in &self.partitions {
@@ -418,6 +425,7 @@ impl Checker {
                 && !self.model.unclean_elections
             {
                 tracker.check_latest_per_key(controller, self.cluster.brokers(), &mut here);
+                tracker.check_tables(controller, self.cluster.brokers(), &mut here);
             }
             found.push((partition.topic_partition.to_string(), here));
         }

@@ -30,6 +30,8 @@ use super::{Effect, LeaderView, REQUEST_TIMEOUT};
 use crate::random::SimRandom;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Number of distinct keys on a compacted topic. Other producers write the same ones.
+const KEYS: u32 = 7;
 
 /// Configuration of a [`SimTransactionalProducer`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -106,6 +108,8 @@ pub struct SimTransactionalProducer {
     client: u32,
     views: Vec<LeaderView>,
     settings: TransactionalProducerSettings,
+    /// Whether records have keys, without which a compacted topic rejects them.
+    pub(super) has_keys: bool,
     coordinator: Option<NodeId>,
     any_node: usize,
     producer: Option<(ProducerId, ProducerEpoch)>,
@@ -137,6 +141,7 @@ impl SimTransactionalProducer {
             sequences: vec![0; views.len()],
             views,
             settings,
+            has_keys: false,
             coordinator: None,
             any_node: client as usize,
             producer: None,
@@ -327,8 +332,10 @@ impl SimTransactionalProducer {
         let stamp = ProducerStamp { id, epoch, base_sequence };
         let mut builder = BatchBuilder::new(Offset::ZERO).producer(stamp).transactional();
         for value in &batch.values {
+            let hash = value.iter().fold(0, |hash, byte| (hash * 31 + u32::from(*byte)) % KEYS);
+            let key = self.has_keys.then(|| format!("k{hash}"));
             builder
-                .append(now.wall_clock_ms, None, Some(value), [])
+                .append(now.wall_clock_ms, key.as_deref().map(str::as_bytes), Some(value), [])
                 .unwrap_or_else(|error| panic!("cannot append a test record: {error}"));
         }
         let records =

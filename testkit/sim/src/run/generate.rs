@@ -181,7 +181,9 @@ impl Generator<'_> {
 
     fn add_clients(&mut self) {
         for partition in 0..self.partitions() {
-            let keys = if self.plan.cleaning { 8 } else { 0 };
+            // With many keys, a tombstone can expire before its key is written again (INV-K5).
+            let keys =
+                if self.plan.cleaning { *self.random.choose(&[8, 64]).unwrap_or(&8) } else { 0 };
             let interval = self.interval;
             let all = ProducerSettings {
                 records: 2,

@@ -125,7 +125,7 @@ pub struct RunPlan {
     pub racks: bool,
     /// See [`crate::SimConfig::late_ends`]. Some runs are expected to fail with this enabled.
     pub late_ends: bool,
-    /// The historical bugs to enable.
+    /// Historical bugs to enable. [`crate::Script::with_bugs`] accepts all of them.
     pub bugs: Vec<replication::bugs::Bug>,
 }
 

@@ -4,40 +4,41 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use replication::bugs::Bug;
+use replication::bugs::HistoricalBug;
 use testkit::sim::{FaultPattern, Faults, RunFailure, RunPlan, play};
 
 use crate::support::seeds_from_env;
 
 /// The default plan, adjusted for bugs that need a particular configuration or fault pattern.
-fn plan(bug: Bug) -> RunPlan {
-    let base = RunPlan { bugs: vec![bug], ..RunPlan::default() };
+fn plan(bug: HistoricalBug) -> RunPlan {
+    let base = RunPlan::default();
     match bug {
         // Logs diverge across several epochs only with unclean elections.
-        Bug::OneStepEpochLookup | Bug::EpochsOutliveTruncation => {
+        HistoricalBug::OneStepEpochLookup | HistoricalBug::EpochsOutliveTruncation => {
             RunPlan { unclean: true, min_isr: 1, ..base }
         }
-        Bug::JoinsBelowEpochStart => RunPlan {
+        HistoricalBug::JoinsBelowEpochStart => RunPlan {
             min_isr: 2,
             interval: Duration::from_secs(1),
             ..only(FaultPattern::LateJoiner, base)
         },
-        Bug::WatermarkFromCommittedIsr => only(FaultPattern::DeafLeader, base),
-        Bug::StaleBrokerEpochJoins => {
+        HistoricalBug::WatermarkFromCommittedIsr => only(FaultPattern::DeafLeader, base),
+        HistoricalBug::StaleBrokerEpochJoins => {
             let interval = Duration::from_secs(3);
             RunPlan { interval, ..only(FaultPattern::LateFetch, base) }
         }
-        Bug::UncleanReplicaStaysEligible => RunPlan { min_isr: 2, ..base },
-        Bug::LatestOffsetGoesBack => RunPlan { min_isr: 1, ..base },
+        HistoricalBug::UncleanReplicaStaysEligible => RunPlan { min_isr: 2, ..base },
+        HistoricalBug::LatestOffsetGoesBack => RunPlan { min_isr: 1, ..base },
         // This needs only a delayed batch.
-        Bug::TransactionBegunUnasked => RunPlan {
+        HistoricalBug::UnverifiedTransaction => RunPlan {
             transactions: 6,
             interval: Duration::from_secs(1),
             faults: Faults { holds: true, slow: true, ..Faults::NONE },
             themes: Vec::new(),
             ..base
         },
-        Bug::StableBeforeMarkerIsCommitted => RunPlan { transactions: 2, ..base },
+        HistoricalBug::StableBeforeMarkerIsCommitted => RunPlan { transactions: 2, ..base },
+        HistoricalBug::UncoordinatedCompaction => RunPlan { cleaning: true, ..base },
         _ => base,
     }
 }
@@ -49,44 +50,51 @@ fn only(pattern: FaultPattern, base: RunPlan) -> RunPlan {
 }
 
 /// The first failing seed and its failure.
-fn find(bug: Bug, seeds: Range<u64>) -> Option<(u64, RunFailure)> {
+fn find(bug: HistoricalBug, seeds: Range<u64>) -> Option<(u64, RunFailure)> {
     let plan = plan(bug);
-    seeds
-        .into_iter()
-        .find_map(|seed| play(&plan.script(seed), &plan).err().map(|failure| (seed, failure)))
+    seeds.into_iter().find_map(|seed| {
+        play(&plan.script(seed).with_bugs(&[bug]), &plan).err().map(|failure| (seed, failure))
+    })
 }
 
 /// These bugs typically show within the first ten seeds.
 #[test]
 fn random_runs_find_the_shallow_bugs() {
     let bugs = [
-        Bug::TruncateToHighWatermark,
-        Bug::NoEpochFencing,
-        Bug::StaleBrokerEpochJoins,
-        Bug::WatermarkUnderMinIsr,
-        Bug::AckedByAppendAlone,
-        Bug::FencedReplicaJoins,
-        Bug::WatermarkWaitsForNextFetch,
-        Bug::UncleanReplicaStaysEligible,
-        Bug::StableBeforeMarkerIsCommitted,
+        HistoricalBug::TruncateToHighWatermark,
+        HistoricalBug::NoEpochFencing,
+        HistoricalBug::StaleBrokerEpochJoins,
+        HistoricalBug::WatermarkUnderMinIsr,
+        HistoricalBug::AckedByAppendAlone,
+        HistoricalBug::FencedReplicaJoins,
+        HistoricalBug::WatermarkWaitsForNextFetch,
+        HistoricalBug::UncleanReplicaStaysEligible,
+        HistoricalBug::StableBeforeMarkerIsCommitted,
     ];
     search(&bugs, 0..1000);
 }
 
 #[test]
+fn random_runs_find_a_replica_that_missed_a_tombstone_or_marker() {
+    let (_, failure) =
+        find(HistoricalBug::UncoordinatedCompaction, 0..200).expect("a failing seed");
+    assert_eq!(failure.by, "K5", "{}", failure.whole);
+}
+
+#[test]
 #[ignore = "long sweep"]
 fn long_sweep_finds_every_bug() {
-    let mut bugs = Bug::ALL.to_vec();
+    let mut bugs = HistoricalBug::ALL.to_vec();
     if let Some(name) = std::env::var_os("HIGHWATER_BUG") {
         bugs.retain(|bug| name == bug.name());
-        let names = Bug::ALL.map(Bug::name);
+        let names = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>();
         assert!(!bugs.is_empty(), "HIGHWATER_BUG={name:?} is not one of {names:?}");
     }
     search(&bugs, seeds_from_env().unwrap_or(0..1000));
 }
 
 /// Finds each bug and prints the table in `docs/simulator.md`.
-fn search(bugs: &[Bug], range: Range<u64>) {
+fn search(bugs: &[HistoricalBug], range: Range<u64>) {
     let mut missed = Vec::new();
     println!("| bug | origin | seeds needed | violation | command |");
     println!("|---|---|---|---|---|");
@@ -96,9 +104,10 @@ fn search(bugs: &[Bug], range: Range<u64>) {
             missed.push(bug.name());
             continue;
         };
-        let (needed, command) = (seed - range.start + 1, plan(bug).command(seed, &[]));
+        let (needed, command) =
+            (seed - range.start + 1, plan(bug).command(seed, &[]) + " --bug " + bug.name());
         println!("| {} | {} | {needed} | INV-{by} | `{command}` |", bug.name(), about.origin);
-        let without = RunPlan { bugs: Vec::new(), ..plan(bug) };
+        let without = plan(bug);
         play(&without.script(seed), &without).expect("the same run passes without the bug");
     }
     assert!(missed.is_empty(), "not found by random runs: {missed:?}");
