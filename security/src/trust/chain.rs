@@ -130,8 +130,8 @@ impl<'a> Validation<'a> {
         top: &Certificate<'_>,
         path: &[&Certificate<'_>],
     ) -> Result<()> {
-        // Older versions have no CA flag, so being in the trust store has to do.
-        if anchor.is_version_3 {
+        // Older versions have no CA flag, so a root is recognized by being its own issuer.
+        if anchor.is_version_3 || !anchor.is_self_issued() {
             anchor.check_may_issue()?;
         }
         if !top.identifies(anchor)? {
@@ -179,11 +179,7 @@ impl<'a> Validation<'a> {
 /// Checks that each intermediate, from the top, is a CA that allows as many others below it.
 fn check_issuers(intermediates: &[&Certificate<'_>]) -> Result<()> {
     for (depth, ca) in intermediates.iter().enumerate() {
-        // A root without extensions replaces its key by issuing a certificate to itself.
-        let is_new_root_key = depth == 0 && !ca.is_version_3 && ca.is_self_issued();
-        if !is_new_root_key {
-            ca.check_may_issue()?;
-        }
+        ca.check_may_issue()?;
         let below = intermediates[depth + 1..].iter().filter(|own| !own.is_self_issued()).count();
         let limit = ca.field(rfc5280::ID_CE_BASIC_CONSTRAINTS, INTEGER)?;
         if limit.is_some_and(|limit| below > limit.count()) {

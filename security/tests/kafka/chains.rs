@@ -26,6 +26,8 @@ const STRICTER: &[&str] = &[
     "leaf: malformed key usage",
     "leaf: version 4",
     "trusted leaf: version 4",
+    "issued by a trusted leaf of version 1",
+    "self-issued intermediate of version 1",
     "permitted ip:10.0.0.0/255.0.0.0 for ip:a00::1",
     "root permits example.com for dns:other.org",
     "wildcard common name below constraints as a.other.org",
