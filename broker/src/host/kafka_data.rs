@@ -73,7 +73,9 @@ pub(super) async fn verify(
     while let Some(logs) = unverified.first() {
         if history.is_complete() {
             unverified.retain(|logs| !history.explains_unknown_topics(config.node_id, logs));
-            let reason = "the cluster knows none of the directory's topic ids";
+            let reason = "the cluster knows none of the directory's topic ids. If Kafka only \
+                formatted the directory and Highwater wrote the logs, delete the date comment in \
+                meta.properties; the logs are then set aside as those of deleted topics";
             return unverified.first().map_or(Ok(()), |logs| Err(logs.rejection(reason)));
         }
         match tokio::time::timeout(LOG_POLL_INTERVAL, stream.next()).await {

@@ -154,7 +154,14 @@ fn kafkas_own_logs_are_rejected_untouched() -> Result<()> {
         fs::write(dir.join(path), bytes)?;
     }
     setup.assert_rejected_untouched("the controllers belong to another cluster");
-    fs::write(dir.join("meta.properties"), meta)?;
+    fs::write(dir.join("meta.properties"), &meta)?;
     setup.assert_rejected_untouched("the cluster knows none of the directory's topic ids");
+
+    // The error's remedy overrides the check.
+    setup.assert_rejected_untouched("delete the date comment in meta.properties");
+    let kept: Vec<_> = meta.lines().filter(|line| !line.contains(" UTC 20")).collect();
+    fs::write(dir.join("meta.properties"), kept.join("\n"))?;
+    let mut broker = setup.broker(&[]);
+    assert_eq!(setup.client(&mut broker).metadata()?.topics.len(), 1);
     Ok(())
 }
