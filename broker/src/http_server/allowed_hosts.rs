@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use axum::http::HeaderMap;
 use axum::http::header::HOST;
 
-/// Domains that the public DNS never serves. The last two are those of Docker and Kubernetes.
-const PRIVATE_SUFFIXES: [&str; 3] = [".localhost", ".internal", ".cluster.local"];
+/// Domains that the public DNS never serves. All but the first are Docker's or Kubernetes's.
+const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".internal", ".cluster.local", ".svc"];
 
 /// The hosts that no outsider can point at a server: addresses, names outside the public DNS, and
 /// the names that the server is configured with.
@@ -35,6 +35,8 @@ impl AllowedHosts {
             && (!name.contains('.')
                 || name.parse::<IpAddr>().is_ok()
                 || PRIVATE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+                // No top-level domain has an underscore, unlike Compose's network names.
+                || name.rsplit('.').next().is_some_and(|label| label.contains('_'))
                 || self.0.contains(&name))
     }
 
@@ -68,6 +70,12 @@ mod tests {
         let hosts = AllowedHosts::default();
         for host in ["lab:9080", "host.docker.internal:32768", "lab.test.svc.cluster.local"] {
             assert!(hosts.contains(host), "{host}");
+        }
+        for host in ["lab.ns.svc", "lab.ns.svc:9080", "lab.project_default:9080"] {
+            assert!(hosts.contains(host), "{host}");
+        }
+        for host in ["lab.svc.example", "a_b.example", "a_b.example.", "a.example:80_80"] {
+            assert!(!hosts.contains(host), "{host}");
         }
         for host in ["internal.example", "a.internal.example", "cluster.local.example", "example."]
         {

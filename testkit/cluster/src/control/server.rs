@@ -120,7 +120,9 @@ async fn require_allowed_host(
     next: Next,
 ) -> Response {
     let Some(reason) = hosts.refusal(request.headers()) else { return next.run(request).await };
-    let message = format!("{reason}, or set {TOKEN_VARIABLE} for `highwater up`");
+    let message = format!(
+        "{reason}, or start `highwater up` with that name in --advertise or with {TOKEN_VARIABLE} set"
+    );
     refuse(request, StatusCode::FORBIDDEN, message).await.into_response()
 }
 
@@ -277,6 +279,7 @@ mod tests {
             let response = send(&line, "rebound.example:9080")?;
             assert_eq!(response.status, 403, "{line}");
             assert!(response.body.contains("rebound.example"), "{line}: {}", response.body);
+            assert!(response.body.contains("--advertise"), "{line}: {}", response.body);
         }
         for host in [&address, "localhost:32768", "lab:9080", "[::1]:9080", "kafka.example:19080"] {
             assert_eq!(send("GET /cluster", host)?.status, 200, "{host}");
