@@ -110,7 +110,18 @@ async fn run(
     status: Arc<Mutex<Status>>,
     target: watch::Sender<Phase>,
 ) {
-    let mut node = match Node::start(config, options).await {
+    // A broker-only node can wait for the controllers, but only before it opens any log. A node
+    // with a controller must finish starting, because other brokers need it to shut down.
+    let is_broker_only = !config.roles.controller;
+    let started = tokio::select! {
+        biased;
+        started = Node::start(config, options) => started,
+        () = requested(&target, Phase::BrokerStopped), if is_broker_only => {
+            status.lock().phase = Phase::Stopped;
+            return;
+        }
+    };
+    let mut node = match started {
         Ok(node) => node,
         Err(error) => {
             status.lock().failure = Some(error_chain(&error));

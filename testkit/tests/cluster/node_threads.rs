@@ -10,15 +10,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use testkit::client::{Client, batch_of, fetch_request, new_topic_request};
-use testkit::real::{Cluster, ClusterBuilder};
+use testkit::real::{Cluster, ClusterBuilder, NodeThread};
+use tokio::net::TcpSocket;
+
+use crate::metrics::uses_linux_io;
 
 const TOPIC: &str = "backlog";
 const TIMEOUT: Duration = Duration::from_secs(60);
 const RECORD_BYTES: usize = 900_000;
 /// How long a fault is watched for effects that should not happen.
 const PAUSE: Duration = Duration::from_millis(500);
-/// More than the socket buffers of two connections hold.
-const BUFFERED_BYTES: u64 = 16 << 20;
+/// The size of each socket buffer. Setting it turns off autotuning, whose limit depends on the host.
+const SOCKET_BUFFER_BYTES: u32 = 128 << 10;
+/// More than two connections hold in their socket buffers, which Linux doubles, and their readers.
+const BUFFERED_BYTES: u64 = 64 * SOCKET_BUFFER_BYTES as u64;
 
 fn one_node() -> ClusterBuilder {
     Cluster::builder().brokers(1).in_one_process().timeout(TIMEOUT)
@@ -33,6 +38,15 @@ fn wait_until(mut condition: impl FnMut() -> bool) {
     }
 }
 
+fn connect_with_fixed_buffer(address: &str) -> Result<TcpStream> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let socket = TcpSocket::new_v4()?;
+    socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+    let stream = runtime.block_on(socket.connect(address.parse()?))?.into_std()?;
+    stream.set_nonblocking(false)?;
+    Ok(stream)
+}
+
 /// A consumer whose requests are queued in advance, so that it keeps its streaming thread however
 /// busy the machine is.
 #[derive(Default)]
@@ -44,7 +58,7 @@ struct Reader {
 
 impl Reader {
     fn start(address: &str) -> Result<Arc<Reader>> {
-        let mut stream = TcpStream::connect(address)?;
+        let mut stream = connect_with_fixed_buffer(address)?;
         let mut client = Client::from_stream(stream.try_clone()?);
         std::thread::spawn(
             move || while client.send(12, fetch_request(TOPIC, 0, 0).into()).is_ok() {},
@@ -68,12 +82,18 @@ impl Reader {
 }
 
 fn two_streaming_readers() -> Result<(Cluster, [Arc<Reader>; 2])> {
-    let mut cluster = one_node().start()?;
+    let builder = one_node().set("socket.send.buffer.bytes", SOCKET_BUFFER_BYTES);
+    let mut cluster = builder.with_metrics(true).start()?;
     cluster.create_topic(TOPIC, &[&[1]], &[])?;
     let batch = batch_of(&[&vec![7; RECORD_BYTES]])?;
     assert_eq!(cluster.client(1)?.produce(TOPIC, 0, -1, batch, TIMEOUT)?.error_code, 0);
     let readers = [Reader::start(&cluster.address(1))?, Reader::start(&cluster.address(1))?];
     wait_for_more(&readers);
+    // Only `sendfile` gets dedicated threads.
+    if uses_linux_io() {
+        let page = || cluster.metrics(1).expect("a metrics page");
+        wait_until(|| page().sum("highwater_streaming_threads_total", &[]) >= 2.0);
+    }
     Ok((cluster, readers))
 }
 
@@ -130,7 +150,8 @@ fn sizes(dir: &Path) -> BTreeMap<PathBuf, u64> {
 #[test]
 fn a_frozen_or_killed_node_changes_no_file() -> Result<()> {
     const PARTITIONS: usize = 400;
-    let builder = one_node().set("broker.heartbeat.interval.ms", 100);
+    // The controller is another node, because a step that it has begun may write after a freeze.
+    let builder = one_node().controllers(1).set("broker.heartbeat.interval.ms", 100);
     let mut cluster = builder.set("broker.session.timeout.ms", 3000).with_faults(true).start()?;
     let dir = cluster.data_dir(1);
     let logs = || {
@@ -152,6 +173,32 @@ fn a_frozen_or_killed_node_changes_no_file() -> Result<()> {
     cluster.start(1)?;
     // Half-created logs are replaced, and stay on disk for a while.
     wait_until(|| logs() >= PARTITIONS);
+    Ok(())
+}
+
+#[test]
+fn a_broker_stops_while_it_waits_to_verify_its_logs() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let meta = include_str!("../../../testdata/golden/logdir/meta.properties");
+    std::fs::write(dir.path().join("meta.properties"), meta)?;
+    std::fs::create_dir(dir.path().join("t-0"))?;
+    std::fs::write(dir.path().join("t-0/partition.metadata"), "")?;
+    let before = sizes(dir.path());
+    let silent_controller = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let settings = [
+        ("node.id", "1"),
+        ("process.roles", "broker"),
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("controller.quorum.voters", &format!("2@{}", silent_controller.local_addr()?)),
+        ("log.dirs", &dir.path().to_string_lossy()),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let node = NodeThread::start(&settings.into(), "6thVZBuMis8HzxDZlhdOnw")?;
+    silent_controller.set_nonblocking(true)?;
+    wait_until(|| !node.is_running().expect("no failure") || silent_controller.accept().is_ok());
+    node.stop(TIMEOUT)?;
+    assert_eq!(sizes(dir.path()), before);
     Ok(())
 }
 

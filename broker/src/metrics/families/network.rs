@@ -58,6 +58,11 @@ pub(in crate::metrics) fn add(page: &mut Page, observer: &Observer) {
         network.requests_refused.get(),
     );
     page.counter(
+        "highwater_streaming_threads_total",
+        "Times that a connection got a dedicated thread to stream large responses.",
+        network.threads_lent.get(),
+    );
+    page.counter(
         "highwater_send_disk_errors_total",
         "Responses aborted by a disk error.",
         network.disk_errors.get(),

@@ -6,7 +6,7 @@ mod fixture;
 mod requests;
 
 /// Whether the broker uses `sendfile` and reads process metrics from `/proc`.
-fn uses_linux_io() -> bool {
+pub(crate) fn uses_linux_io() -> bool {
     let switch = std::env::var("HIGHWATER_PORTABLE_IO").unwrap_or_default();
     cfg!(target_os = "linux") && matches!(switch.as_str(), "" | "0")
 }
