@@ -6,16 +6,15 @@
 //!
 //! - The leader reports its removal offset to a follower that is below it.
 //! - The follower restarts its log whenever that value or the leader epoch is new to it.
-//! - The leader removes nothing that would restart a follower that is fetching.
+//! - The leader removes nothing that would restart a follower whose broker is alive.
 //!
 //! Kafka's protocol has no such field. Highwater's leaders use a tagged one, for followers only.
 
 use protocol::messages::fetch_response::PartitionData;
-use protocol::{NodeId, Offset, UnknownTaggedField};
+use protocol::{BrokerEpoch, NodeId, Offset, UnknownTaggedField};
 
 use crate::PartitionState;
 use crate::bugs::{self, HistoricalBug};
-use crate::time::Instant;
 
 /// Far above the tags that Kafka assigns.
 const TAG: u32 = 0x4857;
@@ -39,15 +38,17 @@ pub fn reported(data: &PartitionData) -> Option<Offset> {
     Some(Offset(i64::from_be_bytes(*field.data.first_chunk()?)))
 }
 
-/// The follower with the lowest log end offset, among those that have fetched within
-/// `replica.lag.time.max.ms`. A replica that is down is not waited for.
-pub fn slowest_follower(state: &PartitionState, now: Instant) -> Option<(NodeId, Offset)> {
+/// The follower with the lowest log end offset, among those that have fetched from this leader and
+/// whose broker is still unfenced in the same broker epoch. A broker that is down is not waited for.
+pub fn slowest_follower(
+    state: &PartitionState,
+    live_epoch: impl Fn(NodeId) -> Option<BrokerEpoch>,
+) -> Option<(NodeId, Offset)> {
     if bugs::is_active(HistoricalBug::UncoordinatedCompaction) {
         return None;
     }
-    let limit = state.settings().replica_lag_time_max;
-    let fetching = state
-        .followers()
-        .filter(|(_, follower)| follower.last_fetch_time.is_some_and(|at| now.since(at) <= limit));
-    fetching.map(|(id, follower)| (id, follower.log_end.offset)).min_by_key(|(_, end)| *end)
+    let live = state.followers().filter(|(id, follower)| {
+        follower.broker_epoch.is_some() && follower.broker_epoch == live_epoch(*id)
+    });
+    live.map(|(id, follower)| (id, follower.log_end.offset)).min_by_key(|(_, end)| *end)
 }

@@ -222,7 +222,7 @@ impl<D: Disk> Log<D> {
         }
         let end = self.log_end_offset();
         self.recovery_point = if clean { end } else { self.recovery_point.min(end) };
-        self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(end));
+        self.cleaner_offset = self.cleaner_offset.filter(|cleaned| *cleaned <= end);
         Ok(())
     }
 

@@ -51,6 +51,8 @@ fn a_marker_removed_below_the_removal_offset_still_raises_it() {
     expire_and_clean(&mut harness);
     assert_eq!(harness.log.removal_offset(), Offset(6));
     harness.write(&plain(&[1]));
+    // One cleaning removes the record, and the next sets the marker's delete horizon.
+    expire_and_clean(&mut harness);
     expire_and_clean(&mut harness);
     assert_eq!(harness.log.removal_offset(), Offset(6));
     expire_and_clean(&mut harness);
@@ -126,7 +128,7 @@ fn the_cleaner_offset_does_not_outlive_the_records_lost_in_recovery() {
     harness.flushed = 0;
     harness.log = harness.try_reopen(&harness.disk).expect("opens");
     assert_eq!(harness.log.log_end_offset(), Offset::ZERO);
-    assert_eq!(harness.log.cleaner_offset(), Some(Offset::ZERO));
+    assert_eq!(harness.log.cleaner_offset(), None);
 }
 
 /// With `log.cleanup.policy=compact`, a log is known to be compacted while it is recovered.

@@ -9,16 +9,15 @@ use protocol::messages::offset_commit_request::{
 };
 use protocol::messages::{DeleteGroupsRequest, OffsetCommitRequest};
 use protocol::records::BatchBuilder;
-use protocol::{NodeId, Offset, ResponseBody};
+use protocol::{ApiKey, NodeId, Offset, ResponseBody};
 use replication::trace::Event;
 use testkit::HistoricalBug;
-use testkit::backend::{CONSUMER, FetchParams, one_fetch};
 use testkit::client::{
     CoordinatorType, find_coordinator_request, produce_request, responses, set_config_request,
 };
 use testkit::invariants::Violation;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Plane, SimConfig, Simulation};
+use testkit::sim::{Kind, Plane, SimConfig, Simulation};
 
 use crate::support::{TOPIC, cluster_of, events, healthy, reassign, until};
 
@@ -239,21 +238,46 @@ fn t13_a_leader_removes_nothing_while_a_follower_copies_its_log() -> Result<()> 
     simulation.stop_and_wait(THIRD)?;
     delete_and_expire(&mut simulation, 1)?;
     let tombstone = write(&mut simulation, "other", None)?;
-    let topic_id = simulation.partition_id(TOPIC, 0)?.topic_id;
-    for _ in 0..20 {
-        // Stands for broker 3, which keeps fetching and makes no progress.
-        let params = FetchParams { replica: 3, offset: 1, ..CONSUMER };
-        simulation.call(
-            NodeId(1),
-            params.version,
-            one_fetch(TOPIC, topic_id, params, Duration::ZERO),
-        )?;
+    simulation.start(THIRD)?;
+    until(&mut simulation, "the copy to begin", |simulation| restarts(simulation, 3) == 1)?;
+    // Its pause outlasts `replica.lag.time.max.ms`, as a low replication throttle's does.
+    simulation.isolate(THIRD, Plane::Data);
+    for _ in 0..60 {
         write(&mut simulation, "filler", Some("x"))?;
     }
     ensure!(has(&simulation, 1, TOPIC, tombstone), "the leader removed the tombstone");
     ensure!(!has(&simulation, 2, TOPIC, tombstone), "the tombstone has not expired");
-    simulation.start(THIRD)?;
+    simulation.heal_network();
     healthy(&mut simulation)?;
     assert_eq!(restarts(&simulation, 3), 1);
     expire(&mut simulation, 1, tombstone)
+}
+
+/// A log that had lost only its first segments would pass for one that retention had shortened.
+#[test]
+fn t13_an_interrupted_discard_leaves_a_prefix_of_the_log() -> Result<()> {
+    for changes in 0..40 {
+        let mut simulation = cluster(3, &[])?;
+        pause_cleaner(&mut simulation, 3)?;
+        for key in ["a", "b", "k"] {
+            write(&mut simulation, key, Some("v"))?;
+        }
+        simulation.stop_and_wait(THIRD)?;
+        delete_and_expire(&mut simulation, 1)?;
+        let fetches = simulation.hold(Kind::Response(ApiKey::Fetch), None, Some(THIRD));
+        simulation.start(THIRD)?;
+        simulation.run_for(Duration::from_millis(200))?;
+        simulation.node(THIRD).disk.fail_after(changes);
+        simulation.release(fetches);
+        simulation.run_for(Duration::from_millis(200))?;
+        if simulation.node(THIRD).running().is_some() {
+            simulation.crash(THIRD, CrashKind::KeepPageCache)?;
+        }
+        simulation.node(THIRD).disk.heal();
+        simulation.start(THIRD)?;
+        let recovered = simulation.replica(THIRD, TOPIC, 0).context("no replica")?;
+        ensure!(recovered.log_start == Offset::ZERO, "after {changes} changes: {recovered:?}");
+        healthy(&mut simulation)?;
+    }
+    Ok(())
 }

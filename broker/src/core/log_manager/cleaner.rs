@@ -6,7 +6,7 @@
 //! hold the partition lock while copying or syncing. The next tick is due when
 //! `log.cleaner.io.max.bytes.per.second` allows, or after `log.cleaner.backoff.ms` when idle.
 //!
-//! A leader keeps expired tombstones and markers for as long as a follower that is fetching needs
+//! A leader keeps expired tombstones and markers for as long as a follower on a live broker needs
 //! them (T13).
 //!
 //! A corrupt log is reported once and skipped until restart, but keeps serving requests. Only an
@@ -84,6 +84,25 @@ struct Job {
     cleaning: Cleaning,
     map: OffsetMap,
     began: Instant,
+    /// The last follower for which expired tombstones and markers were kept.
+    awaited: Option<NodeId>,
+}
+
+impl Job {
+    /// A follower can return, or this replica become the leader, at any step of a long cleaning.
+    fn retain_for_followers(&mut self, metadata: &MetadataCache) {
+        let slowest = slowest_follower(&self.partition.lock(), metadata);
+        if let Some((follower, log_end)) = slowest
+            && self.cleaning.retain_for_follower(log_end)
+            && self.awaited.replace(follower) != Some(follower)
+        {
+            tracing::info!(
+                partition = %self.partition.id().topic_partition, %follower, %log_end,
+                "keeping any expired tombstones and transaction markers until the follower has caught up; \
+                 if it cannot, stop its broker or reassign the partition (T13)"
+            );
+        }
+    }
 }
 
 /// The result of one step of a job.
@@ -136,13 +155,14 @@ impl LogManager {
             return cleaner.next;
         }
         while cleaner.jobs.len() < threads && now.monotonic >= cleaner.next_scan {
-            match self.begin_job(&cleaner, &settings, now, events) {
+            match self.begin_job(&cleaner, &settings, metadata, now, events) {
                 Some(job) => cleaner.jobs.push(job),
                 None => cleaner.next_scan = now.monotonic + settings.backoff,
             }
         }
         let mut worked = 0;
         for mut job in std::mem::take(&mut cleaner.jobs) {
+            job.retain_for_followers(metadata);
             match self.step_job(&mut job, &settings, now, events) {
                 Outcome::Worked(bytes) => {
                     worked += bytes;
@@ -194,29 +214,21 @@ impl LogManager {
         &self,
         cleaner: &Cleaner,
         settings: &CleanerSettings,
+        metadata: &MetadataCache,
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Option<Job> {
-        let (partition, cleanable) = self.dirtiest(cleaner, now, events)?;
+        let (partition, cleanable) = self.dirtiest(cleaner, metadata, now, events)?;
         let cleaning = {
             let mut replica = partition.lock();
-            let awaited = awaited_follower(&replica, &cleanable, now);
-            replica.log.begin_cleaning(&cleanable, now).map(|cleaning| (cleaning, awaited))
+            replica.log.begin_cleaning(&cleanable, now)
         };
         match cleaning {
-            Ok((mut cleaning, awaited)) => {
-                if let Some((follower, log_end)) = awaited {
-                    tracing::info!(
-                        partition = %partition.id().topic_partition, %follower, %log_end,
-                        "keeping expired tombstones and transaction markers until the follower has caught up; \
-                         if it cannot, stop it or reassign the partition (T13)"
-                    );
-                    cleaning.retain_for_follower(log_end);
-                }
+            Ok(cleaning) => {
                 let seed = [self.config.seed, cleanable.first_dirty.0.unsigned_abs()];
                 let bytes = settings.map_bytes / settings.threads.max(1);
                 let map = OffsetMap::new(bytes, settings.load_factor, seed);
-                Some(Job { partition, cleaning, map, began: now.monotonic })
+                Some(Job { partition, cleaning, map, began: now.monotonic, awaited: None })
             }
             Err(error) => {
                 self.on_cleaning_failed(&partition, &error, events);
@@ -228,6 +240,7 @@ impl LogManager {
     fn dirtiest(
         &self,
         cleaner: &Cleaner,
+        metadata: &MetadataCache,
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Option<(Arc<Partition>, Cleanable)> {
@@ -249,7 +262,10 @@ impl LogManager {
                 }
                 let cleanable = replica.log.cleanable(last_stable_offset(&replica), now);
                 if let Ok(Some(cleanable)) = &cleanable {
-                    awaiting += u64::from(awaited_follower(&replica, cleanable, now).is_some());
+                    let slowest = slowest_follower(&replica, metadata);
+                    awaiting += u64::from(
+                        slowest.is_some_and(|(_, end)| end < cleanable.first_uncleanable),
+                    );
                 }
                 cleanable
             };
@@ -365,14 +381,9 @@ fn install(files: &FilesGuard<'_>, cleaning: &mut Cleaning, now: Now) -> Result<
     Ok(is_accepted)
 }
 
-/// The slowest fetching follower and its log end offset, if that is within the range to be cleaned.
-fn awaited_follower(
-    replica: &Replica,
-    cleanable: &Cleanable,
-    now: Now,
-) -> Option<(NodeId, Offset)> {
-    let slowest = replication::removal::slowest_follower(&replica.state, now.monotonic);
-    slowest.filter(|(_, log_end)| *log_end < cleanable.first_uncleanable)
+fn slowest_follower(replica: &Replica, metadata: &MetadataCache) -> Option<(NodeId, Offset)> {
+    let live_epoch = |id| metadata.alive(id).map(|broker| broker.epoch);
+    replication::removal::slowest_follower(&replica.state, live_epoch)
 }
 
 fn last_stable_offset(replica: &Replica) -> Offset {

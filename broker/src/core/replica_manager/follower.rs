@@ -25,6 +25,9 @@ use crate::core::partition::{DeferredEffects, Partition, Replica};
 enum Removal {
     /// The records from the offset on.
     Tail,
+    /// Like `Tail`, from the start of the first segment, in order to copy the log again (T13).
+    /// Unlike `All`, a crash leaves a prefix of the log, never a suffix that passes for retention.
+    Discard,
     /// All records. The log restarts at the offset.
     All,
 }
@@ -86,7 +89,7 @@ impl ReplicaManager {
         let _checkpoints = self.logs.lower_checkpoints(partition, offset)?;
         let mut replica = partition.lock();
         let mut copy =
-            if removal == Removal::Tail { replica.log.prefix_copy(offset)? } else { None };
+            if removal == Removal::All { None } else { replica.log.prefix_copy(offset)? };
         if let Some(copy) = &mut copy {
             drop(replica);
             copy.run()?;
@@ -102,8 +105,12 @@ impl ReplicaManager {
                 let (to, why) = (replica.log.log_end_offset(), Why::CommonEpochEnd);
                 (why, Event::Truncated { partition: name, from, to, complete: false, why })
             }
-            Removal::All => {
-                replica.log.truncate_fully_unsynced(offset, None, self.now())?;
+            Removal::Discard | Removal::All => {
+                if removal == Removal::All {
+                    replica.log.truncate_fully_unsynced(offset, None, self.now())?;
+                } else {
+                    replica.log.truncate_unsynced(offset, copy, self.now())?;
+                }
                 let why = Why::BelowLeaderLogStart;
                 (why, Event::TruncatedFully { partition: name, from, to: offset, why })
             }
@@ -116,14 +123,13 @@ impl ReplicaManager {
         files.flush(FlushScope::Pending).map(Ok)
     }
 
-    /// Makes the leader's removal offset durable before any record is copied. Returns whether the
-    /// log has records.
+    /// Makes the leader's removal offset durable before any record is copied.
     fn adopt_removal_offset(
         &self,
         partition: &Partition,
         leader_epoch: LeaderEpoch,
         offset: Offset,
-    ) -> Result<bool, ReplicaError> {
+    ) -> Result<(), ReplicaError> {
         let files = partition.lock_files();
         let replica = partition.lock();
         check_follows(&replica.state, leader_epoch)?;
@@ -133,9 +139,8 @@ impl ReplicaManager {
             drop(files);
             return Err(self.replica_error(partition, error));
         }
-        let mut replica = partition.lock();
-        replica.log.complete_adoption(&adopted);
-        Ok(replica.log.size_bytes() > 0)
+        partition.lock().log.complete_adoption(&adopted);
+        Ok(())
     }
 
     fn append_locked(
@@ -226,17 +231,23 @@ impl ReplicaAccess for ReplicaManager {
         removal_offset: Offset,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        if !self
-            .logs
-            .blocking(|| self.adopt_removal_offset(&found, leader_epoch, removal_offset))?
-        {
-            return Ok(());
+        self.logs.blocking(|| self.adopt_removal_offset(&found, leader_epoch, removal_offset))?;
+        let replica = found.lock();
+        let end = replica.log.log_end_offset();
+        let first = replica.log.segment_base_offsets().next().unwrap_or(end);
+        drop(replica);
+        if first < end {
+            tracing::info!(
+                partition = %partition.topic_partition, %removal_offset,
+                "copying the log again, because the leader has removed tombstones or transaction markers that this replica may have missed (T13)"
+            );
+            self.truncate(partition, leader_epoch, first, Removal::Discard)?;
         }
-        tracing::info!(
-            partition = %partition.topic_partition, %removal_offset,
-            "copying the log again, because the leader has removed tombstones or transaction markers that this replica may have missed (T13)"
-        );
-        self.truncate(partition, leader_epoch, log_start_offset, Removal::All)
+        // A transaction can outlive the segments that retention deleted.
+        if first != log_start_offset || found.lock().log.first_unstable_offset().is_some() {
+            self.truncate(partition, leader_epoch, log_start_offset, Removal::All)?;
+        }
+        Ok(())
     }
 
     fn append_from_leader(

@@ -117,6 +117,36 @@ fn committed_offset_survives_leader_change() {
 }
 
 #[test]
+fn t13_a_load_restarts_if_the_cleaner_removes_a_tombstone_ahead_of_it() {
+    let (broker, id) = broker(&[(1, &[1])]);
+    broker.set_config(2, "__consumer_offsets", "cleanup.policy", "compact");
+    broker.set_config(2, "__consumer_offsets", "min.cleanable.dirty.ratio", "0");
+    broker.set_config(2, "__consumer_offsets", "delete.retention.ms", "0");
+    let name = TopicPartition::new("__consumer_offsets", 0);
+    let partition = broker.core.replicas.partition(&name, id).unwrap();
+    let roll = || assert!(partition.lock().log.roll(broker.core.host.clock.now()).unwrap());
+    let clean = || {
+        broker.clock.advance(60_000);
+        (0..100).for_each(|_| _ = broker.core.replicas.on_cleaner_tick());
+    };
+    assert_eq!(commit_error(&broker.send(COMMIT_VERSION, commit("g", 41))), 0);
+    roll();
+    broker.call(2, DeleteGroupsRequest { groups_names: vec!["g".into()], ..Default::default() });
+    roll();
+    assert_eq!(commit_error(&broker.send(COMMIT_VERSION, commit("other", 7))), 0);
+    broker.elect(id, 0, 2);
+    broker.elect(id, 0, 1);
+    // A tick replays one segment, which here has the offset but not its tombstone.
+    broker.core.groups.on_tick();
+    clean();
+    roll();
+    clean();
+    assert!(partition.lock().log.removal_offset().get() > 0, "the tombstone remains");
+    (0..6).for_each(|_| _ = broker.core.groups.on_tick());
+    assert_eq!(offsets(&broker, &["g", "other"]), [Ok(-1), Ok(7)]);
+}
+
+#[test]
 fn commit_is_acknowledged_and_visible_only_once_replicated() {
     let (broker, _) = broker(&[(1, &[1, 2])]);
     let committing = broker.send(COMMIT_VERSION, commit("g", 41));

@@ -214,8 +214,10 @@ impl GroupCoordinator {
     /// Creates and unloads shards to match partition leadership. Call this after the replica
     /// manager has applied the same metadata.
     pub fn on_metadata(&self, delta: &ImageDelta) {
-        let new_shard = |index, epoch| GroupShard::new(&self.config, self.seed_of(index, epoch));
-        self.runtime.on_metadata(&self.topics(), new_shard);
+        self.runtime.on_metadata(&self.topics(), |index, epoch| {
+            let (config, seed) = (self.config.clone(), self.seed_of(index, epoch));
+            move || GroupShard::new(&config, seed)
+        });
         if self.have_topics_changed(delta) {
             for handle in self.runtime.all() {
                 self.runtime.run(&handle, &self.topics(), GroupShard::on_topics_changed);

@@ -14,6 +14,8 @@ use super::{Runtime, Shard};
 use crate::core::partition::Partition;
 use crate::core::replica_manager::CoordinatorEffects;
 
+/// Creates the shard with no state.
+type NewShard<S> = Box<dyn Fn() -> S + Send>;
 type Reply<S> = Box<dyn FnOnce(<S as Shard>::Response) + Send>;
 
 #[derive(Clone, Copy, Debug)]
@@ -35,15 +37,25 @@ enum Phase {
 pub(super) struct ShardState<S: Shard> {
     phase: Phase,
     epoch: LeaderEpoch,
+    new_shard: NewShard<S>,
+    /// The log's removal offset when the load began.
+    removal_offset: Offset,
     /// Items and their deadlines, keyed by the offset that the high watermark must pass.
     uncommitted: BTreeMap<(Offset, Token), (S::Uncommitted, Instant)>,
     next_token: u64,
 }
 
 impl<S: Shard> ShardState<S> {
-    pub(super) fn new(epoch: LeaderEpoch) -> Self {
+    pub(super) fn new(epoch: LeaderEpoch, new_shard: NewShard<S>) -> Self {
         let phase = Phase::Loading { next: Offset::ZERO };
-        Self { phase, epoch, uncommitted: BTreeMap::new(), next_token: 0 }
+        Self {
+            phase,
+            epoch,
+            new_shard,
+            removal_offset: Offset::ZERO,
+            uncommitted: BTreeMap::new(),
+            next_token: 0,
+        }
     }
 
     pub(super) fn check_active(&self) -> Result<(), ErrorCode> {
@@ -243,7 +255,17 @@ impl<'a, S: Shard> Context<'a, S> {
     fn load(&mut self, shard: &mut S, next: Offset) {
         let Runtime { replicas, load_bytes, .. } = self.runtime;
         let (epoch, effects) = (self.state.epoch, &mut self.deferred.log_effects);
+        let removal_offset = || self.partition.lock().log.removal_offset();
+        if next == Offset::ZERO {
+            self.state.removal_offset = removal_offset();
+        }
         let read = replicas.read_for_coordinator(self.partition, epoch, next, *load_bytes, effects);
+        if removal_offset() > next.max(self.state.removal_offset) {
+            // The cleaner has removed a tombstone or marker, possibly for a replayed record (T13).
+            *shard = (self.state.new_shard)();
+            self.state.phase = Phase::Loading { next: Offset::ZERO };
+            return;
+        }
         let replayed = match read {
             Ok(bytes) => replay(&bytes, next, S::REPLAYS_MARKERS, &mut |entry| shard.replay(entry)),
             // Out of file descriptors: resume from the same offset after a backoff.

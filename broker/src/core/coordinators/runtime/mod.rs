@@ -136,10 +136,10 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Creates and unloads shards to match partition leadership. Loading happens on later ticks.
-    pub(super) fn on_metadata(
+    pub(super) fn on_metadata<F: Fn() -> S + Send + 'static>(
         &self,
         metadata: &S::Metadata,
-        new_shard: impl Fn(i32, LeaderEpoch) -> S,
+        constructor: impl Fn(i32, LeaderEpoch) -> F,
     ) {
         let led = self.led_partitions();
         let (mut kept, mut lost) = (Vec::new(), Vec::new());
@@ -157,7 +157,8 @@ impl<S: Shard> Runtime<S> {
         });
         for (index, (partition, epoch)) in led {
             shards.entry(index).or_insert_with(|| {
-                let inner = Mutex::new((new_shard(index, epoch), ShardState::new(epoch)));
+                let new_shard = constructor(index, epoch);
+                let inner = Mutex::new((new_shard(), ShardState::new(epoch, Box::new(new_shard))));
                 Arc::new(ShardHandle { partition, initial_epoch: epoch, inner })
             });
         }

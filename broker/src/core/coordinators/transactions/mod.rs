@@ -156,8 +156,10 @@ impl TransactionCoordinator {
     /// Creates and unloads shards to match partition leadership; a new epoch reloads the shard.
     /// Call this after the replica manager has applied new metadata.
     pub fn on_metadata(self: &Arc<Self>) {
-        let new_shard = |_, _| TxnShard::new(self.settings.shard.clone());
-        self.runtime.on_metadata(&self.transaction_version(), new_shard);
+        self.runtime.on_metadata(&self.transaction_version(), |_, _| {
+            let config = self.settings.shard.clone();
+            move || TxnShard::new(config.clone())
+        });
         self.runtime.request_tick();
     }
 
