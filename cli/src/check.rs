@@ -1,6 +1,7 @@
 //! `highwater check`: checks replication invariants on a running Highwater or Apache Kafka cluster,
 //! or validates a recorded client history offline.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
@@ -54,11 +55,11 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
     let duration = arguments.seconds.map(Duration::from_secs);
     let watcher = Watcher::new(&arguments.bootstrap, arguments.topics.iter().cloned());
     let mut watcher = watcher.with_tls(arguments.tls.read()?);
-    let (mut violations, mut last_status) = (0, None::<Instant>);
+    let (mut violations, mut last_status) = (BTreeSet::new(), None::<Instant>);
     let mut last = watcher.poll()?;
     let mut unreachable_since = None;
     loop {
-        violations += print_violations(&mut last);
+        print_new_violations(&mut last, &mut violations);
         if unreachable_since.is_none()
             && last_status.is_none_or(|last_status| last_status.elapsed() >= STATUS_INTERVAL)
         {
@@ -78,8 +79,8 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
         }
     }
     println!("{}", status(&last));
-    if violations > 0 {
-        bail!("violations found: {violations}");
+    if !violations.is_empty() {
+        bail!("violations found: {}", violations.len());
     }
     if let Some(since) = unreachable_since {
         bail!(
@@ -109,13 +110,13 @@ pub fn spawn_background(bootstrap: String, lab: Option<Sender<Violation>>) {
     });
 }
 
-/// Drains and prints the report's violations. Returns their number.
-fn print_violations(report: &mut PollReport) -> usize {
-    let violations = std::mem::take(&mut report.violations);
-    for violation in &violations {
-        println!("VIOLATION {violation}");
+/// Drains the report's violations and prints each once: every poll finds a lasting one again.
+fn print_new_violations(report: &mut PollReport, printed: &mut BTreeSet<String>) {
+    for violation in report.violations.drain(..) {
+        if printed.insert(violation.to_string()) {
+            println!("VIOLATION {violation}");
+        }
     }
-    violations.len()
 }
 
 fn status(report: &PollReport) -> String {

@@ -36,15 +36,20 @@ pub fn start(directives: &str) {
     }
 }
 
-/// Shows or hides elections, fencing, ISR changes and truncations, unless `RUST_LOG` is set.
+/// Shows or hides elections, fencing, ISR changes, truncations and unreachable leaders, unless
+/// `RUST_LOG` is set.
 pub fn show_events(is_shown: bool) {
     let Some(filter) = log_levels::installed() else { return };
     if directives_from_environment().is_none() {
-        let (mut levels, logger) = (filter.levels(), EVENT_LOGGER.to_owned());
-        levels.apply(match is_shown {
-            true => LevelChange::Set(logger, LogLevel::Info),
-            false => LevelChange::Reset(logger),
-        });
+        let mut levels = filter.levels();
+        for (logger, level) in
+            [(EVENT_LOGGER, LogLevel::Info), ("fetcher::outage_log", LogLevel::Warn)]
+        {
+            levels.apply(match is_shown {
+                true => LevelChange::Set(logger.to_owned(), level),
+                false => LevelChange::Reset(logger.to_owned()),
+            });
+        }
         // Fails only if the subscriber is gone, and then nothing is logged.
         let _ = filter.set_levels(levels);
     }

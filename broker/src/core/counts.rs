@@ -161,7 +161,7 @@ pub struct ReplicaCounts {
     /// The log cleaner.
     pub cleaner: CleanerCounts,
     /// Compacted logs that kept expired tombstones and markers for a follower in the last scan.
-    pub(crate) logs_awaiting_followers: Counter,
+    pub logs_awaiting_followers: Counter,
 }
 
 impl ReplicaCounts {

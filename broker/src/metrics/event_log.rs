@@ -121,6 +121,9 @@ fn broker_change(event: &Event) -> Option<String> {
             format!("ISR proposal {proposed} failed with {}", ErrorCode::from_code(*error_code))
         }
         Event::Truncated { from, to, .. } if from > to => "log truncated".to_owned(),
+        Event::TruncatedFully { from, to, .. } if from > to => {
+            "copying the log again after compaction (T13)".to_owned()
+        }
         Event::TruncatedFully { .. } => "log fully truncated".to_owned(),
         Event::ReplicaOffline { .. } => "replica offline".to_owned(),
         Event::FetchStopped { error_code, .. }

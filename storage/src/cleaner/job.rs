@@ -162,12 +162,9 @@ impl<D: Disk> Cleaning<D> {
     }
 
     /// Keeps the expired tombstones and markers whose removal would make a follower at `offset`
-    /// restart its log (T13). Applies to the batches not yet copied. Returns true if that is more
-    /// than the cleaning kept before.
-    pub fn retain_for_follower(&mut self, offset: Offset) -> bool {
-        let is_lower = offset < self.plan.removal_limit;
+    /// restart its log (T13). Applies to the batches not yet copied.
+    pub fn retain_for_follower(&mut self, offset: Offset) {
         self.plan.removal_limit = self.plan.removal_limit.min(offset);
-        is_lower
     }
 
     /// Progress so far.

@@ -229,28 +229,51 @@ fn t13_a_replica_that_missed_no_removal_keeps_its_log() -> Result<()> {
     Ok(())
 }
 
+fn logs_awaiting_followers(simulation: &Simulation) -> Option<u64> {
+    let leader = simulation.node(NodeId(1)).running()?;
+    Some(leader.broker.replicas.counts().logs_awaiting_followers.get())
+}
+
+/// Broker 3 begins to copy the log and stalls. Returns a tombstone that the leader keeps for it.
+fn stall_a_copy(simulation: &mut Simulation) -> Result<Offset> {
+    write(simulation, "k", Some("v"))?;
+    simulation.stop_and_wait(THIRD)?;
+    delete_and_expire(simulation, 1)?;
+    ensure!(logs_awaiting_followers(simulation) == Some(0));
+    let tombstone = write(simulation, "other", None)?;
+    simulation.start(THIRD)?;
+    until(simulation, "the copy to begin", |simulation| restarts(simulation, 3) == 1)?;
+    // Its pause outlasts `replica.lag.time.max.ms`, as a low replication throttle's does.
+    simulation.isolate(THIRD, Plane::Data);
+    for _ in 0..60 {
+        write(simulation, "filler", Some("x"))?;
+    }
+    ensure!(has(simulation, 1, TOPIC, tombstone), "the leader removed the tombstone");
+    ensure!(!has(simulation, 2, TOPIC, tombstone), "the tombstone has not expired");
+    ensure!(logs_awaiting_followers(simulation) == Some(1));
+    Ok(tombstone)
+}
+
 /// Otherwise a replica that needs longer to copy the log than the leader to remove the next
 /// tombstone would restart for ever.
 #[test]
 fn t13_a_leader_removes_nothing_while_a_follower_copies_its_log() -> Result<()> {
     let mut simulation = cluster(3, &[])?;
-    write(&mut simulation, "k", Some("v"))?;
-    simulation.stop_and_wait(THIRD)?;
-    delete_and_expire(&mut simulation, 1)?;
-    let tombstone = write(&mut simulation, "other", None)?;
-    simulation.start(THIRD)?;
-    until(&mut simulation, "the copy to begin", |simulation| restarts(simulation, 3) == 1)?;
-    // Its pause outlasts `replica.lag.time.max.ms`, as a low replication throttle's does.
-    simulation.isolate(THIRD, Plane::Data);
-    for _ in 0..60 {
-        write(&mut simulation, "filler", Some("x"))?;
-    }
-    ensure!(has(&simulation, 1, TOPIC, tombstone), "the leader removed the tombstone");
-    ensure!(!has(&simulation, 2, TOPIC, tombstone), "the tombstone has not expired");
+    let tombstone = stall_a_copy(&mut simulation)?;
     simulation.heal_network();
     healthy(&mut simulation)?;
     assert_eq!(restarts(&simulation, 3), 1);
     expire(&mut simulation, 1, tombstone)
+}
+
+#[test]
+fn t13_stopping_the_broker_of_a_stalled_follower_lets_tombstones_expire() -> Result<()> {
+    let mut simulation = cluster(3, &[])?;
+    let tombstone = stall_a_copy(&mut simulation)?;
+    simulation.stop_and_wait(THIRD)?;
+    expire(&mut simulation, 1, tombstone)?;
+    assert_eq!(logs_awaiting_followers(&simulation), Some(0));
+    Ok(())
 }
 
 /// A log that had lost only its first segments would pass for one that retention had shortened.

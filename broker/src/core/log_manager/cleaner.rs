@@ -12,6 +12,7 @@
 //! A corrupt log is reported once and skipped until restart, but keeps serving requests. Only an
 //! I/O failure takes its directory offline (C08).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,25 +85,6 @@ struct Job {
     cleaning: Cleaning,
     map: OffsetMap,
     began: Instant,
-    /// The last follower for which expired tombstones and markers were kept.
-    awaited: Option<NodeId>,
-}
-
-impl Job {
-    /// A follower can return, or this replica become the leader, at any step of a long cleaning.
-    fn retain_for_followers(&mut self, metadata: &MetadataCache) {
-        let slowest = slowest_follower(&self.partition.lock(), metadata);
-        if let Some((follower, log_end)) = slowest
-            && self.cleaning.retain_for_follower(log_end)
-            && self.awaited.replace(follower) != Some(follower)
-        {
-            tracing::info!(
-                partition = %self.partition.id().topic_partition, %follower, %log_end,
-                "keeping any expired tombstones and transaction markers until the follower has caught up; \
-                 if it cannot, stop its broker or reassign the partition (T13)"
-            );
-        }
-    }
 }
 
 /// The result of one step of a job.
@@ -120,12 +102,20 @@ pub(super) struct Cleaner {
     next: Instant,
     /// When to scan for cleanable logs again.
     next_scan: Instant,
+    /// The followers that each log was waiting for in the last scan.
+    awaited: BTreeSet<(TopicIdPartition, NodeId)>,
     stopped: bool,
 }
 
 impl Default for Cleaner {
     fn default() -> Self {
-        Self { jobs: Vec::new(), next: Instant::ZERO, next_scan: Instant::ZERO, stopped: false }
+        Self {
+            jobs: Vec::new(),
+            next: Instant::ZERO,
+            next_scan: Instant::ZERO,
+            awaited: BTreeSet::new(),
+            stopped: false,
+        }
     }
 }
 
@@ -155,14 +145,17 @@ impl LogManager {
             return cleaner.next;
         }
         while cleaner.jobs.len() < threads && now.monotonic >= cleaner.next_scan {
-            match self.begin_job(&cleaner, &settings, metadata, now, events) {
+            match self.begin_job(&mut cleaner, &settings, metadata, now, events) {
                 Some(job) => cleaner.jobs.push(job),
                 None => cleaner.next_scan = now.monotonic + settings.backoff,
             }
         }
         let mut worked = 0;
         for mut job in std::mem::take(&mut cleaner.jobs) {
-            job.retain_for_followers(metadata);
+            // A follower can return, or this replica become the leader, during a long cleaning.
+            if let Some((_, log_end)) = slowest_follower(&job.partition.lock(), metadata) {
+                job.cleaning.retain_for_follower(log_end);
+            }
             match self.step_job(&mut job, &settings, now, events) {
                 Outcome::Worked(bytes) => {
                     worked += bytes;
@@ -212,7 +205,7 @@ impl LogManager {
     /// Starts cleaning the dirtiest eligible log.
     fn begin_job(
         &self,
-        cleaner: &Cleaner,
+        cleaner: &mut Cleaner,
         settings: &CleanerSettings,
         metadata: &MetadataCache,
         now: Now,
@@ -228,7 +221,7 @@ impl LogManager {
                 let seed = [self.config.seed, cleanable.first_dirty.0.unsigned_abs()];
                 let bytes = settings.map_bytes / settings.threads.max(1);
                 let map = OffsetMap::new(bytes, settings.load_factor, seed);
-                Some(Job { partition, cleaning, map, began: now.monotonic, awaited: None })
+                Some(Job { partition, cleaning, map, began: now.monotonic })
             }
             Err(error) => {
                 self.on_cleaning_failed(&partition, &error, events);
@@ -239,14 +232,14 @@ impl LogManager {
 
     fn dirtiest(
         &self,
-        cleaner: &Cleaner,
+        cleaner: &mut Cleaner,
         metadata: &MetadataCache,
         now: Now,
         events: &mut Vec<LogEvent>,
     ) -> Option<(Arc<Partition>, Cleanable)> {
         let mut best: Option<(Arc<Partition>, Cleanable)> = None;
         let (mut dirtiest, mut most_overdue_ms) = (0.0_f64, 0);
-        let mut awaiting = 0;
+        let mut awaited = BTreeSet::new();
         for partition in self.online_partitions() {
             let id = partition.id();
             let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id)
@@ -261,11 +254,11 @@ impl LogManager {
                     continue;
                 }
                 let cleanable = replica.log.cleanable(last_stable_offset(&replica), now);
-                if let Ok(Some(cleanable)) = &cleanable {
-                    let slowest = slowest_follower(&replica, metadata);
-                    awaiting += u64::from(
-                        slowest.is_some_and(|(_, end)| end < cleanable.first_uncleanable),
-                    );
+                if let Ok(Some(cleanable)) = &cleanable
+                    && let Some((follower, log_end)) = slowest_follower(&replica, metadata)
+                    && log_end < cleanable.first_uncleanable
+                {
+                    awaited.insert((id.clone(), follower));
                 }
                 cleanable
             };
@@ -284,7 +277,15 @@ impl LogManager {
                 Err(error) => self.on_cleaning_failed(&partition, &error, events),
             }
         }
-        self.counts.logs_awaiting_followers.set(awaiting);
+        for (id, follower) in awaited.difference(&cleaner.awaited) {
+            tracing::info!(
+                partition = %id.topic_partition, %follower,
+                "keeping any expired tombstones and transaction markers until the follower has caught up; \
+                 if it cannot, stop its broker or reassign the partition (T13)"
+            );
+        }
+        self.counts.logs_awaiting_followers.set(awaited.len() as u64);
+        cleaner.awaited = awaited;
         let counts = &self.counts.cleaner;
         counts.max_dirty_percent.set((dirtiest * 100.0) as u64);
         counts.max_compaction_delay_ms.set(most_overdue_ms.unsigned_abs());

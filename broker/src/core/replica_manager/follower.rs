@@ -237,10 +237,6 @@ impl ReplicaAccess for ReplicaManager {
         let first = replica.log.segment_base_offsets().next().unwrap_or(end);
         drop(replica);
         if first < end {
-            tracing::info!(
-                partition = %partition.topic_partition, %removal_offset,
-                "copying the log again, because the leader has removed tombstones or transaction markers that this replica may have missed (T13)"
-            );
             self.truncate(partition, leader_epoch, first, Removal::Discard)?;
         }
         // A transaction can outlive the segments that retention deleted.

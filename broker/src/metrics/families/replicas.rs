@@ -97,7 +97,7 @@ fn add_isr_changes(page: &mut Page, trace: &TraceCounters) {
     });
     page.counters(
         "highwater_truncations_total",
-        "Follower log truncations, to a diverging epoch or to the leader's log start offset.",
+        "Follower log truncations, to a diverging epoch, to the leader's log start offset, or to copy a compacted log again.",
         samples,
     );
     page.counter(
