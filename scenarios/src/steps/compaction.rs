@@ -82,12 +82,12 @@ impl Runner<'_> {
         bail!("b{leader} has not removed {what} after {MAX_FILLER_RECORDS} more records")
     }
 
-    /// Starts `node`, and makes it the leader once it is in sync.
+    /// Starts `node`, and makes it the leader in broker 1's place once it is in sync.
     pub(crate) fn return_as_leader(&mut self, node: Node) -> Result<()> {
+        let end = self.replica(1)?.high_watermark;
         self.start(node)?;
         self.until_isr(&[1, 2, 3])?;
         self.perform(&Action::move_leader(TOPIC, 0, Some(node)), None)?;
-        let end = self.replica(node)?.log_end;
         self.until_high_watermark(node, end)
     }
 
