@@ -140,18 +140,18 @@ fn control_api_responses_keep_their_keys() {
             ensure!((200..300).contains(&status), "{route}: {response}");
             ensure_keys(&exchange["response"], &response).context(route.to_owned())
         };
-        let post = |route: &str, body: &str| {
-            let (status, response) = request(&cluster.control, route, body);
-            assert!((200..300).contains(&status), "{route}: {response}");
-        };
-        match &exchange["body"] {
-            // `waiting_for` is present only while a high watermark is waiting.
-            Value::Null if route == "GET /cluster" => {
-                post("POST /faults/hold", r#"{"message": "Fetch", "from": 3, "name": "lag"}"#);
-                post("POST /actions/produce", r#"{"topic": "pinned", "values": ["c"], "acks": 1}"#);
-                retry(|| check(""));
-                post("POST /faults/release", r#"{"name": "lag"}"#);
+        if route == "POST /faults/client" {
+            // `GET /cluster` has `waiting_for` only while a high watermark is waiting. The write
+            // must precede this fault, which rejects it.
+            for (route, body) in [
+                ("POST /faults/hold", r#"{"message": "Fetch", "from": 3}"#),
+                ("POST /actions/produce", r#"{"topic": "pinned", "values": ["c"], "acks": 1}"#),
+            ] {
+                let (status, response) = request(&cluster.control, route, body);
+                assert!((200..300).contains(&status), "{route}: {response}");
             }
+        }
+        match &exchange["body"] {
             Value::Null => retry(|| check("")),
             body => check(&body.to_string()).unwrap(),
         }
