@@ -112,9 +112,17 @@ impl<D: Disk> Log<D> {
         end: Offset,
     ) -> Result<Option<(Offset, Vec<ProducerStateEntry>)>> {
         let first = self.segments[0].base_offset().min(end);
-        while let Some(offset) = self.snapshots.range(first..=end).next_back().copied() {
+        let removed_below = self.removal.map_or(Offset::ZERO, |removal| removal.offset);
+        let candidates: Vec<Offset> = self.snapshots.range(first..=end).rev().copied().collect();
+        for offset in candidates {
             let path = snapshot_path(&self.dir, offset);
             match read_snapshot(&self.disk, &path)? {
+                // Its transaction would stay open if compaction has removed the marker (T13).
+                Ok(entries)
+                    if offset < removed_below
+                        && entries
+                            .iter()
+                            .any(|entry| entry.current_transaction_first_offset.is_some()) => {}
                 Ok(entries) => return Ok(Some((offset, entries))),
                 Err(reason) => {
                     tracing::warn!(path = %path.display(), reason, "deleting corrupt producer snapshot");

@@ -109,6 +109,36 @@ fn an_adopted_removal_offset_covers_only_what_was_copied_in_its_epoch() {
     assert_eq!(harness.log.removal_offset(), Offset(3));
 }
 
+/// A stale high watermark makes recovery start from an old producer snapshot.
+#[test]
+fn a_snapshot_does_not_reopen_a_transaction_whose_marker_was_removed() {
+    let mut harness = Harness::new(compacted());
+    let distinct = |keys: std::ops::Range<u8>| plain(&keys.collect::<Vec<_>>());
+    // Both segments stay too large to be merged, so the snapshot between them survives.
+    harness.write(&distinct(10..22));
+    harness.write(&of_producer(&[1], 1, true));
+    harness.write(&plain(&[2]));
+    roll_and_commit(&mut harness);
+    let snapshot = harness.model.end;
+    harness.end_transaction(1, true);
+    harness.write(&distinct(30..42));
+    harness.write(&plain(&[1]));
+    for _ in 0..4 {
+        harness.log.remove_expired_producers(now(i64::MAX / 2));
+        expire(&mut harness);
+        harness.clean(100).expect("cleans");
+    }
+    assert_eq!(harness.log.removal_offset(), Offset(snapshot + 1));
+    assert!(harness.log.segment_base_offsets().any(|base| base == Offset(snapshot)));
+    harness.write(&of_producer(&[3], 2, true));
+    harness.end_transaction(2, true);
+    roll_and_commit(&mut harness);
+    harness.high_watermark = snapshot;
+    harness.crash(Crash::KeepAll);
+    harness.commit_to(i64::MAX);
+    assert_eq!(harness.log.first_unstable_offset(), None);
+}
+
 /// Cuts the segment that starts at `base` after its first `bytes`.
 fn shorten(harness: &Harness, base: i64, bytes: u64) {
     let path = Path::new(DIR).join(format!("{base:020}.log"));

@@ -211,7 +211,23 @@ impl ReplicaAccess for ReplicaManager {
         leader_epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), ReplicaError> {
-        self.truncate(partition, leader_epoch, offset, Removal::Tail)
+        let found = self.followed(partition)?;
+        let replica = found.lock();
+        // After an unclean election, the lost records may be the ones for which compaction has
+        // removed earlier values, here or on the replica that this one copied (T13).
+        let loses_committed = offset < replica.state.high_watermark().offset;
+        let is_incomplete = replica.log.cleaner_offset().is_some_and(|clean| offset < clean)
+            || (loses_committed && replica.log.config().compact);
+        let first = replica
+            .log
+            .segment_base_offsets()
+            .next()
+            .filter(|first| is_incomplete && *first < offset);
+        drop(replica);
+        match first {
+            Some(first) => self.truncate(partition, leader_epoch, first, Removal::Discard),
+            None => self.truncate(partition, leader_epoch, offset, Removal::Tail),
+        }
     }
 
     fn truncate_fully_and_start_at(

@@ -230,6 +230,7 @@ impl PartitionTracker {
                 *node,
                 &replica.facts,
                 replica.leader_stable,
+                self.compaction.is_some().then_some(&self.committed[..]),
                 found,
             );
         }

@@ -292,16 +292,22 @@ impl LogTransactions {
     }
 
     /// Checks INV-X3 and INV-X4. On a leader, returns the epoch and last stable offset to pass as
-    /// `previous` next time.
+    /// `previous` next time. `uncompacted` is the committed log, if the replica's is compacted.
     pub(super) fn check_last_stable(
         &self,
         node: NodeId,
         facts: &ReplicaFacts,
         previous: Option<(LeaderEpoch, Offset)>,
+        uncompacted: Option<&[BatchEntry]>,
         found: &mut Vec<Violation>,
     ) -> Option<(LeaderEpoch, Offset)> {
         let stable = facts.last_stable;
-        let (min, max) = self.last_stable(facts.high_watermark);
+        let (mut min, max) = self.last_stable(facts.high_watermark);
+        if let Some(log) = uncompacted.filter(|_| stable < min) {
+            // A high watermark that has decreased can be inside a transaction whose first batches
+            // were compacted away. The replica may remember where that began.
+            min = min.min(Self::of(log).last_stable(facts.high_watermark).0);
+        }
         let allowed = min.max(facts.log_start)..=max.max(facts.log_start);
         if !allowed.contains(&stable) {
             let (min, max) = (allowed.start(), allowed.end());
