@@ -218,6 +218,8 @@ impl LogManager {
         };
         match cleaning {
             Ok(cleaning) => {
+                // After a crash, a truncation must still see that it undercuts this cleaning (T13).
+                self.checkpoint_high_watermarks(events);
                 let seed = [self.config.seed, cleanable.first_dirty.0.unsigned_abs()];
                 let bytes = settings.map_bytes / settings.threads.max(1);
                 let map = OffsetMap::new(bytes, settings.load_factor, seed);
