@@ -312,9 +312,16 @@ impl Run<'_> {
             let written = self.simulation.values(leader, TOPIC, index);
             let consumer = self.simulation.consumer(consumer).context("no consumer")?;
             let mut read = consumer.records().iter();
+            let partition = self.simulation.partition_id(TOPIC, index)?;
             let is_right = if self.plan.cleaning {
-                // Records may have been compacted away after they were consumed.
-                written.iter().all(|there| read.any(|record| record == there))
+                // Replicas compact independently, so the one that served the consumer may have
+                // removed more or fewer records than this one.
+                written
+                    .iter()
+                    .filter(|(offset, _)| {
+                        !self.simulation.checker.is_removable(&partition, *offset)
+                    })
+                    .all(|there| read.any(|record| record == there))
             } else {
                 consumer.records() == written
             };

@@ -54,7 +54,7 @@ sweeps! {
     classic_group_with_compaction(5, 40) { members: 2, cleaning: true }
     follower_fetching(15, 150) { racks: true }
     follower_fetching_with_unclean_elections(5, 50) { racks: true, unclean: true }
-    follower_fetching_with_compaction(3, 15) { racks: true, cleaning: true }
+    follower_fetching_with_compaction(8, 15) { racks: true, cleaning: true }
     transactions(10, 100) { transactions: 2 }
     transactions_with_compaction(5, 60) { transactions: 2, cleaning: true }
     transactions_with_follower_fetching(5, 50) { transactions: 2, racks: true }

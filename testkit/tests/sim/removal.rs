@@ -24,16 +24,20 @@ use crate::support::{TOPIC, cluster_of, events, healthy, reassign, until};
 const OFFSETS: &str = "__consumer_offsets";
 const THIRD: NodeId = NodeId(3);
 
-fn cluster(nodes: i32, bugs: &[HistoricalBug]) -> Result<Simulation> {
-    let config = SimConfig { nodes, ..SimConfig::new(5) }
-        .with_bugs(bugs)
-        .set("min.insync.replicas", 2)
+const COMPACTED: &[(&str, &str)] =
+    &[("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime")];
+
+fn eager_cleaning(nodes: i32) -> SimConfig {
+    SimConfig { nodes, ..SimConfig::new(5) }
         .set("log.roll.ms", 200)
         .set("log.cleaner.backoff.ms", 300)
         .set("log.cleaner.min.cleanable.ratio", 0)
-        .set("log.cleaner.delete.retention.ms", 1000);
-    let configs = [("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime")];
-    cluster_of(config, &[1, 2, 3], &configs)
+        .set("log.cleaner.delete.retention.ms", 1000)
+}
+
+fn cluster(nodes: i32, bugs: &[HistoricalBug]) -> Result<Simulation> {
+    let config = eager_cleaning(nodes).with_bugs(bugs).set("min.insync.replicas", 2);
+    cluster_of(config, &[1, 2, 3], COMPACTED)
 }
 
 /// Runs a script with our rule, and with Kafka's, which must violate INV-K5.
@@ -302,5 +306,37 @@ fn t13_an_interrupted_discard_leaves_a_prefix_of_the_log() -> Result<()> {
         ensure!(recovered.log_start == Offset::ZERO, "after {changes} changes: {recovered:?}");
         healthy(&mut simulation)?;
     }
+    Ok(())
+}
+
+/// Broker 4 removes `k=old` in favour of a record that an unclean election then loses. It crashes at
+/// each point of that cleaning, and after it.
+#[test]
+fn t13_an_unclean_election_restores_a_value_that_a_follower_had_compacted() -> Result<()> {
+    let (compacting, behind) = (NodeId(4), NodeId(5));
+    let mut removals = 0;
+    for changes in 0..30 {
+        let mut config = eager_cleaning(5).set("unclean.leader.election.enable", true);
+        config.model.unclean_elections = true;
+        config.settings.high_watermark_checkpoint_interval = Duration::from_secs(3600);
+        let mut simulation = cluster_of(config, &[4, 5], COMPACTED)?;
+        let old = write(&mut simulation, "k", Some("old"))?;
+        simulation.stop_and_wait(behind)?;
+        write(&mut simulation, "k", Some("new"))?;
+        write(&mut simulation, "filler", Some("x"))?;
+        simulation.node(compacting).disk.fail_after(changes);
+        simulation.run_for(Duration::from_secs(1))?;
+        if simulation.node(compacting).running().is_some() {
+            simulation.crash(compacting, CrashKind::KeepPageCache)?;
+        }
+        simulation.node(compacting).disk.heal();
+        simulation.start(behind)?;
+        simulation.wait_for_leader(TOPIC, 0, Some(compacting))?;
+        simulation.start(compacting)?;
+        removals += usize::from(!has(&simulation, 4, TOPIC, old));
+        healthy(&mut simulation)?;
+        ensure!(has(&simulation, 4, TOPIC, old), "after {changes} changes, `k` has no value");
+    }
+    assert!((1..30).contains(&removals), "{removals} of the crashes came after the removal");
     Ok(())
 }

@@ -17,7 +17,7 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::{BrokerEpoch, NodeId, Offset, ProducerId};
+use protocol::{NodeId, Offset, ProducerId};
 
 use super::partition::{PartitionTracker, record_at};
 use super::{
@@ -250,14 +250,11 @@ impl PartitionTracker {
         if self.compaction().is_none() {
             return;
         }
-        for member in controller.isr.union(&controller.eligible) {
-            let registered = brokers.get(member).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
-            if let Some(replica) = self.replicas().get(member)
-                && replica.facts.broker_epoch == registered
-            {
-                let range = (replica.facts.log_start, self.true_high_watermark());
-                found.extend(table::check(*member, &replica.batches, self.committed(), range));
-            }
+        for (member, replica) in
+            self.registered(controller.isr.union(&controller.eligible), brokers)
+        {
+            let range = (replica.facts.log_start, self.true_high_watermark());
+            found.extend(table::check(member, &replica.batches, self.committed(), range));
         }
     }
 
@@ -271,14 +268,7 @@ impl PartitionTracker {
         let Some(compaction) = self.compaction() else {
             return;
         };
-        for member in &controller.isr {
-            let Some(replica) = self.replicas().get(member) else {
-                continue;
-            };
-            let registered = brokers.get(member).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
-            if registered != replica.facts.broker_epoch {
-                continue;
-            }
+        for (member, replica) in self.registered(&controller.isr, brokers) {
             for (key, offsets) in &compaction.offsets {
                 let Some(last) = offsets.last().copied() else { continue };
                 let is_gone = compaction.expired.contains(&last) || last < replica.facts.log_start;

@@ -443,11 +443,14 @@ impl Checker {
         records: &[(Offset, Bytes)],
     ) {
         let mut found = Vec::new();
-        let replaced = |offset: Offset| {
-            self.partitions.get(partition).is_some_and(|tracker| tracker.is_replaced(offset))
-        };
+        let replaced = |offset| self.is_removable(partition, offset);
         self.clients.check_final(self.model, partition, records, &replaced, &mut found);
         self.add(&partition.topic_partition.to_string(), found);
+    }
+
+    /// Returns whether compaction may have removed the committed record at `offset`.
+    pub fn is_removable(&self, partition: &TopicIdPartition, offset: Offset) -> bool {
+        self.partitions.get(partition).is_some_and(|tracker| tracker.is_replaced(offset))
     }
 
     /// Returns the highest high watermark that any leader of the partition has reached.

@@ -151,6 +151,19 @@ impl PartitionTracker {
         record.is_some_and(|record| compaction.is_some_and(|known| known.may_lack(record)))
     }
 
+    /// The `members` that are running, with the broker epoch that the controller has registered.
+    pub(super) fn registered<'a>(
+        &'a self,
+        members: impl IntoIterator<Item = &'a NodeId>,
+        brokers: &'a BTreeMap<NodeId, BrokerFacts>,
+    ) -> impl Iterator<Item = (NodeId, &'a ReplicaTracker)> {
+        members.into_iter().filter_map(|member| {
+            let replica = self.replicas.get(member)?;
+            let epoch = brokers.get(member).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+            (epoch == replica.facts.broker_epoch).then_some((*member, replica))
+        })
+    }
+
     /// Extends the committed log to the leader's high watermark.
     fn commit(&mut self, model: FaultModel, found: &mut Vec<Violation>) {
         for (node, replica) in &self.replicas {
@@ -301,15 +314,10 @@ impl PartitionTracker {
         brokers: &BTreeMap<NodeId, BrokerFacts>,
         found: &mut Vec<Violation>,
     ) {
-        for member in controller.isr.union(&controller.eligible) {
-            let Some(replica) = self.replicas.get(member) else {
-                continue;
-            };
+        for (member, replica) in
+            self.registered(controller.isr.union(&controller.eligible), brokers)
+        {
             let facts = &replica.facts;
-            let registered = brokers.get(member).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
-            if registered != facts.broker_epoch {
-                continue;
-            }
             if facts.log_end < self.high_watermark {
                 found.push(violation(
                     "I3",
