@@ -1,6 +1,6 @@
 # Three nodes, each broker and controller, with the lab and the fault API at http://127.0.0.1:9080.
 # Clients on the host use 127.0.0.1:9092, 9094 and 9096; other containers use highwater-1:19092 to
-# highwater-3:19092. `--profile monitoring` adds Prometheus and Grafana. See docs/compose.md.
+# highwater-3:19092. `--profile monitoring` adds Prometheus and Grafana. See docs/running/containers.md.
 #
 # Any configuration key can be set as a variable: log.retention.hours is KAFKA_LOG_RETENTION_HOURS.
 # Ports are published on loopback only, because nothing here has encryption or authentication.

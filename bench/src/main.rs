@@ -1,4 +1,4 @@
-//! The benchmark program. `docs/performance.md` has its commands and current results.
+//! The benchmark program. `docs/reference/performance.md` has its commands and current results.
 
 // Some shared code is used only by the subcommands that need Linux to compile.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]

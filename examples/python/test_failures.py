@@ -1,4 +1,4 @@
-"""Five failure tests for a Kafka client. docs/testing-clients.md shows how to run them."""
+"""Five failure tests for a Kafka client. docs/testing/clients.md shows how to run them."""
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition

@@ -22,7 +22,7 @@
 //!
 //! Partitions may be added or removed while a request is in flight; the core discards stale results
 //! (T10). The decision rules are in [`replication::truncation`], and rule ids are defined in
-//! `docs/replication-rules.md`.
+//! `docs/reference/replication-rules.md`.
 
 pub mod access;
 #[cfg(feature = "host")]

@@ -1,5 +1,5 @@
 //! Kafka's command-line tools, without Java. Flags, standard output and exit codes follow Apache
-//! Kafka's; `docs/tools.md` lists the differences.
+//! Kafka's; `docs/reference/tools.md` lists the differences.
 //!
 //! Each tool has a module with its options and logic. All of them reach the brokers through
 //! `cluster`, which routes requests and retries while a cluster starts or fails over.

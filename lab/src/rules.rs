@@ -1,8 +1,8 @@
-//! Looks up rules and invariants in `docs/replication-rules.md`.
+//! Looks up rules and invariants in `docs/reference/replication-rules.md`.
 
 use serde::Serialize;
 
-const RULES: &str = include_str!("../../docs/replication-rules.md");
+const RULES: &str = include_str!("../../docs/reference/replication-rules.md");
 
 /// A section of the document, as plain text.
 #[derive(Clone, Debug, Serialize)]

@@ -1,7 +1,7 @@
 //! Kafka's replication rules as synchronous state machines, with no clocks, files or sockets.
 //!
 //! The real broker and the simulator run these same types. Rule ids such as H03 and invariant ids
-//! such as INV-I9 are defined in `docs/replication-rules.md`.
+//! such as INV-I9 are defined in `docs/reference/replication-rules.md`.
 //!
 //! # Layout
 //!

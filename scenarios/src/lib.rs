@@ -13,7 +13,7 @@
 //!
 //! The built-in scenarios are grouped by subject. Most are [files](mod@file) in `library/`, and the
 //! others are scripts in `src/library/`. Their expected transcripts are in `transcripts/`. See
-//! `docs/scenarios.md` for the transcript format.
+//! `docs/testing/scenarios.md` for the transcript format.
 //!
 //! A [`lesson`] is a scenario file with narration and questions. Without the default `host` feature,
 //! the crate has only the file format and the lessons, and compiles for WebAssembly.

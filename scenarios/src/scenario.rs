@@ -12,7 +12,7 @@ use crate::{Runner, Transcript, find, source};
 pub struct Scenario {
     /// The short id, such as `T01`. See also [`Scenario::full_name`].
     pub name: &'static str,
-    /// Ids of the rules it demonstrates (see `docs/replication-rules.md`).
+    /// Ids of the rules it demonstrates (see `docs/reference/replication-rules.md`).
     pub rules: &'static [&'static str],
     /// One-line summary.
     pub title: &'static str,

@@ -130,7 +130,7 @@ fn every_library_file_is_built_in_with_its_id_and_backends() {
 
 #[test]
 fn the_rules_and_the_scenarios_cite_each_other() {
-    let page = include_str!("../../docs/replication-rules.md");
+    let page = include_str!("../../docs/reference/replication-rules.md");
     for scenario in list() {
         let name = scenario.full_name();
         assert!(page.contains(&format!("`{name}`")), "no rule cites {name}");

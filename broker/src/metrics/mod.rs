@@ -1,4 +1,5 @@
-//! Observability: Prometheus metrics, the request log and the trace file. See `docs/metrics.md`.
+//! Observability: Prometheus metrics, the request log and the trace file. See
+//! `docs/running/monitoring.md`.
 //!
 //! Events are counted where they happen, in unnamed counters ([`crate::counting`]). Everything else
 //! is read from live state during a scrape. Only this module knows metric names; the core and the

@@ -1,6 +1,6 @@
 //! Shows that Apache Kafka's replicas diverge when compaction removes the start of a leader epoch.
-//! docs/kafka-differences.md describes it, and `testkit/tests/sim/compaction.rs` tests that
-//! Highwater's do not.
+//! docs/reference/kafka-differences.md describes it, and `testkit/tests/sim/compaction.rs` tests
+//! that Highwater's do not.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

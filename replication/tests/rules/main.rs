@@ -1,6 +1,6 @@
 //! Tests of the replication rules, one module per KIP or subject. Test names start with ids from
-//! `docs/replication-rules.md`. Multi-node rules run step by step on the in-memory cluster in
-//! [`support`].
+//! `docs/reference/replication-rules.md`. Multi-node rules run step by step on the in-memory
+//! cluster in [`support`].
 
 mod support;
 

@@ -19,7 +19,7 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
-//! `docs/scenario-files.md` describes the format. A file passes through these modules in order:
+//! `docs/testing/scenarios.md` describes the format. A file passes through these modules in order:
 //!
 //! | module | responsibility |
 //! |---|---|

@@ -15,7 +15,8 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
-//! The terminal and the lab only display the pages. `docs/teaching.md` describes the format.
+//! The terminal and the lab only display the pages. `docs/learning/teaching.md` describes the
+//! format.
 
 mod library;
 

@@ -17,7 +17,8 @@ use serde_json::Value;
 
 use crate::{assert_differences, lines};
 
-/// The cases that Kafka accepts and Highwater refuses. `docs/kafka-differences.md` explains them.
+/// The cases that Kafka accepts and Highwater refuses. `docs/reference/kafka-differences.md`
+/// explains them.
 const STRICTER: &[&str] = &[
     "trusted leaf: expired",
     "trusted leaf: not yet valid",

@@ -33,7 +33,7 @@ fn tests_do_not_skip_silently() {
 
 #[test]
 fn cited_rules_and_invariants_are_defined() {
-    let rules = read("docs/replication-rules.md");
+    let rules = read("docs/reference/replication-rules.md");
     let id = Regex::new(r"(?-u)\b(INV-[A-Z]\d+|[A-Z][01]\d)\b").unwrap();
     let mut problems = Vec::new();
     for (path, text) in [files("", ".rs"), files("", ".md")].concat() {

@@ -1,5 +1,5 @@
 //! Invariants checked after every simulation step, from replica state, cluster metadata, client
-//! results and the trace. `docs/replication-rules.md` defines them in full.
+//! results and the trace. `docs/reference/replication-rules.md` defines them in full.
 //!
 //! | id | invariant | module |
 //! |---|---|---|
