@@ -49,7 +49,9 @@ fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
         ScenarioFile::parse("sample", text.as_bytes())?;
         samples.push_str(&text.replace("- {", "- ").replace('\n', ":\n"));
     }
-    let manual = fs::read_to_string(path("../docs/testing/scenarios.md"))?;
+    let manual = fs::read_to_string(path("../docs/reference/actions.md"))?
+        + &fs::read_to_string(path("../docs/testing/scenarios.md"))?
+        + &fs::read_to_string(path("../docs/learning/teaching.md"))?;
     let schema: serde_json::Value = serde_json::from_str(&json_schema())?;
     let forms = schema["$defs"]["Step"]["oneOf"].as_array().context("no steps")?;
     for name in forms.iter().filter_map(|form| form["required"][0].as_str()) {

@@ -22,7 +22,7 @@ use super::{
 
 /// The keys that a step can have besides its action.
 const STEP_OPTIONS: [&str; 3] = ["note", "only", "variants"];
-const SEE_DOCS: &str = "see docs/testing/scenarios.md for the arguments";
+const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
 /// YAML map of a supported version.
