@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod dependencies;
+mod links;
 mod text;
 mod trace_events;
 
@@ -17,25 +18,35 @@ fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Relative path and contents of every file whose path starts and ends as given, except this
-/// crate's own. There must be at least one.
-fn files(prefix: &str, suffix: &str) -> Vec<(String, String)> {
+/// The relative path of every file, except generated ones and this crate's own.
+fn paths() -> Vec<String> {
     let (mut found, mut directories) = (Vec::new(), vec![root()]);
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             let name = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
             let is_generated = path.ends_with("target") || path.ends_with("node_modules");
-            if name.starts_with('.') || is_generated || name == "tools/tidy" {
+            let is_ci = name.starts_with(".ci") || name.starts_with(".github");
+            if (name.starts_with('.') && !is_ci) || is_generated || name == "tools/tidy" {
                 continue;
             } else if path.is_dir() {
                 directories.push(path);
-            } else if name.starts_with(prefix) && name.ends_with(suffix) {
-                let text = read(&name);
-                found.push((name, text));
+            } else if path.is_file() {
+                found.push(name);
             }
         }
     }
+    found
+}
+
+/// Relative path and contents of every file whose path starts and ends as given. There must be at
+/// least one.
+fn files(prefix: &str, suffix: &str) -> Vec<(String, String)> {
+    let found: Vec<_> = paths()
+        .into_iter()
+        .filter(|name| name.starts_with(prefix) && name.ends_with(suffix))
+        .map(|name| (name.clone(), read(&name)))
+        .collect();
     assert!(!found.is_empty(), "no file matches {prefix}*{suffix}");
     found
 }

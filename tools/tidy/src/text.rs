@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use crate::{assert_none, files, read, root};
+use crate::{assert_none, files, read};
 
 const MAX_LINES: usize = 600;
 
@@ -43,24 +43,6 @@ fn cited_rules_and_invariants_are_defined() {
                 problems.push(format!("{path} cites {}, which is not defined", cited.as_str()));
             }
         }
-    }
-    assert_none(&problems);
-}
-
-#[test]
-fn paths_in_documentation_exist() {
-    let link = Regex::new(r"\]\(([\w./-]+)[#)]").unwrap();
-    let quoted = Regex::new(r"`(([a-z]+)/[\w./-]+)`").unwrap();
-    let mut problems = Vec::new();
-    for (path, text) in files("", ".md") {
-        let page = root().join(&path);
-        let links = link.captures_iter(&text).map(|found| page.with_file_name(&found[1]));
-        let sources = quoted
-            .captures_iter(&text)
-            .filter(|found| root().join(&found[2]).join("Cargo.toml").exists())
-            .map(|found| root().join(&found[1]));
-        let missing = links.chain(sources).filter(|target| !target.exists());
-        problems.extend(missing.map(|target| format!("{path}: {} is missing", target.display())));
     }
     assert_none(&problems);
 }
