@@ -118,6 +118,22 @@ pub fn format(settings: &BTreeMap<String, String>) -> String {
     lines.map(|(key, value)| key + "=" + &value + "\n").collect()
 }
 
+/// Describes shell or YAML syntax that a properties file, like Kafka, takes as part of the value.
+pub fn stray_syntax(value: &str) -> Option<&'static str> {
+    let is_quoted = |quote: char| value.starts_with(quote) && value.ends_with(quote);
+    if is_quoted('"') || is_quoted('\'') {
+        Some("its quotes")
+    } else if value.contains(" #") || value.contains("\t#") {
+        Some("the text after #; put a comment on its own line")
+    } else if value.contains("${") {
+        Some("${...}; variables are not expanded unless config.providers names their provider")
+    } else if value.ends_with(';') {
+        Some("the final semicolon")
+    } else {
+        None
+    }
+}
+
 /// Joins continuation lines and skips blank lines and comments. Each result has its 1-based
 /// starting line number.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {

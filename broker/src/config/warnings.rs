@@ -135,22 +135,9 @@ fn why_inapplicable(config: &BrokerConfig, key: &str, value: &str) -> Option<Str
     })
 }
 
-/// Shell or YAML syntax that a properties file, like Kafka, takes as part of the value.
+/// The stray syntax in a value that is not secret.
 fn stray_syntax(key: &str, value: &str) -> Option<&'static str> {
-    let is_quoted = |quote: char| value.starts_with(quote) && value.ends_with(quote);
-    if is_sensitive(key) {
-        None
-    } else if is_quoted('"') || is_quoted('\'') {
-        Some("its quotes")
-    } else if value.contains(" #") || value.contains("\t#") {
-        Some("the text after #; put a comment on its own line")
-    } else if value.contains("${") {
-        Some("${...}; variables are not expanded unless config.providers names their provider")
-    } else if value.ends_with(';') {
-        Some("the final semicolon")
-    } else {
-        None
-    }
+    super::properties::stray_syntax(value).filter(|_| !is_sensitive(key))
 }
 
 #[cfg(feature = "host")]

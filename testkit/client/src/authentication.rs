@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
+use broker::config::properties::stray_syntax;
 use broker::config::{SecurityProtocol, client_tls_settings};
 use security::jaas::{JaasFile, file_in_jvm_options};
 use security::sasl::{ClientHandshake, ClientStep, Login};
@@ -43,10 +44,15 @@ impl ClientSecurity {
     /// A value is invalid, a file is unreadable, or the mechanism is not supported.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<ClientSecurity> {
         let value = |key: &str| properties.get(key).map(|value| value.trim());
-        let name = value("security.protocol").unwrap_or("PLAINTEXT");
+        let word = |key: &str| match value(key).and_then(stray_syntax) {
+            Some(what) => Err(anyhow!("{key} is read literally, including {what}")),
+            None => Ok(value(key)),
+        };
+        let name = word("security.protocol")?.unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).with_context(|| {
             // A stray backslash may have joined a secret to the value.
-            let name = name.split(['=', ' ']).next().unwrap_or_default();
+            let name =
+                name.split_once(['=', ' ']).map_or(name.into(), |it| format!("{} ...", it.0));
             format!("security.protocol is {name:?}; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
         })?;
         let mut security = ClientSecurity::default();
@@ -55,7 +61,7 @@ impl ClientSecurity {
             security.tls = Some(ClientTls::from_settings(&settings)?);
         }
         if protocol.uses_sasl() {
-            let mechanism = value("sasl.mechanism").context(
+            let mechanism = word("sasl.mechanism")?.context(
                 "sasl.mechanism is not set, and its default GSSAPI is not supported; use PLAIN, \
                  SCRAM-SHA-256 or SCRAM-SHA-512",
             )?;
