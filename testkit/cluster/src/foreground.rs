@@ -24,6 +24,8 @@ use crate::sessions::METRICS_LISTENER;
 use crate::supervisor::{OUTPUT_FILE, STOP_TIMEOUT};
 use crate::{Cluster, ClusterSpec, NodeId, RunMode};
 
+const OTHER_PORTS: &str = "choose other ports with --port (two per node, and a third per broker with \
+                           --control) or --metrics-port (one per node)";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -81,11 +83,16 @@ pub fn run(
     let plan = Plan::new(spec)?;
     if spec.remote.is_none() {
         check_settings(&plan, observer)?;
-        check_ports(&plan)?;
     }
+    let reserved = reserve_ports(&plan)?;
     let names = spec.advertised.iter().chain(&spec.remote).cloned();
     let hosts = AllowedHosts::new(names.chain(control.map(str::to_owned)));
-    let control = control.map(crate::control::bind).transpose()?;
+    let bind = |address| {
+        crate::control::bind(address)
+            .or_else(|error| check_overlap(&reserved, address, "--control").and(Err(error)))
+    };
+    let control = control.map(bind).transpose()?;
+    drop(reserved);
     let mut cluster = match &spec.remote {
         Some(address) => plan.launch_remote(address)?,
         None => plan.launch()?,
@@ -126,28 +133,47 @@ fn check_settings(plan: &Plan, observer: &mut dyn Observer) -> Result<()> {
     Ok(())
 }
 
-/// Reports port conflicts before any node starts. Other bind errors are left to the node.
-fn check_ports(plan: &Plan) -> Result<()> {
+/// Binds the cluster's ports, each with its purpose, to report conflicts before any node starts.
+/// Other bind errors are left to the node.
+fn reserve_ports(plan: &Plan) -> Result<Vec<(TcpListener, String)>> {
+    if let Some(address) = &plan.spec.remote {
+        return Ok(Vec::from_iter(TcpListener::bind(address).map(|it| (it, "--remote".into()))));
+    }
+    let mut reserved = Vec::new();
     for node in &plan.nodes {
         let settings = plan.settings(node);
         let replication = node.address(node.replication_port);
         let listeners = settings["listeners"].split(',').filter_map(|url| url.split("://").nth(1));
-        let mut addresses: Vec<&str> = listeners.collect();
-        addresses.extend(settings.get(METRICS_LISTENER).map(String::as_str));
+        let mut addresses: Vec<_> = listeners.map(|address| (address, "a listener")).collect();
+        addresses.extend(settings.get(METRICS_LISTENER).map(|it| (it.as_str(), "the metrics")));
         if plan.spec.fault_proxy && node.is_broker {
-            addresses.push(&replication);
+            addresses.push((&replication, "the fault proxy"));
         }
-        for address in addresses {
-            ensure!(
-                !TcpListener::bind(address)
-                    .is_err_and(|error| error.kind() == ErrorKind::AddrInUse),
-                "{address} is already in use; stop the other process, or choose other ports with \
-                 --port (two per node, and a third per broker with --control) or --metrics-port \
-                 (one per node)"
-            );
+        for (address, purpose) in addresses {
+            let purpose = format!("{purpose} of node {}", node.id);
+            match TcpListener::bind(address) {
+                Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                    check_overlap(&reserved, address, &purpose)?;
+                    bail!("{address} is already in use; stop the other process, or {OTHER_PORTS}")
+                }
+                result => reserved.extend(result.map(|listener| (listener, purpose))),
+            }
         }
     }
-    Ok(())
+    Ok(reserved)
+}
+
+/// Fails if the port of `address` is reserved for another purpose.
+fn check_overlap(reserved: &[(TcpListener, String)], address: &str, purpose: &str) -> Result<()> {
+    let Some(Ok(port)) = address.rsplit(':').next().map(str::parse::<u16>) else { return Ok(()) };
+    match reserved.iter().find(|(it, _)| it.local_addr().is_ok_and(|it| it.port() == port)) {
+        Some((_, other)) => {
+            bail!(
+                "{purpose} cannot use port {port}: the cluster needs it for {other}; {OTHER_PORTS}"
+            )
+        }
+        None => Ok(()),
+    }
 }
 
 /// Waits up to `interval` for a request to stop.
