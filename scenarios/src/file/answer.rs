@@ -58,8 +58,8 @@ impl Checker {
         let observed = printable(&format!("{name}: {value}"));
         let choices = &question.choices;
         let choice = choices.iter().position(|it| it.correct).context("no choice is correct")?;
-        if !choices[choice].accepts(&value) {
-            let actual = choices.iter().find(|choice| choice.accepts(&value));
+        if !choices[choice].accepts(&value, question.observe) {
+            let actual = choices.iter().find(|choice| choice.accepts(&value, question.observe));
             let actual = actual.map_or("no choice".to_owned(), |it| format!("{:?}", it.text));
             bail!(
                 "the stated answer is {:?}, but the run shows {observed}, which matches {actual}; \
@@ -98,24 +98,38 @@ impl Observable {
 }
 
 impl Choice {
-    fn range(&self) -> Option<RangeInclusive<i64>> {
+    /// Record values are text, so `7` is not `007`.
+    fn range(&self, observe: Observable) -> Option<RangeInclusive<i64>> {
+        let is_text =
+            matches!(observe, Observable::Values | Observable::Records | Observable::Lost);
         let (low, high) = self.value.0.split_once("..").unwrap_or((&self.value.0, &self.value.0));
-        Some(low.trim().parse().ok()?..=high.trim().parse().ok()?)
+        (!is_text).then_some(low.trim().parse().ok()?..=high.trim().parse().ok()?)
     }
 
-    fn accepts(&self, value: &str) -> bool {
+    fn accepts(&self, value: &str, observe: Observable) -> bool {
         let is_within =
-            self.range().zip(value.parse::<i64>().ok()).is_some_and(|(r, n)| r.contains(&n));
-        is_within || self.value.0.split(',').map(str::trim).eq(value.split(',').map(str::trim))
+            self.range(observe).zip(value.parse::<i64>().ok()).is_some_and(|(r, n)| r.contains(&n));
+        is_within || items(&self.value.0, observe) == items(value, observe)
     }
 
     /// Whether one value could make both choices true.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
-        match (self.range(), other.range()) {
+    pub(super) fn overlaps(&self, other: &Self, observe: Observable) -> bool {
+        match (self.range(observe), other.range(observe)) {
             (Some(a), Some(b)) => a.start() <= b.end() && b.start() <= a.end(),
-            _ => self.accepts(&other.value.0),
+            _ => self.accepts(&other.value.0, observe),
         }
     }
+}
+
+/// The parts of a value, as conditions compare them: brokers in any order, an error in any case.
+fn items(value: &str, observe: Observable) -> Vec<String> {
+    let mut items: Vec<String> = value.split(',').map(|item| item.trim().to_owned()).collect();
+    match observe {
+        Observable::Isr | Observable::Elr => items.sort_unstable(),
+        Observable::Error => return vec![value.trim().replace(['_', '-'], "").to_lowercase()],
+        _ => {}
+    }
+    items
 }
 
 fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {

@@ -7,7 +7,8 @@ use testkit::model::action::Acks;
 use testkit::model::{Target, Who, did_you_mean};
 
 use super::mistake::{Report, is_invisible, quoted, suggest};
-use super::schema::{list, reference, resolve};
+use super::parse::STEP_OPTIONS;
+use super::schema::{list, reference, resolve, steps};
 use super::yaml::{Kind, Node, typography_help};
 
 /// The keys whose text is only displayed, so that typographic quotes in it are harmless.
@@ -90,12 +91,16 @@ pub(super) fn check_keys(node: &Node, schema: &Value, name: &str, report: &mut R
         is_valid = false;
         let similar = did_you_mean(key.name(), known.iter().copied());
         missing.retain(|key| Some(*key) != similar);
+        let is_step = steps().any(|(step, _)| step == name);
         let help = match known.as_slice() {
+            _ if is_step && STEP_OPTIONS.contains(&key.name()) => {
+                format!("move `{}` out of the arguments, next to `{name}`", key.name())
+            }
             [] => format!("{} takes no arguments", quoted(name)),
             _ => unknown_name_help(key.name(), &known),
         };
-        let place = if name.is_empty() { String::new() } else { format!(" in {}", quoted(name)) };
-        report.add(key.position, format!("unknown key {}{place}", quoted(key.name())), help);
+        let within = if name.is_empty() { String::new() } else { format!(" in {}", quoted(name)) };
+        report.add(key.position, format!("unknown key {}{within}", quoted(key.name())), help);
     }
     if !missing.is_empty() {
         let keys = missing.join("` and `");
@@ -151,6 +156,11 @@ fn check_typography(node: &Node, report: &mut Report) -> bool {
 pub(super) fn wrong_type(node: &Node, schema: &Value, name: &str, report: &mut Report) {
     let kind = list(&schema["type"]).first().unwrap_or(&schema["type"]).as_str();
     let (expected, help) = match kind {
+        Some("object")
+            if schema["properties"].is_null() && schema["additionalProperties"] == false =>
+        {
+            ("no arguments", format!("write `- {name}`"))
+        }
         Some("object") => {
             let first = schema["properties"].as_object().and_then(|all| all.keys().next());
             let key = schema["required"][0].as_str().or(first.map(String::as_str));
@@ -199,7 +209,7 @@ fn integer(text: &str, schema: &Value, name: &str) -> Result<Value, String> {
         Ok(value) if value < 0 => Ok((value as i64).into()),
         Ok(value) => Ok((value as u64).into()),
         Err(_) if name == "sleep" || name.ends_with("_ms") => {
-            Err("write whole milliseconds without a unit, such as 1500".into())
+            Err("write whole milliseconds, or a duration such as 500ms, 1.5s or 2m".into())
         }
         Err(_) => Err("write a whole number, in digits only".into()),
     }

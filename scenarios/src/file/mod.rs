@@ -25,6 +25,7 @@
 //! |---|---|
 //! | `source` | decodes the bytes |
 //! | `yaml` | builds a tree with positions, and expands aliases |
+//! | `spelling` | rewrites units, lists and other convenient forms |
 //! | `schema`, `convert` | generate the JSON Schema, and check the tree against it |
 //! | `references` | checks topics, nodes, faults and configuration |
 //! | `parse` | assembles the [`ScenarioFile`] |
@@ -51,6 +52,7 @@ mod references;
 mod run;
 mod schema;
 mod source;
+mod spelling;
 #[cfg(test)]
 mod tests;
 mod variants;

@@ -21,7 +21,7 @@ use super::{
 };
 
 /// The keys that a step can have besides its action.
-const STEP_OPTIONS: [&str; 3] = ["note", "only", "variants"];
+pub(super) const STEP_OPTIONS: [&str; 3] = ["note", "only", "variants"];
 const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
@@ -30,7 +30,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
     let source = Source::decode(origin, bytes)?;
     let mut report = Report::default();
     let root = yaml::parse(&source, &mut report).filter(|root| is_readable(root, &mut report));
-    let Some(root) = root else {
+    let Some(root) = root.as_ref().map(super::spelling::normalize) else {
         return Err(report.into_mistakes(&source));
     };
     check_keys(&root, &SCHEMA, "", &mut report);
@@ -237,7 +237,7 @@ fn check_question(question: &mut Question, node: &Node, scope: &Scope, report: &
     let Some(list) = node.get("choices") else { return };
     let choices = &question.choices;
     for (index, (choice, node)) in choices.iter().zip(list.items()).enumerate() {
-        if choices[..index].iter().any(|earlier| earlier.overlaps(choice)) {
+        if choices[..index].iter().any(|earlier| earlier.overlaps(choice, question.observe)) {
             let message = format!("an earlier choice also covers {}", quoted(&choice.value.0));
             let position = node.get("value").unwrap_or(node).position;
             report.add(position, message, "give each choice its own value");

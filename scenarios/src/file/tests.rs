@@ -61,7 +61,15 @@ fn mistakes_in_steps() {
         ("- kill: leader:ordrs", "6:9", "did you mean `orders`?"),
         ("- kill: [1, 2]", "6:9", "expected a single value"),
         ("- heal: {node: 1}", "6:10", "takes no arguments"),
-        ("- sleep: 1s", "6:10", "milliseconds"),
+        ("- sleep: 1 fortnight", "6:10", "500ms, 1.5s or 2m"),
+        ("- sleep: 0.5ms", "6:10", "whole milliseconds"),
+        ("- heal: true", "6:9", "write `- heal`"),
+        ("- produce: {topic: orders, values: [a], note: x}", "6:41", "move `note` out of the"),
+        ("- produce: {topic: orders, values: [a], only: [real]}", "6:41", "move `only` out of the"),
+        ("- produce: {topic: orders, values: [[a, b]]}", "6:37", "expected text"),
+        ("- {note: \"\\ud83d\\ude00\", kill: 4}", "6:32", "there is no node 4"),
+        ("- {note: \"\\ud83d\", kill: 1}", "6:10", "invalid Unicode"),
+        ("- sleep: !!int 5", "6:16", "unsupported tag `!!int`"),
         ("- kill: 1\n  start: 1", "7:3", "a step has one action"),
         ("- kill: 1\n  kill: 2", "7:3", "duplicate key `kill`"),
         ("- kill: 1\n  noet: x", "7:3", "did you mean `note`?"),
@@ -86,7 +94,7 @@ fn mistakes_in_steps() {
         ("- create-topic: {topic: orders}", "6:25", "already exists"),
         ("- reset\n- read-replica: {topic: orders}", "7:25", "unknown topic"),
         ("- kill:\u{a0}1", "6:3", "non-breaking"),
-        ("- kill: !include x", "6:9", "unsupported tag"),
+        ("- kill: !include x", "6:9", "unsupported tag `!include`"),
     ];
     assert_mistakes(&cases.map(|(steps, at, phrase)| (with_steps(steps), at, phrase)));
 }
@@ -97,7 +105,8 @@ fn mistakes_in_the_cluster() {
         ("{broker: 3}", "3:11", "did you mean `brokers`?"),
         ("{brokers: 1000000}", "3:20", "the range is 1 to 16"),
         ("{preset: fats}", "3:19", "did you mean `fast`?"),
-        ("{racks: yes}", "3:18", "true or false"),
+        ("{config: {log.cleanup.policy: [compact, x]}}", "3:40", "`compact,x`"),
+        ("{racks: ja}", "3:18", "true or false"),
         ("{config: {min.insync.replica: 2}}", "3:20", "`min.insync.replicas`?"),
         ("{config: {min.insync.replicas: two}}", "3:41", "Not a number"),
         ("{config: {retention.ms: 1}}", "3:20", "a topic's `config`"),
@@ -173,6 +182,7 @@ fn limits() {
         ("- 1\n".repeat(200_000), "50000:3", "50000 values"),
         (format!("a: &a {}\nb: [*a, *a]", "x".repeat(400_000)), "2:9", "1048576 bytes"),
         (with_steps(&"- sleep: 600000\n".repeat(7)), "12:10", "add up to more"),
+        (with_steps(&"- sleep: 10m\n".repeat(7)), "12:10", "add up to more"),
         (many.into(), "4:10", "1000 partitions"),
     ]);
     let error = parse(with_steps(&"- nonsense\n".repeat(MAX_STEPS))).unwrap_err();
@@ -184,6 +194,49 @@ fn values_keep_their_text() {
     let text = with_steps("- produce: {topic: orders, values: [1.10, 007, no, 1e3, TRUE, '', é]}");
     let expected = Action::produce("orders", &["1.10", "007", "no", "1e3", "TRUE", "", "é"]);
     assert_eq!(actions(text), [expected]);
+}
+
+#[test]
+fn convenient_spellings_mean_the_same_as_canonical_ones() {
+    let text = |[extra, yes, no, long, short, list, emoji]: [&str; 7]| {
+        format!(
+            "version: 1
+title: t
+{extra}
+cluster: {{racks: {yes}, config: {{auto.create.topics.enable: {no}, log.cleanup.policy: {list}}}}}
+topics:
+  x-ray: {{config: {{cleanup.policy: {list}, retention.ms: {long}}}}}
+steps:
+  - sleep: {long}
+  - sleep: {short}
+    {}
+  - set-config: {{topic: x-ray, config: {{unclean.leader.election.enable: {yes}}}}}
+  - produce: {{topic: x-ray, values: [{emoji}, yes, 1s], pending: {yes}, timeout_ms: {long}}}",
+            if extra.is_empty() { "" } else { "note:" }
+        )
+    };
+    let read = |words| {
+        let file = parse(text(words)).unwrap_or_else(|error| panic!("{error}"));
+        (file.actions().cloned().collect::<Vec<_>>(), file.cluster, file.topics, file.description)
+    };
+    let canonical = read(["", "true", "false", "1500", "500", "'compact,delete'", "a😀"]);
+    let (list, emoji) = ("[compact, delete]", r#""a\ud83d\uDE00""#);
+    assert_eq!(
+        read(["x-defaults: &d {a: [b]}", "yes", "no", "1.5s", "500 ms", list, emoji]),
+        canonical
+    );
+    assert_eq!(
+        read(["description:\nrules:", "On", "OFF", "0.025m", "0.5 sec", list, emoji]),
+        canonical
+    );
+}
+
+#[test]
+fn a_surrogate_pair_is_an_escape_only_in_double_quotes() {
+    let pair = r"\ud83d\ude00";
+    let values = format!(r#"["{pair}{pair}", '{pair}', {pair}, "\\ud83d\\ude00", "\\{pair}"]"#);
+    let text = with_steps(&format!("- produce: {{topic: orders, values: {values}}}"));
+    assert_eq!(actions(text), [Action::produce("orders", &["😀😀", pair, pair, pair, r"\😀"])]);
 }
 
 #[test]

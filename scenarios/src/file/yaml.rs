@@ -11,6 +11,10 @@ use super::mistake::{Report, is_invisible, quoted};
 use super::source::{Position, Source};
 use super::{MAX_DEPTH, MAX_FILE_BYTES, MAX_VALUES};
 
+/// A noncharacter that hides the backslashes of a surrogate pair such as `\ud83d\ude00` from the
+/// parser, without changing any position. JSON writers produce such pairs, but YAML has none.
+const MASK: &str = "\u{fdd0}";
+
 /// A YAML value. Clones share their contents, so an alias costs no memory.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
@@ -81,10 +85,14 @@ impl Node {
 
 /// Returns the file's only document, or `None` after reporting why there is none.
 pub(super) fn parse(source: &Source, report: &mut Report) -> Option<Node> {
+    let is_masked = !source.text.contains(MASK);
+    let mask = |_, pair: &str| pair.replace('\\', if is_masked { MASK } else { "\\" });
+    let text = replace_surrogate_pairs(&source.text, "\\", mask);
     let mut builder = Builder {
         source,
         report,
-        parser: Parser::new_from_str(&source.text),
+        is_masked,
+        parser: Parser::new_from_str(&text),
         anchors: BTreeMap::new(),
         size: Size::default(),
     };
@@ -101,6 +109,8 @@ struct Size {
 struct Builder<'a> {
     source: &'a Source,
     report: &'a mut Report,
+    /// Whether [`MASK`] stands for a backslash, because the file itself does not contain it.
+    is_masked: bool,
     parser: Parser<'a, StrInput<'a>>,
     /// Each anchored value, with its expanded size.
     anchors: BTreeMap<usize, (Node, Size)>,
@@ -155,6 +165,13 @@ impl<'a> Builder<'a> {
             Event::Alias(anchor) => return self.alias(anchor, position),
             Event::Scalar(text, style, anchor, tag) => {
                 self.check_tag(tag.as_deref(), "str", position);
+                let text = match style {
+                    _ if !self.is_masked => text.into_owned(),
+                    ScalarStyle::DoubleQuoted => {
+                        replace_surrogate_pairs(&text, MASK, |c, _| c.into())
+                    }
+                    _ => text.replace(MASK, "\\"),
+                };
                 self.grow(Size { values: 0, bytes: text.len() }, position)?;
                 let is_quoted = style != ScalarStyle::Plain || tag.is_some();
                 if !is_quoted && matches!(&*text, "" | "~" | "null" | "Null" | "NULL") {
@@ -256,7 +273,8 @@ impl<'a> Builder<'a> {
 
     fn check_tag(&mut self, tag: Option<&Tag>, allowed: &str, position: Position) {
         if let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema() || tag.suffix != allowed) {
-            let message = format!("unsupported tag {}", quoted(&tag.to_string()));
+            let handle = if tag.is_yaml_core_schema() { "!!" } else { &tag.handle };
+            let message = format!("unsupported tag {}", quoted(&format!("{handle}{}", tag.suffix)));
             self.report.add(position, message, "remove it, or quote text that starts with `!`");
         }
     }
@@ -305,6 +323,37 @@ impl<'a> Builder<'a> {
         };
         self.report.add(position, format!("invalid YAML: {info}"), help);
     }
+}
+
+/// Replaces each surrogate pair whose halves start with `escape`. `with` gets the character that
+/// the pair encodes, and the pair's text.
+fn replace_surrogate_pairs(
+    text: &str,
+    escape: &str,
+    with: impl Fn(char, &str) -> String,
+) -> String {
+    let half_bytes = escape.len() + "uXXXX".len();
+    let half = |at: usize| {
+        let digits = text.get(at..at + half_bytes)?.strip_prefix(escape)?.strip_prefix('u')?;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let pair = |at: usize| {
+        let decoded = char::decode_utf16([half(at)?, half(at + half_bytes)?]).next()?;
+        decoded.ok().filter(|c| c.len_utf16() == 2)
+    };
+    let (mut replaced, mut copied, mut escaped) = (String::new(), 0, None);
+    for (at, _) in text.match_indices(escape) {
+        // The second of two backslashes starts no escape.
+        if at < copied || escaped == Some(at) {
+            continue;
+        }
+        escaped = Some(at + escape.len());
+        if let Some(character) = pair(at) {
+            replaced.extend([&text[copied..at], &with(character, &text[at..at + 2 * half_bytes])]);
+            copied = at + 2 * half_bytes;
+        }
+    }
+    replaced + &text[copied..]
 }
 
 /// Explains the characters that word processors and web pages substitute for YAML's own.

@@ -109,6 +109,32 @@ fn a_stated_answer_that_the_run_contradicts_fails_in_both_runners() -> Result<()
 }
 
 #[test]
+fn a_choice_is_compared_as_the_type_of_what_it_observes() {
+    let produce = "produce: {topic: t, values: ['007']}";
+    let refused = "produce: {topic: t, node: 2, values: [a], error: NOT_LEADER_OR_FOLLOWER}";
+    for (observe, step, right, wrong) in [
+        ("values", produce, "007", "7"),
+        ("values", produce, "['007']", "0..9"),
+        ("values", "heal", "[]", "a"),
+        ("log_end", produce, "01", "2..9"),
+        ("isr", "stop: 3", "[2, 1]", "[1, 2, 3]"),
+        ("error", refused, "NotLeaderOrFollower", "none"),
+    ] {
+        let result = |stated: &str, other: &str| {
+            let choices =
+                format!("{{text: a, value: {stated}, correct: true}}, {{text: b, value: {other}}}");
+            let predict =
+                format!("predict: {{question: q, observe: {observe}, choices: [{choices}]}}");
+            let head = "version: 1, title: t, topics: {t: {replicas: [[1, 2, 3]]}}";
+            run(&format!("{{{head}, steps: [{predict}, {step}, reveal: r]}}"), 1)
+        };
+        result(right, wrong).unwrap_or_else(|error| panic!("{right}: {error:#}"));
+        let error = format!("{:#}", result(wrong, right).expect_err(wrong));
+        assert!(error.contains("which matches \"b\""), "{wrong}: {error}");
+    }
+}
+
+#[test]
 fn mistakes_in_a_lesson_are_found_before_it_runs() -> Result<()> {
     let text = sample("lesson.yaml")?;
     for (from, to, expected) in [
