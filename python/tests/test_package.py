@@ -96,6 +96,11 @@ def test_topics_and_waits(highwater: Cluster) -> None:
     assert highwater.move_leader("t", 1) == highwater.leader("t", 1) == 3
     with pytest.raises(ControlError, match="leader"):
         highwater.wait("t", leader=3, timeout_ms=50)
+    with pytest.raises(ControlError, match="leader"):
+        highwater.wait("t", leader=None, high_watermark=0, timeout_ms=50)
+    with pytest.raises(HighwaterError, match="not_leader=None"):
+        highwater.wait("t", not_leader=None, high_watermark=0)
+    highwater.wait("t", high_watermark=0, node=None, timeout_ms=None)
     with pytest.raises(ControlError, match="Produce"):
         highwater.client_fault("disconnect", api="Prodcue")
     fault = highwater.client_fault("disconnect", api="Produce")
