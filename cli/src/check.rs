@@ -11,8 +11,8 @@ use clap::Args;
 use testkit::invariants::Violation;
 use testkit::online::{PollReport, Watcher};
 
-use crate::history_file;
-use crate::tls::TlsArguments;
+use crate::connection::ConnectionArguments;
+use crate::{history_file, output};
 
 /// Time between status lines.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
@@ -23,11 +23,8 @@ const BACKGROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// Options of `check`.
 #[derive(Debug, Args)]
 pub struct CheckArguments {
-    /// Bootstrap servers (TLS listeners if --ca is given).
-    #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:9092")]
-    bootstrap: String,
     #[command(flatten)]
-    tls: TlsArguments,
+    connection: ConnectionArguments,
     /// Topic to check (repeatable; default: all non-internal topics).
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
@@ -39,7 +36,7 @@ pub struct CheckArguments {
     interval_ms: u64,
     /// Instead of a cluster, check a history file for lost, duplicated, reordered or unexpected
     /// records (written by `sim --history` or `scenario run --history`).
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap", "topics", "seconds", "interval_ms", "ca", "certificate"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap", "topics", "seconds", "interval_ms", "ca", "certificate", "command_config"])]
     history: Option<PathBuf>,
 }
 
@@ -49,27 +46,34 @@ pub struct CheckArguments {
 /// Fails if there was a violation, or if the first or last poll could not reach the cluster.
 pub fn run(arguments: &CheckArguments) -> Result<()> {
     if let Some(path) = &arguments.history {
-        return history_file::check_file(path, &mut std::io::stdout());
+        return history_file::check_file(path, &mut output::Stdout);
     }
     let started = Instant::now();
     let duration = arguments.seconds.map(Duration::from_secs);
-    let watcher = Watcher::new(&arguments.bootstrap, arguments.topics.iter().cloned());
-    let mut watcher = watcher.with_tls(arguments.tls.read()?);
+    let (addresses, security) = arguments.connection.read()?;
+    let watcher = Watcher::new(&addresses.join(","), arguments.topics.iter().cloned());
+    let mut watcher = watcher.with_security(security);
     let (mut violations, mut last_status) = (BTreeSet::new(), None::<Instant>);
     let mut last = watcher.poll()?;
     let mut unreachable_since = None;
     loop {
-        print_new_violations(&mut last, &mut violations);
+        for violation in new_violations(&last, &mut violations) {
+            println!("VIOLATION {violation}");
+        }
         if unreachable_since.is_none()
             && last_status.is_none_or(|last_status| last_status.elapsed() >= STATUS_INTERVAL)
         {
-            println!("{}", status(&last));
+            println!("{}", status(&last, &watcher));
             last_status = Some(Instant::now());
         }
         if duration.is_some_and(|duration| started.elapsed() >= duration) {
             break;
         }
-        std::thread::sleep(Duration::from_millis(arguments.interval_ms));
+        match output::is_reader_gone() {
+            true if violations.is_empty() => output::exit_unfinished(),
+            true => break,
+            false => std::thread::sleep(Duration::from_millis(arguments.interval_ms)),
+        }
         match watcher.poll() {
             Ok(report) => (last, unreachable_since) = (report, None),
             Err(error) => {
@@ -78,7 +82,7 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
             }
         }
     }
-    println!("{}", status(&last));
+    println!("{}", status(&last, &watcher));
     if !violations.is_empty() {
         bail!("violations found: {}", violations.len());
     }
@@ -88,7 +92,11 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
             since.elapsed()
         );
     }
-    println!("no violations found");
+    match (last.partitions, watcher.unchecked().is_empty()) {
+        (0, _) => println!("no violations found, but there are no partitions to check"),
+        (_, false) => println!("no violations found, but some checks were skipped; see above"),
+        (_, true) => println!("no violations found"),
+    }
     Ok(())
 }
 
@@ -96,10 +104,10 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
 /// standard error and sending them to `lab`.
 pub fn spawn_background(bootstrap: String, lab: Option<Sender<Violation>>) {
     std::thread::spawn(move || {
-        let mut watcher = Watcher::new(&bootstrap, []);
+        let (mut watcher, mut reported) = (Watcher::new(&bootstrap, []), BTreeSet::new());
         loop {
             // Errors are expected during shutdown and before the first topic exists.
-            for violation in watcher.poll().map(|report| report.violations).unwrap_or_default() {
+            for violation in new_violations(&watcher.poll().unwrap_or_default(), &mut reported) {
                 eprintln!("highwater: VIOLATION {violation}");
                 if let Some(lab) = &lab {
                     let _ = lab.send(violation);
@@ -110,21 +118,26 @@ pub fn spawn_background(bootstrap: String, lab: Option<Sender<Violation>>) {
     });
 }
 
-/// Drains the report's violations and prints each once: every poll finds a lasting one again.
-fn print_new_violations(report: &mut PollReport, printed: &mut BTreeSet<String>) {
-    for violation in report.violations.drain(..) {
-        if printed.insert(violation.to_string()) {
-            println!("VIOLATION {violation}");
-        }
-    }
+/// The violations that have not been reported yet. Every poll finds a lasting one again.
+fn new_violations(report: &PollReport, reported: &mut BTreeSet<String>) -> Vec<Violation> {
+    report.violations.iter().filter(|it| reported.insert(it.to_string())).cloned().collect()
 }
 
-fn status(report: &PollReport) -> String {
+fn status(report: &PollReport, watcher: &Watcher) -> String {
     let PollReport { brokers, partitions, batches_compared, .. } = report;
     let mut text =
         format!("{brokers} brokers, {partitions} partitions, {batches_compared} batches compared");
     for (broker, why) in &report.silent {
         text.push_str(&format!("; broker {broker} is not responding: {why}"));
+    }
+    for (what, partitions) in watcher.unchecked() {
+        let first = partitions.first().map_or("", String::as_str);
+        let more = if partitions.len() > 1 {
+            format!(" and {} more", partitions.len() - 1)
+        } else {
+            String::new()
+        };
+        text.push_str(&format!("\n  not checked in {first}{more}: {what}"));
     }
     text
 }

@@ -18,5 +18,5 @@ pub fn run(arguments: &CompletionsArguments, mut command: Command) -> Result<()>
     // The generator panics on a write error, so it writes to memory.
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "highwater", &mut script);
-    Ok(std::io::stdout().write_all(&script)?)
+    Ok(crate::output::Stdout.write_all(&script)?)
 }

@@ -46,7 +46,8 @@ pub fn run(arguments: &DescribeArguments) -> Result<()> {
         return watch::run(cluster, &|| client.get(path), interval, arguments.json);
     }
     let text = if arguments.json { format!("{cluster:#}\n") } else { render(&cluster)? };
-    watch::print(&text).map(|_| ())
+    print!("{text}");
+    Ok(())
 }
 
 /// Formats a response of `GET /cluster`.

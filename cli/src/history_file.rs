@@ -5,7 +5,7 @@ use std::io::{BufReader, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use testkit::history::{check, line, read_history};
+use testkit::history::{Action, History, Operation, Phase, check, line};
 
 /// Maximum violations to print; the rest are only counted.
 const MAX_VIOLATIONS: usize = 20;
@@ -19,11 +19,13 @@ const MAX_LINE_CHARS: usize = 160;
 pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
     let shown = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {shown}"))?;
-    let operations = read_history(BufReader::new(file)).with_context(|| {
+    let history = History::read(BufReader::new(file)).with_context(|| {
         format!("{shown} (convert a trace with `highwater trace --to history`)")
     })?;
-    ensure!(!operations.is_empty(), "{shown} is empty: there are no operations to check");
-    let report = check(&operations);
+    let (operations, skipped) = (&history.operations, history.describe_skipped());
+    let contents = skipped.as_ref().map_or("is empty".into(), |lines| format!("has only {lines}"));
+    ensure!(!operations.is_empty(), "{shown} {contents}: there are no operations to check");
+    let report = check(operations);
     for broken in report.broken.iter().take(MAX_VIOLATIONS) {
         writeln!(out, "VIOLATION {broken}")?;
         for index in &broken.lines {
@@ -44,12 +46,29 @@ pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
         writeln!(out, "{} transactions committed, {} aborted", report.committed, report.aborted)?;
     }
     if report.unseen > 0 {
-        writeln!(out, "{} acknowledged records were never read", report.unseen)?;
+        let unseen = report.unseen;
+        writeln!(out, "{unseen} acknowledged records were never read, so they may have been lost")?;
     }
-    if !report.broken.is_empty() {
-        bail!("violations found: {}", report.broken.len());
+    let is_failed_final_read = |it: &&Operation| {
+        matches!(
+            (&it.act, it.phase),
+            (Action::Poll { is_final: true, .. }, Phase::Fail | Phase::Info)
+        )
+    };
+    if let Some(Operation { partition, .. }) = operations.iter().find(is_failed_final_read) {
+        writeln!(
+            out,
+            "a final read of {partition:?} failed, and was not checked for lost records"
+        )?;
     }
-    writeln!(out, "no violations found")?;
+    match (report.broken.len(), skipped) {
+        (0, None) => writeln!(out, "no violations found")?,
+        (0, Some(lines)) => {
+            writeln!(out, "no violations in {} lines; not checked: {lines}", operations.len())?
+        }
+        (count, None) => bail!("violations found: {count}"),
+        (count, Some(lines)) => bail!("violations found: {count}; not checked: {lines}"),
+    }
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::scenario::{select_file, select_files};
-use crate::{signals, up};
+use crate::signals;
 
 /// Options of `lab`.
 #[derive(Debug, Args)]
@@ -49,7 +49,7 @@ pub fn run(arguments: &LabArguments) -> Result<()> {
     };
     let address = listener.local_addr()?;
     let _server = site.serve(listener)?;
-    up::print(&format!("ready lab=http://{address}\n"))?;
+    println!("ready lab=http://{address}");
     let _ = stop.recv();
     Ok(())
 }

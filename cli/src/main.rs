@@ -1,10 +1,18 @@
 //! The `highwater` binary: argument parsing and output, with one module per command.
 
+// Unlike the standard macro, this does not panic if the reader has closed the pipe.
+#[macro_use(eprintln)]
+extern crate anstream;
+
+#[macro_use]
+mod output;
+
 mod action;
 mod advertise_file;
 mod bugs;
 mod check;
 mod completions;
+mod connection;
 mod describe;
 mod fault;
 mod health;
@@ -18,7 +26,6 @@ mod serve;
 mod settings;
 mod signals;
 mod sim;
-mod tls;
 mod tools;
 mod trace;
 mod up;

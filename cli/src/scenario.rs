@@ -38,7 +38,7 @@ pub enum ScenarioCommand {
 
 /// Runs the subcommand. Returns an error if a scenario fails.
 pub fn run(command: &ScenarioCommand) -> Result<()> {
-    let mut out = std::io::stdout();
+    let mut out = crate::output::Stdout;
     match command {
         ScenarioCommand::List => Ok(out.write_all(scenarios::listing().as_bytes())?),
         ScenarioCommand::Run(arguments) => run::run(arguments, &mut out),

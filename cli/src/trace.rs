@@ -1,7 +1,7 @@
 //! `highwater trace`: converts a `--trace` file to HTML, a Mermaid diagram or a client history.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -53,12 +53,8 @@ pub fn run(arguments: &TraceArguments) -> Result<()> {
         }
         Format::History => history(file, partition),
     };
-    let text = text.with_context(|| path.to_string())?;
-    match std::io::stdout().write_all(text.as_bytes()) {
-        // A closed pipe, as with `| head`, is not an error.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        result => Ok(result?),
-    }
+    print!("{}", text.with_context(|| path.to_string())?);
+    Ok(())
 }
 
 /// Streams the file, because a real node's trace can be larger than memory.
@@ -87,6 +83,7 @@ fn events(
     partition: Option<&str>,
 ) -> Result<Vec<TraceLine>> {
     let mut lines = file.sorted_events()?;
+    ensure!(!lines.is_empty(), "the trace has no events");
     if let Some(wanted) = partition {
         let exists = lines.iter().any(|line| line.partition().as_deref() == Some(wanted));
         ensure!(exists, "the trace has no events for partition {wanted}");

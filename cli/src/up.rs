@@ -1,6 +1,6 @@
 //! `highwater up`: turns the options into a [`ClusterSpec`] and prints the cluster's progress.
 
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -16,6 +16,7 @@ use testkit::real::follow::SharedCluster;
 use testkit::real::foreground::{self, Observer, Ready};
 use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
 
+use crate::output::Stdout;
 use crate::settings::parse_sets;
 use crate::{advertise_file, logging, signals};
 
@@ -214,7 +215,7 @@ impl Observer for Console<'_> {
             return Ok(());
         }
         let port = client_port.map_or("-".to_owned(), |port| port.to_string());
-        print(&format!("node {node} pid {pid} port {port}\n"))
+        Ok(writeln!(Stdout, "node {node} pid {pid} port {port}")?)
     }
 
     fn site(&mut self, cluster: SharedCluster) -> Result<Option<Site>> {
@@ -248,7 +249,7 @@ impl Observer for Console<'_> {
                 "data_dir": ready.data_dir.to_string_lossy(),
                 "pids": self.pids,
             });
-            return print(&format!("{line}\n"));
+            return Ok(writeln!(Stdout, "{line}")?);
         }
         if !self.arguments.quiet {
             let first = &ready.brokers[0];
@@ -268,7 +269,7 @@ impl Observer for Console<'_> {
                 );
             }
         }
-        print(&text)
+        Ok(Stdout.write_all(text.as_bytes())?)
     }
 
     fn stopping(&mut self) {
@@ -291,16 +292,6 @@ fn lab_url(mut address: SocketAddr) -> String {
     format!("http://{address}")
 }
 
-/// Unlike `eprintln!`, this does not panic if the process that read standard error has died.
 fn report(message: &str) {
-    let _ = writeln!(std::io::stderr(), "highwater: {message}");
-}
-
-pub fn print(text: &str) -> Result<()> {
-    let mut out = std::io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        // The cluster keeps running when a reader such as `head -1` exits.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        result => Ok(result?),
-    }
+    eprintln!("highwater: {message}");
 }

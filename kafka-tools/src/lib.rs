@@ -11,6 +11,10 @@
 //! assert_eq!(invocation.tool(), Tool::Topics);
 //! ```
 
+// Unlike the standard macros, these do not panic if the reader has closed the pipe.
+#[macro_use(eprint, eprintln)]
+extern crate anstream;
+
 mod api_versions;
 mod cluster;
 mod configs;
@@ -27,3 +31,4 @@ mod table;
 mod topics;
 
 pub use invocation::{Invocation, Tool};
+pub use settings::bootstrap_addresses;

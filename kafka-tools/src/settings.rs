@@ -103,7 +103,10 @@ impl Properties {
 }
 
 /// Parses `bootstrap.servers`. As in Kafka, an address may start with a listener name.
-pub(crate) fn bootstrap_addresses(list: &str) -> Result<Vec<String>> {
+///
+/// # Errors
+/// Fails if the list is empty, or an address has no port.
+pub fn bootstrap_addresses(list: &str) -> Result<Vec<String>> {
     let mut addresses = Vec::new();
     for entry in list.split([',', ' ']).filter(|entry| !entry.is_empty()) {
         let address = entry.split_once("://").map_or(entry, |(_, address)| address);

@@ -1,13 +1,13 @@
 //! `describe --watch`: polls the cluster, and redraws a terminal or appends each change to a pipe.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use anyhow::Result;
 use serde_json::Value;
 
 use super::{printable, render};
+use crate::output::is_reader_gone;
 
 /// Moves the cursor to the top left corner and clears the screen.
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
@@ -105,32 +105,13 @@ pub(super) fn run(
     });
     let mut response = Ok(first);
     loop {
-        let is_open = match watcher.next(&response, SystemTime::now())? {
-            Some(text) => print(&text)?,
-            None => !is_reader_gone(),
-        };
-        if !is_open {
+        if let Some(text) = watcher.next(&response, SystemTime::now())? {
+            print!("{text}");
+        }
+        if is_reader_gone() {
             return Ok(());
         }
         std::thread::sleep(interval);
         response = fetch().map_err(|error| error.to_string());
     }
-}
-
-/// Writes to standard output. Returns false if its reader has exited, as `head` does.
-pub(super) fn print(text: &str) -> Result<bool> {
-    let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        written => written.map(|()| true).context("cannot write to standard output"),
-    }
-}
-
-/// Detects a closed pipe without writing, so that `describe --watch | grep -m1` ends even if the
-/// cluster never changes again.
-fn is_reader_gone() -> bool {
-    let stdout = io::stdout();
-    let mut fds = [PollFd::new(&stdout, PollFlags::OUT)];
-    let polled = poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
-    polled.is_ok() && fds[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }

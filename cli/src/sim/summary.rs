@@ -84,7 +84,7 @@ impl Summary {
         reproduce: &dyn Fn(u64) -> String,
         shrink_seed: &dyn Fn(u64) -> Option<(Shrunk, String)>,
     ) -> Result<()> {
-        let mut out = std::io::stdout();
+        let mut out = crate::output::Stdout;
         writeln!(out, "{}", self.line())?;
         self.failed.sort_by_key(|(seed, _)| *seed);
         let Some((first, failure)) = self.failed.first() else {

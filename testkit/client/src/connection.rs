@@ -13,7 +13,7 @@ use protocol::messages::{FetchRequest, MetadataResponse};
 use protocol::{ApiKey, Request, RequestBody, ResponseBody, Uuid};
 use security::sasl::Login;
 
-use crate::tls::{ClientTls, Socket};
+use crate::tls::{ClientTls, Socket, explain_tls};
 use crate::{
     ReadRecord, fetch_partition, fetch_request, list_offsets_request, metadata_request,
     produce_partition, produce_request, read_records, responses,
@@ -45,7 +45,7 @@ fn explain_read_error(error: io::Error, hint_if_closed: &str) -> io::Error {
             format!("the broker closed the connection{hint_if_closed}")
         }
         ErrorKind::WouldBlock | ErrorKind::TimedOut => "the broker did not respond in time".into(),
-        _ => format!("cannot read the response: {error}"),
+        _ => explain_tls(&error).unwrap_or_else(|| format!("cannot read the response: {error}")),
     };
     io::Error::new(error.kind(), message)
 }

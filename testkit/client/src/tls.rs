@@ -66,10 +66,14 @@ impl ClientTls {
     }
 }
 
+/// Explains a TLS error. In TLS 1.3, a refused client certificate only fails the first read.
+pub(super) fn explain_tls(error: &io::Error) -> Option<String> {
+    error.get_ref()?.downcast_ref::<rustls::Error>().map(explain_error)
+}
+
 fn handshake_error(error: io::Error) -> anyhow::Error {
-    let tls_error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
-    match tls_error {
-        Some(tls_error) => anyhow::anyhow!("TLS handshake failed: {}", explain_error(tls_error)),
+    match explain_tls(&error) {
+        Some(cause) => anyhow::anyhow!("TLS handshake failed: {cause}"),
         None => anyhow::Error::new(error).context("TLS handshake failed"),
     }
 }

@@ -1,4 +1,4 @@
-//! Reads and writes histories as JSON Lines. The parent module documents the format.
+//! Reads and writes histories as JSON Lines. `docs/reference/history-format.md` defines the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, Write};
@@ -37,6 +37,25 @@ struct JsonLine {
     value: Value,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+}
+
+/// The only key that every kind of line has, including those of later versions.
+#[derive(Deserialize)]
+struct Function {
+    f: String,
+}
+
+/// The values of `f` that can be checked.
+const FUNCTIONS: [&str; 5] = ["send", "poll", "assign", "commit", "abort"];
+
+/// The contents of a history file.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct History {
+    /// The lines that [`super::check`] understands.
+    pub operations: Vec<Operation>,
+    /// The number of other lines, by their `f`.
+    pub skipped: BTreeMap<String, u64>,
 }
 
 /// Records returned by a poll, by partition.
@@ -107,11 +126,38 @@ pub fn write_history(operations: &[Operation], to: &mut dyn Write) -> io::Result
     to.flush()
 }
 
-/// Reads a history, skipping lines with an unknown `f`.
+impl History {
+    /// Reads a history.
+    ///
+    /// # Errors
+    /// Reports the number of the first line that is malformed or out of sequence.
+    pub fn read(from: impl BufRead) -> Result<Self> {
+        let mut skipped = BTreeMap::new();
+        Ok(Self { operations: read_lines(from, &mut skipped)?, skipped })
+    }
+
+    /// Describes the skipped lines, as in "2 lines of type `txn`", if there are any.
+    pub fn describe_skipped(&self) -> Option<String> {
+        const MAX_TYPES: usize = 5;
+        let names = self.skipped.keys().take(MAX_TYPES);
+        let names: Vec<_> =
+            names.map(|f| format!("`{:.40}`", f.escape_debug().to_string())).collect();
+        let more = if self.skipped.len() > MAX_TYPES { " and others" } else { "" };
+        let count: u64 = self.skipped.values().sum();
+        let lines = if count == 1 { "line" } else { "lines" };
+        (count > 0).then(|| format!("{count} {lines} of type {}{more}", names.join(", ")))
+    }
+}
+
+/// Like [`History::read`], without counting the lines that have an unknown `f`.
 ///
 /// # Errors
 /// Reports the number of the first line that is malformed or out of sequence.
 pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
+    Ok(History::read(from)?.operations)
+}
+
+fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result<Vec<Operation>> {
     let mut operations = Vec::new();
     let mut open: BTreeMap<u64, String> = BTreeMap::new();
     let mut retired = BTreeSet::new();
@@ -119,11 +165,13 @@ pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
         let line = line?;
         let number = line.number;
         ensure!(!line.is_cut, "line {number} is incomplete; delete it to check the rest");
-        let read =
-            parse(line.text()?).with_context(|| format!("line {number}: invalid history entry"))?;
-        let Some(operation) = read else {
+        let (text, invalid) = (line.text()?, || format!("line {number}: invalid history entry"));
+        let Function { f } = serde_json::from_str(text).with_context(invalid)?;
+        if !FUNCTIONS.contains(&f.as_str()) {
+            *skipped.entry(f).or_default() += 1;
             continue;
-        };
+        }
+        let operation = parse(text).with_context(invalid)?;
         let process = operation.process;
         let what = operation.act.to_string();
         if operation.phase == Phase::Invoke {
@@ -157,7 +205,7 @@ pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
     Ok(operations)
 }
 
-fn parse(text: &str) -> Result<Option<Operation>> {
+fn parse(text: &str) -> Result<Operation> {
     let fields: JsonLine = serde_json::from_str(text)?;
     let found = PHASES.iter().find(|(_, name)| *name == fields.r#type);
     let (phase, _) = *found.with_context(|| {
@@ -177,19 +225,18 @@ fn parse(text: &str) -> Result<Option<Operation>> {
             read_committed: fields.read_committed,
         },
         "assign" => Action::Assign { from: fields.from.context("assign is missing field `from`")? },
-        "commit" | "abort" => Action::End {
+        _ => Action::End {
             transaction: fields
                 .transaction
                 .context("commit or abort is missing field `transaction`")?,
             commit: fields.f == "commit",
         },
-        _ => return Ok(None),
     };
     ensure!(
         matches!(act, Action::End { .. }) || !fields.partition.is_empty(),
         "missing field `partition`"
     );
-    Ok(Some(Operation {
+    Ok(Operation {
         index: fields.index,
         time: fields.time,
         process: fields.process,
@@ -198,7 +245,7 @@ fn parse(text: &str) -> Result<Option<Operation>> {
         partition: fields.partition,
         act,
         error: fields.error,
-    }))
+    })
 }
 
 fn sent(partition: &str, value: &Value, phase: Phase) -> Result<Vec<(Option<i64>, RecordName)>> {

@@ -1,41 +1,8 @@
 //! Records, serializes and checks histories of client operations.
 //!
-//! A history is JSON Lines, with one line per invocation and one per completion, in chronological
-//! order. The model matches external checkers such as Jepsen's Kafka workload and Porcupine.
-//!
-//! | key | meaning | present in |
-//! |---|---|---|
-//! | `index` | zero-based line number | all |
-//! | `time` | nanoseconds since the start; virtual time in a simulation | all |
-//! | `process` | logical process; runs one operation at a time and retires after an `info` | all |
-//! | `client` | client name; stays the same when an `info` moves the client to a new process | all |
-//! | `type` | `invoke`, then `ok`, `fail` (definitely no effect) or `info` (unknown outcome) | all |
-//! | `f` | `send`, `poll`, `assign` (seek), `commit` or `abort` | all |
-//! | `partition` | `topic-index` | `send`, `poll`, `assign` |
-//! | `value` | micro-operations; see below | all |
-//! | `acks` | -1, 0 or 1; only -1 guarantees durability across a failover | `send` |
-//! | `may_repeat` | true if retried without a sequence number, so duplicates are possible | completed `send` |
-//! | `transaction` | unique transaction name | transactional `send`, `commit`, `abort` |
-//! | `read_committed` | true for the `read_committed` isolation level | `poll` |
-//! | `from` | first offset to read | `poll`, `assign` |
-//! | `final` | true for the read to the log end after all writes and transactions finish | `poll` |
-//! | `error` | failure reason | `fail`, `info` |
-//!
-//! `value` uses Jepsen's micro-operation format:
-//!
-//! | operation | invocation | successful completion |
-//! |---|---|---|
-//! | `send` | `[["send","t-0","a"],["send","t-0","b"]]` | `[["send","t-0",[7,"a"]],["send","t-0",[8,"b"]]]` |
-//! | `poll` | `[["poll"]]` | `[["poll",{"t-0":[[7,"a"],[8,"b"]]}]]` |
-//! | `assign` | `["t-0"]` | `["t-0"]` |
-//! | `commit`, `abort` | `[]` | `[]` |
-//!
-//! A record is identified by its value: UTF-8 text, `0x` and hex digits for other bytes, or `null`
-//! for a tombstone. An offset that the broker did not return is `null`. Writers omit empty or false
-//! optional keys, and readers ignore unknown keys. The format is stable: later versions may only
-//! add keys and values of `f`.
-//!
-//! An operation without a completion was in flight when the history ended and counts as `info`.
+//! A history has one entry per invocation and one per completion, in chronological order. The model
+//! matches external checkers such as Jepsen's Kafka workload and Porcupine.
+//! `docs/reference/history-format.md` defines the file format.
 
 mod check;
 mod jsonl;
@@ -49,7 +16,7 @@ use std::fmt;
 #[doc(hidden)]
 pub use crate::compat::history::*;
 pub use check::{Anomaly, Report, Rule, check};
-pub use jsonl::{line, read_history, write_history};
+pub use jsonl::{History, line, read_history, write_history};
 pub use recorder::Recorder;
 
 use protocol::ErrorCode;

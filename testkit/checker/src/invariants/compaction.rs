@@ -37,6 +37,8 @@ pub(super) struct Compaction {
     expired: BTreeSet<Offset>,
     /// The logs of replicas that are down, as last seen.
     down: BTreeMap<NodeId, Vec<BatchEntry>>,
+    /// An unclean election has lost committed records.
+    is_rewound: bool,
 }
 
 impl Compaction {
@@ -44,6 +46,13 @@ impl Compaction {
         let mut new = Self::default();
         new.on_committed(committed);
         new
+    }
+
+    /// Forgets the records after `committed`, which an unclean election has lost.
+    pub(super) fn rewind(&mut self, committed: &[BatchEntry]) {
+        let Self { mut expired, down, .. } = std::mem::take(self);
+        expired.retain(|offset| committed.last().is_some_and(|last| *offset < last.next));
+        *self = Self { expired, down, is_rewound: true, ..Self::new(committed) };
     }
 
     /// Indexes newly committed batches.
@@ -173,19 +182,29 @@ impl Compaction {
         }
     }
 
-    /// Describes the first difference that compaction cannot explain between two logs that end with
-    /// the same batch.
-    pub(super) fn difference(&self, one: &[BatchEntry], other: &[BatchEntry]) -> Option<String> {
+    /// Describes the first difference that compaction cannot explain between two logs, up to `end`.
+    pub(super) fn difference(
+        &self,
+        one: &[BatchEntry],
+        other: &[BatchEntry],
+        end: Offset,
+    ) -> Option<String> {
         for (here, there) in [(one, other), (other, one)] {
-            for batch in here {
+            // Until it truncates, a replica still has the lost records for which it removed others.
+            let has_successor = |record: &RecordEntry| {
+                let mut records = there.iter().flat_map(|batch| &batch.records);
+                records.any(|later| later.offset > record.offset && later.key == record.key)
+            };
+            for batch in here.iter().take_while(|batch| batch.base < end) {
                 let at = there.partition_point(|candidate| candidate.base < batch.base);
                 let same = there.get(at).filter(|found| found.base == batch.base);
                 if same.is_some_and(|found| !is_same_batch(found, batch)) {
                     return Some(format!("{batch:?} and {same:?}"));
                 }
                 let missing = batch.records.iter().find(|record| {
-                    !same.is_some_and(|found| found.records.contains(record))
-                        && !self.may_lack(record)
+                    !(same.is_some_and(|found| found.records.contains(record))
+                        || self.may_lack(record)
+                        || (self.is_rewound && has_successor(record)))
                 });
                 if let Some(missing) = missing {
                     return Some(format!("one has {missing:?}, the other has {same:?}"));

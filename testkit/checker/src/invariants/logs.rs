@@ -50,7 +50,7 @@ fn check_pair(
         return;
     }
     let differing = match compaction {
-        Some(compaction) => compaction.difference(&first[..=at], &second[..=there]),
+        Some(compaction) => compaction.difference(first, second, first[at].next),
         None => {
             let differing = first[..=at].iter().zip(&second[..=there]).find(|(a, b)| a != b);
             Some(format!("{differing:?}"))

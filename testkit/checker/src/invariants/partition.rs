@@ -189,7 +189,7 @@ impl PartitionTracker {
                 let keep = replica.matched;
                 self.committed.retain(|batch| batch.next <= keep);
                 if let Some(compaction) = &mut self.compaction {
-                    *compaction = Compaction::new(&self.committed);
+                    compaction.rewind(&self.committed);
                 }
                 self.outcomes = TxnOutcomes::default();
                 for batch in &self.committed {

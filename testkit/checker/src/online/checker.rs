@@ -21,7 +21,7 @@ pub struct WatchedPartition {
 }
 
 impl WatchedPartition {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
+use protocol::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -13,7 +14,9 @@ use protocol::records::BatchView;
 
 use super::checker::{OnlineChecker, SeenBatch, SeenRead, TopicPolicy, WatchedPartition};
 use crate::invariants::Violation;
-use testkit_client::{Client, ClientTls, fetch_request, intact_batches, list_offsets_request};
+use testkit_client::{
+    Client, ClientSecurity, ClientTls, fetch_request, intact_batches, list_offsets_request,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum bytes fetched from each replica per poll.
@@ -46,7 +49,7 @@ pub struct PollReport {
 #[derive(Debug)]
 pub struct Watcher {
     bootstrap: Vec<String>,
-    tls: Option<ClientTls>,
+    security: ClientSecurity,
     topics: BTreeSet<String>,
     addresses: BTreeMap<i32, String>,
     clients: BTreeMap<i32, Client>,
@@ -55,6 +58,7 @@ pub struct Watcher {
     cursors: BTreeMap<(WatchedPartition, i32), i64>,
     checker: OnlineChecker,
     allows_data_loss: bool,
+    unchecked: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Watcher {
@@ -64,7 +68,7 @@ impl Watcher {
         let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
         Self {
             bootstrap: addresses.map(str::to_owned).collect(),
-            tls: None,
+            security: ClientSecurity::default(),
             topics: topics.into_iter().collect(),
             addresses: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -72,14 +76,30 @@ impl Watcher {
             cursors: BTreeMap::new(),
             checker: OnlineChecker::default(),
             allows_data_loss: false,
+            unchecked: BTreeMap::new(),
         }
     }
 
     /// Sets the TLS configuration. With `Some`, the bootstrap addresses must be TLS listeners.
     #[must_use]
     pub fn with_tls(mut self, tls: Option<ClientTls>) -> Self {
-        self.tls = tls;
+        self.security.tls = tls;
         self
+    }
+
+    /// Sets the TLS configuration and the SASL credentials.
+    #[must_use]
+    pub fn with_security(self, security: ClientSecurity) -> Self {
+        Self { security, ..self }
+    }
+
+    /// What the last poll did not check and why, with the partitions that this concerns.
+    pub fn unchecked(&self) -> &BTreeMap<String, BTreeSet<String>> {
+        &self.unchecked
+    }
+
+    fn skip(&mut self, partition: &WatchedPartition, what: impl Into<String>) {
+        self.unchecked.entry(what.into()).or_default().insert(partition.name());
     }
 
     /// Checks every watched partition once. An unreachable broker is reported, but is not a
@@ -102,6 +122,7 @@ impl Watcher {
         let mut report = PollReport::default();
         let views = self.views(&mut report)?;
         let watched = self.watched(&views)?;
+        self.unchecked.clear();
         self.checker.keep_only(|partition| watched.contains_key(partition));
         self.cursors.retain(|(partition, _), _| watched.contains_key(partition));
         for (broker, view) in &views {
@@ -120,8 +141,12 @@ impl Watcher {
             policy.unclean_elections |= self.allows_data_loss;
             self.check_latest(partition, reported, policy, &mut report);
             for replica in &reported.replica_nodes {
-                if views.contains_key(replica) {
-                    self.check_records(partition, *replica, policy, &mut report);
+                let read = match views.contains_key(replica) {
+                    true => self.check_records(partition, *replica, policy, &mut report),
+                    false => Err(anyhow!("it is not responding")),
+                };
+                if let Err(error) = read {
+                    self.skip(partition, format!("records on broker {replica} ({error:#})"));
                 }
             }
         }
@@ -149,14 +174,14 @@ impl Watcher {
         let connected = self.clients.keys().filter_map(|broker| self.addresses.get(broker));
         let first =
             connected.chain(&self.bootstrap).chain(self.addresses.values()).find_map(|address| {
-                let result = Client::connect_over(address, TIMEOUT, self.tls.as_ref());
+                let result = Client::connect_with(address, TIMEOUT, &self.security);
                 let result = result.and_then(|client| client.internal().metadata());
                 result.map_err(|error| last = Some(error)).ok()
             });
         let first = match (first, last) {
             (Some(first), _) => first,
             (None, Some(error)) => return Err(error.context("no bootstrap broker is reachable")),
-            (None, None) => anyhow::bail!("no bootstrap address specified"),
+            (None, None) => bail!("no bootstrap address specified"),
         };
         Ok(first.brokers.iter().map(|b| (b.node_id, format!("{}:{}", b.host, b.port))).collect())
     }
@@ -180,7 +205,7 @@ impl Watcher {
             Some(client) => client,
             None => {
                 let address = self.addresses.get(&broker).context("unknown broker address")?;
-                Client::connect_over(address, TIMEOUT, self.tls.as_ref())?.internal()
+                Client::connect_with(address, TIMEOUT, &self.security)?.internal()
             }
         };
         let response = call(&mut client)?;
@@ -226,17 +251,20 @@ impl Watcher {
 
     /// Returns the topic's cached policy. Until a lookup succeeds, assumes the weakest guarantees.
     fn policy_of(&mut self, partition: &WatchedPartition, leader: i32) -> TopicPolicy {
-        if let Some(known) = self.policies.get(partition) {
-            return *known;
+        let known = self.policies.get(partition).copied();
+        let describe = |client: &mut Client| describe_policy(client, &partition.topic);
+        let Some(policy) = known.or_else(|| self.call(leader, describe).ok()) else {
+            self.skip(partition, "records (the leader did not return the topic's configuration)");
+            return TopicPolicy { is_compacted: true, unclean_elections: true };
+        };
+        self.policies.insert(partition.clone(), policy);
+        match (policy.is_compacted, policy.unclean_elections) {
+            (true, true) => self.skip(partition, "records (compaction and unclean elections)"),
+            (true, false) => self.skip(partition, "lost or changed records (compaction)"),
+            (false, true) => self.skip(partition, "lost records (unclean elections)"),
+            (false, false) => {}
         }
-        let topic = partition.topic.clone();
-        match self.call(leader, |client| describe_policy(client, &topic)) {
-            Ok(reported) => {
-                self.policies.insert(partition.clone(), reported);
-                reported
-            }
-            Err(_) => TopicPolicy { is_compacted: true, unclean_elections: true },
-        }
+        policy
     }
 
     fn check_latest(
@@ -257,27 +285,28 @@ impl Watcher {
             if !found.is_empty() && self.call(leader, is_same).ok() == Some(partition.topic_id) {
                 report.violations.append(&mut found);
             }
+        } else {
+            self.skip(partition, "the latest offset (no leader returned it)");
         }
     }
 
+    /// Fails if some of the replica's committed records have not been read.
     fn check_records(
         &mut self,
         partition: &WatchedPartition,
         replica: i32,
         policy: TopicPolicy,
         report: &mut PollReport,
-    ) {
+    ) -> Result<()> {
         let key = (partition.clone(), replica);
         let cursor = self.cursors.get(&key).copied().unwrap_or(0);
-        let Ok(data) = self.call(replica, |client| fetch(client, partition, cursor)) else {
-            return;
-        };
+        let data = self.call(replica, |client| fetch(client, partition, cursor))?;
         if data.error_code != 0 {
             // The cursor may be outside this replica's log. Restart from its log start offset.
             if let Ok(Some(start)) = self.call(replica, |client| earliest(client, partition)) {
                 self.cursors.insert(key, start);
             }
-            return;
+            bail!("Fetch returned {}", ErrorCode::from_code(data.error_code));
         }
         let high_watermark = data.high_watermark;
         let log_start = data.log_start_offset;
@@ -286,9 +315,8 @@ impl Watcher {
         let (batches, damage) = intact_batches(&bytes, cursor.max(log_start));
         let batches = batches.iter().map(seen_batch);
         let batches: Vec<_> = batches.filter(|batch| batch.next <= high_watermark).collect();
-        if let Some(last) = batches.last() {
-            self.cursors.insert(key, last.next);
-        }
+        let next = batches.last().map_or(cursor, |last| last.next);
+        self.cursors.insert(key, next);
         let read = SeenRead { node: replica, log_start, batches: &batches };
         self.checker.on_read(partition, policy, &read, &mut report.violations);
         // A response may end with part of a batch.
@@ -301,6 +329,8 @@ impl Watcher {
                 ),
             });
         }
+        ensure!(next >= high_watermark, "not yet read up to the high watermark");
+        Ok(())
     }
 }
 

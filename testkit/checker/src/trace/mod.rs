@@ -14,7 +14,7 @@ use replication::trace::{Event, RequestInfo};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::history::{self, Operation};
+use crate::history::{self, History, Operation};
 use crate::json_lines::{self, Line};
 
 pub use html::{html, html_table};
@@ -99,7 +99,7 @@ pub fn truncation_warning(trace: impl BufRead) -> Option<String> {
     warning
 }
 
-/// Reads a trace in one pass, as a pipe requires, and reports an incomplete last line.
+/// Reads a trace in one pass, as a pipe requires, and reports the lines that it skips.
 #[derive(Debug)]
 pub struct TraceReader<R, W> {
     from: R,
@@ -107,7 +107,8 @@ pub struct TraceReader<R, W> {
 }
 
 impl<R: BufRead, W: FnMut(String)> TraceReader<R, W> {
-    /// `warn` gets the [`truncation_warning`], if reading reaches such a line.
+    /// `warn` gets the [`truncation_warning`], if reading reaches such a line, and a count of
+    /// unknown client operations.
     pub fn new(from: R, warn: W) -> Self {
         Self { from, warn }
     }
@@ -142,13 +143,17 @@ impl<R: BufRead, W: FnMut(String)> TraceReader<R, W> {
     /// # Errors
     /// Fails on the first line that is invalid JSON or an invalid operation.
     pub fn operations(self) -> Result<Vec<Operation>> {
-        let mut text = String::new();
-        for object in self.objects() {
+        let (Self { from, mut warn }, mut text) = (self, String::new());
+        for object in TraceReader::new(from, &mut warn).objects() {
             if let Some(operation) = object?.1.get(OPERATION) {
                 text += &format!("{operation}\n");
             }
         }
-        history::read_history(text.as_bytes()).context("invalid client history in trace")
+        let history = History::read(text.as_bytes()).context("invalid client history in trace")?;
+        if let Some(skipped) = history.describe_skipped() {
+            warn(format!("skipped {skipped}"));
+        }
+        Ok(history.operations)
     }
 
     fn lines(self) -> impl Iterator<Item = Result<Line>> {

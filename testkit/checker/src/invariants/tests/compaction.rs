@@ -158,6 +158,26 @@ fn i1_detects_divergence_between_compacted_logs() {
     assert_violated(&checker, "I1");
 }
 
+/// The old leader had removed `a0` in favour of `a2`, which an unclean election then loses.
+#[test]
+fn i1_excuses_a_removed_record_only_while_the_replica_has_its_lost_successor() {
+    let mut checker = Checker::new(FaultModel { unclean_elections: true, lossy_crashes: false });
+    let old = [record(0, "a", "a0"), record(1, "b", "b1"), record(2, "a", "a2")];
+    checker.on_replica(LEADER, &partition(), compacted(leader(3, 3)), appended(&old));
+    checker.on_replica(LEADER, &partition(), compacted(follower(3, 3)), cleaned(&old[1..], 0));
+    let in_epoch_2 = |offset| BatchEntry { epoch: LeaderEpoch(2), ..record(offset, "c", "c") };
+    let new = [old[0].clone(), old[1].clone(), in_epoch_2(2), in_epoch_2(3)];
+    let elected = ReplicaFacts { leader: FOLLOWER, leader_epoch: LeaderEpoch(2), ..leader(4, 4) };
+    checker.on_replica(FOLLOWER, &partition(), compacted(elected), appended(&new));
+    checker.check_logs();
+    assert_eq!(checker.violations().iter().find(|found| found.invariant == "I1"), None);
+
+    let truncation = LogChange { cut_to: Some(Offset(2)), ..LogChange::default() };
+    checker.on_replica(LEADER, &partition(), compacted(follower(2, 2)), truncation);
+    checker.check_logs();
+    assert_violated(&checker, "I1");
+}
+
 /// A new leader can lower a follower's high watermark while its cleaner is running.
 #[test]
 fn compaction_may_finish_after_the_high_watermark_went_back() {
