@@ -24,6 +24,52 @@
 //!
 //! Persisted state changes only in `replay` and `on_written`. Soft state (timers, pending joins,
 //! the generation being formed) can change on any input and is lost on failover.
+//!
+//! # Example
+//!
+//! An offset commit becomes a record, and its response waits until that record is committed:
+//!
+//! ```
+//! use coordinator::{Caller, Shard, ShardConfig, Token, Topics};
+//! use protocol::messages::OffsetCommitRequest;
+//! use protocol::messages::offset_commit_request::*;
+//! use protocol::{Offset, Uuid};
+//! use replication::time::{Instant, Now};
+//!
+//! /// Metadata with one topic, `orders`, of one partition.
+//! struct Orders;
+//! # const ID: Uuid = Uuid([1; 16]);
+//! # impl Topics for Orders {
+//! #     fn topic_id(&self, name: &str) -> Option<Uuid> { (name == "orders").then_some(ID) }
+//! #     fn topic_name(&self, id: Uuid) -> Option<String> { (id == ID).then(|| "orders".into()) }
+//! #     fn partition_count(&self, name: &str) -> Option<i32> { (name == "orders").then_some(1) }
+//! #     fn racks(&self, _: &str, _: i32) -> Vec<String> { Vec::new() }
+//! #     fn names(&self) -> Vec<String> { vec!["orders".into()] }
+//! #     fn version(&self) -> u64 { 1 }
+//! #     fn group_config(&self, _: &str, _: &str) -> Option<String> { None }
+//! # }
+//!
+//! let now = Now { monotonic: Instant(Default::default()), wall_clock_ms: 1_700_000_000_000 };
+//! let mut shard = Shard::new(ShardConfig::default(), 1);
+//! assert!(shard.on_loaded(&Orders, now).is_empty());
+//!
+//! let partitions =
+//!     vec![OffsetCommitRequestPartition { committed_offset: 42, ..Default::default() }];
+//! let topics =
+//!     vec![OffsetCommitRequestTopic { name: "orders".into(), partitions, ..Default::default() }];
+//! let request = OffsetCommitRequest { group_id: "billing".into(), topics, ..Default::default() };
+//! let caller = Caller { client_id: "example".into(), client_host: "/127.0.0.1".into() };
+//! let mut output = shard.on_request(Token(1), &caller, 8, request.into(), &Orders, now);
+//! assert!(output.answers.is_empty());
+//!
+//! // The host appends the write to `__consumer_offsets`, here at offset 0.
+//! let write = output.writes.remove(0);
+//! let output = shard.on_written(write, Offset(0), now.wall_clock_ms, &Orders, now);
+//! assert_eq!(shard.committed_offsets("orders", 0), [("billing".to_owned(), 42)]);
+//!
+//! // It sends the response when the high watermark has passed that offset.
+//! assert_eq!(output.answers[0].seen, Some(Offset(0)));
+//! ```
 
 mod assignor;
 mod classic;

@@ -42,7 +42,7 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Prepares to ask the `controllers`, given as `host:port`, until one of them has an id.
+    /// Prepares to query the `controllers`, given as `host:port`, until one of them has an id.
     pub fn new(node: NodeId, controllers: BTreeSet<String>, security: ControlSecurity) -> Self {
         Self { node, controllers, security, voter: None, lower_voters: BTreeSet::new() }
     }
@@ -64,12 +64,12 @@ impl Discovery {
     pub fn run(mut self) -> Pin<Box<dyn Future<Output = Option<String>> + Send>> {
         Box::pin(async move {
             let Some((listener, grace)) = self.voter.take() else {
-                return self.ask_all(None).await;
+                return self.query_all(None).await;
             };
             let (stop, stopped) = oneshot::channel();
             let (handle, tls) = (ControllerHandle::unformatted(), self.security.server.clone());
             let mut service = server::spawn(&TaskGroup::current(), handle, listener, tls, stopped);
-            let cluster_id = self.ask_all(Some(grace)).await;
+            let cluster_id = self.query_all(Some(grace)).await;
             let _ = stop.send(());
             if timeout(CLOSE_TIMEOUT, &mut service).await.is_err() {
                 service.abort();
@@ -79,13 +79,17 @@ impl Discovery {
         })
     }
 
-    async fn ask_all(&self, grace: Option<Duration>) -> Option<String> {
+    async fn query_all(&self, grace: Option<Duration>) -> Option<String> {
         let (sender, mut responses) = mpsc::channel(1);
         let mut tasks = JoinSet::new();
         // The controllers that have not responded, with the last error.
         let mut silent = BTreeMap::new();
         for address in &self.controllers {
-            tasks.spawn(keep_asking(address.clone(), self.security.client.clone(), sender.clone()));
+            tasks.spawn(query_repeatedly(
+                address.clone(),
+                self.security.client.clone(),
+                sender.clone(),
+            ));
             silent.insert(address.clone(), "no response".to_owned());
         }
         let voters = self.controllers.len() + 1;
@@ -128,10 +132,14 @@ fn describe_wait(silent: &BTreeMap<String, String>) -> String {
 
 type Response = (String, Result<String, String>);
 
-async fn keep_asking(address: String, tls: Option<Connector>, responses: mpsc::Sender<Response>) {
+async fn query_repeatedly(
+    address: String,
+    tls: Option<Connector>,
+    responses: mpsc::Sender<Response>,
+) {
     let mut backoff = INITIAL_BACKOFF;
     loop {
-        let response = timeout(ATTEMPT_TIMEOUT, ask(&address, tls.as_ref())).await;
+        let response = timeout(ATTEMPT_TIMEOUT, query(&address, tls.as_ref())).await;
         let response = response.unwrap_or_else(|_| Err("timed out".to_owned()));
         if responses.send((address.clone(), response)).await.is_err() {
             return;
@@ -141,7 +149,7 @@ async fn keep_asking(address: String, tls: Option<Connector>, responses: mpsc::S
     }
 }
 
-async fn ask(address: &str, tls: Option<&Connector>) -> Result<String, String> {
+async fn query(address: &str, tls: Option<&Connector>) -> Result<String, String> {
     let mut client = peers::connect(address, tls).await.map_err(|error| root_cause(&error))?;
     let request = CallRequest { api_key: ApiKey::DescribeCluster as i32, ..Default::default() };
     let body = match client.call(request).await {

@@ -43,17 +43,17 @@ impl Scene<'_> {
         let sender = EndpointId::Client(id.clone());
         let requests: Vec<&Arrow> = arrows.iter().filter(|arrow| arrow.from == sender).collect();
         let parked: Vec<_> = requests.iter().filter_map(|arrow| arrow.parked).collect();
-        let unanswered = state.node.filter(|_| !requests.is_empty()).and_then(|node| {
-            let is_answer = |it: &Arrow| {
+        let pending = state.node.filter(|_| !requests.is_empty()).and_then(|node| {
+            let is_response = |it: &Arrow| {
                 it.to == sender && Some(it.sent_us) >= requests.last().map(|it| it.sent_us)
             };
             self.moment
                 .outage(node)
-                .filter(|_| !arrows.iter().any(is_answer))
+                .filter(|_| !arrows.iter().any(is_response))
                 .map(|outage| (node, outage))
         });
         let is_sending = requests.iter().any(|arrow| arrow.state == ArrowState::Flying);
-        let (text, tone) = match (unanswered, parked.len()) {
+        let (text, tone) = match (pending, parked.len()) {
             (Some((node, outage)), _) => {
                 (format!("No response: broker {node} {outage}"), Tone::Waiting)
             }

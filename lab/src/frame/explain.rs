@@ -330,13 +330,13 @@ impl Scene<'_> {
             count(counters.lost, "acknowledged record"),
             plural(counters.lost as usize, "is", "are"),
         );
-        let place = if end - from == counters.lost {
+        let position = if end - from == counters.lost {
             offsets(from, end)
         } else {
             format!("offset {from} and later")
         };
         let text = format!(
-            "{records} {are} lost: the leader, broker {id}, does not have what was written at {place}."
+            "{records} {are} lost: the leader, broker {id}, does not have what was written at {position}."
         );
         let was_committed = self.replicas.iter().any(|(_, replica)| {
             replica

@@ -47,9 +47,9 @@ impl Moment<'_> {
     }
 
     fn node_disagreement(self, node: &NodeState) -> Option<String> {
-        let claim = node.quorum.filter(|quorum| quorum.role == QuorumRole::Leader);
-        if let Some(claim) = claim.filter(|_| self.cluster.controller != Some(node.id)) {
-            let epoch = claim.epoch;
+        let leading = node.quorum.filter(|quorum| quorum.role == QuorumRole::Leader);
+        if let Some(quorum) = leading.filter(|_| self.cluster.controller != Some(node.id)) {
+            let epoch = quorum.epoch;
             return Some(format!("Leads the quorum in epoch {epoch}, but no majority follows it."));
         }
         let outage = self.outage(node.id).filter(|_| node.is_broker && !node.is_fenced)?;

@@ -256,7 +256,7 @@ impl Recording {
         event: &Event,
         info: Option<&RequestInfo>,
     ) {
-        let Some((from, api, asked, answered)) = exchange(event, info) else { return };
+        let Some((from, api, request_part, response_part)) = exchange(event, info) else { return };
         let arrived_us = at_us.saturating_sub(info.map_or(0, |info| info.waited_us));
         let mut request = Message::request(from, Endpoint::Node(node), api, arrived_us);
         request.fetch = info.and_then(|info| info.fetch);
@@ -269,8 +269,8 @@ impl Recording {
         // An idle fetch stands for all partitions of its session.
         let is_idle = request.fetch.is_some_and(|fetch| fetch.returned_partitions == 0);
         if !is_idle || request.from.node().is_none() {
-            request.parts.extend(asked.map(|part| (index, part, true)));
-            response.parts.push((index, answered, true));
+            request.parts.extend(request_part.map(|part| (index, part, true)));
+            response.parts.push((index, response_part, true));
         }
         self.message(request);
         self.message(response);
@@ -286,9 +286,10 @@ fn exchange(
     let fetch = info.and_then(|info| info.fetch);
     let reader = |id: i32| Endpoint::reader(id, name, fetch.is_some_and(|it| it.read_committed));
     let produce = |acks, error, written: Option<(i64, i64)>| {
-        let asked = Part::ProduceRequest { acks, records: written.map(|(from, end)| end - from) };
-        let answered = Part::ProduceResponse { error, acks, written };
-        (Endpoint::Client(Client::producer(name)), Api::Produce, Some(asked), answered)
+        let request_part =
+            Part::ProduceRequest { acks, records: written.map(|(from, end)| end - from) };
+        let response_part = Part::ProduceResponse { error, acks, written };
+        (Endpoint::Client(Client::producer(name)), Api::Produce, Some(request_part), response_part)
     };
     let fetch_at =
         |offset, last_epoch| Some(Part::FetchRequest { offset, last_epoch, leader_epoch: None });
@@ -318,10 +319,10 @@ fn exchange(
             end_offset,
             ..
         } => {
-            let asked = fetch_at(offset(*fetch_offset), Some(last_fetched_epoch.get()));
+            let request_part = fetch_at(offset(*fetch_offset), Some(last_fetched_epoch.get()));
             let fetched =
                 Fetched { diverging: Some((epoch.get(), end_offset.get())), ..Fetched::default() };
-            (reader(id.get()), Api::Fetch, asked, Part::FetchResponse(fetched))
+            (reader(id.get()), Api::Fetch, request_part, Part::FetchResponse(fetched))
         }
         Event::RequestRefused { requester, error_code, .. } if fetch.is_some() => {
             let fetched = Fetched { error: *error_code, ..Fetched::default() };

@@ -30,7 +30,7 @@ const MAX_DETAILED: usize = 8;
 const MAX_TRACE_EVENTS: usize = 1_000_000;
 /// A step costs one unit of work, and another for this many partitions.
 const PARTITIONS_PER_UNIT: usize = 8;
-/// The most unanswered or held messages that are remembered.
+/// The most pending or held messages that are remembered.
 const MAX_OPEN: usize = 10_000;
 
 /// An RPC id, and whether the message is its response.
@@ -44,7 +44,7 @@ pub(super) struct Tap {
     pub(super) work_limit: u64,
     events_read: usize,
     violations_read: usize,
-    /// The unanswered requests by RPC id, and whether each is in the recording.
+    /// The pending requests by RPC id, and whether each is in the recording.
     requests: BTreeMap<u64, (Message, bool)>,
     /// The recorded id of the message that is being sent, and of those that are held.
     sending: Option<(MessageKey, u64)>,
@@ -52,7 +52,7 @@ pub(super) struct Tap {
     /// Why a broker completed a reader's fetch, until it sends the response.
     completions: BTreeMap<(i32, i32), FetchCompletion>,
     /// The offsets of a broker's last write with `acks=0`, which has no response to carry them.
-    unanswered_writes: BTreeMap<i32, (i64, i64)>,
+    pending_writes: BTreeMap<i32, (i64, i64)>,
     /// The appends whose record values have yet to be read.
     appends: Vec<(NodeId, TopicPartition, Offset, Offset)>,
     /// When each broker's purgatory or sessions may have changed.
@@ -196,7 +196,7 @@ impl Tap {
                 }
                 Event::ProduceAnswered { acks: 0, error_code: 0, base_offset, .. } => {
                     let end = request.and_then(|request| request.end_offset);
-                    self.unanswered_writes.extend(end.map(|end| (node, (base_offset.get(), end))));
+                    self.pending_writes.extend(end.map(|end| (node, (base_offset.get(), end))));
                 }
                 Event::LeaderElected { partition, .. }
                     if self.detailed.len() < MAX_DETAILED / 2
@@ -311,11 +311,11 @@ impl Tap {
         let sender = request.from.node().unwrap_or(-1);
         match (request.api, response) {
             (Api::BrokerHeartbeat, RpcResponse::Call(Reply::Answer(_))) => {
-                let timeout_us = simulation.settings().session_timeout.as_micros() as u64;
+                let timeout_us = simulation.config().liveness.session_timeout.as_micros() as u64;
                 recording.heartbeat(now_us, sender, now_us.saturating_add(timeout_us));
             }
             (Api::Produce, RpcResponse::Silent) => {
-                let written = self.unanswered_writes.remove(&server);
+                let written = self.pending_writes.remove(&server);
                 let part = Part::ProduceResponse { error: 0, acks: Some(0), written };
                 for (index, ..) in &request.parts {
                     recording.apply_to_client(now_us, *index, &request.response(now_us), &part);

@@ -93,7 +93,7 @@ fn a_rejected_action_changes_nothing() {
     }
     page.act(json!([{ "start": 3000 }]))
         .pass_ms(15_000)
-        .says("Broker 1 is down and is out of the ISR");
+        .explains("Broker 1 is down and is out of the ISR");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn each_comparison_loses_a_record_on_the_left_only() {
 fn only_the_most_recently_used_runs_are_kept() {
     let text = "{version: 1, title: t, cluster: {brokers: 1}, steps: [heal]}";
     let mut page = Page::open(json!({ "text": text }));
-    page.says("The cluster has no topic yet");
+    page.explains("The cluster has no topic yet");
     for _ in 0..MAX_RUNS {
         page.call("open", json!({ "text": text }));
         page.go("frame", json!({}));

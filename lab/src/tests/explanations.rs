@@ -19,7 +19,7 @@ fn healthy_replication_is_explained_step_by_step() {
 fn a_failover_is_explained_from_the_crash_to_the_return() {
     let mut page = Page::default_run();
     page.act(json!([{ "kill": 1 }]))
-        .says("The leader, broker 1, is down: the controller notices in 6 s.");
+        .explains("The leader, broker 1, is down: the controller notices in 6 s.");
     assert!(
         page.frame()["nodes"][0]["disagreement"]
             .as_str()
@@ -35,25 +35,27 @@ fn a_failover_is_explained_from_the_crash_to_the_return() {
 #[test]
 fn a_frozen_follower_leaves_when_it_is_fenced() {
     let mut page = Page::default_run();
-    page.act(json!([{ "freeze": 3 }])).says("Broker 3 is frozen, but is still in the ISR.");
+    page.act(json!([{ "freeze": 3 }])).explains("Broker 3 is frozen, but is still in the ISR.");
     page.pass_ms(3000)
         .produce("a", "all")
         .pass_ms(10)
-        .says("waiting for broker 3, which leaves the ISR in 3 s");
-    page.pass_ms(3300).says("Broker 3 is frozen and is out of the ISR");
+        .explains("waiting for broker 3, which leaves the ISR in 3 s");
+    page.pass_ms(3300).explains("Broker 3 is frozen and is out of the ISR");
 }
 
 #[test]
 fn too_few_replicas_reject_writes_and_stop_the_high_watermark() {
     let mut page = Page::default_run();
     page.act(json!([{ "stop": 2 }, { "stop": 3 }])).pass_ms(5000);
-    page.says("Writes with acks=all are rejected: the ISR is {1}, but min.insync.replicas is 2.");
+    page.explains(
+        "Writes with acks=all are rejected: the ISR is {1}, but min.insync.replicas is 2.",
+    );
     page.produce("a", "all").pass_ms(10);
     let producer = find(&page.frame()["clients"], "kind", "producer");
     assert!(producer["text"].as_str().unwrap().starts_with("NOT_ENOUGH_REPLICAS: "), "{producer}");
     page.produce("b", "1")
         .pass_ms(10)
-        .says("High watermark is 3: the ISR has 1 member, but min.insync.replicas is 2.");
+        .explains("High watermark is 3: the ISR has 1 member, but min.insync.replicas is 2.");
     assert_eq!(page.replica(3)["in_elr"], true);
     page.act(
         json!([{ "set-config": { "topic": "orders", "config": { "min.insync.replicas": 1 } } }]),
@@ -76,28 +78,29 @@ fn changing_the_minimum_isr_is_an_event_and_no_violation() {
 fn a_zombie_leader_disagrees_with_the_controller() {
     let mut page = Page::default_run();
     page.act(json!([{ "isolate": 1 }]))
-        .says("The leader, broker 1, cannot reach the controller, which replaces it in 6 s.");
+        .explains("The leader, broker 1, cannot reach the controller, which replaces it in 6 s.");
     page.pass_ms(7000)
-        .says("Broker 1 still believes that it leads, but the controller has elected broker 2");
+        .explains("Broker 1 still believes that it leads, but the controller has elected broker 2");
     let expected = "Believes that it leads in epoch 0; the controller elected broker 2 in epoch 1.";
     assert_eq!(page.replica(1)["disagreement"], expected);
     let write = page.frame()["suggestions"][0]["actions"].clone();
     assert_eq!(page.act(write).pass_ms(10).counters(), [4, 3, 1, 0]);
-    page.act(json!(["heal"])).pass_ms(5000).says("1 acknowledged record is lost");
+    page.act(json!(["heal"])).pass_ms(5000).explains("1 acknowledged record is lost");
 }
 
 #[test]
 fn without_a_quorum_the_isr_cannot_shrink() {
     let mut page = Page::default_run();
     page.act(json!([{ "kill": 3000 }, { "kill": 3001 }]))
-        .says("There is no active controller: replication continues");
+        .explains("There is no active controller: replication continues");
     assert_eq!(page.frame()["quorum"]["tone"], "danger");
     page.act(json!([{ "kill": 3 }]))
         .produce("a", "all")
         .pass_ms(10)
-        .says("High watermark is 3: waiting for broker 3.");
-    page.pass_ms(9500).says("there is no active controller to remove broker 3 from the ISR");
-    page.act(json!([{ "kill": 1 }])).says("is down: there is no active controller to replace it");
+        .explains("High watermark is 3: waiting for broker 3.");
+    page.pass_ms(9500).explains("there is no active controller to remove broker 3 from the ISR");
+    page.act(json!([{ "kill": 1 }]))
+        .explains("is down: there is no active controller to replace it");
 }
 
 #[test]
@@ -106,8 +109,10 @@ fn a_partition_without_a_leader_waits_or_loses_committed_records() {
     page.act(json!([{ "stop": 3 }])).pass_ms(3000).produce("a", "all").pass_ms(1000);
     page.act(json!([{ "kill": 1 }, { "kill": 2 }]))
         .pass_ms(8000)
-        .says("There is no leader: no replica is available");
-    page.act(json!([{ "start": 3 }])).pass_ms(3000).says("There is no leader: waiting for broker");
+        .explains("There is no leader: no replica is available");
+    page.act(json!([{ "start": 3 }]))
+        .pass_ms(3000)
+        .explains("There is no leader: waiting for broker");
     assert_eq!(page.counters(), [4, 4, 0, 0]);
     let allow =
         find(&page.frame()["suggestions"], "label", "Allow unclean election")["actions"].clone();
@@ -116,7 +121,7 @@ fn a_partition_without_a_leader_waits_or_loses_committed_records() {
     assert_eq!((page.counters(), &page.frame()["partition"]["leader"]), ([4, 3, 1, 0], &json!(3)));
     page.act(json!([{ "start": 1 }, { "start": 2 }]))
         .pass_ms(5000)
-        .says("1 acknowledged record is lost");
+        .explains("1 acknowledged record is lost");
     assert_eq!(page.frame()["explanation"]["rule"], "C05");
     assert!(items(&page.frame()["violations"]).is_empty());
 }
@@ -130,7 +135,7 @@ fn a_failed_disk_can_be_repaired_from_the_menu() {
         let actions = find(&page.frame()["nodes"][2]["menu"], "label", label)["actions"].clone();
         page.act(actions);
     }
-    page.pass_ms(5000).says("all 3 replicas have every record");
+    page.pass_ms(5000).explains("all 3 replicas have every record");
 }
 
 #[test]
@@ -139,7 +144,7 @@ fn a_cluster_whose_controllers_lost_their_disks_is_not_healthy() {
     for action in ["wipe", "start"] {
         page.act((3000..3003).map(|node| json!({ action: node })).collect());
     }
-    page.pass_ms(20_000).says("The active controller does not know this partition");
+    page.pass_ms(20_000).explains("The active controller does not know this partition");
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn eventful_run() -> Page {
     page.produce("<b>\"\u{2028}\n: #", "all").step(1).step(1).act(json!([{ "freeze": 3 }]));
     let to_follower = json!({ "produce": { "topic": "orders", "values": ["no"], "node": 1 } });
     page.act(json!([to_follower])).pass_ms(50).produce("p", "all").pass_ms(1).produce("q", "all");
-    page.pass_ms(700).says("waiting for broker 3");
+    page.pass_ms(700).explains("waiting for broker 3");
     page
 }
 
@@ -72,7 +72,7 @@ fn an_export_expects_the_errors_and_violations_of_its_run() {
 fn a_failed_step_halts_the_run_where_it_can_be_inspected_and_forked() {
     let text = "version: 1\ntitle: t\ntopics: {orders: {}}\nsteps:\n  - sleep: 500\n  - expect: {topic: orders, log_end: 5}\n";
     let mut page = Page::open(json!({ "text": text, "name": "mine.yaml" }));
-    page.says("The log is empty").finish();
+    page.explains("The log is empty").finish();
     let run = page.shown["run"].clone();
     assert!(
         run["halted"].as_str().unwrap().starts_with("mine.yaml:6: ") && run["open_ended"] == false,

@@ -7,7 +7,7 @@ use super::{Page, column, find, items, lose_a_write};
 #[test]
 fn the_first_screen_is_a_healthy_cluster_without_boot_events() {
     let mut page = Page::default_run();
-    page.says("High watermark is 3: all 3 replicas have every record");
+    page.explains("High watermark is 3: all 3 replicas have every record");
     assert_eq!(page.counters(), [3, 3, 0, 0]);
     assert_eq!(page.at_us(), page.shown["run"]["start_us"]);
     assert_eq!(page.call("events", json!({ "level": "all" }))["total"], 0);
@@ -30,7 +30,7 @@ fn the_first_suggestion_shows_why_the_high_watermark_is_stuck() {
     let mut page = Page::default_run();
     let actions = page.frame()["suggestions"][0]["actions"].clone();
     page.act(actions).pass_ms(2000);
-    page.says("High watermark is 3: waiting for broker 3, which leaves the ISR in");
+    page.explains("High watermark is 3: waiting for broker 3, which leaves the ISR in");
     assert_eq!(page.frame()["explanation"]["nodes"], json!([3]));
     assert_eq!(page.frame()["faults"][0]["both_ways"], true);
     assert_eq!(page.frame()["faults"][0]["plane"], "data");
@@ -50,14 +50,14 @@ fn the_first_suggestion_shows_why_the_high_watermark_is_stuck() {
     assert_eq!(page.pass_ms(100).counters(), [5, 5, 0, 0]);
     assert_eq!(page.replica(3)["in_isr"], false);
     let remove = page.frame()["faults"][0]["remove"].clone();
-    page.act(remove).pass_ms(4000).says("all 3 replicas have every record");
+    page.act(remove).pass_ms(4000).explains("all 3 replicas have every record");
 }
 
 #[test]
 fn a_lost_acknowledged_write_remains_as_a_ghost() {
     let mut page = Page::default_run();
     lose_a_write(&mut page, "1");
-    page.says("1 acknowledged record is lost");
+    page.explains("1 acknowledged record is lost");
     assert_eq!(page.counters(), [5, 4, 1, 0]);
     let expected = json!([{
         "offset": 3, "epoch": 0, "value": "x", "committed": false, "acknowledged": true,
@@ -86,7 +86,7 @@ fn a_retry_after_a_lost_response_is_a_duplicate() {
     );
     assert_eq!(page.produce("again", "all").pass_ms(100).counters(), [3, 4, 0, 0]);
     assert_eq!(page.produce("again", "all").pass_ms(100).counters(), [4, 5, 0, 1]);
-    page.says("1 record is duplicated");
+    page.explains("1 record is duplicated");
     page.produce("twice", "0").pass_ms(10).produce("twice", "1").pass_ms(100);
     assert_eq!(page.counters(), [5, 7, 0, 1]);
 }
@@ -97,7 +97,7 @@ fn transactions_show_their_state_and_markers() {
     let write =
         |id: &str| json!({ "produce": { "topic": "orders", "values": [id], "transaction": id } });
     page.act(json!([write("a")])).pass_ms(1000).act(json!([write("b")])).pass_ms(1000);
-    page.says("Last stable offset is 3");
+    page.explains("Last stable offset is 3");
     page.act(json!([{ "abort": { "transaction": "a" } }])).pass_ms(1000);
     let states =
         |page: &Page| items(&column(&page.replica(2)["cells"], "transaction"))[3..].to_vec();

@@ -101,7 +101,7 @@ impl Page {
     }
 
     #[track_caller]
-    fn says(&mut self, text: &str) -> &mut Self {
+    fn explains(&mut self, text: &str) -> &mut Self {
         assert!(self.sentence().contains(text), "expected {text:?} in {:?}", self.sentence());
         self
     }

@@ -105,7 +105,7 @@ fn both_projections_agree_with_the_logs_after_complex_truncations() {
 fn a_trace_alone_shows_ghosts_ticks_and_parked_fetches() {
     let simulation = lossy_simulation();
     let mut page = show(record_trace(&simulation, true), &Calls::default());
-    page.says("1 acknowledged record is lost");
+    page.explains("1 acknowledged record is lost");
     assert_eq!(column(&page.replica(1)["ghosts"], "lost"), json!([true]));
     assert_eq!(page.frame()["partition"]["min_isr"], 2);
     page.seek(page.at_us() - 700_000);

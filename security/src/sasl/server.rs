@@ -45,7 +45,7 @@ pub enum ServerStep {
 }
 
 enum State {
-    AwaitingHandshake { may_ask_versions: bool },
+    AwaitingHandshake { allows_api_versions: bool },
     AwaitingFirstToken,
     AwaitingCredential(ClientFirst, ScramMechanism),
     AwaitingProof(Challenge),
@@ -73,7 +73,7 @@ impl ServerSession {
     pub fn new(settings: Arc<SaslSettings>) -> ServerSession {
         ServerSession {
             settings,
-            state: State::AwaitingHandshake { may_ask_versions: true },
+            state: State::AwaitingHandshake { allows_api_versions: true },
             chosen: (Mechanism::Plain, None),
             is_framed: false,
             request: (0, 0),
@@ -120,8 +120,8 @@ impl ServerSession {
         }
         // Every path that does not fail sets the next state.
         let step = match std::mem::replace(&mut self.state, State::Failed) {
-            State::AwaitingHandshake { may_ask_versions } => {
-                self.on_handshake(frame, may_ask_versions)
+            State::AwaitingHandshake { allows_api_versions } => {
+                self.on_handshake(frame, allows_api_versions)
             }
             State::Authenticated { .. } if self.begins_reauthentication(frame, now) => {
                 self.reauthenticated_at = Some(now);
@@ -167,13 +167,13 @@ impl ServerSession {
     fn on_handshake(
         &mut self,
         frame: &Bytes,
-        may_ask_versions: bool,
+        allows_api_versions: bool,
     ) -> Result<ServerStep, String> {
         let start = self.read_header(frame)?;
-        if start.api_key == ApiKey::ApiVersions && may_ask_versions {
+        if start.api_key == ApiKey::ApiVersions && allows_api_versions {
             // After UNSUPPORTED_VERSION, the client asks again with an older version.
-            let may_ask_versions = start.is_unknown_api_versions();
-            self.state = State::AwaitingHandshake { may_ask_versions };
+            let allows_api_versions = start.is_unknown_api_versions();
+            self.state = State::AwaitingHandshake { allows_api_versions };
             return Ok(ServerStep::Serve);
         }
         self.is_framed = start.api_version > 0;

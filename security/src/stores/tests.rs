@@ -57,7 +57,7 @@ fn trust_stores_yield_trusted_entries_and_the_certificates_of_keys() {
 }
 
 #[test]
-fn wrong_passwords_and_swapped_stores_are_told_apart() {
+fn wrong_passwords_and_swapped_stores_have_different_errors() {
     let error = |name, store, key| read_key_store(&path(name), store, key).unwrap_err();
     for name in ["node.jks", "node.p12", "node-legacy.p12"] {
         assert_eq!(error(name, Some("wrong"), KEY), StoreError::StorePassword, "{name}");

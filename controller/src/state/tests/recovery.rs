@@ -230,7 +230,7 @@ fn missing_log_forfeits_eligibility_despite_a_clean_shutdown_c09() {
 }
 
 #[test]
-fn outdated_shutdown_marker_forfeits_the_claim_c09() {
+fn outdated_shutdown_marker_forfeits_eligibility_c09() {
     let mut cluster = after_outage(&[1, 2, 3], 1);
     let mut request = Cluster::registration(3, 200);
     request.log_dirs = vec![dir(3, 1)];

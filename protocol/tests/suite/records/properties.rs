@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_payloads_reach_the_codecs_and_do_no_harm(
+    fn damaged_payloads_reach_the_codecs_without_a_panic(
         payload in prop::collection::vec(any::<u8>(), 0..200),
         count in prop_oneof![0..5i32, Just(i32::MAX)],
         codec in codec(),
