@@ -228,6 +228,9 @@ fn boolean(text: &str) -> Result<Value, String> {
 fn string(text: &str, schema: &Value, definition: Option<&str>) -> Result<Value, String> {
     let (is_valid, words): (bool, &[&str]) = match definition {
         Some("Target") => (text.parse::<Target>().is_ok(), &["controller"]),
+        Some("Endpoint") => {
+            (text == "any" || text.parse::<Target>().is_ok(), &["controller", "any"])
+        }
         Some("Who") => (text.parse::<Who>().is_ok(), &["any", "none"]),
         Some("Acks") => (text.parse::<Acks>().is_ok(), &["all"]),
         _ => (true, &[]),

@@ -279,6 +279,7 @@ fn find_action<'a>(
     };
     let (key, arguments) = keys.remove(index);
     let (name, schema) = (key.name(), schema_of(key.name())?);
+    let schema = schema::map_form(name, arguments).unwrap_or(schema);
     let is_argument = |other: &str| schema::resolve(schema)["properties"].get(other).is_some();
     for (other, _) in &keys {
         if report.is_full() {

@@ -113,7 +113,7 @@ impl Scope {
         for (key, value) in arguments.entries() {
             let Some(schema) = resolve(schema)["properties"].get(key.name()) else { continue };
             match (key.name(), reference(schema)) {
-                (_, Some("Target")) => self.check_target(value, needs_broker, report),
+                (_, Some("Target" | "Endpoint")) => self.check_target(value, needs_broker, report),
                 (_, Some("Who")) if value.name() == "-1" => {}
                 ("controller", _) => self.check_controller(value, report),
                 (_, Some("Who")) => self.check_brokers(value, report),
@@ -123,7 +123,7 @@ impl Scope {
                 }
                 ("to", _) if action == "move-leader" => self.check_brokers(value, report),
                 ("config", _) => check_config(value, ConfigKind::Topic, report),
-                ("timeout_ms" | "max_wait_ms", _) => self.add_time(value, report),
+                ("timeout_ms" | "max_wait_ms" | "duration_ms", _) => self.add_time(value, report),
                 ("fault", _) if value.number().is_none() => self.check_fault(value, report),
                 ("name", _) if action == "release" => self.check_fault(value, report),
                 ("name", _) => self.faults.extend(value.text().map(String::from)),

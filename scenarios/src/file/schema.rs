@@ -6,10 +6,12 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use testkit::HistoricalBug;
+use testkit::model::action::ActionSpec;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::variants::MAX_VARIANTS;
+use super::yaml::Node;
 use super::{CommandStep, EventStep, LessonStep, MAX_STEPS, MAX_TERMS, VERSION, Variant};
 
 /// The top-level keys that describe a scenario.
@@ -59,8 +61,16 @@ pub(super) fn resolve(schema: &Value) -> &Value {
 pub(super) fn steps() -> impl Iterator<Item = (&'static str, &'static Value)> {
     list(&SCHEMA["$defs"]["Step"]["oneOf"]).iter().filter_map(|form| {
         let name = form["required"][0].as_str()?;
-        Some((name, &form["properties"][name]))
+        let arguments = &form["properties"][name];
+        Some((name, arguments["oneOf"].get(0).unwrap_or(arguments)))
     })
+}
+
+/// Returns the schema of `arguments` if they name a step's only argument, as in `kill: {node: 1}`.
+pub(super) fn map_form(name: &str, arguments: &Node) -> Option<&'static Value> {
+    arguments.entries().first()?;
+    let forms = list(&SCHEMA["$defs"]["Step"]["oneOf"]);
+    forms.iter().find_map(|form| form["properties"][name]["oneOf"].get(1))
 }
 
 /// Whether a step can be written as just its name.
@@ -171,6 +181,11 @@ fn step() -> Value {
             if is_unit {
                 bare.push(name.clone());
                 arguments = json!({ "type": ["object", "null"], "additionalProperties": false });
+            }
+            if let Some(spec) = ActionSpec::find(key).filter(|spec| spec.is_scalar) {
+                remove(&mut arguments, "description");
+                arguments = json!({ "oneOf": [arguments, spec.schema] });
+                simplify(&mut arguments);
             }
             arguments["description"] = variant["description"].as_str().unwrap_or_default().into();
             forms.push(json!({

@@ -28,7 +28,8 @@ fn rewrite(node: &Node, schema: &Value, name: &str) -> Node {
         Kind::Map(entries) if is_step || !schema["type"].is_null() => {
             let entry = |(key, value): &(Node, Node)| {
                 let step = schema::steps().find(|(step, _)| is_step && *step == key.name());
-                let known = step.map(|it| it.1).or_else(|| schema["properties"].get(key.name()));
+                let step = step.map(|it| schema::map_form(it.0, value).unwrap_or(it.1));
+                let known = step.or_else(|| schema["properties"].get(key.name()));
                 let is_empty =
                     matches!(value.kind, Kind::Null) && MAY_BE_EMPTY.contains(&key.name());
                 let value = match (known, &schema["additionalProperties"]) {

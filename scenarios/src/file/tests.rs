@@ -294,6 +294,25 @@ fn fault_model_follows_the_file() {
 }
 
 #[test]
+fn steps_accept_the_spellings_of_the_http_api() {
+    for (one, other) in [
+        ("- kill: {node: 1}", "- kill: 1"),
+        ("- sleep: {duration_ms: 1.5s}", "- sleep: 1500"),
+        ("- cut: {from: 1, to: any}", "- cut: {from: 1}"),
+        ("- drop: {message: Fetch, from: any}", "- drop: {message: Fetch}"),
+    ] {
+        assert_eq!(actions(with_steps(one)), actions(with_steps(other)));
+    }
+    actions(with_steps("- produce: {topic: orders, values: [a], error: NotLeaderOrFollower}"));
+    assert_mistakes(&[
+        (with_steps("- kill: {node: 4}"), "6:16", "there is no node 4"),
+        (with_steps("- kill: {nod: 1}"), "6:10", "did you mean `node`?"),
+        (with_steps("- cut: {to: 4}"), "6:13", "there is no node 4"),
+        (with_steps("- cut: {to: ayn}"), "6:13", "any"),
+    ]);
+}
+
+#[test]
 fn schema_has_every_action() {
     for name in Action::NAMES {
         assert!(schema::steps().any(|(step, _)| step == *name), "{name}");

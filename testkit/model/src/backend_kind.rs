@@ -52,43 +52,15 @@ impl BackendKind {
     /// # Errors
     /// [`ErrorKind::Unsupported`], with the field if only one argument is unsupported.
     pub fn check(self, action: &Action) -> Result<(), Error> {
-        let field = match (self, action) {
-            (Self::Simulated, Action::Slow(slow)) if slow.bytes_per_second.is_some() => {
-                Some("bytes_per_second")
-            }
-            (Self::Kafka, Action::Wait(condition) | Action::Expect(condition))
-                if condition.fault.is_some() =>
-            {
-                Some("fault")
-            }
-            (Self::Kafka, _) if needs_fault_injection(action) => None,
-            _ => return Ok(()),
+        let is_set = |argument: &str| action.arguments().contains_key(argument);
+        let mut lacking = action.spec().unsupported.iter().filter(|(kind, _)| *kind == self);
+        let Some(&(_, field)) = lacking.find(|(_, field)| field.is_none_or(is_set)) else {
+            return Ok(());
         };
         let argument = field.map_or(String::new(), |field| format!(" with {field}"));
         let message = format!("the {self} backend does not support {}{argument}", action.name());
         Err(Error { field, ..Error::new(ErrorKind::Unsupported, message) })
     }
-}
-
-/// Whether an action needs more than process control and the Kafka protocol.
-fn needs_fault_injection(action: &Action) -> bool {
-    matches!(
-        action,
-        Action::PowerLoss(_)
-            | Action::Wipe(_)
-            | Action::FailDisk(_)
-            | Action::SlowDisk(_)
-            | Action::FullDisk(_)
-            | Action::RepairDisk(_)
-            | Action::Isolate(_)
-            | Action::Cut(_)
-            | Action::Slow(_)
-            | Action::Hold(_)
-            | Action::Drop(_)
-            | Action::ClientFault(_)
-            | Action::Release(_)
-            | Action::LoseRecords(_)
-    )
 }
 
 impl fmt::Display for BackendKind {

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 pub use self::rule::InvalidClientFault;
 pub use self::table::{ActiveClientFault, ClientFaultTable};
 use crate::Target;
+use crate::action::{Endpoint, arguments, endpoint};
 
 /// The effect of a client fault.
 #[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, ToSchema)]
@@ -91,55 +92,47 @@ pub enum When {
     After,
 }
 
-/// A fault for the client requests that match every filter that is set.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ClientFault {
-    /// A name by which later actions can refer to this fault.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The effect.
-    pub action: ClientFaultAction,
-    /// A Kafka API, such as `Produce`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub api: Option<String>,
-    /// A topic that the request names.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub topic: Option<String>,
-    /// A partition that the request names.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub partition: Option<i32>,
-    /// The client's `client.id`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_id: Option<String>,
-    /// A group that the request names.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub group: Option<String>,
-    /// The broker that receives the request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// The Kafka error to return, such as `NOT_ENOUGH_REPLICAS`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// For `error` and `delay`. The default is `before`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub when: Option<When>,
-    /// For `delay` and `throttle`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub delay_ms: Option<u64>,
-    /// Number of requests to affect. The default is all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub count: Option<u64>,
-    /// Number of matching requests to let through first.
-    #[serde(default)]
-    pub skip: u64,
-    /// The probability that a matching request is affected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub probability: Option<f64>,
-    /// Random seed for `probability`.
-    #[serde(default)]
-    pub seed: u64,
+arguments! {
+    /// A fault for the client requests that match every filter that is set.
+    pub struct ClientFault {
+        /// A name by which later actions can refer to this fault.
+        pub name: Option<String>,
+        /// `error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `throttle` or
+        /// `stale-metadata`.
+        pub action: ClientFaultAction,
+        /// A Kafka API, such as `Produce`.
+        pub api: Option<String>,
+        /// A topic that the request names, by name or id. It need not exist yet.
+        pub topic: Option<String>,
+        /// A partition that the request names.
+        pub partition: Option<i32>,
+        /// The client's `client.id`.
+        pub client_id: Option<String>,
+        /// A group that the request names. Fetch names none; match a consumer's fetches by
+        /// `client_id`.
+        pub group: Option<String>,
+        /// The broker that receives the request. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub node: Option<Target>,
+        /// The Kafka error to return, such as `NOT_ENOUGH_REPLICAS`.
+        pub error: Option<String>,
+        /// Whether an `error` or `delay` comes `before` (the default) or `after` the request is
+        /// applied.
+        pub when: Option<When>,
+        /// The time of a `delay` or `throttle`, from 1 to 60000. For longer, use `black-hole`.
+        pub delay_ms: Option<u64>,
+        /// Number of requests to affect. The default is all.
+        pub count: Option<u64>,
+        /// Number of matching requests to let through first.
+        #[serde(default)]
+        pub skip: u64,
+        /// The probability that each later match is affected: above 0 and at most 1.
+        pub probability: Option<f64>,
+        /// Random seed for `probability`. The same seed affects the same matches.
+        #[serde(default)]
+        pub seed: u64,
+    }
 }
 
 /// One line, such as `error NOT_ENOUGH_REPLICAS on Produce, topic orders, 3 times`.

@@ -70,25 +70,28 @@ pub enum Role {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Condition {
-    /// The topic that the partition fields refer to.
+    /// The topic. Every condition on a partition or replica needs it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
     /// Partition index. The default is 0.
     #[serde(default)]
     pub partition: i32,
-    /// The replica that `role`, the offsets and `values` refer to. The default is the leader.
+    /// The replica that `role`, `has_log`, `leader_epoch`, the offsets and `values` refer to. The
+    /// default is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Target>,
-    /// The leader according to the controller. A wait also requires it to be serving.
+    /// The leader according to the controller: a node id, `any` or `none`. A wait also requires it
+    /// to be serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<Who>,
-    /// The partition has a leader other than this node.
+    /// The partition has a leader other than this node. A wait also requires it to be serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_leader: Option<NodeId>,
     /// The leader epoch: the controller's, or that of `node` if it is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_epoch: Option<i32>,
-    /// The ISR according to the controller, in any order.
+    /// The ISR according to the controller, in any order. A wait does not count a member that has
+    /// crashed until it has rejoined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isr: Option<Vec<NodeId>>,
     /// The eligible leader replicas, in any order.
@@ -100,7 +103,7 @@ pub struct Condition {
     /// Whether the replica's broker has a log of the partition on its disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_log: Option<bool>,
-    /// The replica's own role.
+    /// The replica's own role: `leader`, `follower` or `offline`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
     /// The replica's log start offset.
@@ -115,16 +118,20 @@ pub struct Condition {
     /// The replica's last stable offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_stable_offset: Option<i64>,
-    /// The whole log of `node`, or else the values that a consumer can read.
+    /// The whole log of `node`, in order. Without `node`, the leader's values below its high
+    /// watermark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values: Option<Vec<Text>>,
-    /// The acknowledged values of `produce` actions that the leader no longer has.
+    /// The values, in any order, that a `produce` action had acknowledged and that the leader no
+    /// longer has at their offset. Records below the log start were deleted, not lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<Vec<Text>>,
-    /// The values that the leader has more than once, and more often than they were acknowledged.
+    /// The values, in any order, that are in the leader's log more than once and more often than
+    /// `produce` actions had them acknowledged or sent them with `acks=0`. A value that was written
+    /// twice but acknowledged once thus counts, and so does one that another client wrote twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicated: Option<Vec<Text>>,
-    /// The active controller.
+    /// The active controller: a node id, `any` or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<Who>,
     /// The unfenced brokers, in any order.
@@ -143,7 +150,7 @@ pub struct Condition {
     /// places a step at an exact moment of a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_us: Option<u64>,
-    /// The longest time to wait.
+    /// The longest time to wait. The default of `wait` is 60 seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }

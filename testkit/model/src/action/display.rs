@@ -18,19 +18,13 @@ use crate::text::{list, quote};
 /// ```
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.name();
-        let value = serde_json::to_value(self).map_err(|_| fmt::Error)?;
-        match (self, &value[name]) {
-            (Self::Sleep(ms), _) => write!(f, "{name} {ms} ms"),
-            (_, Value::Null) => f.write_str(name),
-            (_, arguments) => write!(f, "{}", format!("{name} {}", describe(arguments)).trim_end()),
-        }
+        write!(f, "{}", format!("{} {}", self.name(), describe(self)).trim_end())
     }
 }
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&describe(&serde_json::to_value(self).map_err(|_| fmt::Error)?))
+        f.write_str(&describe(&Action::Wait(self.clone())))
     }
 }
 
@@ -40,22 +34,16 @@ impl fmt::Display for Text {
     }
 }
 
-fn describe(arguments: &Value) -> String {
-    let Value::Object(fields) = arguments else { return format_value(arguments) };
-    let topic = arguments["topic"].as_str().map(quote);
-    let mut parts = Vec::new();
-    for (key, value) in fields {
-        let is_default = match key.as_str() {
-            "topic" | "timeout_ms" => true,
-            "partition" | "skip" | "seed" | "dir" | "latency_ms" => *value == 0,
-            "lost" => *value == false,
-            "config" => value.as_object().is_some_and(|config| config.is_empty()),
-            _ => false,
-        };
-        if !is_default {
-            parts.push(format!("{key} {}", format_value(value)));
-        }
-    }
+fn describe(action: &Action) -> String {
+    let mut arguments = action.arguments();
+    arguments.shift_remove("timeout_ms");
+    let topic = arguments.shift_remove("topic").as_ref().map(format_value);
+    let part = |(key, value): (&String, &Value)| match action.spec().is_scalar {
+        true if key.ends_with("_ms") => format!("{value} ms"),
+        true => format_value(value),
+        false => format!("{key} {}", format_value(value)),
+    };
+    let parts: Vec<String> = arguments.iter().map(part).collect();
     match topic {
         Some(topic) if parts.is_empty() => topic,
         Some(topic) => format!("{topic}: {}", parts.join(", ")),

@@ -1,9 +1,14 @@
 //! The arguments of network and disk faults.
 
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use std::str::FromStr;
 
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::openapi::{ObjectBuilder, OneOfBuilder, RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
+
+use super::arguments;
 use crate::Target;
+use crate::target::NumberOrText;
 
 /// A kind of traffic between nodes.
 #[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
@@ -16,112 +21,133 @@ pub enum Plane {
     Control,
 }
 
-/// Fails a log directory.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct FailDisk {
-    /// The node.
-    pub node: Target,
-    /// The directory's index in `log.dirs`. The default is 0.
-    #[serde(default)]
-    pub dir: usize,
+/// The serialized form of a filter on nodes: a [`Target`], or `any`.
+pub(crate) struct Endpoint(Option<Target>);
+
+impl FromStr for Endpoint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let target = (text != "any").then(|| text.parse()).transpose();
+        target.map(Self).map_err(|error| format!("{error}, or any"))
+    }
 }
 
-/// Delays a node's disk operations.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct SlowDisk {
-    /// The node.
-    pub node: Target,
-    /// The delay of each sync.
-    pub latency_ms: u64,
+impl<'de> Deserialize<'de> for Endpoint {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(NumberOrText::new("a node id, a role or any"))
+    }
 }
 
-/// Partitions the network between nodes.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Cut {
-    /// A name by which later actions can refer to this fault.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The sending node. The default is any node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub from: Option<Target>,
-    /// The receiving node. The default is any node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to: Option<Target>,
-    /// The kind of traffic. The default is both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub plane: Option<Plane>,
-    /// Whether the opposite direction is blocked too. The default is true.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub both_ways: Option<bool>,
+impl PartialSchema for Endpoint {
+    fn schema() -> RefOr<Schema> {
+        OneOfBuilder::new()
+            .item(Target::schema())
+            .item(ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["any"])))
+            .description(Some("a node id, a role such as leader:TOPIC, or any"))
+            .into()
+    }
 }
 
-/// Adds latency or limits bandwidth between nodes.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Slow {
-    /// A name by which later actions can refer to this fault.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The sending node. The default is any node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub from: Option<Target>,
-    /// The receiving node. The default is any node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to: Option<Target>,
-    /// The kind of traffic. The default is both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub plane: Option<Plane>,
-    /// Whether the opposite direction is slow too.
-    #[serde(default)]
-    pub both_ways: bool,
-    /// The added latency.
-    #[serde(default)]
-    pub latency_ms: u64,
-    /// The bandwidth of each connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bytes_per_second: Option<u64>,
+impl ToSchema for Endpoint {}
+
+pub(crate) fn endpoint<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Target>, D::Error> {
+    Ok(Option::<Endpoint>::deserialize(input)?.and_then(|endpoint| endpoint.0))
 }
 
-/// Holds or drops messages of one type between nodes.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Intercept {
-    /// A name by which later actions can refer to this fault.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// A Kafka API such as `Fetch`, `response:` and an API, `metadata-stream` or `raft`.
-    pub message: String,
-    /// The sending node. The default is any node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub from: Option<Target>,
-    /// The receiving node. The default is any node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to: Option<Target>,
-    /// The kind of traffic. The default is both.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub plane: Option<Plane>,
-}
+arguments! {
+    /// Fails a log directory.
+    pub struct FailDisk {
+        /// A node id or role.
+        pub node: Target,
+        /// The directory's index in `log.dirs`. The default is 0.
+        #[serde(default)]
+        pub dir: usize,
+    }
 
-/// Removes one fault, identified by either `id` or `name`.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Release {
-    /// The id that was returned when the fault was injected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub id: Option<u64>,
-    /// The name that the fault was given.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// Whether held messages are discarded instead of delivered.
-    #[serde(default)]
-    pub lost: bool,
+    /// Delays a node's disk operations.
+    pub struct SlowDisk {
+        /// A node id or role.
+        pub node: Target,
+        /// The delay of each sync, from 1 to 60000.
+        pub latency_ms: u64,
+    }
+
+    /// Partitions the network between nodes.
+    #[derive(Default)]
+    pub struct Cut {
+        /// A name by which later actions can refer to this fault.
+        pub name: Option<String>,
+        /// The sending node. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub from: Option<Target>,
+        /// The receiving node. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub to: Option<Target>,
+        /// `data` (between brokers) or `control` (to and between controllers). The default is both.
+        pub plane: Option<Plane>,
+        /// Whether the opposite direction is blocked too. The default is true.
+        pub both_ways: Option<bool>,
+    }
+
+    /// Adds latency or limits bandwidth between nodes.
+    #[derive(Default)]
+    pub struct Slow {
+        /// A name by which later actions can refer to this fault.
+        pub name: Option<String>,
+        /// The sending node. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub from: Option<Target>,
+        /// The receiving node. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub to: Option<Target>,
+        /// `data` (between brokers) or `control` (to and between controllers). The default is both.
+        pub plane: Option<Plane>,
+        /// Whether the opposite direction is slow too. The default is false.
+        #[serde(default)]
+        pub both_ways: bool,
+        /// The added latency, up to 60000.
+        #[serde(default)]
+        pub latency_ms: u64,
+        /// The bandwidth of each connection.
+        pub bytes_per_second: Option<u64>,
+    }
+
+    /// Holds or drops messages of one type between nodes.
+    #[derive(Default)]
+    pub struct Intercept {
+        /// A name by which later actions can refer to this fault.
+        pub name: Option<String>,
+        /// The requests of a Kafka API (`Fetch`), its responses (`response:Fetch`), committed
+        /// metadata from a controller (`metadata-stream`), or `raft` between controllers. A
+        /// response is sent by the node that handled the request. `heartbeat` means
+        /// `BrokerHeartbeat`. An API that only clients use is rejected; use `client-fault`.
+        pub message: String,
+        /// The sending node. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub from: Option<Target>,
+        /// The receiving node. The default is `any`.
+        #[serde(default, deserialize_with = "endpoint")]
+        #[schema(value_type = Option<Endpoint>)]
+        pub to: Option<Target>,
+        /// `data` (between brokers) or `control` (to and between controllers). The default is both.
+        pub plane: Option<Plane>,
+    }
+
+    /// Removes one fault, identified by either `id` or `name`.
+    #[derive(Default)]
+    pub struct Release {
+        /// The id that was returned when the fault was injected.
+        pub id: Option<u64>,
+        /// The name that the fault was given, or its id as text.
+        pub name: Option<String>,
+        /// Whether held messages are discarded instead of delivered.
+        #[serde(default)]
+        pub lost: bool,
+    }
 }

@@ -6,8 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::validate::{partition, target};
-use super::{Text, error_code};
+use super::{Text, arguments};
 use crate::error::{Error, Result};
 use crate::target::{NumberOrText, number_or_text_schema};
 use crate::{NodeId, Target};
@@ -70,179 +69,135 @@ impl utoipa::PartialSchema for OffsetSpec {
 
 impl ToSchema for OffsetSpec {}
 
-/// Fetches as a consumer, up to the broker's high watermark.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Consume {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The broker to send to. The default is the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// The first offset. The default is the log start offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub offset: Option<i64>,
-    /// The current leader epoch that the client knows, for the broker to validate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader_epoch: Option<i32>,
-    /// The epoch of the last record that the consumer has read, to detect truncation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_epoch: Option<i32>,
-    /// The consumer's `client.rack`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rack: Option<String>,
-    /// The Fetch version, from 4 to 12. The default is 12.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<i16>,
-    /// The Kafka error that is expected. By default, the request must succeed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// The expected values.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub values: Option<Vec<Text>>,
-    /// The expected high watermark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub high_watermark: Option<i64>,
-    /// The expected log start offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_start: Option<i64>,
-    /// The expected diverging epoch. By default, the response must have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub diverging: Option<EpochOffset>,
-    /// The expected preferred read replica. By default, the response must have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub redirect: Option<NodeId>,
-}
+arguments! {
+    /// Fetches as a consumer, up to the broker's high watermark.
+    #[derive(Default)]
+    pub struct Consume {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The broker to send to. The default is the leader.
+        pub node: Option<Target>,
+        /// The first offset. The default is the log start offset.
+        pub offset: Option<i64>,
+        /// The current leader epoch that the client knows, for the broker to validate.
+        pub leader_epoch: Option<i32>,
+        /// The epoch of the last record that the consumer has read, to detect truncation.
+        pub last_epoch: Option<i32>,
+        /// The consumer's `client.rack`.
+        pub rack: Option<String>,
+        /// The Fetch version, from 4 to 12. The default is 12.
+        pub version: Option<i16>,
+        /// The Kafka error that is expected. By default, the request must succeed.
+        pub error: Option<String>,
+        /// The expected values.
+        pub values: Option<Vec<Text>>,
+        /// The expected high watermark.
+        pub high_watermark: Option<i64>,
+        /// The expected log start offset.
+        pub log_start: Option<i64>,
+        /// The expected diverging `epoch` and its `end_offset`. By default, the response must have
+        /// none.
+        pub diverging: Option<EpochOffset>,
+        /// The expected preferred read replica. By default, the response must have none.
+        pub redirect: Option<NodeId>,
+    }
 
-/// Looks up an offset.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ListOffsets {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The position to look up.
-    pub at: OffsetSpec,
-    /// The broker to send to. The default is the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// The current leader epoch that the client knows, for the broker to validate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader_epoch: Option<i32>,
-    /// The ListOffsets version, from 1 to 7. The default is 7.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<i16>,
-    /// The Kafka error that is expected. By default, the request must succeed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// The expected offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub offset: Option<i64>,
-}
+    /// Looks up an offset.
+    #[derive(Default)]
+    pub struct ListOffsets {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// `earliest`, `latest` or a Unix time in milliseconds.
+        pub at: OffsetSpec,
+        /// The broker to send to. The default is the leader.
+        pub node: Option<Target>,
+        /// The current leader epoch that the client knows, for the broker to validate.
+        pub leader_epoch: Option<i32>,
+        /// The ListOffsets version, from 1 to 7. The default is 7.
+        pub version: Option<i16>,
+        /// The Kafka error that is expected. By default, the request must succeed.
+        pub error: Option<String>,
+        /// The expected offset.
+        pub offset: Option<i64>,
+    }
 
-/// Looks up where a leader epoch ends, with OffsetForLeaderEpoch.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct EpochEnd {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The epoch to look up.
-    pub epoch: i32,
-    /// The broker to send to. The default is the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// The current leader epoch that the client knows, for the broker to validate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader_epoch: Option<i32>,
-    /// The Kafka error that is expected. By default, the request must succeed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// The expected epoch and end offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub found: Option<EpochOffset>,
-}
+    /// Looks up where a leader epoch ends, with OffsetForLeaderEpoch.
+    #[derive(Default)]
+    pub struct EpochEnd {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The epoch to look up.
+        pub epoch: i32,
+        /// The broker to send to. The default is the leader.
+        pub node: Option<Target>,
+        /// The current leader epoch that the client knows, for the broker to validate.
+        pub leader_epoch: Option<i32>,
+        /// The Kafka error that is expected. By default, the request must succeed.
+        pub error: Option<String>,
+        /// The expected `epoch` and `end_offset`. Both are -1 for an unknown epoch.
+        pub found: Option<EpochOffset>,
+    }
 
-/// Requests a leader election.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Elect {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// Whether a replica outside the ISR may be elected, instead of the preferred replica.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unclean: bool,
-    /// The Kafka error that is expected. By default, the request must succeed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-}
+    /// Requests a leader election.
+    #[derive(Default)]
+    pub struct Elect {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// Whether a replica outside the ISR may be elected, instead of the preferred replica.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub unclean: bool,
+        /// The Kafka error that is expected. By default, the request must succeed.
+        pub error: Option<String>,
+    }
 
-/// Starts to move a partition to other brokers.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Reassign {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The new replicas, preferred leader first.
-    pub replicas: Vec<NodeId>,
-}
+    /// Starts to move a partition to other brokers.
+    #[derive(Default)]
+    pub struct Reassign {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The new replicas, preferred leader first.
+        pub replicas: Vec<NodeId>,
+    }
 
-/// Advances a partition's log start offset.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct DeleteRecords {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The first offset to keep. The default is the high watermark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub before: Option<i64>,
-    /// The broker to send to. The default is the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// The Kafka error that is expected. By default, the request must succeed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// The expected log start offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_start: Option<i64>,
-}
+    /// Advances a partition's log start offset.
+    #[derive(Default)]
+    pub struct DeleteRecords {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The first offset to keep. The default is the high watermark.
+        pub before: Option<i64>,
+        /// The broker to send to. The default is the leader.
+        pub node: Option<Target>,
+        /// The Kafka error that is expected. By default, the request must succeed.
+        pub error: Option<String>,
+        /// The expected log start offset.
+        pub log_start: Option<i64>,
+    }
 
-/// Deletes a topic.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct DeleteTopic {
-    /// Topic name.
-    pub topic: String,
-}
-
-/// Checks the arguments that all requests share.
-fn common(topic: &str, index: i32, node: Option<&Target>, error: &Option<String>) -> Result<()> {
-    partition(topic, index)?;
-    target("node", node)?;
-    error.as_deref().map(error_code).transpose().map(drop)
+    /// Deletes a topic.
+    #[derive(Default)]
+    pub struct DeleteTopic {
+        /// Topic name.
+        pub topic: String,
+    }
 }
 
 fn version(version: Option<i16>, supported: &RangeInclusive<i16>) -> Result<()> {
@@ -264,7 +219,6 @@ pub(super) fn error_alone(error: &Option<String>, expects_result: bool) -> Resul
 
 impl Consume {
     pub(super) fn validate(&self) -> Result<()> {
-        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
         version(self.version, &FETCH_VERSIONS)?;
         let expects_offset = self.high_watermark.or(self.log_start).is_some();
         let expects_hint = self.diverging.is_some() || self.redirect.is_some();
@@ -274,7 +228,6 @@ impl Consume {
 
 impl ListOffsets {
     pub(super) fn validate(&self) -> Result<()> {
-        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
         version(self.version, &LIST_OFFSETS_VERSIONS)?;
         error_alone(&self.error, self.offset.is_some())
     }
@@ -282,14 +235,7 @@ impl ListOffsets {
 
 impl EpochEnd {
     pub(super) fn validate(&self) -> Result<()> {
-        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
         error_alone(&self.error, self.found.is_some())
-    }
-}
-
-impl Elect {
-    pub(super) fn validate(&self) -> Result<()> {
-        common(&self.topic, self.partition, None, &self.error)
     }
 }
 
@@ -299,13 +245,12 @@ impl Reassign {
         if distinct.is_empty() || distinct.len() < self.replicas.len() {
             return Err(Error::invalid("replicas", "`replicas` must list brokers, each once"));
         }
-        partition(&self.topic, self.partition)
+        Ok(())
     }
 }
 
 impl DeleteRecords {
     pub(super) fn validate(&self) -> Result<()> {
-        common(&self.topic, self.partition, self.node.as_ref(), &self.error)?;
         error_alone(&self.error, self.log_start.is_some())
     }
 }

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::arguments;
 use crate::target::{NumberOrText, number_or_text_schema};
 use crate::{NodeId, Target};
 
@@ -76,113 +77,95 @@ impl utoipa::PartialSchema for Acks {
 
 impl ToSchema for Acks {}
 
-/// Creates a topic.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct CreateTopic {
-    /// Topic name.
-    pub topic: String,
-    /// The replicas of each partition, preferred leader first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replicas: Option<Vec<Vec<NodeId>>>,
-    /// Number of partitions, if `replicas` is omitted. The default is 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub partitions: Option<i32>,
-    /// Replicas per partition, if `replicas` is omitted. The default is up to 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replication_factor: Option<i16>,
-    /// Topic configuration.
-    #[serde(default)]
-    pub config: BTreeMap<String, Text>,
-}
+arguments! {
+    /// Creates a topic.
+    #[derive(Default)]
+    pub struct CreateTopic {
+        /// Topic name.
+        pub topic: String,
+        /// One list of brokers per partition, preferred leader first.
+        pub replicas: Option<Vec<Vec<NodeId>>>,
+        /// Number of partitions, up to 10,000, if `replicas` is omitted. The default is 1.
+        pub partitions: Option<i32>,
+        /// Replicas per partition, if `replicas` is omitted. The default is up to 3.
+        pub replication_factor: Option<i16>,
+        /// Topic configuration.
+        #[serde(default)]
+        pub config: BTreeMap<String, Text>,
+    }
 
-/// Changes a topic's configuration.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct SetConfig {
-    /// Topic name.
-    pub topic: String,
-    /// Topic configuration.
-    pub config: BTreeMap<String, Text>,
-}
+    /// Changes a topic's configuration.
+    #[derive(Default)]
+    pub struct SetConfig {
+        /// Topic name.
+        pub topic: String,
+        /// Topic configuration.
+        pub config: BTreeMap<String, Text>,
+    }
 
-/// Produces one batch.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Produce {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// One value per record.
-    pub values: Vec<Text>,
-    /// The default is `all`.
-    #[serde(default)]
-    pub acks: Acks,
-    /// The broker to send to. The default is the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// A `transactional.id`. The batch joins that producer's open transaction, or starts one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub transaction: Option<String>,
-    /// The Kafka error that is expected instead of an acknowledgement.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-    /// The offset that the first record is expected to get.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub offset: Option<i64>,
-    /// Whether to continue without the response. `await-produce` reads and checks it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub pending: bool,
-    /// The request's timeout. The default is 10 seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeout_ms: Option<u64>,
-}
+    /// Produces one batch.
+    #[derive(Default)]
+    pub struct Produce {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// One value per record: up to 100,000 values and 8 MiB, or 1 MiB over HTTP and on the
+        /// command line.
+        pub values: Vec<Text>,
+        /// `0`, `1` or `all`. The default is `all`.
+        #[serde(default)]
+        pub acks: Acks,
+        /// The broker to send to. The default is the leader.
+        pub node: Option<Target>,
+        /// A `transactional.id`. The batch joins that producer's open transaction, or starts one.
+        pub transaction: Option<String>,
+        /// The Kafka error that is expected instead of an acknowledgement.
+        pub error: Option<String>,
+        /// The offset that the first record is expected to get.
+        pub offset: Option<i64>,
+        /// Whether to continue without the response. `await-produce` reads and checks it. Up to 500
+        /// can be pending.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub pending: bool,
+        /// The request's timeout. The default is 10 seconds.
+        pub timeout_ms: Option<u64>,
+    }
 
-/// Reads one replica's log.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ReadReplica {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The replica's broker. The default is the leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-}
+    /// Reads one replica's log.
+    #[derive(Default)]
+    pub struct ReadReplica {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The replica's broker. The default is the leader.
+        pub node: Option<Target>,
+    }
 
-/// Moves a partition's leadership.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct MoveLeader {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The new leader. The default is the next in-sync replica.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to: Option<NodeId>,
-}
+    /// Moves a partition's leadership.
+    #[derive(Default)]
+    pub struct MoveLeader {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The new leader. The default is the next in-sync replica.
+        pub to: Option<NodeId>,
+    }
 
-/// Makes a partition lose its last records.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct LoseRecords {
-    /// Topic name.
-    pub topic: String,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// Number of records to lose.
-    pub count: u64,
+    /// Makes a partition lose its last records.
+    #[derive(Default)]
+    pub struct LoseRecords {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// Number of records to lose, up to 100,000.
+        pub count: u64,
+    }
 }

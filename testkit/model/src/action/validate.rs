@@ -1,12 +1,15 @@
 //! Finds the mistakes in an action that need no cluster to detect.
 
 use protocol::ErrorCode;
+use serde_json::Value;
 
-use super::clients::client_name;
-use super::{Acks, Action, CreateTopic, Intercept, Plane, Produce, Slow};
+use super::{
+    Acks, Action, Argument, CreateTopic, Cut, Intercept, LoseRecords, Plane, Produce, Release,
+    SetConfig, Shape, Slow, SlowDisk,
+};
 use crate::error::{Error, ErrorKind, Result};
-use crate::text::{quote, suggestion};
-use crate::{Condition, MessageType, Target};
+use crate::text::quote;
+use crate::{ClientFault, Condition, MessageType, Target, did_you_mean};
 
 /// The longest sleep or timeout.
 pub const MAX_WAIT_MS: u64 = 600_000;
@@ -41,75 +44,42 @@ impl Action {
     /// # Errors
     /// [`ErrorKind::Invalid`], with the field at fault where there is one.
     pub fn validate(&self) -> Result<()> {
-        match self {
-            Self::Kill(node)
-            | Self::Stop(node)
-            | Self::Start(node)
-            | Self::Freeze(node)
-            | Self::Thaw(node)
-            | Self::PowerLoss(node)
-            | Self::Wipe(node)
-            | Self::FullDisk(node)
-            | Self::RepairDisk(node)
-            | Self::Isolate(node) => target("node", Some(node)),
-            Self::FailDisk(fail) => target("node", Some(&fail.node)),
-            Self::SlowDisk(slow) => {
-                within("latency_ms", slow.latency_ms, 1, MAX_LATENCY_MS)?;
-                target("node", Some(&slow.node))
-            }
-            Self::Cut(cut) => link(&cut.name, &cut.from, &cut.to),
-            Self::Slow(slow) => slow.validate(),
-            Self::Hold(intercept) => intercept.message_type(false).map(drop),
-            Self::Drop(intercept) => intercept.message_type(true).map(drop),
-            Self::ClientFault(fault) => {
-                fault.check().map_err(|error| Error::invalid(error.field, error.message))?;
-                fault_name(&fault.name)?;
-                target("node", fault.node.as_ref())
-            }
-            Self::Release(release) => {
-                let has_one = release.id.is_some() != release.name.is_some();
-                require!(has_one, "name", "release requires either `id` or `name`");
-                Ok(())
-            }
-            Self::MoveLeader(change) => partition(&change.topic, change.partition),
-            Self::LoseRecords(lose) => {
-                within("count", lose.count, 1, MAX_VALUES as u64)?;
-                partition(&lose.topic, lose.partition)
-            }
-            Self::CreateTopic(create) => create.validate(),
-            Self::SetConfig(set) => {
-                require!(
-                    !set.config.is_empty(),
-                    "config",
-                    "`config` is empty; set at least one key"
-                );
-                partition(&set.topic, 0)
-            }
-            Self::Produce(produce) => produce.validate(),
-            Self::Commit(end) | Self::Abort(end) => client_name("transaction", &end.transaction),
-            Self::Poll(poll) => poll.validate(),
-            Self::Consume(request) => request.validate(),
-            Self::ListOffsets(request) => request.validate(),
-            Self::EpochEnd(request) => request.validate(),
-            Self::Elect(request) => request.validate(),
-            Self::Reassign(request) => request.validate(),
-            Self::DeleteRecords(request) => request.validate(),
-            Self::DeleteTopic(delete) => partition(&delete.topic, 0),
-            Self::ReadReplica(read) => {
-                partition(&read.topic, read.partition)?;
-                target("node", read.node.as_ref())
-            }
-            Self::Wait(condition) | Self::Expect(condition) => condition.validate(),
-            Self::Sleep(ms) => {
-                within("sleep", *ms, 0, MAX_WAIT_MS).map_err(|error| Error { field: None, ..error })
-            }
-            Self::AwaitProduce
-            | Self::AwaitPoll
-            | Self::Heal
-            | Self::RollingRestart
-            | Self::Reset => Ok(()),
-        }
+        self.validate_row()?;
+        let spec = self.spec();
+        let arguments = self.arguments();
+        spec.arguments.iter().try_for_each(|argument| match arguments.get(&argument.name) {
+            Some(value) => shared_argument(argument, value),
+            None => Ok(()),
+        })
     }
+}
+
+/// Validates the arguments that mean the same in every action.
+fn shared_argument(argument: &'static Argument, value: &Value) -> Result<()> {
+    let (field, text) = (argument.name.as_str(), value.as_str().unwrap_or_default());
+    match field {
+        "topic" => topic(text),
+        "partition" => partition(value.as_i64().unwrap_or(0)),
+        "error" => error_code(text).map(drop),
+        "timeout_ms" | "max_wait_ms" => within(field, value.as_u64().unwrap_or(0), 0, MAX_WAIT_MS),
+        "transaction" | "consumer" => {
+            let length = text.len();
+            let is_valid = (1..=MAX_NAME_BYTES).contains(&length);
+            require!(is_valid, field, "`{field}` has {length} bytes; use 1 to {MAX_NAME_BYTES}");
+            Ok(())
+        }
+        _ if argument.shape == Shape::Node => target(field, text.parse().ok().as_ref()),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn sleep(ms: &u64) -> Result<()> {
+    within("sleep", *ms, 0, MAX_WAIT_MS).map_err(|error| Error { field: None, ..error })
+}
+
+pub(super) fn client_fault(fault: &ClientFault) -> Result<()> {
+    fault.check().map_err(|error| Error::invalid(error.field, error.message))?;
+    fault_name(&fault.name)
 }
 
 pub(super) fn within(field: &'static str, value: u64, min: u64, max: u64) -> Result<()> {
@@ -117,8 +87,8 @@ pub(super) fn within(field: &'static str, value: u64, min: u64, max: u64) -> Res
     Ok(())
 }
 
-/// Checks a topic name and partition index. A valid name is also safe to use in a path.
-pub(crate) fn partition(topic: &str, partition: i32) -> Result<()> {
+/// A valid name is also safe to use in a path.
+fn topic(topic: &str) -> Result<()> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     require!(
         topic.len() <= MAX_NAME_BYTES
@@ -128,14 +98,18 @@ pub(crate) fn partition(topic: &str, partition: i32) -> Result<()> {
         "invalid topic name {}; use 1 to {MAX_NAME_BYTES} ASCII letters, digits, '.', '_' and '-'",
         quote(topic)
     );
+    Ok(())
+}
+
+fn partition(partition: i64) -> Result<()> {
     require!(partition >= 0, "partition", "partition is {partition}; expected 0 or more");
     Ok(())
 }
 
 pub(crate) fn target(field: &'static str, target: Option<&Target>) -> Result<()> {
     match target {
-        Some(Target::Leader { topic, partition: index }) => {
-            partition(topic, *index).map_err(|error| error.at(field))
+        Some(Target::Leader { topic: name, partition: index }) => {
+            topic(name).and(partition((*index).into())).map_err(|error| error.at(field))
         }
         _ => Ok(()),
     }
@@ -158,21 +132,69 @@ fn link(name: &Option<String>, from: &Option<Target>, to: &Option<Target>) -> Re
         let message = format!("{node} to {node} is not a link; specify two different nodes");
         return Err(Error::invalid("to", message));
     }
-    fault_name(name).and(target("from", from.as_ref())).and(target("to", to.as_ref()))
+    fault_name(name)
 }
 
-/// Parses a Kafka error name, ignoring case.
+/// Whether two of Kafka's names are equal, ignoring case and underscores.
+pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(one).eq(letters(other))
+}
+
+/// Parses a Kafka error name.
 pub(crate) fn error_code(name: &str) -> Result<ErrorCode> {
-    let mut errors = ErrorCode::ALL.into_iter().filter(|error| !error.is_none());
-    let names = errors.clone().map(ErrorCode::kafka_name);
-    errors.find(|error| error.kafka_name().eq_ignore_ascii_case(name)).ok_or_else(|| {
-        let message = format!("unknown Kafka error {}{}", quote(name), suggestion(name, names));
-        Error::invalid("error", message)
+    let found = ErrorCode::ALL.into_iter().find(|error| is_same_name(error.kafka_name(), name));
+    let is_success = found == Some(ErrorCode::None);
+    require!(!is_success, "error", "NONE means success; name an error such as REQUEST_TIMED_OUT");
+    found.ok_or_else(|| {
+        let errors = ErrorCode::ALL.into_iter().filter(|error| !error.is_none());
+        let similar = did_you_mean(name, errors.map(ErrorCode::kafka_name));
+        let hint = match (name.parse().ok().and_then(ErrorCode::known), similar) {
+            (Some(error), _) => format!("use the name of that code, {error}"),
+            (None, Some(similar)) => format!("did you mean {similar}?"),
+            (None, None) => "expected a name such as NOT_ENOUGH_REPLICAS".to_owned(),
+        };
+        Error::invalid("error", format!("unknown Kafka error {}; {hint}", quote(name)))
     })
 }
 
+impl SlowDisk {
+    pub(super) fn validate(&self) -> Result<()> {
+        within("latency_ms", self.latency_ms, 1, MAX_LATENCY_MS)
+    }
+}
+
+impl Cut {
+    pub(super) fn validate(&self) -> Result<()> {
+        link(&self.name, &self.from, &self.to)
+    }
+}
+
+impl Release {
+    pub(super) fn validate(&self) -> Result<()> {
+        let has_one = self.id.is_some() != self.name.is_some();
+        require!(has_one, "name", "release requires either `id` or `name`");
+        Ok(())
+    }
+}
+
+impl LoseRecords {
+    pub(super) fn validate(&self) -> Result<()> {
+        within("count", self.count, 1, MAX_VALUES as u64)
+    }
+}
+
+impl SetConfig {
+    pub(super) fn validate(&self) -> Result<()> {
+        require!(!self.config.is_empty(), "config", "`config` is empty; set at least one key");
+        Ok(())
+    }
+}
+
 impl Slow {
-    fn validate(&self) -> Result<()> {
+    pub(super) fn validate(&self) -> Result<()> {
         let has_effect = self.latency_ms > 0 || self.bytes_per_second.is_some();
         require!(has_effect, "latency_ms", "slow requires latency_ms, bytes_per_second or both");
         require!(
@@ -188,10 +210,17 @@ impl Slow {
 }
 
 impl Intercept {
+    pub(super) fn validate_hold(&self) -> Result<()> {
+        self.message_type(false).map(drop)
+    }
+
+    pub(super) fn validate_drop(&self) -> Result<()> {
+        self.message_type(true).map(drop)
+    }
+
     /// Validates the arguments of a hold or drop, and parses the message type.
     pub(crate) fn message_type(&self, drops: bool) -> Result<MessageType> {
         fault_name(&self.name)?;
-        target("from", self.from.as_ref()).and(target("to", self.to.as_ref()))?;
         let name = &self.message;
         let message: MessageType = name.parse().map_err(|text| Error::invalid("message", text))?;
         let is_stream = matches!(message, MessageType::Raft | MessageType::MetadataStream);
@@ -219,8 +248,7 @@ impl Intercept {
 }
 
 impl CreateTopic {
-    fn validate(&self) -> Result<()> {
-        partition(&self.topic, 0)?;
+    pub(super) fn validate(&self) -> Result<()> {
         let Some(replicas) = &self.replicas else {
             let (partitions, factor) = (self.partitions.unwrap_or(1), self.replication_factor);
             require!(
@@ -263,13 +291,9 @@ impl CreateTopic {
 }
 
 impl Produce {
-    pub(crate) fn validate(&self) -> Result<()> {
-        partition(&self.topic, self.partition)?;
-        if let Some(id) = &self.transaction {
-            client_name("transaction", id)?;
-            require!(self.acks == Acks::All, "acks", "a transaction needs acks=all; omit `acks`");
-        }
-        target("node", self.node.as_ref())?;
+    pub(super) fn validate(&self) -> Result<()> {
+        let is_durable = self.transaction.is_none() || self.acks == Acks::All;
+        require!(is_durable, "acks", "a transaction needs acks=all; omit `acks`");
         let (count, bytes) =
             (self.values.len(), self.values.iter().map(|value| value.0.len()).sum::<usize>());
         require!(
@@ -282,7 +306,6 @@ impl Produce {
             "values",
             "`values` has {bytes} bytes; the limit is {MAX_VALUE_BYTES}"
         );
-        self.error.as_deref().map(error_code).transpose()?;
         require!(
             self.acks != Acks::None || (self.error.is_none() && self.offset.is_none()),
             "acks",
@@ -292,7 +315,7 @@ impl Produce {
         require!(can_wait, "pending", "with acks 0 there is no response; omit `pending`");
         let expects_one = self.error.is_none() || self.offset.is_none();
         require!(expects_one, "offset", "a produce that fails has no offset; omit `offset`");
-        within("timeout_ms", self.timeout_ms.unwrap_or(0), 0, MAX_WAIT_MS)
+        Ok(())
     }
 }
 
@@ -307,7 +330,7 @@ impl Condition {
             || (self.leader_epoch.is_some() && self.node.is_some())
     }
 
-    fn validate(&self) -> Result<()> {
+    pub(super) fn validate(&self) -> Result<()> {
         let is_on_partition = self.is_on_replica()
             || self.leader.is_some()
             || self.not_leader.is_some()
@@ -330,19 +353,15 @@ impl Condition {
                            high_watermark or values";
             return Err(Error::new(ErrorKind::Invalid, message));
         }
-        match &self.topic {
-            Some(topic) => partition(topic, self.partition)?,
-            None => require!(!is_on_partition, "topic", "a condition on a partition needs `topic`"),
-        }
+        let has_topic = self.topic.is_some() || !is_on_partition;
+        require!(has_topic, "topic", "a condition on a partition needs `topic`");
         require!(
             self.node.is_none() || self.is_on_replica(),
             "node",
             "`node` has no effect here; it selects the replica for role, leader_epoch, the offsets \
              and values"
         );
-        target("node", self.node.as_ref())?;
-        within("after_us", self.after_us.unwrap_or(0), 0, 999)?;
-        within("timeout_ms", self.timeout_ms.unwrap_or(0), 0, MAX_WAIT_MS)
+        within("after_us", self.after_us.unwrap_or(0), 0, 999)
     }
 }
 
@@ -385,5 +404,19 @@ mod tests {
             assert!(error.field == Some(field) && error.message.contains(expected), "{error:?}");
         }
         assert_eq!(Action::produce("t", &["a"]).validate(), Ok(()));
+    }
+
+    #[test]
+    fn error_names_ignore_case_and_underscores_in_every_action() {
+        let error = "NotLeaderOrFollower";
+        for action in [
+            json!({ "produce": { "topic": "t", "values": ["a"], "error": error } }),
+            json!({ "consume": { "topic": "t", "error": error } }),
+            json!({ "poll": { "topic": "t", "error": error } }),
+            json!({ "client-fault": { "action": "error", "error": error } }),
+        ] {
+            assert_eq!(Action::from_json(action).unwrap().validate(), Ok(()));
+        }
+        assert_eq!(error_code(error), Ok(ErrorCode::NotLeaderOrFollower));
     }
 }

@@ -7,6 +7,7 @@ use broker::handlers::{FilterScope, SERVED};
 use protocol::{ApiKey, ErrorCode};
 
 use super::{ClientFault, ClientFaultAction, When};
+use crate::action::{error_code, is_same_name};
 use crate::{Target, did_you_mean};
 
 /// Kafka's limit for topic names.
@@ -40,14 +41,6 @@ pub(super) fn unknown(what: &str, name: &str, known: &[&str], hint: &str) -> Str
     }
 }
 
-/// Whether two names are equal, ignoring case and underscores.
-fn is_same_name(one: &str, other: &str) -> bool {
-    fn letters(name: &str) -> impl Iterator<Item = u8> {
-        name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
-    }
-    letters(one).eq(letters(other))
-}
-
 fn parse_api(name: &str) -> Result<ApiKey, InvalidClientFault> {
     let is_named =
         |api: &ApiKey| is_same_name(api.name(), name) || is_same_name(api.kafka_name(), name);
@@ -70,21 +63,7 @@ fn parse_api(name: &str) -> Result<ApiKey, InvalidClientFault> {
 }
 
 fn parse_error(name: &str) -> Result<ErrorCode, InvalidClientFault> {
-    match ErrorCode::ALL.into_iter().find(|error| is_same_name(error.kafka_name(), name)) {
-        Some(ErrorCode::None) => {
-            invalid("error", "NONE means success; name an error such as REQUEST_TIMED_OUT")
-        }
-        Some(error) => Ok(error),
-        None => {
-            let hint = match name.parse().ok().and_then(ErrorCode::known) {
-                Some(error) => format!("use the name of that code, {error}"),
-                None => "expected a Kafka error name such as NOT_ENOUGH_REPLICAS".to_owned(),
-            };
-            let errors = ErrorCode::ALL.into_iter().filter(|error| !error.is_none());
-            let names: Vec<&str> = errors.map(ErrorCode::kafka_name).collect();
-            invalid("error", unknown("error", name, &names, &hint))
-        }
-    }
+    error_code(name).or_else(|error| invalid("error", error.message))
 }
 
 impl ClientFault {

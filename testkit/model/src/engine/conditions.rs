@@ -140,12 +140,13 @@ impl Run<'_> {
         if let Some(micros) = condition.after_us {
             self.driver.sleep(Duration::from_micros(micros))?;
         }
+        self.waiting_for(condition);
         let observed = self.poll(timeout, |run| {
             let evaluation = run.evaluate(condition, is_wait)?;
             Ok(if evaluation.mismatches.is_empty() {
                 Ok(evaluation)
             } else {
-                Err(evaluation.report())
+                Err(evaluation.report()).inspect_err(|state| run.observed(state))
             })
         })?;
         Ok(observed.map(|evaluation| {

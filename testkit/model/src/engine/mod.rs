@@ -11,6 +11,7 @@
 //! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
 //! | `conditions` | `wait` and `expect` |
+//! | `progress` | what each action in progress is waiting for |
 
 mod conditions;
 mod faults;
@@ -18,17 +19,19 @@ mod leaders;
 mod metadata;
 mod nodes;
 mod poll;
+mod progress;
 mod requests;
 mod state;
 mod topics;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use protocol::{RequestBody, ResponseBody};
 
+pub use self::progress::Progress;
 use crate::action::validate_target;
 use crate::driver::NodeOperation;
 use crate::error::Result;
@@ -90,6 +93,7 @@ struct Injected {
 pub struct Engine {
     injected: Arc<Mutex<Injected>>,
     ledger: Arc<Mutex<Ledger>>,
+    running: Arc<Mutex<Vec<Weak<Mutex<Progress>>>>>,
 }
 
 /// One action in progress.
@@ -97,6 +101,7 @@ pub(crate) struct Run<'a> {
     engine: &'a Engine,
     driver: &'a mut dyn Driver,
     observer: &'a mut dyn Observer,
+    progress: Arc<Mutex<Progress>>,
 }
 
 impl Engine {
@@ -121,7 +126,7 @@ impl Engine {
         action.validate()?;
         driver.kind().check(action)?;
         driver.check(action)?;
-        Run { engine: self, driver, observer }.perform(action)
+        Run { engine: self, driver, observer, progress: self.announce(action) }.perform(action)
     }
 
     /// Counts the acknowledged, lost and duplicated records in the [`Engine::ledger`].
@@ -129,7 +134,7 @@ impl Engine {
     /// # Errors
     /// The cluster's state cannot be read.
     pub fn tally(&self, driver: &mut dyn Driver) -> Result<Tally> {
-        Run { engine: self, driver, observer: &mut () }.tally()
+        Run { engine: self, driver, observer: &mut (), progress: Arc::default() }.tally()
     }
 
     /// Returns the node that has an id or a role now.
@@ -138,7 +143,7 @@ impl Engine {
     /// The node does not exist, or no node has the role.
     pub fn resolve(&self, driver: &mut dyn Driver, target: &Target) -> Result<NodeId> {
         validate_target("node", Some(target))?;
-        Run { engine: self, driver, observer: &mut () }.resolve(target)
+        Run { engine: self, driver, observer: &mut (), progress: Arc::default() }.resolve(target)
     }
 
     /// Whether `await-produce` is known to complete without waiting.
@@ -148,11 +153,11 @@ impl Engine {
 
     /// Locks the ledger of produced records.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ledger)
     }
 
     fn injected(&self) -> MutexGuard<'_, Injected> {
-        self.injected.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.injected)
     }
 }
 
@@ -218,6 +223,10 @@ impl Run<'_> {
         self.driver.expect_data_loss();
         self.observer.on_data_loss();
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn outcome(summary: String) -> Outcome {

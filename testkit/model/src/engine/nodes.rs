@@ -62,6 +62,9 @@ impl Run<'_> {
         if matches!(operation, NodeOperation::PowerLoss | NodeOperation::Wipe) {
             self.before_damage(node)?;
         }
+        if operation == NodeOperation::Stop {
+            self.waiting_for(format!("node {node} to stop"));
+        }
         self.driver.operate(node, operation)?;
         if matches!(operation, NodeOperation::FailDisk(_) | NodeOperation::FullDisk) {
             self.engine.injected().bad_disks.insert(node);
@@ -114,6 +117,7 @@ impl Run<'_> {
         self.require_running("rolling-restart", &brokers)?;
         let before = self.wait_for("all brokers to be live", &all_live)?;
         for node in &brokers {
+            self.waiting_for(format!("node {node} to stop"));
             self.driver.operate(*node, NodeOperation::Stop)?;
             self.driver.operate(*node, NodeOperation::Start)?;
             self.wait_until_serving(*node)?;
@@ -126,8 +130,7 @@ impl Run<'_> {
     /// Waits until a broker that was just started handles requests. Until it has registered, the
     /// controller may still show its previous incarnation as live.
     pub(super) fn wait_until_serving(&mut self, node: NodeId) -> Result<()> {
-        let timeout = self.driver.timeout();
-        let observed = self.poll(timeout, |run| {
+        self.wait_until(&format!("node {node} to serve requests"), self.driver.timeout(), |run| {
             let state = run.process(node)?.state;
             if state != State::Running {
                 let state = state_name(state);
@@ -140,9 +143,7 @@ impl Run<'_> {
                 Ok(_) => Err("it is fenced".to_owned()),
                 Err(error) => Err(format!("{error:#}")),
             })
-        })?;
-        let what = format!("node {node} to serve requests");
-        observed.map_err(|state| super::state::timed_out(timeout, &what, &state))
+        })
     }
 
     pub(super) fn reset(&mut self) -> Result<Outcome> {

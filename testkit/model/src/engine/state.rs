@@ -58,12 +58,10 @@ impl Run<'_> {
         what: &str,
         probe: &dyn Fn(&Snapshot) -> Observed<()>,
     ) -> Result<Snapshot> {
-        let timeout = self.driver.timeout();
-        let observed = self.poll(timeout, |run| {
+        self.wait_until(what, self.driver.timeout(), |run| {
             let snapshot = run.driver.snapshot(true)?;
             Ok(probe(&snapshot).map(|()| snapshot))
-        })?;
-        observed.map_err(|state| timed_out(timeout, what, &state))
+        })
     }
 
     pub(super) fn process(&mut self, node: NodeId) -> Result<Process> {
@@ -153,6 +151,9 @@ impl Run<'_> {
     /// The running brokers that the controller considers live and that were not isolated.
     pub(super) fn reachable_brokers(&mut self) -> Result<Vec<NodeId>> {
         let snapshot = self.driver.snapshot(false)?;
+        if snapshot.active_controller.is_none() {
+            self.observed("there is no active controller");
+        }
         let mut isolated = self.engine.injected().isolated.clone();
         isolated.retain(|id, _| self.driver.hits(*id).is_some());
         let nodes = snapshot.nodes.iter().filter(|node| {
@@ -170,6 +171,8 @@ impl Run<'_> {
         result: ReadResult<'_>,
     ) -> Result<AdminResult> {
         let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        let what = format!("a broker to {what}");
+        self.waiting_for(&what);
         let mut attempts = 0;
         loop {
             let brokers = self.reachable_brokers()?;
@@ -198,8 +201,9 @@ impl Run<'_> {
                 if self.driver.snapshot(false)?.active_controller.is_none() {
                     state += "; there is no active controller";
                 }
-                return Err(timed_out(timeout, &format!("a broker to {what}"), &state));
+                return Err(timed_out(timeout, &what, &state));
             }
+            self.observed(&state);
             self.driver.sleep(RETRY_BACKOFF)?;
         }
     }

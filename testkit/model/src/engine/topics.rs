@@ -191,6 +191,7 @@ impl Run<'_> {
         let InFlight { produce, node, deadline, pending, number } = sent;
         let Produce { topic, partition, .. } = &produce;
         let values: Vec<String> = produce.values.iter().map(|value| value.0.clone()).collect();
+        self.waiting_for(format!("node {node} to respond to a produce to {topic}-{partition}"));
         let response = pending.and_then(|pending| self.driver.receive(pending));
         let end = self.driver.now();
         let sent = format!("{} to node {node}", count(values.len(), "record"));

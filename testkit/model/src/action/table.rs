@@ -1,0 +1,259 @@
+//! The table of actions.
+//!
+//! A row is an action's only definition. Its doc comment and those of its arguments become the
+//! command line's help, the OpenAPI document, the JSON Schema and docs/reference/actions.md.
+//!
+//! After its name, a row may have `where` and a function that validates the arguments, and then
+//! options, which are methods of [`ActionSpec`].
+
+use super::macros::actions;
+use super::*;
+use crate::BackendKind::{Kafka, Simulated};
+use crate::{ClientFault, Condition, Target};
+
+actions! {
+    "Nodes" {
+        /// Crashes a node.
+        ///
+        /// A process gets SIGKILL, and an in-process node's threads end. Written data survives in
+        /// the page cache.
+        Kill(Target) = "kill";
+        /// Shuts a node down cleanly.
+        ///
+        /// The node hands over its leaderships first. Returns when it has stopped.
+        Stop(Target) = "stop";
+        /// Starts a node that is down.
+        ///
+        /// Returns immediately. Rejected if all of the node's log directories have failed.
+        Start(Target) = "start";
+        /// Suspends a node, whose sockets stay open.
+        ///
+        /// A process gets SIGSTOP. An in-process node's threads stop at their next send, file
+        /// operation or controller step, as they do for `kill`. A sync or controller step that has
+        /// begun may still finish, and clients still receive what is already in socket buffers.
+        Freeze(Target) = "freeze";
+        /// Resumes a frozen node.
+        Thaw(Target) = "thaw";
+        /// Restarts the brokers cleanly, one at a time.
+        ///
+        /// Each rejoins its ISRs before the next one stops. All brokers must be running.
+        RollingRestart = "rolling-restart";
+    }
+    "Disks" {
+        /// Crashes a node and discards every write that it has not synced.
+        ///
+        /// The node stays down until `start`.
+        PowerLoss(Target) = "power-loss", changes_files();
+        /// Crashes a node if it is running, and replaces its disk with an empty, healthy one.
+        ///
+        /// The node stays down until `start`.
+        Wipe(Target) = "wipe", changes_files();
+        /// Fails a log directory.
+        ///
+        /// On a real node, the directory is renamed and a file takes its path, so open files keep
+        /// working but nothing new can be opened. The node notices at its next checkpoint
+        /// (`replica.high.watermark.checkpoint.interval.ms`) or segment roll, and exits if it has
+        /// no other log directory.
+        FailDisk(FailDisk) = "fail-disk", positional(&["node", "dir"]), changes_files();
+        /// Delays each sync of a node's disk.
+        ///
+        /// Produce requests wait for a sync only with `flush.messages`.
+        SlowDisk(SlowDisk) = "slow-disk" where SlowDisk::validate,
+            positional(&["node"]), changes_files();
+        /// Fails a node's writes with ENOSPC.
+        ///
+        /// A failed write takes its log directory offline. The node exits when it has none left,
+        /// also after a `start` without `repair-disk`.
+        FullDisk(Target) = "full-disk", changes_files();
+        /// Repairs a node's failed, slow or full disk.
+        ///
+        /// An offline log directory returns at the node's next start.
+        RepairDisk(Target) = "repair-disk", alias("mend-disk"), not_on(Kafka);
+    }
+    "Network and client faults" {
+        /// Partitions a node from all other nodes, but not from clients.
+        ///
+        /// This is a `cut` of both planes in both directions.
+        Isolate(Target) = "isolate", not_on(Kafka);
+        /// Partitions the network between nodes.
+        ///
+        /// Connections stall silently, and resume when the fault is removed. Each direction is a
+        /// fault with its own id.
+        Cut(Cut) = "cut" where Cut::validate,
+            positional(&["from", "to"]), switch("one-way", "both_ways", false), not_on(Kafka);
+        /// Adds latency or limits bandwidth between nodes.
+        ///
+        /// Requires `latency_ms`, `bytes_per_second` or both. Each direction is a fault with its
+        /// own id.
+        Slow(Slow) = "slow" where Slow::validate,
+            positional(&["from", "to"]), switch("one-way", "both_ways", false), not_on(Kafka),
+            argument_not_on("bytes_per_second", Simulated);
+        /// Holds messages of one type between nodes, until `release` or `heal`.
+        ///
+        /// Between brokers, later messages on the connection wait too, and the sender blocks once
+        /// 8 MiB are held. If a controller request or its response is held for longer than
+        /// `controller.quorum.request.timeout.ms`, the sender retries, and the retry is held too.
+        Hold(Intercept) = "hold" where Intercept::validate_hold,
+            positional(&["message"]), not_on(Kafka);
+        /// Drops messages of one type between nodes.
+        ///
+        /// A connection between brokers closes, and a controller request gets no response. `raft`
+        /// and `metadata-stream` are streams, which can be held or cut but not dropped.
+        Drop(Intercept) = "drop" where Intercept::validate_drop,
+            positional(&["message"]), not_on(Kafka);
+        /// Injects an error, delay or disconnect into the requests of clients.
+        ///
+        /// The `action` is one of these:
+        ///
+        /// - `error` responds with `error`. The request is applied only with `when: after`.
+        /// - `drop-response` applies the request, and closes the connection once the response is
+        ///   ready: a lost acknowledgement.
+        /// - `disconnect` closes the connection without applying the request.
+        /// - `black-hole` neither applies the request nor responds. Later requests on the
+        ///   connection wait too.
+        /// - `delay` responds `delay_ms` late. The request is applied after the delay, even if the
+        ///   client has disconnected, or before it with `when: after`.
+        /// - `throttle` responds at once with a throttle time of `delay_ms`, and then mutes the
+        ///   connection for that long (KIP-219). A throttled fetch still returns its records.
+        /// - `stale-metadata` serves the Metadata and DescribeTopicPartitions responses from when
+        ///   the fault was injected. With `topic` or `partition`, only those entries are stale, and
+        ///   the old brokers stay listed; without them, newer topics are unknown. Leader hints in
+        ///   Produce and Fetch responses (KIP-951) are never stale.
+        ///
+        /// A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
+        /// `client_id` and `node`. Without filters, every client request matches, including
+        /// ApiVersions. Requests between nodes never match, nor do those of `describe`, `check`,
+        /// `health` and waits. A fault that contradicts itself or can never match is rejected.
+        ///
+        /// Hits are counted per request for the whole cluster, before the client sees the effect,
+        /// and stay exact across leader changes and restarts. A fault that has reached its `count`
+        /// stays listed until it is removed, and a cluster has at most 100 client faults. A frozen
+        /// broker learns of a new fault just after it thaws, so queued requests may miss it.
+        ///
+        /// Several faults apply oldest first. A part of a request that an `error` or
+        /// `drop-response` has hit matches only later delays and throttles, so two errors with
+        /// `count: 1` hit two successive requests. `disconnect` and `black-hole` hide a request
+        /// from all later faults.
+        ClientFault(ClientFault) = "client-fault" where validate::client_fault,
+            alias("client"), positional(&["action"]), not_on(Kafka);
+        /// Removes one network or client fault, given either its `name` or its `id`.
+        ///
+        /// Its held messages are delivered in order, the connections that it black-holes close, and
+        /// its delays end. A muted connection stays muted until its time is up.
+        Release(Release) = "release" where Release::validate,
+            positional(&["name"]), switch("discard", "lost", true), not_on(Kafka);
+        /// Removes all network and client faults, and delivers held messages.
+        ///
+        /// Nodes and disks are not affected.
+        Heal = "heal";
+    }
+    "Topics and partitions" {
+        /// Creates a topic, and waits until every partition has a leader that is serving.
+        CreateTopic(CreateTopic) = "create-topic" where CreateTopic::validate,
+            positional(&["topic"]);
+        /// Changes a topic's configuration.
+        SetConfig(SetConfig) = "set-config" where SetConfig::validate,
+            positional(&["topic", "config"]);
+        /// Deletes a topic.
+        DeleteTopic(DeleteTopic) = "delete-topic", positional(&["topic"]);
+        /// Advances a partition's log start offset.
+        DeleteRecords(DeleteRecords) = "delete-records" where DeleteRecords::validate,
+            positional(&["topic"]);
+        /// Requests a preferred or unclean leader election.
+        Elect(Elect) = "elect", positional(&["topic"]);
+        /// Starts to move a partition to other brokers.
+        Reassign(Reassign) = "reassign" where Reassign::validate, positional(&["topic"]);
+        /// Moves a partition's leadership to another in-sync replica.
+        ///
+        /// Returns when the new leader is serving. The replica list keeps its order.
+        MoveLeader(MoveLeader) = "move-leader", positional(&["topic"]);
+        /// Makes a partition lose its last records through an unclean election.
+        ///
+        /// Every replica must be running and in sync, and the action returns when they are again:
+        ///
+        /// 1. All replicas but one follower go offline. A broker that is also a controller is
+        ///    fenced instead of stopped, which keeps the quorum but takes
+        ///    `broker.session.timeout.ms`. With one replica, this step is skipped.
+        /// 2. The remaining replica stops, loses the tail of its log, and restarts as if it had
+        ///    crashed.
+        /// 3. An unclean election makes it the leader in a new epoch. The others return and
+        ///    truncate to its log.
+        ///
+        /// A consumer that had read the lost records then detects the truncation (KIP-320). The
+        /// topic's configuration does not change. Other partitions on these brokers are briefly
+        /// unavailable, but lose nothing.
+        ///
+        /// If `count` ends inside a batch, the rest of the batch is kept. Transaction markers are
+        /// not counted, but those after the first lost record are lost too, which can leave a
+        /// transaction open. If the partition has fewer than `count` records, nothing changes.
+        LoseRecords(LoseRecords) = "lose-records" where LoseRecords::validate,
+            positional(&["topic", "count"]), changes_files();
+    }
+    "Clients" {
+        /// Produces one batch.
+        ///
+        /// Fails unless the batch is acknowledged, or rejected with `error`. It is sent once, with
+        /// the client id `testkit`, and client faults apply to it. A closed connection is reported
+        /// as `NETWORK_EXCEPTION`, and no response as `REQUEST_TIMED_OUT`.
+        Produce(Produce) = "produce" where Produce::validate, positional(&["topic", "values"]);
+        /// Waits for the response to the oldest pending `produce`, and checks it.
+        AwaitProduce = "await-produce";
+        /// Commits a producer's open transaction.
+        ///
+        /// Returns once the coordinator has decided, which is before the markers are written.
+        Commit(Transaction) = "commit", positional(&["transaction"]);
+        /// Aborts a producer's open transaction.
+        ///
+        /// Returns once the coordinator has decided, which is before the markers are written.
+        Abort(Transaction) = "abort", positional(&["transaction"]);
+        /// Sends one Fetch request as a consumer that keeps its positions, and checks the response.
+        ///
+        /// The request covers all partitions of the topic that one broker leads. The outcome's
+        /// `fetch` has the time waited and the number of partitions in the request and response.
+        Poll(Poll) = "poll" where Poll::validate, positional(&["topic"]);
+        /// Waits for the response to a pending `poll`, and checks it.
+        AwaitPoll = "await-poll";
+        /// Fetches a partition up to its high watermark, and checks the response.
+        ///
+        /// Reads at most 100,000 records.
+        Consume(Consume) = "consume" where Consume::validate, positional(&["topic"]);
+        /// Looks up an offset, and checks the response.
+        ListOffsets(ListOffsets) = "list-offsets" where ListOffsets::validate,
+            positional(&["topic"]);
+        /// Looks up where a leader epoch ends, with OffsetForLeaderEpoch, and checks the response.
+        EpochEnd(EpochEnd) = "epoch-end" where EpochEnd::validate, positional(&["topic"]);
+        /// Reads one replica's files, including uncommitted and aborted records.
+        ///
+        /// Returns the offset, leader epoch, key and value of up to 1,000,000 records, decoded as
+        /// UTF-8. The node may be down. A damaged batch is an error that names its offset, file and
+        /// byte position. If the log only ends in a torn or unfinished write, the outcome has the
+        /// records before it and a `warning`.
+        ReadReplica(ReadReplica) = "read-replica", positional(&["topic"]);
+    }
+    "Conditions" {
+        /// Waits until a condition holds.
+        ///
+        /// Every argument that is set must hold. After `timeout_ms`, the action fails and reports
+        /// the last state that it observed. `values`, `lost` and `duplicated` read logs as
+        /// `read-replica` does.
+        Wait(Condition) = "wait" where Condition::validate,
+            positional(&["topic"]), argument_not_on("fault", Kafka);
+        /// Fails unless a condition holds.
+        ///
+        /// A replica learns of a change a moment after the controller or its leader. Replica state
+        /// and records are therefore rechecked for up to 2 s, and other conditions for 250 ms. In
+        /// the simulator these times are 1 s and zero, and on Apache Kafka both are 3 s.
+        /// `timeout_ms` overrides them.
+        Expect(Condition) = "expect" where Condition::validate,
+            positional(&["topic"]), argument_not_on("fault", Kafka);
+    }
+    "The whole cluster" {
+        /// Lets the cluster run for this many milliseconds.
+        Sleep(u64) = "sleep" where validate::sleep;
+        /// Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
+        ///
+        /// Disks are repaired too. Dynamic broker configuration and quotas remain, unless at least
+        /// half of the controllers were wiped: then all nodes start empty.
+        Reset = "reset";
+    }
+}
