@@ -1,7 +1,7 @@
 //! A Kafka broker: configuration, request handling, replica management and the host that runs them.
 //!
 //! To run a node, build a [`config::BrokerConfig`] and pass it to `host::Node::start`. The
-//! simulator drives [`handlers`] and [`core`] directly.
+//! simulator passes it to [`assembly`], and drives [`handlers`] and [`core`] directly.
 //!
 //! Each layer depends only on those below it:
 //!
@@ -10,6 +10,7 @@
 //! | `host` | starts and stops a node; connects the core to tokio, TCP and gRPC | yes |
 //! | `metrics` | Prometheus endpoint, request log, trace file | yes |
 //! | `network` | listeners, connections, framing, zero-copy responses | yes |
+//! | [`assembly`] | builds the core and the controller from the configuration, for both hosts | no |
 //! | [`config`] | properties and environment variables, validated into typed settings | no |
 //! | [`handlers`] | one handler per Kafka API | no |
 //! | [`core`] | coordinator runtime, replica manager, log manager, broker lifecycle | no |
@@ -21,6 +22,7 @@
 //! `host` (default) enables everything that needs sockets, threads, TLS or OS randomness. Without
 //! it the crate builds for `wasm32-unknown-unknown`.
 
+pub mod assembly;
 mod compat;
 pub mod config;
 pub mod core;

@@ -16,12 +16,9 @@ use security::sasl::{Login, Mechanism, SaslSettings};
 use security::scram::{UserCredential, random_salt};
 
 use super::authentication_keys::{INITIAL_USERS, JAAS_FILE, protocols_in_use};
-use super::broker_config::BrokerConfig;
 use super::endpoint::SecurityProtocol;
 use super::listeners::ListenersConfig;
-use super::reader::Reader;
-use super::report::ConfigErrors;
-use super::tls::listener_prefix;
+use super::reader::{Reader, listener_prefix};
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
 /// Kafka's own handlers, whose checks are the ones implemented here.
@@ -37,16 +34,6 @@ pub(crate) struct AuthenticationConfig {
     pub(crate) listeners: BTreeMap<String, Authentication>,
     /// `highwater.initial.scram.users`.
     pub(crate) initial_users: Vec<UserCredential>,
-}
-
-impl BrokerConfig {
-    /// Reads the authentication settings. Fails only if a file has changed since validation.
-    pub(crate) fn authentication(&self) -> Result<AuthenticationConfig, ConfigErrors> {
-        let mut reader = Reader::new(&self.properties);
-        reader.errors.clear();
-        let config = read(&mut reader, &self.listeners);
-        if reader.errors.is_empty() { Ok(config) } else { Err(ConfigErrors(reader.errors)) }
-    }
 }
 
 pub(super) fn read(reader: &mut Reader<'_>, listeners: &ListenersConfig) -> AuthenticationConfig {

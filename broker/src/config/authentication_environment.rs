@@ -11,7 +11,7 @@ use security::sasl::Mechanism;
 
 use super::authentication_keys::{INITIAL_USERS, JAAS_FILE};
 use super::endpoint::SecurityProtocol;
-use super::tls::listener_prefix;
+use super::reader::listener_prefix;
 
 type Settings = BTreeMap<String, String>;
 /// A name and a password.

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use controller::config::Support;
 
-use super::broker_config::BrokerConfig;
 use super::endpoint::SecurityProtocol;
 use super::listeners::{ListenersConfig, read_protocols};
-use super::reader::Reader;
-use super::tls::{listener_prefix, without_listener_prefix};
+use super::reader::{Reader, listener_prefix, without_listener_prefix};
 
 /// The path of the JAAS file, which Kafka takes from the system property of the same name.
 pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -38,12 +36,16 @@ pub(super) fn is_sasl_key(key: &str) -> bool {
 }
 
 /// Why a SASL key does nothing on this node, if it looks as if it would.
-pub(super) fn why_unused(config: &BrokerConfig, key: &str) -> Option<&'static str> {
+pub(super) fn why_unused(
+    properties: &BTreeMap<String, String>,
+    listeners: &ListenersConfig,
+    key: &str,
+) -> Option<&'static str> {
     let base = without_listener_prefix(key);
     if !is_sasl_key(base.unwrap_or(key)) {
         return None;
     }
-    let protocols = protocols_in_use(&mut Reader::new(&config.properties), &config.listeners);
+    let protocols = protocols_in_use(&mut Reader::new(properties), listeners);
     let mut affected = protocols.iter().filter(|(name, protocol)| {
         protocol.uses_sasl() && (base.is_none() || key.starts_with(&listener_prefix(name)))
     });
@@ -54,7 +56,7 @@ pub(super) fn why_unused(config: &BrokerConfig, key: &str) -> Option<&'static st
     if base.unwrap_or(key) == "sasl.jaas.config" {
         return Some("as in Kafka, a node reads listener.name.LISTENER.MECHANISM.sasl.jaas.config");
     }
-    let is_controller = base.is_some() && config.listeners.controller_names.contains(first);
+    let is_controller = base.is_some() && listeners.controller_names.contains(first);
     (is_controller && key.ends_with("connections.max.reauth.ms"))
         .then_some("connections to controllers authenticate only once")
 }

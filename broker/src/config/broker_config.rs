@@ -14,24 +14,18 @@ use controller::config::Redacted;
 use protocol::NodeId;
 use replication::quota::QuotaWindow;
 
+#[cfg(feature = "host")]
+use super::authentication::{self, AuthenticationConfig};
 use super::endpoint::{Endpoint, HostAndPort, Voter};
 use super::listeners::ListenersConfig;
 use super::network::{self, ListenerAddress, NetworkSettings, buffer_bytes};
 use super::observability::{self, ObservabilityConfig};
 use super::reader::Reader;
-use super::report::{ConfigErrors, ConfigWarning};
-use super::{checks, warnings};
+#[cfg(feature = "host")]
+use super::report::ConfigErrors;
+use super::roles::{self, Roles};
 use crate::core::coordinators::groups::GroupConfig;
 use crate::core::coordinators::transactions::TransactionSettings;
-
-/// `process.roles`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Roles {
-    /// The node stores partitions and serves clients.
-    pub broker: bool,
-    /// The node takes part in the metadata quorum.
-    pub controller: bool,
-}
 
 /// The metadata quorum, `controller.quorum.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -248,41 +242,11 @@ impl fmt::Debug for BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// Parses and validates merged settings (see [`super::merge`]). Returns the configuration with
-    /// warnings for the caller to log, or every error found.
-    pub fn from_settings(
-        settings: &BTreeMap<String, String>,
-    ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
-        #[cfg(feature = "host")]
-        if settings.contains_key("config.providers") {
-            let resolved = super::providers::resolve(settings, &|name| std::env::var(name).ok())?;
-            return BrokerConfig::from_resolved(&resolved)
-                .map_err(|errors| super::providers::hide_values(errors, settings, &resolved));
-        }
-        BrokerConfig::from_resolved(settings)
-    }
-
-    fn from_resolved(
-        settings: &BTreeMap<String, String>,
-    ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
-        let settings = with_synonyms(settings);
-        let mut reader = Reader::new(&settings);
-        let config = BrokerConfig::read(&mut reader, settings.clone());
-        checks::check(&config, &mut reader);
-        if reader.errors.is_empty() {
-            let warnings = warnings::collect(&config);
-            Ok((config, warnings))
-        } else {
-            warnings::explain(&settings, &mut reader.errors);
-            Err(ConfigErrors(reader.errors))
-        }
-    }
-
     pub(super) fn read(
         reader: &mut Reader<'_>,
         properties: BTreeMap<String, String>,
     ) -> BrokerConfig {
-        let roles = read_roles(reader);
+        let roles = roles::read(reader);
         BrokerConfig {
             node_id: read_node_id(reader),
             roles,
@@ -313,6 +277,21 @@ impl BrokerConfig {
         }
     }
 
+    /// `queued.max.request.bytes`, or `None` for no limit.
+    pub fn queued_max_request_bytes(&self) -> Option<usize> {
+        let bytes = Reader::new(&self.properties).optional_size("queued.max.request.bytes");
+        bytes.filter(|bytes| *bytes > 0)
+    }
+
+    /// Reads the authentication settings. Fails only if a file has changed since validation.
+    #[cfg(feature = "host")]
+    pub(crate) fn authentication(&self) -> Result<AuthenticationConfig, ConfigErrors> {
+        let mut reader = Reader::new(&self.properties);
+        reader.errors.clear();
+        let config = authentication::read(&mut reader, &self.listeners);
+        if reader.errors.is_empty() { Ok(config) } else { Err(ConfigErrors(reader.errors)) }
+    }
+
     /// The bind addresses of the broker's listeners.
     pub fn listener_addresses(&self) -> Vec<ListenerAddress> {
         let several = self.listeners.broker.len() > 1;
@@ -326,21 +305,6 @@ impl BrokerConfig {
     }
 }
 
-/// As in Kafka, `node.id` and `broker.id` default to each other.
-fn with_synonyms(settings: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let mut settings = settings.clone();
-    for (key, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
-        // An invalid id is reported once, under the key that was set.
-        if let (None, Some(id)) = (settings.get(key), settings.get(other))
-            && id.trim().parse::<i32>().is_ok_and(|id| id >= 0)
-        {
-            let id = id.clone();
-            settings.insert(key.to_owned(), id);
-        }
-    }
-    settings
-}
-
 fn read_node_id(reader: &mut Reader<'_>) -> NodeId {
     let node_id = reader.int("node.id");
     let broker_id = reader.int("broker.id");
@@ -350,16 +314,6 @@ fn read_node_id(reader: &mut Reader<'_>) -> NodeId {
         ));
     }
     NodeId(node_id)
-}
-
-fn read_roles(reader: &mut Reader<'_>) -> Roles {
-    let names = reader.list("process.roles");
-    let has = |role: &str| names.iter().any(|name| name == role);
-    let roles = Roles { broker: has("broker"), controller: has("controller") };
-    if !roles.broker && !roles.controller {
-        reader.reject("process.roles", names.join(","), "it must be broker, controller or both");
-    }
-    roles
 }
 
 fn read_quorum(reader: &mut Reader<'_>) -> QuorumConfig {

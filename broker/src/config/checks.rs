@@ -113,7 +113,7 @@ fn check_sockets(config: &BrokerConfig, reader: &mut Reader<'_>) {
     // Validates the limits that the listeners read from the properties once they are running.
     super::connections::read(reader, &config.properties);
     for key in config.properties.keys() {
-        if let Err(reason) = super::reject_controller_limit(&config.properties, key) {
+        if let Err(reason) = super::connections::reject_controller_limit(&config.properties, key) {
             reader.conflict(reason);
         }
     }

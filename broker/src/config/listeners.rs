@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::broker_config::Roles;
 use super::endpoint::{Endpoint, SecurityProtocol};
 use super::reader::Reader;
+use super::roles::Roles;
 use super::tls;
 use crate::tls::TlsSettings;
 
@@ -87,8 +87,20 @@ impl ListenersConfig {
         if roles.broker {
             listeners.check_advertised(reader);
         }
-        listeners.tls = tls::read(reader, &listeners, &protocols);
+        listeners.tls = listeners.read_tls(reader, &protocols);
         listeners
+    }
+
+    fn read_tls(
+        &self,
+        reader: &mut Reader<'_>,
+        protocols: &BTreeMap<String, SecurityProtocol>,
+    ) -> BTreeMap<String, TlsSettings> {
+        let own = self.broker.iter().chain(&self.controller);
+        let own: Vec<&str> = own.map(|endpoint| endpoint.listener.as_str()).collect();
+        let brokers = (!self.broker.is_empty()).then_some(&self.inter_broker_name);
+        let reached = brokers.into_iter().chain(self.controller_names.first());
+        tls::read(reader, protocols, &own, &Vec::from_iter(reached.map(String::as_str)))
     }
 
     fn check_roles(&self, reader: &mut Reader<'_>, roles: Roles) {

@@ -6,6 +6,17 @@
 //! values prevent startup and are reported together, as are access restrictions that Highwater
 //! cannot enforce. Any other key that has no effect produces one warning.
 //!
+//! A module imports only from its own row or those below it, and never in a cycle:
+//!
+//! | layer | modules |
+//! |---|---|
+//! | entry points | `sources` collects a node's settings, and `load` turns them into a configuration |
+//! | validation | `checks`, `warnings` |
+//! | the whole | `broker_config` |
+//! | one section each | `authentication*`, `listeners`, `tls`, `roles`, `connections`, `network`, `groups`, `transactions`, `observability`, `providers` |
+//! | typed access | `reader` |
+//! | text | `properties`, `environment`, `merge`, `endpoint`, `report` |
+//!
 //! ```
 //! use broker::config::{BrokerConfig, properties};
 //!
@@ -33,6 +44,8 @@ mod endpoint;
 pub mod environment;
 mod groups;
 mod listeners;
+mod load;
+mod merge;
 mod network;
 mod observability;
 pub mod properties;
@@ -40,6 +53,7 @@ pub mod properties;
 mod providers;
 mod reader;
 mod report;
+mod roles;
 #[cfg(feature = "host")]
 mod sources;
 mod tls;
@@ -49,7 +63,7 @@ mod warnings;
 #[cfg(feature = "host")]
 pub(crate) use authentication::parse_initial_users;
 pub use broker_config::{
-    BrokerConfig, FetchConfig, LivenessConfig, LogConfig, QuorumConfig, ReplicationConfig, Roles,
+    BrokerConfig, FetchConfig, LivenessConfig, LogConfig, QuorumConfig, ReplicationConfig,
     TopicCreationConfig,
 };
 #[cfg(feature = "host")]
@@ -58,37 +72,29 @@ pub(crate) use connections::{limited_listener, reject_controller_limit};
 pub use controller::config::{Redacted, Support, is_sensitive};
 pub use endpoint::{Endpoint, HostAndPort, SecurityProtocol, Voter};
 pub use listeners::ListenersConfig;
+pub use merge::merge;
 pub use network::{ConnectionLimits, ListenerAddress, NetworkSettings};
 pub use observability::ObservabilityConfig;
+#[cfg(feature = "host")]
+pub(crate) use reader::listener_prefix;
 pub use report::{ConfigErrors, ConfigWarning};
+pub use roles::Roles;
 #[cfg(feature = "host")]
 pub use sources::{Assembled, Sources};
 #[cfg(feature = "host")]
 pub use tls::client_tls_settings;
 #[cfg(feature = "host")]
-pub(crate) use tls::{listener_prefix, reload_tls_settings};
+pub(crate) use tls::reload_tls_settings;
 
 #[doc(hidden)]
 pub use crate::compat::config::*;
-
-use std::collections::BTreeMap;
-
-/// Merges layers of settings; later layers win. A node uses the order file, environment, `--set`.
-/// As in Kafka, values are trimmed.
-pub fn merge<'a>(
-    layers: impl IntoIterator<Item = &'a BTreeMap<String, String>>,
-) -> BTreeMap<String, String> {
-    let mut merged = BTreeMap::new();
-    for layer in layers {
-        merged.extend(layer.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
-    }
-    merged
-}
 
 #[cfg(all(test, feature = "host"))]
 mod authentication_tests;
 #[cfg(test)]
 mod key_tests;
+#[cfg(test)]
+mod layer_tests;
 #[cfg(test)]
 mod safety_tests;
 #[cfg(test)]

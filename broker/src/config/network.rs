@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use super::broker_config::BrokerConfig;
 use super::reader::Reader;
 
 /// The bind address of a listener.
@@ -71,14 +70,6 @@ impl Default for ConnectionLimits {
     fn default() -> Self {
         let unlimited = i32::MAX as usize;
         ConnectionLimits { total: unlimited, per_ip: unlimited, per_ip_overrides: BTreeMap::new() }
-    }
-}
-
-impl BrokerConfig {
-    /// `queued.max.request.bytes`, or `None` for no limit.
-    pub fn queued_max_request_bytes(&self) -> Option<usize> {
-        let bytes = Reader::new(&self.properties).optional_size("queued.max.request.bytes");
-        bytes.filter(|bytes| *bytes > 0)
     }
 }
 

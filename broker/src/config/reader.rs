@@ -9,8 +9,6 @@ use controller::config::{
     ConfigCatalogue, ConfigDef, ConfigDefault, ConfigError, ConfigValue, check_enforceable,
 };
 
-use super::tls::{listener_prefix, without_listener_prefix};
-
 /// Durations are capped at this value, which stands for "never" without overflowing a clock.
 const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
@@ -156,6 +154,16 @@ impl<'a> Reader<'a> {
     pub(super) fn read_keys(&self) -> &BTreeSet<&'static str> {
         &self.read
     }
+}
+
+/// The prefix of a listener's override keys.
+pub(crate) fn listener_prefix(listener: &str) -> String {
+    format!("listener.name.{}.", listener.to_lowercase())
+}
+
+/// The key that `listener.name.<name>.<key>` overrides, or `None` for any other key.
+pub(super) fn without_listener_prefix(key: &str) -> Option<&str> {
+    Some(key.strip_prefix("listener.name.")?.split_once('.')?.1)
 }
 
 /// Validates one setting. A per-listener key has the constraints of the key that it overrides.

@@ -1,5 +1,7 @@
 //! Tests that no access restriction is ignored and that no message contains a secret.
 
+use std::collections::BTreeMap;
+
 use controller::config::ConfigCatalogue;
 
 use super::tests::{combined, loaded, refused, with};

@@ -8,8 +8,7 @@ use controller::config::HIDDEN;
 use controller::config::STORE_KEYS;
 
 use super::endpoint::SecurityProtocol;
-use super::listeners::ListenersConfig;
-use super::reader::Reader;
+use super::reader::{Reader, listener_prefix};
 use crate::tls::{ClientAuth, KeyStore, TlsSettings};
 
 const PEM: &str = "PEM";
@@ -21,21 +20,15 @@ const MISSING_STORE_HINT: &str = ". For the key, set ssl.keystore.location (or s
     and ssl.keystore.certificate.chain). For trusted CAs, set ssl.truststore.location (or \
     ssl.truststore.certificates)";
 
-/// Reads the settings of every TLS listener that this node accepts on or connects to. With the
-/// `host` feature the keys and certificates are also validated, so that startup does not fail
-/// halfway.
+/// Reads the settings of every TLS listener that this node accepts on (`own`) or connects to
+/// (`reached`). With the `host` feature the keys and certificates are also validated, so that startup
+/// does not fail halfway.
 pub(super) fn read(
     reader: &mut Reader<'_>,
-    listeners: &ListenersConfig,
     protocols: &BTreeMap<String, SecurityProtocol>,
+    own: &[&str],
+    reached: &[&str],
 ) -> BTreeMap<String, TlsSettings> {
-    let own = listeners.broker.iter().chain(&listeners.controller);
-    let own: Vec<&str> = own.map(|endpoint| endpoint.listener.as_str()).collect();
-    let mut reached: Vec<&str> = Vec::new();
-    if !listeners.broker.is_empty() {
-        reached.push(&listeners.inter_broker_name);
-    }
-    reached.extend(listeners.controller_names.first().map(String::as_str));
     let mut all = BTreeMap::new();
     for (name, protocol) in protocols.iter().filter(|(_, protocol)| protocol.uses_tls()) {
         let (accepts, connects) = (own.contains(&name.as_str()), reached.contains(&name.as_str()));
@@ -109,16 +102,6 @@ pub fn client_tls_settings(properties: &BTreeMap<String, String>) -> Result<TlsS
         _ => false,
     });
     read_checked(reader, "client")
-}
-
-/// The prefix of a listener's override keys.
-pub(crate) fn listener_prefix(listener: &str) -> String {
-    format!("listener.name.{}.", listener.to_lowercase())
-}
-
-/// The key that `listener.name.<name>.<key>` overrides, or `None` for any other key.
-pub(super) fn without_listener_prefix(key: &str) -> Option<&str> {
-    Some(key.strip_prefix("listener.name.")?.split_once('.')?.1)
 }
 
 fn read_one(reader: &mut Reader<'_>, listener: &str) -> TlsSettings {

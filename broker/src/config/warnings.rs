@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use controller::config::{ConfigCatalogue, ConfigError, Support, is_printable_key, is_sensitive};
 
 use super::broker_config::BrokerConfig;
+use super::reader::{listener_prefix, without_listener_prefix};
 use super::report::ConfigWarning;
-use super::tls::{listener_prefix, without_listener_prefix};
 
 /// Prefixes of plug-in keys, which have no catalogue entries.
 const PLUGIN_PREFIXES: [&str; 3] = ["rlmm.config.", "rsm.config.", "config.providers."];
@@ -114,7 +114,8 @@ fn why_inapplicable(config: &BrokerConfig, key: &str, value: &str) -> Option<Str
             return Some(format!("no such listener; use the prefix {known}"));
         }
     }
-    if let Some(reason) = super::authentication_keys::why_unused(config, key) {
+    if let Some(reason) = super::authentication_keys::why_unused(&config.properties, listeners, key)
+    {
         return Some(reason.to_owned());
     }
     let base = without_listener_prefix(key);

@@ -116,7 +116,7 @@ pub trait FetcherLink: Send + Sync {
     fn change(&self, stop: Vec<TopicIdPartition>, start: Vec<FollowedPartition>);
 
     /// Applies `num.replica.fetchers`, which may be unchanged. A host with a fixed number of
-    /// fetchers, such as the simulator, need not implement it.
+    /// fetchers need not implement it.
     fn resize(&self, _fetchers_per_leader: u32) {}
 }
 

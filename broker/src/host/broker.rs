@@ -8,7 +8,6 @@ use std::time::Duration;
 use controller::client::ControllerClient;
 use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
-use fetcher::FetcherConfig;
 use fetcher::host::{ConnectionConfig, run_blocking};
 use protocol::Offset;
 use rand::RngCore;
@@ -33,13 +32,11 @@ use super::service::CoreService;
 use super::{disk, drive};
 use crate::config::BrokerConfig;
 use crate::core::host::Host;
-use crate::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
-use crate::core::log_manager::{OpenReplicas, previous_broker_epoch};
-use crate::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
-use crate::core::{Broker, BrokerCore, HandlerConfig};
+use crate::core::log_manager::OpenReplicas;
+use crate::core::{Broker, BrokerCore};
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, NetworkServer};
-use crate::open_files;
+use crate::{assembly, open_files};
 
 /// How long to wait for the controller to approve a controlled shutdown.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -106,8 +103,7 @@ impl RunningBroker {
             trace: options.trace.clone(),
             wake_by: Arc::new(move |at| wake.by(at)),
         };
-        let advertised = advertised(config, &listeners);
-        let core = run_blocking(|| open_core(config, &options.cluster_id, host, advertised, dirs))?;
+        let core = run_blocking(|| open_core(config, &options.cluster_id, host, &listeners, dirs))?;
         let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
         peers.set_endpoints(Box::new(move |node| {
             let (host, port) = weak.upgrade()?.metadata().endpoint(node, &listener)?;
@@ -229,102 +225,28 @@ async fn serve_once_caught_up(
     listeners.serve_with(Arc::new(service), Some(observer))
 }
 
-fn advertised(config: &BrokerConfig, listeners: &BoundListeners) -> Vec<AdvertisedListener> {
-    let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    let bound = |listener: &str| listeners.address(listener).map(|address| address.port());
-    let endpoints = config.listeners.effective_advertised(&host_name, bound);
-    let endpoints = endpoints.into_iter().map(|endpoint| AdvertisedListener {
-        name: endpoint.listener,
-        host: endpoint.host,
-        port: endpoint.port,
-        security_protocol: endpoint.protocol.code(),
-    });
-    endpoints.collect()
-}
-
 fn open_core(
     config: &BrokerConfig,
     cluster_id: &str,
     host: Host,
-    listeners: Vec<AdvertisedListener>,
+    listeners: &BoundListeners,
     LogDirs { disk, dirs }: LogDirs,
 ) -> Result<Arc<Broker>, StartError> {
-    let incarnation = new_uuid();
-    let previous_broker_epoch = previous_broker_epoch(&dirs);
-    let replicas = ReplicaManager::open(
-        OpenReplicas { disk: &disk, dirs, recovery_threads: config.log.recovery_threads_per_dir },
-        replica_manager_config(config),
-        host.clone(),
-    )?;
-    open_files::log_limit(replicas.logs().open_log_files());
-    let lifecycle = BrokerLifecycle::new(
-        LifecycleConfig {
-            node: config.node_id,
-            cluster_id: cluster_id.to_owned(),
-            incarnation,
-            listeners,
-            rack: config.rack.clone(),
-            log_dirs: replicas.logs().online_dirs(),
-            dir_failure_timeout: config.log.dir_failure_timeout,
-            heartbeat_interval: config.liveness.heartbeat_interval,
-            session_timeout: config.liveness.session_timeout,
-            previous_broker_epoch: replicas.logs().confirm_clean_shutdown(previous_broker_epoch),
-        },
-        host.clone(),
-    );
-    let handlers = handler_config(config);
-    Ok(Broker::new(cluster_id.to_owned(), handlers, host, replicas, lifecycle))
-}
-
-fn replica_manager_config(config: &BrokerConfig) -> ReplicaManagerConfig {
-    ReplicaManagerConfig {
-        replication_quota_window: config.replication_quota_window,
-        node: config.node_id,
-        replica_lag_time_max: config.replication.lag_time_max,
-        fetch_max_bytes: config.fetch.max_bytes,
-        high_watermark_checkpoint_interval: config.replication.high_watermark_checkpoint_interval,
-        recovery_point_checkpoint_interval: config.log.recovery_point_checkpoint_interval,
-        log_start_checkpoint_interval: config.log.start_offset_checkpoint_interval,
-        retention_check_interval: config.log.retention_check_interval,
-        rack_aware_selector: config
-            .replication
-            .selector_class
-            .as_deref()
-            .is_some_and(|class| class.ends_with("RackAwareReplicaSelector")),
-        static_configs: Arc::new(config.properties.clone()),
-        fetch_session_slots: config.fetch.session_cache_slots,
-        seed: rand::rng().next_u64(),
-    }
-}
-
-fn handler_config(config: &BrokerConfig) -> HandlerConfig {
-    HandlerConfig {
-        auto_create_topics: config.topics.auto_create,
-        num_partitions: config.topics.partitions,
-        default_replication_factor: config.topics.replication_factor,
-        offsets_topic_partitions: config.topics.offsets_partitions,
-        offsets_topic_replication_factor: config.topics.offsets_replication_factor,
-        transaction_topic_partitions: config.topics.transaction_state_partitions,
-        transaction_topic_replication_factor: config.topics.transaction_state_replication_factor,
-        max_request_partitions: config.fetch.max_partitions_per_page,
-        quota_window: config.quota_window,
-        groups: config.groups.clone(),
-        transactions: config.transactions.clone(),
-        request_timeout: config.liveness.request_timeout,
-    }
+    let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let bound = |listener: &str| listeners.address(listener).map(|address| address.port());
+    let advertised = config.listeners.effective_advertised(&host_name, bound);
+    let recovery_threads = config.log.recovery_threads_per_dir;
+    let logs = OpenReplicas { disk: &disk, dirs, recovery_threads };
+    let seed = rand::rng().next_u64();
+    let core = assembly::open_broker(config, cluster_id, host, logs, advertised, new_uuid(), seed)?;
+    open_files::log_limit(core.replicas.logs().open_log_files());
+    Ok(core)
 }
 
 fn fetcher_settings(config: &BrokerConfig, security: &NodeSecurity) -> FetcherSettings {
     let replication = &config.replication;
     FetcherSettings {
-        fetcher: FetcherConfig {
-            max_wait: replication.fetch_wait_max,
-            min_bytes: replication.fetch_min_bytes,
-            response_max_bytes: replication.fetch_response_max_bytes,
-            partition_max_bytes: replication.fetch_max_bytes,
-            backoff: replication.fetch_backoff,
-            ..FetcherConfig::new(config.node_id)
-        },
+        fetcher: assembly::fetcher_config(config),
         connection: ConnectionConfig {
             timeout: replication.socket_timeout,
             tls: security.inter_broker_dialer(),

@@ -8,11 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use controller::client::ControllerClientConfig;
-use controller::node::{ControllerEndpoint, NodeConfig};
-use controller::quorum::{QuorumConfig, WriteHook};
+use controller::quorum::WriteHook;
 use controller::rpc::{ControllerHost, HANDOVER_TIMEOUT, HostConfig, MonotonicClock};
-use controller::state::ControllerConfig;
-use controller::voters::VoterEndpoint;
 use protocol::{NodeId, Uuid};
 use rand::RngCore;
 use storage::METADATA_DIR;
@@ -21,8 +18,8 @@ use tokio::net::TcpListener;
 use super::errors::StartError;
 use super::options::NodeOptions;
 use super::security::NodeSecurity;
-use crate::config::{BrokerConfig, Endpoint, HostAndPort};
-use crate::network;
+use crate::config::{BrokerConfig, HostAndPort};
+use crate::{assembly, network};
 
 /// The inputs for starting a controller.
 pub(super) struct ControllerStart<'a> {
@@ -41,15 +38,17 @@ impl ControllerStart<'_> {
     ) -> Result<ControllerHost, StartError> {
         let config = self.config;
         let cluster_id = options.cluster_id.as_str();
-        let endpoint = controller_endpoint(config)?;
         let listener = bind_controller(config).await?;
         fetcher::host::run_blocking(|| super::users::store(config, &security.initial_users))?;
+        let seed = rand::rng().next_u64();
+        let node = assembly::controller_config(config, cluster_id, self.directory_id, seed)
+            .map_err(|error| StartError::Properties(error.to_string()))?;
         let host = HostConfig {
             cluster_id: cluster_id.to_owned(),
-            node: self.node(cluster_id, &endpoint.listener)?,
+            address: if node.quorum.is_dynamic { own_address(config) } else { String::new() },
+            node,
             folder: config.log.metadata_dir.join(METADATA_DIR),
             peers: peers(config),
-            address: if is_dynamic(config) { own_address(config) } else { String::new() },
             clock: self.clock,
             security: security.control.clone(),
             handover_patience: HANDOVER_TIMEOUT,
@@ -57,71 +56,20 @@ impl ControllerStart<'_> {
         let trace = options.trace.clone();
         Ok(ControllerHost::start_with_hook(host, listener, trace, self.write_hook).await?)
     }
-
-    fn node(&self, cluster_id: &str, listener: &str) -> Result<NodeConfig, StartError> {
-        let config = self.config;
-        let mut random = rand::rng();
-        let quorum = QuorumConfig {
-            seed: random.next_u64(),
-            directory_id: self.directory_id,
-            ..quorum_config(config)
-        };
-        let state = ControllerConfig::from_properties(
-            cluster_id,
-            config.node_id,
-            random.next_u64(),
-            &config.properties,
-        )
-        .map_err(|error| StartError::Properties(error.to_string()))?;
-        let endpoints = config.quorum.voters.iter().map(|voter| ControllerEndpoint {
-            node_id: voter.id,
-            endpoint: VoterEndpoint {
-                listener: listener.to_owned(),
-                host: voter.address.host.clone(),
-                port: voter.address.port,
-            },
-        });
-        Ok(NodeConfig {
-            snapshot_bytes: config.quorum.snapshot_after_bytes,
-            endpoints: endpoints.collect(),
-            ..NodeConfig::new(quorum, state)
-        })
-    }
-}
-
-fn controller_endpoint(config: &BrokerConfig) -> Result<&Endpoint, StartError> {
-    let endpoint = config.listeners.controller.first();
-    endpoint.ok_or_else(|| StartError::Voters("no controller listener".into()))
 }
 
 pub(super) async fn bind_controller(config: &BrokerConfig) -> Result<TcpListener, StartError> {
-    let endpoint = controller_endpoint(config)?;
+    let endpoint = config.listeners.controller.first();
+    let endpoint = endpoint.ok_or_else(|| StartError::Voters("no controller listener".into()))?;
     let host = if endpoint.host.is_empty() { "0.0.0.0" } else { &endpoint.host };
     let address = host_and_port(&HostAndPort { host: host.to_owned(), port: endpoint.port });
     let bound = network::bind(host, endpoint.port).await;
     bound.map_err(|source| StartError::ControllerListen { address, source })
 }
 
-fn quorum_config(config: &BrokerConfig) -> QuorumConfig {
-    QuorumConfig {
-        election_timeout: config.quorum.election_timeout,
-        fetch_timeout: config.quorum.fetch_timeout,
-        is_dynamic: is_dynamic(config),
-        ..QuorumConfig::new(config.node_id, voters(config))
-    }
-}
-
 /// How long a majority of empty voters waits for the others.
 pub(super) fn formation_grace(config: &BrokerConfig) -> Duration {
-    quorum_config(config).formation_grace()
-}
-
-fn is_dynamic(config: &BrokerConfig) -> bool {
-    !config.quorum.bootstrap_servers.is_empty()
-}
-
-fn voters(config: &BrokerConfig) -> Vec<NodeId> {
-    config.quorum.voters.iter().map(|voter| voter.id).collect()
+    assembly::quorum_config(config).formation_grace()
 }
 
 fn peers(config: &BrokerConfig) -> BTreeMap<NodeId, String> {

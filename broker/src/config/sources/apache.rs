@@ -2,7 +2,8 @@
 
 use controller::config::ConfigError;
 
-use super::{Settings, Sources, bitnami, endpoints, read_secret, tls_listeners};
+use super::bitnami;
+use super::inputs::{Settings, Sources, endpoints, read_secret, tls_listeners};
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 

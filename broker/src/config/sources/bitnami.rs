@@ -4,9 +4,10 @@ use std::path::PathBuf;
 
 use controller::config::{ConfigError, split_list};
 
-use super::{Settings, Sources, endpoints, read_secret, tls_listeners};
+use super::inputs::{Settings, Sources, endpoints, read_secret, tls_listeners};
+use crate::config::endpoint::Voter;
 use crate::config::environment::{BITNAMI_PREFIX, IMAGE_VARIABLES};
-use crate::config::{Voter, listener_prefix};
+use crate::config::reader::listener_prefix;
 
 const MOUNTED_DIR: &str = "/bitnami/kafka/config";
 const CONFIG_DIR: &str = "/opt/bitnami/kafka/config";

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use controller::config::{ConfigError, split_list};
 
-use super::{Settings, Sources, bitnami, read_properties};
+use super::bitnami;
+use super::inputs::{Settings, Sources, read_properties};
 
 const MOUNTED_FILE: &str = "/mnt/shared/config/server.properties";
 const DEFAULT_FILE: &str = "/etc/kafka/docker/server.properties";

@@ -1,5 +1,7 @@
 //! Tests of the images' conventions, in a temporary root directory.
 
+use std::path::PathBuf;
+
 use tempfile::TempDir;
 
 use super::*;
