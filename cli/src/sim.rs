@@ -22,7 +22,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::file::RunOptions;
-use testkit::sim::{Recording, RunFailure, RunPlan, Script, Shrunk, play_and_record, shrink};
+use testkit::sim::{RandomRun, Recording, RunFailure, RunPlan, Shrunk};
 
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one, shell_word};
@@ -81,28 +81,28 @@ enum Workload {
 }
 
 impl Workload {
-    fn script(
-        &self,
-        plan: &RunPlan,
+    fn random_run<'a>(
+        plan: &'a RunPlan,
         bugs: &[HistoricalBug],
         only: &BTreeSet<u32>,
         seed: u64,
-    ) -> Script {
-        let mut script = plan.script(seed).with_bugs(bugs);
+    ) -> RandomRun<'a> {
+        let mut script = plan.script(seed);
         if !only.is_empty() {
             script.events.retain(|event| only.contains(&event.number));
         }
-        script
+        RandomRun::new(script, plan).with_bugs(bugs)
     }
 
     fn run_seed(&self, seed: u64) -> Outcome {
         let result = match self {
             Workload::Run { plan, bugs, only, recording } => {
-                let script = self.script(plan, bugs, only, seed);
-                play_and_record(&script, plan, recording.as_ref()).map(|report| RunStats {
-                    simulated: report.simulated,
-                    steps: report.steps,
-                    records: report.records as u64,
+                Self::random_run(plan, bugs, only, seed).play(recording.as_ref()).map(|report| {
+                    RunStats {
+                        simulated: report.simulated,
+                        steps: report.steps,
+                        records: report.records as u64,
+                    }
                 })
             }
             Workload::Scenario { scenario, bugs } => run_scenario(scenario, bugs, seed),
@@ -114,7 +114,7 @@ impl Workload {
         match self {
             Workload::Run { plan, bugs, only, .. } if budget > 0 => {
                 eprintln!("shrinking seed {seed}");
-                shrink(&self.script(plan, bugs, only, seed), plan, budget)
+                Self::random_run(plan, bugs, only, seed).shrink(budget)
             }
             _ => None,
         }

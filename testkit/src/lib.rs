@@ -42,7 +42,7 @@
 //!
 //! # Historical bugs
 //!
-//! `SimConfig::with_bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
+//! `SimSetup::with_bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
 //! checkers detect them. Real nodes never have them. The `historical-bugs` feature is not needed.
 
 pub mod backend;

@@ -200,8 +200,10 @@ impl Runs {
         viewed.iter().for_each(|name| run.watch(name));
         let recording = run.recording.lock();
         let mut frame = frame::draw(&recording, at_us, view, true);
+        let ignored = run.file.cluster.ignored_notice(testkit::model::BackendKind::Simulated);
+        let notes = [ignored, run.file.description.clone()];
         let info = RunInfo {
-            description: run.file.description.clone(),
+            description: notes.into_iter().flatten().reduce(|all, next| format!("{all} · {next}")),
             variant: run.variant.clone(),
             seed: Some(run.seed),
             bugs: run.file.historical_bugs().iter().map(|bug| bug.name()).collect(),
@@ -324,7 +326,7 @@ fn relaxed(entry: &Entry) -> Option<Entry> {
 /// Runs the random faults of a seed. Returns the number of trace events and a hash of the trace.
 pub(crate) fn digest(seed: u64) -> (usize, String) {
     let (plan, recording) = (RunPlan::default(), sim::Recording::default());
-    let report = sim::play_and_record(&plan.script(seed), &plan, Some(&recording));
+    let report = sim::RandomRun::new(plan.script(seed), &plan).play(Some(&recording));
     let mut lines = report.map_or(0, |report| report.fingerprint).to_le_bytes().to_vec();
     recording.trace.write_lines(&mut lines).expect("writing to memory succeeds");
     // FNV-1a, which is the same on every platform.

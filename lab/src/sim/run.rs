@@ -10,7 +10,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use protocol::TopicPartition;
 use scenarios::file::{Performer, Playback, ScenarioFile};
-use testkit::backend::SimBackend;
 use testkit::model::action::Acks;
 use testkit::model::{self, Action, Condition, Outcome};
 use testkit::sim::Simulation;
@@ -81,10 +80,7 @@ fn pause_us(action: &Action) -> Option<u64> {
 impl Run {
     /// Starts the cluster of a file that has no variants.
     pub(super) fn boot(file: Arc<ScenarioFile>, seed: u64) -> anyhow::Result<Self> {
-        let config = SimBackend::config_for(&file.cluster, file.fault_model(), seed)?
-            .with_bugs(&file.historical_bugs());
-        let mut simulation =
-            Simulation::with_controllers(config, file.cluster.dedicated_controllers())?;
+        let mut simulation = file.sim_setup(seed).start()?;
         let recording = Arc::new(Mutex::new(Recording::with_messages()));
         let tap = SharedTap(Arc::new(Mutex::new(Tap::new(recording.clone()))));
         tap.0.lock().work_limit = REQUEST_WORK;

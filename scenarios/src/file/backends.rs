@@ -8,7 +8,7 @@ use testkit::invariants::FaultModel;
 use testkit::model::{Action, BackendKind};
 #[cfg(feature = "host")]
 use testkit::real::ClusterBuilder;
-use testkit::sim::Simulation;
+use testkit::sim::{SimSetup, Simulation};
 
 use super::mistake::{Mistakes, Report};
 use super::{CommandStep, EventStep, ScenarioFile, StepAction};
@@ -107,8 +107,15 @@ impl ScenarioFile {
             log_dirs: self.cluster.log_dirs,
             power_fails: self.fault_model().lossy_crashes,
             racks: self.cluster.racks,
+            first_voters: self.cluster.initial_voters.unwrap_or(0),
             ..ClusterRequirements::nodes(self.cluster.brokers)
         }
+    }
+
+    /// The file's cluster, fault model and bugs.
+    pub fn sim_setup(&self, seed: u64) -> SimSetup {
+        let setup = SimSetup::of(self.cluster.clone(), seed);
+        setup.with_model(self.fault_model()).with_bugs(&self.historical_bugs())
     }
 
     /// Starts the file's cluster in the simulator.
@@ -125,10 +132,7 @@ impl ScenarioFile {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn simulation(&self, seed: u64) -> Result<Simulation> {
-        let config = SimBackend::config_for(&self.cluster, self.fault_model(), seed)?
-            .with_bugs(&self.historical_bugs());
-        let controllers = self.cluster.dedicated_controllers();
-        let mut simulation = Simulation::with_controllers(config, controllers)?;
+        let mut simulation = self.sim_setup(seed).start()?;
         if self.expect_violation {
             simulation.continue_after_violations();
         }

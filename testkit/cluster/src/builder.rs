@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use testkit_model::Preset;
+use testkit_client::rack_of;
+use testkit_model::{BackendKind, ClusterSetup, Preset};
 
 use crate::{Cluster, ClusterSpec, Encryption, NodeId, Quorum, RunMode};
 
@@ -15,6 +16,23 @@ pub struct ClusterBuilder {
 }
 
 impl ClusterBuilder {
+    /// Applies a description that the simulator can also run, with its short default timeouts.
+    #[must_use]
+    pub fn setup(mut self, setup: &ClusterSetup) -> Self {
+        if setup.racks {
+            self.spec.racks = setup.broker_ids().map(rack_of).collect();
+        }
+        for (key, value) in setup.properties(BackendKind::Real) {
+            self = self.set(key, value);
+        }
+        self = self.brokers(setup.brokers).log_dirs(setup.log_dirs);
+        match (setup.dedicated_controllers(), setup.initial_voters) {
+            (0, None) => self,
+            (0, Some(voters)) => self.first_voters(voters),
+            (controllers, _) => self.controllers(controllers),
+        }
+    }
+
     /// Sets the number of brokers. The default is 3. Without a preset, each is also a controller.
     #[must_use]
     pub fn brokers(mut self, brokers: i32) -> Self {

@@ -9,6 +9,8 @@ use broker::config::{BrokerConfig, merge};
 use broker::host::cluster_id_of;
 use protocol::Uuid;
 use tempfile::TempDir;
+pub(crate) use testkit_model::FIRST_CONTROLLER_ID;
+use testkit_model::Topology;
 
 use crate::external::ExternalListener;
 use crate::ports::PortLease;
@@ -21,8 +23,6 @@ use crate::{
     Supervisor, find_binary,
 };
 
-/// Id of the first dedicated controller.
-pub(crate) const FIRST_CONTROLLER_ID: NodeId = 3000;
 /// Client, controller, replication, TLS, metrics, and loopback beside an external listener.
 const PORTS_PER_NODE: usize = 6;
 
@@ -66,6 +66,7 @@ pub(crate) struct Plan {
     pub(crate) nodes: Vec<NodeLayout>,
     pub(crate) directory: PathBuf,
     pub(crate) namespaces: Option<NetworkNamespaces>,
+    topology: Topology,
     stored_cluster_id: Option<String>,
     _temporary: Option<TempDir>,
     _ports: Option<PortLease>,
@@ -85,20 +86,17 @@ impl Plan {
             Some(_) => StoredTopology::default(),
             None => StoredTopology::read(&directory, spec)?,
         };
-        let mut ids: Vec<NodeId> = (1..=spec.brokers).collect();
-        let controllers = match spec.quorum {
+        let topology = match spec.quorum {
             Quorum::Combined { max_controllers } => {
-                1..=stored.combined().unwrap_or(max_controllers).min(spec.brokers)
+                Topology::combined(spec.brokers, stored.combined().unwrap_or(max_controllers))
             }
-            Quorum::Dedicated { controllers } => {
-                FIRST_CONTROLLER_ID..=FIRST_CONTROLLER_ID + controllers - 1
-            }
-            Quorum::Dynamic { .. } => 1..=spec.brokers,
+            Quorum::Dedicated { controllers } => Topology::dedicated(spec.brokers, controllers),
+            Quorum::Dynamic { initial_voters } => Topology::dynamic(spec.brokers, initial_voters),
         };
-        let controllers: Vec<NodeId> = controllers.collect();
-        let is_dynamic = matches!(spec.quorum, Quorum::Dynamic { .. });
-        stored.check(&directory, &ids, &controllers, is_dynamic)?;
-        ids.extend(controllers.iter().filter(|id| **id > spec.brokers));
+        let (ids, controllers) =
+            (topology.node_ids(), Vec::from_iter(topology.controllers.clone()));
+        let brokers = Vec::from_iter(topology.brokers.clone());
+        stored.check(&directory, &brokers, &controllers, topology.initial_voters.is_some())?;
 
         let (first_port, lease) = match spec.first_port {
             Some(port) => (port, None),
@@ -118,6 +116,7 @@ impl Plan {
             nodes,
             directory,
             namespaces,
+            topology,
             stored_cluster_id: stored.cluster_id,
             _temporary: temporary,
             _ports: lease,
@@ -138,13 +137,12 @@ impl Plan {
 
     /// A node's complete configuration, before the fault proxy rewrites its addresses.
     pub(crate) fn settings(&self, node: &NodeLayout) -> Settings {
-        let mut settings = Settings::new();
+        let address = |id| self.node(id).map(|it| it.address(it.controller_port));
+        let mut settings = self.topology.properties(node.id, |id| address(id).unwrap_or_default());
         let set = &mut |key: &str, value: &str| {
             settings.insert(key.to_owned(), value.to_owned());
         };
-        set("node.id", &node.id.to_string());
         self.listener_settings(node, set);
-        self.quorum_settings(node, set);
         self.storage_settings(node, set);
         let overrides = self.spec.node_settings.get(&node.id).into_iter().flatten();
         for (key, value) in self.spec.settings.iter().chain(overrides) {
@@ -154,9 +152,8 @@ impl Plan {
     }
 
     fn listener_settings(&self, node: &NodeLayout, set: &mut dyn FnMut(&str, &str)) {
-        let (mut roles, mut listeners, mut protocols) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut listeners, mut protocols) = (Vec::new(), Vec::new());
         if node.is_broker {
-            roles.push("broker");
             listeners.push(format!("PLAINTEXT://{}", node.client_address()));
             protocols.push("PLAINTEXT:PLAINTEXT");
             if self.spec.encryption.is_some() {
@@ -173,7 +170,6 @@ impl Plan {
             set("advertised.listeners", &advertised.join(","));
         }
         if node.is_controller {
-            roles.push("controller");
             listeners.push(format!("CONTROLLER://{}", node.address(node.controller_port)));
         }
         match &self.spec.encryption {
@@ -183,10 +179,8 @@ impl Plan {
             }
             None => protocols.push("CONTROLLER:PLAINTEXT"),
         }
-        set("process.roles", &roles.join(","));
         set("listeners", &listeners.join(","));
         set("listener.security.protocol.map", &protocols.join(","));
-        set("controller.listener.names", "CONTROLLER");
         if self.spec.metrics {
             set(METRICS_LISTENER, &self.metrics_listener(node));
         }
@@ -196,26 +190,6 @@ impl Plan {
         match self.spec.bind {
             bind if bind == Ipv4Addr::LOCALHOST => node.address(node.metrics_port),
             bind => SocketAddr::new(bind, node.metrics_port).to_string(),
-        }
-    }
-
-    /// Derived cluster ids are a hash of these values, so their formatting must not change.
-    fn quorum_settings(&self, node: &NodeLayout, set: &mut dyn FnMut(&str, &str)) {
-        let last_voter = match self.spec.quorum {
-            Quorum::Dynamic { initial_voters } => initial_voters,
-            _ => NodeId::MAX,
-        };
-        let (mut voters, mut addresses) = (Vec::new(), Vec::new());
-        for voter in self.nodes.iter().filter(|node| node.is_controller && node.id <= last_voter) {
-            let address = voter.address(voter.controller_port);
-            voters.push(format!("{}@{address}", voter.id));
-            addresses.push(address);
-        }
-        if matches!(self.spec.quorum, Quorum::Dynamic { .. }) {
-            set("controller.quorum.bootstrap.servers", &addresses.join(","));
-        }
-        if node.id <= last_voter {
-            set("controller.quorum.voters", &voters.join(","));
         }
     }
 

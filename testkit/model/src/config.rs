@@ -1,14 +1,15 @@
-//! Validates configuration from an untrusted source, such as a scenario file.
+//! Classifies configuration keys: which a backend ignores, and which an untrusted source may set.
 //!
-//! Such configuration must not name a path, an address, a class or a program. Broker keys are
-//! therefore allowed by type: numbers, booleans and a few enumerations.
+//! Configuration from such a source, for example a scenario file, must not name a path, an address,
+//! a class or a program. Broker keys are therefore allowed by type: numbers, booleans and a few
+//! enumerations.
 
 use std::collections::BTreeMap;
 
 use broker::config::BrokerConfig;
 use controller::config::{ConfigCatalogue, ConfigDef, ConfigError, ConfigType, Support};
 
-use crate::did_you_mean;
+use crate::{BackendKind, did_you_mean};
 
 /// The allowed keys that are neither numbers nor booleans. Each has a fixed set of values.
 const ENUMERATIONS: [&str; 5] = [
@@ -31,6 +32,56 @@ const NODE: [(&str, &str); 5] = [
     ("controller.listener.names", "CONTROLLER"),
     ("controller.quorum.voters", "1@127.0.0.1:9093"),
 ];
+
+/// The keys that only real nodes use. A final `*` matches any text.
+const REAL_ONLY: [&str; 29] = [
+    // The simulator chooses each node's identity, addresses and directories.
+    "advertised.listeners",
+    "broker.id",
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "inter.broker.listener.name",
+    "listener*",
+    "log.dir",
+    "log.dirs",
+    "metadata.log.dir",
+    "node.id",
+    "process.roles",
+    // It has no sockets, and so no encryption or authentication.
+    "connection*",
+    "highwater.initial.scram.users",
+    "highwater.kernel.tls.enable",
+    "java.security.*",
+    "max.connection*",
+    "queued.max.request.bytes",
+    "sasl.*",
+    "security.*",
+    "socket.*",
+    "ssl.*",
+    // It has no threads, host files or supervisor.
+    "config.providers*",
+    "highwater.agent.*",
+    "highwater.metrics.*",
+    "highwater.request.log.*",
+    "highwater.storage.*",
+    "highwater.trace.*",
+    "num.recovery.threads.per.data.dir",
+];
+
+/// Whether a broker key has no effect on `backend`.
+pub fn is_ignored(key: &str, backend: BackendKind) -> bool {
+    let is_implemented = Support::of_broker_key(key).is_some_and(Support::is_implemented);
+    let matches = |pattern: &str| match pattern.strip_suffix('*') {
+        Some(prefix) => key.starts_with(prefix),
+        None => key == pattern,
+    };
+    match backend {
+        BackendKind::Simulated => !is_implemented || REAL_ONLY.into_iter().any(matches),
+        BackendKind::Real => !is_implemented,
+        BackendKind::Kafka => key.starts_with("highwater."),
+    }
+}
 
 /// The reason that a setting is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -25,6 +25,7 @@ pub mod snapshot;
 mod suggest;
 mod target;
 mod text;
+mod topology;
 
 pub use action::Action;
 pub use backend_kind::BackendKind;
@@ -33,7 +34,7 @@ pub use client_fault::{
 };
 pub use condition::{Condition, Role, Who};
 pub use driver::Driver;
-pub use engine::{Engine, Observer};
+pub use engine::{Engine, Observer, Progress};
 pub use error::{Error, ErrorKind};
 pub use ledger::{Ledger, Tally};
 pub use message::MessageType;
@@ -43,6 +44,7 @@ pub use setup::ClusterSetup;
 pub use snapshot::Snapshot;
 pub use suggest::did_you_mean;
 pub use target::Target;
+pub use topology::{FIRST_CONTROLLER_ID, Topology};
 
 /// A node id. Brokers start at 1, and dedicated controllers at 3000.
 pub type NodeId = i32;

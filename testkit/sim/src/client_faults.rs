@@ -45,9 +45,9 @@ impl Simulation {
     ///
     /// ```
     /// use testkit_model::ClientFault;
-    /// use testkit_sim::{SimConfig, Simulation};
+    /// use testkit_sim::SimSetup;
     ///
-    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// let mut cluster = SimSetup::new(7).start()?;
     /// cluster.wait_until_all_live()?;
     /// let id = cluster.inject_client_fault(&ClientFault::disconnect().api("Metadata").count(1))?;
     /// let request = testkit_client::metadata_request(None);

@@ -1,18 +1,28 @@
 //! Hidden aliases that keep released names working.
 
+mod config;
+mod network;
+mod runs;
+
 use anyhow::Result;
 use protocol::{NodeId, RequestBody, ResponseBody, TopicIdPartition};
 
 use crate::network::{Envelope, Network};
 use crate::{
-    HoldId, Kip848MemberSettings, Plane, RpcResponse, SimKip848Member, SimTransactionalProducer,
+    HoldId, Kip848MemberSettings, RpcResponse, SimKip848Member, SimTransactionalProducer,
     Simulation, TransactionalProducerSettings,
 };
 
+pub(crate) use config::SettingsCache;
+use network::Plane;
+
 pub(crate) mod root {
+    pub use super::config::{NodeSettings, SimConfig};
+    pub use super::network::{MessageClass, MessageClass as Sort, Pattern, Plane};
+    pub use super::runs::{play, play_and_record, shrink};
     pub use crate::{
         Delivery as Fate, EmbeddedProtocol as Language, FaultPattern as Theme,
-        Kip848MemberSettings as SubscriberSettings, MessageClass as Sort, RpcResponse as RpcAnswer,
+        Kip848MemberSettings as SubscriberSettings, RpcResponse as RpcAnswer,
         SimKip848Member as SimSubscriber, SimTransactionalProducer as SimTransactor,
         TransactionalProducerSettings as TransactorSettings,
     };

@@ -8,10 +8,11 @@ use broker::core::Broker;
 use protocol::{NodeId, RequestBody, ResponseBody};
 use replication::time::{Instant, Now};
 use replication::trace::{Event, Why};
+use testkit_model::action::Plane;
 
 use super::clients::RAW_CLIENT;
 use super::disk::CrashKind;
-use super::network::{Address, HoldId, Kind, Payload, Plane, RpcRequest, RpcResponse};
+use super::network::{Address, HoldId, Kind, Payload, RpcRequest, RpcResponse};
 use super::settle::Woken;
 use super::world::{NodeEvent, Purpose, Simulation};
 
@@ -27,12 +28,9 @@ impl Simulation {
     /// If the node is already running or fails to start.
     pub fn start(&mut self, id: NodeId) -> Result<()> {
         let _bugs = replication::bugs::SimulationScope::enter();
-        let trace = self.trace.clone();
-        let (settings, seed) = (self.config.settings.clone(), self.config.seed);
-        let controllers = self.controller_ids();
         let node = self.nodes.get_mut(&id).context("no such node")?;
         ensure!(node.running.is_none(), "node {id} is already running");
-        node.start(&settings, &controllers, seed, &trace)?;
+        node.start(&self.setup, &self.trace)?;
         self.install_client_faults(id);
         self.emit(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
         self.settle(id, Woken::BOTH)
@@ -87,14 +85,18 @@ impl Simulation {
         Ok(next)
     }
 
-    /// Begins a controlled shutdown, which moves leadership away before the process exits.
+    /// Begins a shutdown. With `controlled.shutdown.enable`, leadership moves away before the process
+    /// exits.
     ///
     /// # Errors
     /// If the node is not running.
     pub fn stop(&mut self, id: NodeId) -> Result<()> {
+        let is_controlled = self.config().liveness.controlled_shutdown;
         let process = self.process(id).with_context(|| format!("node {id} is not running"))?;
         process.stopping = true;
-        process.broker.clone().begin_stop();
+        if is_controlled {
+            process.broker.clone().begin_stop();
+        }
         self.settle(id, Woken::BOTH)
     }
 
@@ -111,11 +113,12 @@ impl Simulation {
 
     /// Exits a stopping process once its broker may shut down and its controller has handed over.
     pub(super) fn maybe_end_process(&mut self, id: NodeId, now: Now) -> Result<()> {
-        let is_broker = self.nodes[&id].is_broker();
+        let node = &self.nodes[&id];
+        let awaits_approval = node.is_broker() && node.config.liveness.controlled_shutdown;
         let Some(process) = self.process(id).filter(|process| process.stopping) else {
             return Ok(());
         };
-        let closes = process.closed_by.is_none() && (!is_broker || process.broker.may_stop());
+        let closes = process.closed_by.is_none() && (!awaits_approval || process.broker.may_stop());
         if closes {
             let timeout = match process.controller.resign(&BTreeSet::new(), now) {
                 Some(_) => HANDOVER_TIMEOUT,
@@ -157,7 +160,7 @@ impl Simulation {
     }
 
     /// Blocks the node for its accumulated disk latency. Like the real host, exits the process if
-    /// all log directories have failed.
+    /// all log directories have failed, or if it cannot report that one has.
     pub(super) fn wait_for_disk(&mut self, id: NodeId) -> Result<()> {
         let now = self.now();
         let Some(node) = self.nodes.get_mut(&id) else {
@@ -165,9 +168,10 @@ impl Simulation {
         };
         let latency = node.take_disk_latency();
         node.busy_until = node.busy_until.max(now + latency);
-        let has_failed = node
-            .running()
-            .is_some_and(|process| process.broker.replicas.logs().have_all_dirs_failed());
+        let has_failed = node.running().is_some_and(|process| {
+            process.broker.replicas.logs().have_all_dirs_failed()
+                || process.broker.lifecycle.is_dir_failure_unreported(now)
+        });
         if has_failed { self.crash(id, CrashKind::KeepPageCache) } else { Ok(()) }
     }
 
@@ -229,18 +233,19 @@ impl Simulation {
 
     /// Drops all messages between two nodes, in both directions.
     pub fn block_link(&mut self, one: NodeId, other: NodeId) {
-        self.block_one_way(one, other, Plane::All);
-        self.block_one_way(other, one, Plane::All);
+        self.block_one_way(one, other, None);
+        self.block_one_way(other, one, None);
     }
 
-    /// Drops one plane's messages in one direction.
-    pub fn block_one_way(&mut self, from: NodeId, to: NodeId, plane: Plane) {
+    /// Drops the messages of one plane in one direction. `None` stands for both planes.
+    pub fn block_one_way(&mut self, from: NodeId, to: NodeId, plane: impl Into<Option<Plane>>) {
         self.network.block_one_way(from, to, plane);
         self.emit_fault(from, |why| Event::LinkChanged { from, to, up: false, why });
     }
 
-    /// Partitions a node from all other nodes on one plane, in both directions.
-    pub fn isolate(&mut self, id: NodeId, plane: Plane) {
+    /// Partitions a node from all other nodes in both directions. `None` stands for both planes.
+    pub fn isolate(&mut self, id: NodeId, plane: impl Into<Option<Plane>>) {
+        let plane = plane.into();
         for other in self.node_ids.clone() {
             if other != id {
                 self.block_one_way(id, other, plane);

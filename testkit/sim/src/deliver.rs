@@ -19,10 +19,8 @@ use super::node::{LISTENER, ParkedRead, RunningNode};
 use super::settle::Woken;
 use super::world::{NodeEvent, Purpose, Rpc, Simulation, WorldEvent};
 
-/// Backoff before retrying a controller request.
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Maximum time a controller delays a metadata read that has no new records.
-const READ_WAIT: Duration = Duration::from_millis(300);
+pub(super) const READ_WAIT: Duration = Duration::from_millis(300);
 
 impl Simulation {
     /// A node's process, if it is running.
@@ -114,14 +112,14 @@ impl Simulation {
         Ok(())
     }
 
-    /// See [`super::SimConfig::late_ends`].
+    /// See [`super::SimSetup::late_ends`].
     fn is_too_late(&self, from: Address, request: &RpcRequest) -> bool {
         let (Address::Client(id), RpcRequest::Kafka { body: RequestBody::EndTxn(end), .. }) =
             (from, request)
         else {
             return false;
         };
-        !self.config.late_ends
+        !self.setup.late_ends
             && self
                 .transactional_producer(id)
                 .is_some_and(|producer| producer.would_be_torn_by(end))
@@ -250,11 +248,10 @@ impl Simulation {
         target: NodeId,
         response: RpcResponse,
     ) {
-        let now = self.now();
+        let again = self.after(self.config().quorum.retry_backoff);
         let Some(process) = self.process(id) else {
             return;
         };
-        let again = now + RETRY_BACKOFF;
         match response {
             RpcResponse::Call(Reply::Answer(body)) => {
                 if let Some(pending) = process.calls.remove(&call) {
@@ -286,14 +283,14 @@ impl Simulation {
         target: NodeId,
         response: RpcResponse,
     ) -> Result<()> {
-        let now = self.now();
+        let (now, backoff) = (self.now(), self.config().quorum.retry_backoff);
         let Some(process) = self.process(id) else {
             return Ok(());
         };
         process.reading = None;
         let RpcResponse::Read { read, high_watermark } = response else {
             process.route.move_on(target);
-            process.read_again_at = now + RETRY_BACKOFF;
+            process.read_again_at = now + backoff;
             return Ok(());
         };
         process.read_again_at = now;

@@ -16,9 +16,9 @@ impl Simulation {
     /// writes. [`Simulation::crash`] with [`CrashKind::LoseUnsynced`] keeps a random part of them.
     ///
     /// ```
-    /// use testkit_sim::{SimConfig, Simulation};
+    /// use testkit_sim::SimSetup;
     ///
-    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// let mut cluster = SimSetup::new(7).start()?;
     /// let node = cluster.node_ids()[0];
     /// cluster.power_loss(node)?;
     /// cluster.start(node)?;

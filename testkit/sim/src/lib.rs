@@ -8,9 +8,9 @@
 //!
 //! ```
 //! use testkit_sim::disk::CrashKind;
-//! use testkit_sim::{SimConfig, Simulation};
+//! use testkit_sim::SimSetup;
 //!
-//! let mut cluster = Simulation::new(SimConfig::new(7))?;
+//! let mut cluster = SimSetup::new(7).start()?;
 //! cluster.wait_until_all_live()?;
 //! cluster.create_topic("orders", &[&[1, 2, 3]], &[])?;
 //! let leader = cluster.wait_for_leader("orders", 0, None)?;
@@ -23,7 +23,8 @@
 //! |---|---|
 //! | `world` | event queue, stepping and RPC tracking |
 //! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
-//! | `node`, `roles`, `links` | one node, its roles, and the host traits its broker uses |
+//! | `setup` | the description of a simulation, and each node's configuration |
+//! | `node`, `links` | one node, and the host traits its broker uses |
 //! | `control`, `query`, `snapshot` | actions on a cluster; queries and waits |
 //! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
 //! | `driver` | the primitives behind [`Simulation::perform`] |
@@ -54,10 +55,10 @@ mod probe;
 mod query;
 mod quorum_storage;
 pub mod random;
-mod roles;
 mod run;
 mod sending;
 mod settle;
+mod setup;
 mod snapshot;
 mod timer;
 mod trace_lines;
@@ -75,16 +76,16 @@ pub use clock::{SimClock, VirtualTime};
 pub use compat::root::*;
 pub use links::{SimTrace, TraceEntry};
 pub use network::{
-    Address, Delivery, Envelope, HoldId, Kind, MessageClass, NetworkConfig, Pattern, Payload,
-    Plane, RpcRequest, RpcResponse,
+    Address, Delivery, Envelope, HoldId, Kind, NetworkConfig, Payload, RpcRequest, RpcResponse,
 };
-pub use node::{CLUSTER_ID, LISTENER, NodeSettings, RunningNode, SimNode, log_dir};
+pub use node::{CLUSTER_ID, LISTENER, RunningNode, SimNode, log_dir};
 pub use probe::Probe;
 pub use quorum_storage::SimQuorumStorage;
 pub use run::{
-    Event, FaultPattern, Faults, NAME_ALIASES, Recording, RunFailure, RunPlan, RunReport, Script,
-    Shrunk, play, play_and_record, shrink,
+    Event, FaultPattern, Faults, NAME_ALIASES, RandomRun, Recording, RunFailure, RunPlan,
+    RunReport, Script, Shrunk,
 };
+pub use setup::SimSetup;
 pub use trace_lines::write_trace_lines;
 pub use volumes::Backup;
-pub use world::{SimConfig, Simulation};
+pub use world::Simulation;

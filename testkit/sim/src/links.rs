@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use broker::config::BrokerConfig;
 use broker::core::host::{
     ClientIdentity, ControllerLink, ControllerReply, FetcherLink, FollowedPartition, PeerLink,
 };
@@ -255,15 +256,17 @@ impl std::fmt::Debug for SimFetchers {
 }
 
 impl SimFetchers {
-    pub(super) fn new(config: FetcherConfig, clock: SimClock, outbox: Outbox) -> Arc<Self> {
+    pub(super) fn new(config: &BrokerConfig, clock: SimClock, outbox: Outbox) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::new(FetcherState {
-                manager: FetcherManager::new(1),
+                manager: FetcherManager::new(
+                    u32::try_from(config.replication.fetchers).unwrap_or(1),
+                ),
                 slots: BTreeMap::new(),
             }),
             deferred: Mutex::new(Vec::new()),
             access: OnceLock::new(),
-            config,
+            config: broker::assembly::fetcher_config(config),
             clock,
             outbox,
         })
@@ -347,6 +350,12 @@ impl FetcherLink for SimFetchers {
             leader_epoch: followed.leader_epoch,
         });
         let plan = state.manager.follow(follows.collect::<Vec<_>>());
+        self.apply(&mut state, plan);
+    }
+
+    fn resize(&self, fetchers_per_leader: u32) {
+        let mut state = self.state.lock();
+        let plan = state.manager.resize(fetchers_per_leader);
         self.apply(&mut state, plan);
     }
 }

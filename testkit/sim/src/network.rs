@@ -11,6 +11,7 @@ use controller::node::{MetadataRead, Reply};
 use controller::quorum::is_granted_vote;
 use protocol::{ApiKey, NodeId, Offset, RequestBody, ResponseBody};
 use replication::time::Instant;
+use testkit_model::action::Plane;
 
 use super::random::SimRandom;
 
@@ -68,6 +69,11 @@ impl Kind {
                 | Kind::MetadataAnswer
         )
     }
+
+    /// `None` stands for both planes.
+    fn is_on(self, plane: Option<Plane>) -> bool {
+        plane.is_none_or(|plane| self.is_control() == (plane == Plane::Control))
+    }
 }
 
 impl fmt::Display for Kind {
@@ -84,17 +90,6 @@ impl fmt::Display for Kind {
             Kind::Close => f.write_str("connection closes"),
         }
     }
-}
-
-/// The traffic that a network partition affects.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Plane {
-    /// All traffic.
-    All,
-    /// Traffic to and from controllers.
-    Control,
-    /// Kafka protocol traffic to and from brokers.
-    Data,
 }
 
 /// A request that expects one response.
@@ -191,29 +186,28 @@ pub struct Envelope {
 
 /// Selects messages by class, sender and receiver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pattern {
-    /// The class of messages.
-    pub sort: MessageClass,
+pub(crate) struct Pattern {
+    pub(crate) class: MessageClass,
     /// The sender; `None` matches any.
-    pub from: Option<NodeId>,
+    pub(crate) from: Option<NodeId>,
     /// The receiver; `None` matches any.
-    pub to: Option<NodeId>,
+    pub(crate) to: Option<NodeId>,
 }
 
 /// A class of messages, regardless of endpoints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MessageClass {
+pub(crate) enum MessageClass {
     /// Messages of one type.
     Of(Kind),
-    /// All messages on a plane.
-    On(Plane),
+    /// All messages on a plane, or on both.
+    On(Option<Plane>),
 }
 
 impl MessageClass {
     fn is_control(self) -> bool {
         match self {
             MessageClass::Of(kind) => kind.is_control(),
-            MessageClass::On(plane) => plane != Plane::Data,
+            MessageClass::On(plane) => plane != Some(Plane::Data),
         }
     }
 }
@@ -223,16 +217,14 @@ impl Pattern {
         let is = |wanted: Option<NodeId>, address: Address| {
             wanted.is_none_or(|id| address == Address::Node(id))
         };
-        let is_sort = match self.sort {
+        let is_class = match self.class {
             MessageClass::Of(Kind::Vote) => {
                 matches!(&envelope.payload, Payload::Raft(bytes) if is_granted_vote(bytes))
             }
             MessageClass::Of(kind) => kind == envelope.kind,
-            MessageClass::On(Plane::All) => true,
-            MessageClass::On(Plane::Control) => envelope.kind.is_control(),
-            MessageClass::On(Plane::Data) => !envelope.kind.is_control(),
+            MessageClass::On(plane) => envelope.kind.is_on(plane),
         };
-        is_sort && is(self.from, envelope.from) && is(self.to, envelope.to)
+        is_class && is(self.from, envelope.from) && is(self.to, envelope.to)
     }
 }
 
@@ -241,7 +233,7 @@ impl Pattern {
 struct BlockedLink {
     from: NodeId,
     to: NodeId,
-    plane: Plane,
+    plane: Option<Plane>,
 }
 
 /// Identifies a hold, delay or watch.
@@ -382,20 +374,15 @@ impl Network {
         let (Address::Node(from), Address::Node(to)) = (envelope.from, envelope.to) else {
             return false;
         };
-        self.blocked.iter().any(|link| {
-            link.from == from
-                && link.to == to
-                && match link.plane {
-                    Plane::All => true,
-                    Plane::Control => envelope.kind.is_control(),
-                    Plane::Data => !envelope.kind.is_control(),
-                }
-        })
+        let blocks = |link: &BlockedLink| {
+            (link.from, link.to) == (from, to) && envelope.kind.is_on(link.plane)
+        };
+        self.blocked.iter().any(blocks)
     }
 
-    /// Drops one plane's messages from `from` to `to`.
-    pub fn block_one_way(&mut self, from: NodeId, to: NodeId, plane: Plane) {
-        let link = BlockedLink { from, to, plane };
+    /// Drops the messages of one plane, or of both, from `from` to `to`.
+    pub fn block_one_way(&mut self, from: NodeId, to: NodeId, plane: impl Into<Option<Plane>>) {
+        let link = BlockedLink { from, to, plane: plane.into() };
         if !self.blocked.contains(&link) {
             self.blocked.push(link);
         }
@@ -407,8 +394,9 @@ impl Network {
     }
 
     /// Unblocks one plane from `from` to `to`.
-    pub fn unblock(&mut self, from: NodeId, to: NodeId, plane: Plane) {
-        self.blocked.retain(|link| *link != BlockedLink { from, to, plane });
+    pub fn unblock(&mut self, from: NodeId, to: NodeId, plane: impl Into<Option<Plane>>) {
+        let unblocked = BlockedLink { from, to, plane: plane.into() };
+        self.blocked.retain(|link| *link != unblocked);
     }
 
     /// Clears all partitions, message loss and delays. Holds remain.
@@ -430,9 +418,9 @@ impl Network {
     pub fn is_control_plane_fault_free(&self) -> bool {
         let patterns = self.holds.values().map(|hold| &hold.pattern);
         let patterns = patterns.chain(self.slow.values().map(|slow| &slow.pattern));
-        self.blocked.iter().all(|link| link.plane == Plane::Data)
+        self.blocked.iter().all(|link| link.plane == Some(Plane::Data))
             && self.config.loss_per_mille == 0
-            && patterns.into_iter().all(|pattern| !pattern.sort.is_control())
+            && patterns.into_iter().all(|pattern| !pattern.class.is_control())
     }
 
     /// Sets the loss rate between nodes, per thousand messages.
@@ -442,11 +430,11 @@ impl Network {
 
     /// Holds all messages of one type. `None` matches any endpoint.
     pub fn hold(&mut self, kind: Kind, from: Option<NodeId>, to: Option<NodeId>) -> HoldId {
-        self.hold_some(Pattern { sort: MessageClass::Of(kind), from, to }, usize::MAX)
+        self.hold_matching(Pattern { class: MessageClass::Of(kind), from, to }, usize::MAX)
     }
 
     /// Holds the next `limit` matching messages.
-    pub fn hold_some(&mut self, pattern: Pattern, limit: usize) -> HoldId {
+    pub(crate) fn hold_matching(&mut self, pattern: Pattern, limit: usize) -> HoldId {
         let id = self.next_id();
         self.holds.insert(id, Hold { pattern, limit, messages: VecDeque::new() });
         id
@@ -454,7 +442,7 @@ impl Network {
 
     /// Delays each matching message between nodes by a random time up to `by`. This can reorder
     /// different RPCs on the same link.
-    pub fn slow_down(&mut self, pattern: Pattern, by: Duration) -> HoldId {
+    pub(crate) fn add_jitter(&mut self, pattern: Pattern, by: Duration) -> HoldId {
         let id = self.next_id();
         self.slow.insert(id, Delay { pattern, by, is_random: true });
         id
@@ -473,7 +461,7 @@ impl Network {
     }
 
     /// Starts watching for a matching message to be sent, whether or not it arrives.
-    pub fn watch(&mut self, pattern: Pattern) -> HoldId {
+    pub(crate) fn watch_for(&mut self, pattern: Pattern) -> HoldId {
         let id = self.next_id();
         self.watches.insert(id, Watch { pattern, seen: false });
         id

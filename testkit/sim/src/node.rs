@@ -7,31 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use broker::config::Roles;
-use broker::core::coordinators::groups::GroupConfig;
-use broker::core::coordinators::transactions::TransactionSettings;
+use broker::assembly;
+use broker::config::BrokerConfig;
 use broker::core::host::{ClientIdentity, ControllerReply, Host, NoCertificates};
-use broker::core::lifecycle::{AdvertisedListener, BrokerLifecycle, LifecycleConfig};
-use broker::core::log_manager::{OpenReplicas, open_dirs, previous_broker_epoch};
-use broker::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
-use broker::core::{Broker, BrokerCore, HandlerConfig};
+use broker::core::log_manager::{OpenReplicas, open_dirs};
+use broker::core::{Broker, BrokerCore};
 use bytes::Bytes;
 use controller::ClusterImage;
-use controller::node::{
-    ControllerEndpoint, ControllerNode, NodeConfig, NodeSink, Reply, ReplyToken,
-};
-use controller::quorum::QuorumConfig;
+use controller::node::{ControllerNode, NodeSink, Reply, ReplyToken};
 use controller::records::MetadataRecord;
-use controller::state::ControllerConfig;
-use controller::voters::VoterEndpoint;
-use coordinator::ShardConfig;
-use coordinator::transactions::TransactionConfig;
-use fetcher::FetcherConfig;
 use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, Uuid};
 use replication::time::{Instant, Now};
 use replication::trace::Event;
 use storage::{DynDisk, Identity};
-use testkit_client::rack_of;
 
 use super::clock::SimClock;
 use super::disk::{CrashKind, SimDisk};
@@ -39,69 +27,12 @@ use super::disk_jobs::DiskJobs;
 use super::links::{Connections, Outbox, SimFetchers, SimTrace};
 use super::network::{Address, Envelope, Kind};
 use super::quorum_storage::SimQuorumStorage;
+use super::setup::SimSetup;
 
 /// Name of the simulated brokers' only listener.
 pub const LISTENER: &str = "PLAINTEXT";
 /// The id of every simulated cluster.
 pub const CLUSTER_ID: &str = "simulated-cluster-0001";
-
-/// Timeouts and configuration shared by all nodes.
-#[derive(Clone, Debug)]
-pub struct NodeSettings {
-    /// `broker.session.timeout.ms`.
-    pub session_timeout: Duration,
-    /// `broker.heartbeat.interval.ms`.
-    pub heartbeat_interval: Duration,
-    /// `replica.lag.time.max.ms`.
-    pub replica_lag_time_max: Duration,
-    /// `replica.fetch.wait.max.ms`.
-    pub replica_fetch_wait_max: Duration,
-    /// `replica.fetch.backoff.ms`.
-    pub replica_fetch_backoff: Duration,
-    /// `replica.high.watermark.checkpoint.interval.ms`.
-    pub high_watermark_checkpoint_interval: Duration,
-    /// `controller.quorum.election.timeout.ms`.
-    pub quorum_election_timeout: Duration,
-    /// `controller.quorum.fetch.timeout.ms`.
-    pub quorum_fetch_timeout: Duration,
-    /// Request timeout between nodes, on top of any time a fetch allows the leader to wait.
-    pub answer_timeout: Duration,
-    /// Batches between metadata snapshots, and batches retained before a snapshot. Small values
-    /// force lagging nodes to catch up from a snapshot.
-    pub snapshots: Option<(u64, u64)>,
-    /// Log directories per broker.
-    pub log_dirs: usize,
-    /// Give each node its own rack ([`testkit_client::rack_of`]) and enable follower fetching
-    /// (KIP-392).
-    pub racks: bool,
-    /// Nodes 1 to n are the initial voters of a dynamic quorum (KIP-853). With 0, all nodes form a
-    /// static quorum.
-    pub first_voters: i32,
-    /// Server properties for every node: topic defaults and controller settings.
-    pub properties: BTreeMap<String, String>,
-}
-
-impl Default for NodeSettings {
-    /// Kafka's timeouts, scaled down: every virtual second costs CPU time in heartbeats.
-    fn default() -> Self {
-        Self {
-            session_timeout: Duration::from_millis(1800),
-            heartbeat_interval: Duration::from_millis(400),
-            replica_lag_time_max: Duration::from_millis(3000),
-            replica_fetch_wait_max: Duration::from_millis(300),
-            replica_fetch_backoff: Duration::from_millis(100),
-            high_watermark_checkpoint_interval: Duration::from_millis(1000),
-            quorum_election_timeout: Duration::from_millis(400),
-            quorum_fetch_timeout: Duration::from_millis(800),
-            answer_timeout: Duration::from_millis(1500),
-            snapshots: None,
-            log_dirs: 1,
-            racks: false,
-            first_voters: 0,
-            properties: BTreeMap::new(),
-        }
-    }
-}
 
 /// A controller request that the broker is waiting for.
 pub(super) struct PendingCall {
@@ -201,7 +132,7 @@ pub struct SimNode {
     pub disk: SimDisk,
     /// The node's clocks.
     pub clock: SimClock,
-    pub(super) roles: Roles,
+    pub(super) config: BrokerConfig,
     pub(super) quorum_storage: SimQuorumStorage,
     pub(super) incarnation: u32,
     /// The last incarnation before the metadata directory was formatted.
@@ -247,10 +178,10 @@ fn uuid_of(node: NodeId, life: u32, what: u8) -> Uuid {
 }
 
 impl SimNode {
-    pub(super) fn new(id: NodeId, roles: Roles, clock: SimClock) -> Self {
+    pub(super) fn new(config: BrokerConfig, clock: SimClock) -> Self {
         Self {
-            id,
-            roles,
+            id: config.node_id,
+            config,
             disk: SimDisk::new(),
             clock,
             quorum_storage: SimQuorumStorage::new(),
@@ -277,26 +208,28 @@ impl SimNode {
         uuid_of(self.id, self.formatted_after, 0xd1)
     }
 
+    /// Whether the node has the broker role. Every node contains a broker and a controller, and the one
+    /// that its roles exclude never runs.
+    pub fn is_broker(&self) -> bool {
+        self.config.roles.broker
+    }
+
+    /// Whether the node has the controller role.
+    pub fn is_controller(&self) -> bool {
+        self.config.roles.controller
+    }
+
     /// Whether the node is running and not frozen.
     pub fn is_responsive(&self) -> bool {
         self.running.is_some() && !self.frozen
     }
 
-    pub(super) fn start(
-        &mut self,
-        settings: &NodeSettings,
-        nodes: &[NodeId],
-        seed: u64,
-        trace: &SimTrace,
-    ) -> Result<()> {
+    pub(super) fn start(&mut self, setup: &SimSetup, trace: &SimTrace) -> Result<()> {
         self.incarnation += 1;
         let life = self.incarnation;
         let now = self.clock.read();
         let outbox = Outbox::default();
-        let mut fetching = FetcherConfig::new(self.id);
-        fetching.max_wait = settings.replica_fetch_wait_max;
-        fetching.backoff = settings.replica_fetch_backoff;
-        let fetchers = SimFetchers::new(fetching, self.clock.clone(), outbox.clone());
+        let fetchers = SimFetchers::new(&self.config, self.clock.clone(), outbox.clone());
         let wake = outbox.clone();
         let host = Host {
             clock: Arc::new(self.clock.clone()),
@@ -307,9 +240,9 @@ impl SimNode {
             trace: Arc::new(trace.clone()),
             wake_by: Arc::new(move |at| wake.push(super::links::Action::WakeBy(at))),
         };
-        let broker = self.open_broker(settings, host, seed)?;
+        let broker = self.open_broker(setup, host)?;
         fetchers.set_access(&broker.replicas);
-        let controller = self.open_controller(settings, nodes, seed, now)?;
+        let controller = self.open_controller(setup, now)?;
         self.running = Some(RunningNode {
             life,
             core: BrokerCore::wrap(broker.clone()),
@@ -320,7 +253,7 @@ impl SimNode {
             connections: Connections::default(),
             image: ClusterImage::default(),
             route: Route {
-                nodes: nodes.to_vec(),
+                nodes: setup.cluster.controller_ids().map(NodeId).collect(),
                 leader: None,
                 next: self.id.get().unsigned_abs() as usize,
             },
@@ -330,7 +263,7 @@ impl SimNode {
             peer_calls: BTreeMap::new(),
             call_queue: Vec::new(),
             core_wake: now.monotonic,
-            broker_wake: if self.roles.broker { now.monotonic } else { Instant(Duration::MAX) },
+            broker_wake: if self.is_broker() { now.monotonic } else { Instant(Duration::MAX) },
             timer: None,
             serving: BTreeMap::new(),
             parked_reads: Vec::new(),
@@ -342,24 +275,8 @@ impl SimNode {
         Ok(())
     }
 
-    fn open_broker(&self, settings: &NodeSettings, host: Host, seed: u64) -> Result<Arc<Broker>> {
-        let dirs: Vec<PathBuf> = (0..settings.log_dirs).map(log_dir).collect();
-        let config = ReplicaManagerConfig {
-            replication_quota_window: Default::default(),
-            node: self.id,
-            replica_lag_time_max: settings.replica_lag_time_max,
-            fetch_max_bytes: 50 << 20,
-            high_watermark_checkpoint_interval: settings.high_watermark_checkpoint_interval,
-            recovery_point_checkpoint_interval: Duration::from_secs(60),
-            log_start_checkpoint_interval: Duration::from_secs(60),
-            retention_check_interval: Duration::from_secs(300),
-            rack_aware_selector: settings.racks,
-            static_configs: Arc::new(settings.properties.clone()),
-            fetch_session_slots: 1000,
-            seed: seed
-                ^ (u64::from(self.incarnation) << 32)
-                ^ u64::from(self.id.get().unsigned_abs()),
-        };
+    fn open_broker(&self, setup: &SimSetup, host: Host) -> Result<Arc<Broker>> {
+        let dirs: Vec<PathBuf> = (0..setup.cluster.log_dirs).map(log_dir).collect();
         let identity = Identity { cluster_id: CLUSTER_ID.into(), node_id: self.id };
         let disk = DynDisk::new(self.disk.clone());
         let mut at = 0;
@@ -368,118 +285,33 @@ impl SimNode {
             // A directory that is formatted again gets a new id.
             uuid_of(self.id, self.incarnation - 1, 0xd0 + at)
         })?;
-        let previous_broker_epoch = previous_broker_epoch(&dirs);
-        let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };
-        let replicas = ReplicaManager::open(open, config, host.clone())
-            .with_context(|| format!("node {} failed to open its log directories", self.id))?;
-        let lifecycle = LifecycleConfig {
-            node: self.id,
-            cluster_id: CLUSTER_ID.into(),
-            incarnation: uuid_of(self.id, self.incarnation, 0x1c),
-            listeners: vec![AdvertisedListener {
-                name: LISTENER.into(),
-                host: format!("node{}", self.id),
-                port: 9092,
-                security_protocol: 0,
-            }],
-            rack: settings.racks.then(|| rack_of(self.id.get())),
-            log_dirs: replicas.logs().online_dirs(),
-            dir_failure_timeout: settings.session_timeout * 4,
-            heartbeat_interval: settings.heartbeat_interval,
-            session_timeout: settings.session_timeout,
-            previous_broker_epoch: replicas.logs().confirm_clean_shutdown(previous_broker_epoch),
-        };
-        let lifecycle = BrokerLifecycle::new(lifecycle, host.clone());
-        Ok(Broker::new(CLUSTER_ID.into(), handler_config(settings), host, replicas, lifecycle))
+        let logs = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };
+        let advertised = self.config.listeners.advertised.clone();
+        let incarnation = uuid_of(self.id, self.incarnation, 0x1c);
+        let seed = setup.seed
+            ^ (u64::from(self.incarnation) << 32)
+            ^ u64::from(self.id.get().unsigned_abs());
+        assembly::open_broker(&self.config, CLUSTER_ID, host, logs, advertised, incarnation, seed)
+            .with_context(|| format!("node {} failed to open its log directories", self.id))
     }
 
     fn open_controller(
         &self,
-        settings: &NodeSettings,
-        nodes: &[NodeId],
-        seed: u64,
+        setup: &SimSetup,
         now: Now,
     ) -> Result<ControllerNode<SimQuorumStorage>> {
-        let is_dynamic = settings.first_voters > 0;
-        let is_first = |id: &&NodeId| !is_dynamic || id.get() <= settings.first_voters;
-        let voters: Vec<NodeId> = nodes.iter().filter(is_first).copied().collect();
-        // A future voter starts with an empty voter set.
-        let knows = voters.contains(&self.id);
-        let mut quorum = QuorumConfig::new(self.id, if knows { voters } else { Vec::new() });
-        // A broker-only node has a controller that never runs, and only an observer may lack voters.
-        quorum.is_dynamic = is_dynamic || !self.roles.controller;
-        quorum.directory_id = if is_dynamic { self.directory_id() } else { Uuid::ZERO };
-        quorum.election_timeout = settings.quorum_election_timeout;
-        quorum.fetch_timeout = settings.quorum_fetch_timeout;
-        quorum.seed = seed;
-        let state = ControllerConfig::from_properties(
-            CLUSTER_ID,
-            self.id,
-            seed,
-            &controller_properties(settings),
-        )?;
-        let mut config = NodeConfig::new(quorum, state);
-        config.endpoints = nodes.iter().map(|id| controller_endpoint(*id)).collect();
-        if let Some((batches, kept)) = settings.snapshots {
+        let directory_id = setup.cluster.initial_voters.map_or(Uuid::ZERO, |_| self.directory_id());
+        let mut config =
+            assembly::controller_config(&self.config, CLUSTER_ID, directory_id, setup.seed)?;
+        if !self.is_controller() {
+            // This controller never runs, and only an observer may be outside its voter set.
+            (config.quorum.voters, config.quorum.is_dynamic) = (Vec::new(), true);
+        }
+        if let Some((batches, kept)) = setup.snapshots {
             (config.snapshot_batches, config.kept_batches) = (batches, kept);
         }
         ControllerNode::new(config, self.quorum_storage.clone(), now)
             .with_context(|| format!("node {} failed to start its controller", self.id))
-    }
-}
-
-/// A nominal controller endpoint. Messages are routed by node id.
-pub(super) fn controller_endpoint(id: NodeId) -> ControllerEndpoint {
-    let endpoint =
-        VoterEndpoint { listener: "CONTROLLER".into(), host: format!("node{id}"), port: 9093 };
-    ControllerEndpoint { node_id: id, endpoint }
-}
-
-fn controller_properties(settings: &NodeSettings) -> BTreeMap<String, String> {
-    let mut properties = settings.properties.clone();
-    let millis = settings.session_timeout.as_millis().to_string();
-    properties.insert("broker.session.timeout.ms".into(), millis);
-    properties
-}
-
-/// Group timeouts short enough for rebalances to finish within a run.
-fn group_config() -> GroupConfig {
-    let shard = ShardConfig {
-        initial_rebalance_delay: Duration::from_millis(300),
-        min_session_timeout: Duration::from_millis(500),
-        consumer_session_timeout: Duration::from_millis(1500),
-        consumer_min_session_timeout: Duration::from_millis(500),
-        consumer_heartbeat_interval: Duration::from_millis(300),
-        consumer_min_heartbeat_interval: Duration::from_millis(100),
-        consumer_assignment_interval: Duration::from_millis(200),
-        ..ShardConfig::default()
-    };
-    GroupConfig { shard, ..GroupConfig::default() }
-}
-
-/// Checks for timed-out transactions often enough to abort them within a run.
-fn transaction_settings() -> TransactionSettings {
-    let shard = TransactionConfig {
-        abort_interval: Duration::from_secs(1),
-        ..TransactionConfig::default()
-    };
-    TransactionSettings { shard, ..TransactionSettings::default() }
-}
-
-fn handler_config(settings: &NodeSettings) -> HandlerConfig {
-    HandlerConfig {
-        auto_create_topics: false,
-        num_partitions: 1,
-        default_replication_factor: 3,
-        offsets_topic_partitions: 1,
-        offsets_topic_replication_factor: 3,
-        transaction_topic_partitions: 1,
-        transaction_topic_replication_factor: 3,
-        max_request_partitions: 2000,
-        quota_window: Default::default(),
-        groups: group_config(),
-        transactions: transaction_settings(),
-        request_timeout: settings.answer_timeout * 4,
     }
 }
 

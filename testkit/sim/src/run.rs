@@ -25,20 +25,21 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use protocol::{NodeId, Offset};
+use replication::bugs::HistoricalBug;
 use replication::time::Instant;
 use testkit_checker::history::Recorder;
-use testkit_checker::invariants::FaultModel;
 
 use super::clients::TransactionalProducerSettings;
 use super::links::SimTrace;
+use super::setup::SimSetup;
 use super::volumes::Backup;
-use super::world::{SimConfig, Simulation};
+use super::world::Simulation;
 
 pub use event::Event;
 pub use generate::{FaultPattern, Script};
 pub use options::NAME_ALIASES;
 pub use plan::{Faults, RunPlan};
-pub use shrink::{RunFailure, Shrunk, play, play_and_record, shrink};
+pub use shrink::{RunFailure, Shrunk};
 
 /// Summary of a successful run.
 #[derive(Clone, Debug)]
@@ -103,6 +104,27 @@ const TOPIC: &str = "t";
 /// Minimum time between the last event and the clearing of all faults.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
+/// A script, the plan that it was generated from, and the historical bugs that the nodes have.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use testkit_sim::{RandomRun, RunPlan};
+///
+/// let plan = RunPlan { duration: Duration::from_secs(1), ..RunPlan::default() };
+/// assert!(RandomRun::new(plan.script(7), &plan).play(None).is_ok());
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RandomRun<'a> {
+    /// The cluster settings and events.
+    pub script: Script,
+    /// The fault model and the duration.
+    pub plan: &'a RunPlan,
+    /// The plan's bugs, and any that it cannot name.
+    pub bugs: Vec<HistoricalBug>,
+}
+
 impl Simulation {
     /// Generates and executes the run for `seed`.
     ///
@@ -110,43 +132,40 @@ impl Simulation {
     /// If an invariant is violated or the cluster does not recover. The error includes the seed,
     /// the injected faults and the last trace events.
     pub fn random(seed: u64, plan: &RunPlan) -> Result<RunReport> {
-        Self::scripted(&plan.script(seed), plan)
+        RandomRun::new(plan.script(seed), plan).execute(None)
+    }
+}
+
+impl<'a> RandomRun<'a> {
+    /// A run with the plan's bugs.
+    pub fn new(script: Script, plan: &'a RunPlan) -> Self {
+        Self { script, plan, bugs: plan.bugs.iter().map(|bug| (*bug).into()).collect() }
     }
 
-    /// Executes a script.
-    ///
-    /// # Errors
-    /// See [`Simulation::random`].
-    pub fn scripted(script: &Script, plan: &RunPlan) -> Result<RunReport> {
-        Self::scripted_and_recorded(script, plan, None)
+    /// Gives the nodes these bugs too.
+    #[must_use]
+    pub fn with_bugs(mut self, bugs: &[HistoricalBug]) -> Self {
+        self.bugs.extend(bugs);
+        self
     }
 
-    /// Executes a script, optionally recording its trace and client history. The history ends with
-    /// a full read of every partition.
-    ///
-    /// # Errors
-    /// See [`Simulation::random`].
-    pub fn scripted_and_recorded(
-        script: &Script,
-        plan: &RunPlan,
-        recording: Option<&Recording>,
-    ) -> Result<RunReport> {
-        let mut config = SimConfig::new(script.seed)
+    pub(crate) fn execute(&self, recording: Option<&Recording>) -> Result<RunReport> {
+        let (script, plan) = (&self.script, self.plan);
+        let mut setup = SimSetup::new(script.seed)
+            .with_bugs(&self.bugs)
             .set("min.insync.replicas", script.min_isr)
             .set("unclean.leader.election.enable", plan.unclean);
         for (key, value) in &script.properties {
-            config = config.set(key, value);
+            setup = setup.set(key, value);
         }
-        config.bugs = plan.bugs.clone();
-        config.late_ends = plan.late_ends;
-        config.network.latency_max = script.latency_max;
-        config.settings.snapshots = script.snapshots;
-        config.settings.racks = plan.racks;
-        config.model =
-            FaultModel { unclean_elections: false, lossy_crashes: plan.faults.lossy_crashes };
+        setup.late_ends = plan.late_ends;
+        setup.network.latency_max = script.latency_max;
+        setup.snapshots = script.snapshots;
+        setup.cluster.racks = plan.racks;
+        setup.model.lossy_crashes = plan.faults.lossy_crashes;
         let trace = recording.map_or_else(SimTrace::without_requests, |it| it.trace.clone());
         let mut run = Run {
-            simulation: Simulation::traced(config, trace)?,
+            simulation: Simulation::build(setup, trace)?,
             plan,
             fault_log: Vec::new(),
             undos: BTreeMap::new(),

@@ -16,6 +16,7 @@ use fetcher::request::{FETCH_VERSION, LIST_OFFSETS_VERSION};
 use protocol::{NodeId, Offset, RequestBody};
 use replication::time::Instant;
 
+use super::deliver::READ_WAIT;
 use super::links::Action;
 use super::network::{Address, Payload, RpcRequest, RpcResponse};
 use super::node::{ControllerEffects, PendingCall, raft_envelope};
@@ -52,7 +53,7 @@ impl Simulation {
     pub(super) fn settle(&mut self, id: NodeId, woken: Woken) -> Result<()> {
         let _bugs = replication::bugs::SimulationScope::enter();
         let node = &self.nodes[&id];
-        let (now, roles) = (node.clock.read(), node.roles);
+        let (now, roles) = (node.clock.read(), node.config.roles);
         let Some(process) = self.process(id) else {
             return Ok(());
         };
@@ -238,8 +239,8 @@ impl Simulation {
 
     fn poll_fetchers(&mut self, id: NodeId) -> bool {
         let now = self.now();
-        let timeout =
-            self.config.settings.answer_timeout + self.config.settings.replica_fetch_wait_max;
+        let config = self.config();
+        let timeout = config.replication.socket_timeout + config.replication.fetch_wait_max;
         let Some(process) = self.process(id) else {
             return false;
         };
@@ -281,7 +282,7 @@ impl Simulation {
 
     fn send_calls(&mut self, id: NodeId) -> bool {
         let now = self.now();
-        let timeout = self.config.settings.answer_timeout;
+        let timeout = self.config().quorum.request_timeout;
         let Some(process) = self.process(id).filter(|process| !process.call_queue.is_empty())
         else {
             return false;
@@ -316,7 +317,8 @@ impl Simulation {
 
     fn read_metadata(&mut self, id: NodeId) -> bool {
         let now = self.now();
-        let timeout = self.config.settings.answer_timeout;
+        // The read is a long poll, which a short request timeout must not interrupt.
+        let timeout = self.config().quorum.request_timeout.max(2 * READ_WAIT);
         let Some(process) = self.process(id) else {
             return false;
         };

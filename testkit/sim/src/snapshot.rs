@@ -14,9 +14,9 @@ impl Simulation {
     /// This takes no virtual time and does not affect the run.
     ///
     /// ```
-    /// use testkit_sim::{SimConfig, Simulation};
+    /// use testkit_sim::SimSetup;
     ///
-    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// let mut cluster = SimSetup::new(7).start()?;
     /// cluster.wait_until_all_live()?;
     /// assert!(cluster.snapshot(false).nodes.iter().all(|node| node.live));
     /// # anyhow::Ok(())

@@ -7,22 +7,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use broker::config::BrokerConfig;
 use controller::ClusterImage;
 use protocol::NodeId;
 use replication::time::Instant;
 use replication::trace::{self, Event, TraceSink, Why};
 use testkit_checker::history::Recorder;
-use testkit_checker::invariants::{Checker, FaultModel, Violation};
+use testkit_checker::invariants::{Checker, Violation};
 
 use super::clients::{Client, RAW_CLIENT};
-use super::clock::VirtualTime;
+use super::clock::{SimClock, VirtualTime};
 use super::links::{SimTrace, TraceEntry};
 use super::network::{
-    Address, Delivery, Envelope, Kind, Network, NetworkConfig, Payload, RpcRequest, RpcResponse,
+    Address, Delivery, Envelope, Kind, Network, Payload, RpcRequest, RpcResponse,
 };
-use super::node::{NodeSettings, SimNode};
+use super::node::SimNode;
 use super::observe::Observer;
 use super::random::SimRandom;
+use super::setup::SimSetup;
 
 /// Iterations within one step after which a node is considered to be in a busy loop.
 pub(super) const SPIN_LIMIT: usize = 10_000;
@@ -30,56 +32,6 @@ pub(super) const SPIN_LIMIT: usize = 10_000;
 const STORM_LIMIT: usize = 50_000;
 /// Steps between full log comparisons.
 const LOGS_EVERY: u64 = 500;
-
-/// Configuration of a [`Simulation`].
-#[derive(Clone, Debug)]
-pub struct SimConfig {
-    /// Number of combined broker and controller nodes, with ids starting at 1.
-    pub nodes: i32,
-    /// Random seed; the same seed reproduces the same run.
-    pub seed: u64,
-    /// Network latency and loss.
-    pub network: NetworkConfig,
-    /// The nodes' timeouts and configuration.
-    pub settings: NodeSettings,
-    /// The faults that the invariant checker must allow for.
-    pub model: FaultModel,
-    /// Deliver a delayed EndTxn even during a later transaction of a producer that does not bump
-    /// its epoch. Brokers cannot distinguish it from that transaction's own EndTxn, so it breaks
-    /// atomicity (KIP-890). If false, such requests are dropped. INV-X2 holds for these producers
-    /// only under that assumption.
-    pub late_ends: bool,
-    /// Historical bugs that the nodes have. [`SimConfig::with_bugs`] accepts all of them.
-    pub bugs: Vec<replication::bugs::Bug>,
-}
-
-impl SimConfig {
-    /// Three nodes, a lossless network with 0.2 to 1 ms latency, and a fault model without data
-    /// loss.
-    pub fn new(seed: u64) -> Self {
-        Self {
-            nodes: 3,
-            seed,
-            network: NetworkConfig {
-                latency_min: Duration::from_micros(200),
-                latency_max: Duration::from_micros(1000),
-                loss_per_mille: 0,
-            },
-            settings: NodeSettings::default(),
-            model: FaultModel::default(),
-            late_ends: false,
-            bugs: Vec::new(),
-        }
-        .set("log.index.size.max.bytes", 64 * 1024)
-    }
-
-    /// Sets a property on every node.
-    #[must_use]
-    pub fn set(mut self, key: &str, value: impl ToString) -> Self {
-        self.settings.properties.insert(key.into(), value.to_string());
-        self
-    }
-}
 
 /// An input to a node. Inputs are queued while the node is frozen.
 #[derive(Clone, Debug)]
@@ -124,7 +76,9 @@ pub(super) struct Rpc {
 
 /// A simulated cluster.
 pub struct Simulation {
-    pub(super) config: SimConfig,
+    pub(super) setup: SimSetup,
+    /// What the released `settings` method returns, once it has been called.
+    pub(super) released: crate::compat::SettingsCache,
     pub(super) time: VirtualTime,
     /// Events are boxed because they are as large as the largest message, and the map moves its
     /// values.
@@ -163,7 +117,7 @@ impl std::fmt::Debug for Simulation {
         write!(
             f,
             "Simulation(seed {}, {:?}, {} steps)",
-            self.config.seed,
+            self.setup.seed,
             self.time.now(),
             self.steps
         )
@@ -171,26 +125,17 @@ impl std::fmt::Debug for Simulation {
 }
 
 impl Simulation {
-    /// Starts all nodes at time zero with empty disks.
-    ///
-    /// # Errors
-    /// If a node fails to start.
-    pub fn new(config: SimConfig) -> Result<Self> {
-        Self::traced(config, SimTrace::default())
-    }
-
-    /// Like [`Simulation::new`], but writes to an empty trace that can outlive the simulation.
-    pub(super) fn traced(config: SimConfig, trace: SimTrace) -> Result<Self> {
-        Self::build(config, 0, trace)
-    }
-
-    pub(super) fn build(mut config: SimConfig, controllers: i32, trace: SimTrace) -> Result<Self> {
+    /// Starts all nodes. `trace` is empty, and can outlive the simulation.
+    pub(super) fn build(setup: SimSetup, trace: SimTrace) -> Result<Self> {
         // This also disables any bugs left on by an earlier simulation on this thread.
-        config.enable_bugs();
-        let mut random = SimRandom::new(config.seed);
-        let network = Network::new(config.network, random.fork());
+        replication::bugs::enable(&setup.bugs);
+        let mut random = SimRandom::new(setup.seed);
+        let network = Network::new(setup.network, random.fork());
         let time = VirtualTime::default();
-        let nodes = super::roles::create_nodes(config.nodes, controllers, &time);
+        let mut nodes = BTreeMap::new();
+        for config in setup.resolve()? {
+            nodes.insert(config.node_id, SimNode::new(config, SimClock::new(time.clone())));
+        }
         let node_ids: Vec<NodeId> = nodes.keys().copied().collect();
         let mut simulation = Self {
             time,
@@ -207,7 +152,7 @@ impl Simulation {
             trace,
             cluster: ClusterImage::default(),
             active_controller: None,
-            checker: Checker::new(config.model),
+            checker: Checker::new(setup.model),
             tolerates_violations: false,
             observer: Observer::default(),
             faults: random.fork(),
@@ -217,7 +162,8 @@ impl Simulation {
             steps: 0,
             this_second: 0,
             fingerprint: 0xcbf2_9ce4_8422_2325,
-            config,
+            released: Default::default(),
+            setup,
         };
         for id in node_ids {
             simulation.start(id)?;
@@ -235,9 +181,14 @@ impl Simulation {
         &self.node_ids
     }
 
-    /// The nodes' timeouts and configuration.
-    pub fn settings(&self) -> &NodeSettings {
-        &self.config.settings
+    /// The description that the simulation started from.
+    pub fn setup(&self) -> &SimSetup {
+        &self.setup
+    }
+
+    /// The first node's configuration. The others differ only in their identity and roles.
+    pub fn config(&self) -> &BrokerConfig {
+        &self.nodes[&self.node_ids[0]].config
     }
 
     /// The node with this id. Panics if there is none.
@@ -366,7 +317,7 @@ impl Simulation {
             .collect();
         format!(
             "seed {}, step {}, {:?}: {violation}\n{}",
-            self.config.seed,
+            self.setup.seed,
             self.steps,
             self.now().0,
             lines.join("\n")

@@ -4,7 +4,6 @@
 use anyhow::{Context, Result, ensure};
 use protocol::messages::DeleteTopicsRequest;
 
-use super::setup::{RACK_AWARE, SHORT_TIMEOUTS};
 use super::{Backend, ClusterRequirements, Process, RealBackend};
 use crate::client::{delete_topics_request, error_name};
 use crate::real::{KafkaCluster, RealCluster};
@@ -18,11 +17,7 @@ impl RealBackend<KafkaCluster> {
     /// # Errors
     /// Fails if Kafka or Java is not installed, or the cluster does not start.
     pub fn start_kafka(needs: ClusterRequirements) -> Result<Self> {
-        let script = KafkaCluster::script()?;
-        let selector = if needs.racks { RACK_AWARE } else { &[] };
-        let settings: Vec<(&str, &str)> =
-            SHORT_TIMEOUTS.iter().chain(needs.settings).chain(selector).copied().collect();
-        Ok(Self::on(KafkaCluster::start(&script, needs.nodes, needs.racks, &settings)?))
+        Self::kafka_from_setup(&ClusterRequirements { first_voters: 0, ..needs }.into())
     }
 
     /// Restarts or resumes every node and deletes all topics, ready for the next scenario.

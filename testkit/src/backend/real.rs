@@ -15,11 +15,10 @@ use super::actions::ActionObserver;
 use super::events::EventFormatter;
 use super::recording::HistoryWriter;
 use super::requests::as_text;
-use super::setup::{RACK_AWARE, SHORT_TIMEOUTS};
 use super::trace_tail::TraceTail;
 use super::{
     Backend, BackendEvent, Between, Capability, ClusterRequirements, Hold, Message, Node,
-    PartitionView, PendingRequest, Process, ReplicaView, Written, rack_of,
+    PartitionView, PendingRequest, Process, ReplicaView, Written,
 };
 use crate::client::{Client, batch_of};
 use crate::history::Recorder;
@@ -78,17 +77,7 @@ impl RealBackend<Cluster> {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn start_with(needs: ClusterRequirements, builder: ClusterBuilder) -> Result<Self> {
-        let mut builder = builder.brokers(needs.nodes).log_dirs(needs.log_dirs);
-        let selector = if needs.racks { RACK_AWARE } else { &[] };
-        for (key, value) in SHORT_TIMEOUTS.iter().chain(needs.settings).chain(selector) {
-            builder = builder.set(key, value);
-        }
-        if needs.racks {
-            for node in 1..=needs.nodes {
-                builder = builder.set_on(node, "broker.rack", rack_of(node));
-            }
-        }
-        Self::from_builder(builder)
+        Self::from_setup(&ClusterRequirements { first_voters: 0, ..needs }.into(), builder)
     }
 
     pub(super) fn from_builder(builder: ClusterBuilder) -> Result<Self> {

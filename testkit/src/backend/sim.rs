@@ -19,7 +19,7 @@ use crate::history::Recorder;
 use crate::invariants::FaultModel;
 use crate::model::{self, Action, Engine, Outcome, Snapshot, Tally};
 use crate::sim::disk::CrashKind;
-use crate::sim::{HoldId, Kind, Plane, SimConfig, Simulation, log_dir};
+use crate::sim::{HoldId, Kind, Plane, Simulation, log_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const PRODUCE_VERSION: i16 = 12;
@@ -41,21 +41,10 @@ impl SimBackend {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn start(needs: ClusterRequirements, seed: u64) -> Result<Self> {
-        let mut config = SimConfig::new(seed);
-        config.nodes = needs.nodes;
-        config.settings.log_dirs = needs.log_dirs;
-        config.settings.racks = needs.racks;
-        config.settings.first_voters = needs.first_voters;
-        config.model.lossy_crashes = needs.power_fails;
-        for (key, value) in needs.settings {
-            config = super::setup::configure(config, key, value)?;
-            let is_unclean = *key == "unclean.leader.election.enable" && *value == "true";
-            config.model = FaultModel {
-                unclean_elections: config.model.unclean_elections || is_unclean,
-                ..config.model
-            };
-        }
-        Self::on(Simulation::new(config)?)
+        let unclean_elections =
+            needs.settings.contains(&("unclean.leader.election.enable", "true"));
+        let model = FaultModel { unclean_elections, lossy_crashes: needs.power_fails };
+        Self::from_setup(&needs.into(), model, seed)
     }
 
     /// Wraps a simulation, and waits until every broker is live.
@@ -80,7 +69,7 @@ impl SimBackend {
     }
 
     fn heartbeat(&self) -> Duration {
-        self.simulation.settings().heartbeat_interval
+        self.simulation.config().liveness.heartbeat_interval
     }
 
     /// Records subsequent client operations in `recorder`.
@@ -257,7 +246,7 @@ impl Backend for SimBackend {
 
     fn fail_directory(&mut self, node: Node, topic: &str) -> Result<()> {
         let disk = &self.simulation.node(NodeId(node)).disk;
-        for at in 0..self.simulation.settings().log_dirs {
+        for at in 0..self.simulation.setup().cluster.log_dirs {
             if disk.exists(&log_dir(at).join(format!("{topic}-0")))? {
                 disk.fail_dir(&log_dir(at));
                 return Ok(());

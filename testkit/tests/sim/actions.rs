@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testkit::client::{epoch_end_request, responses};
 use testkit::model::snapshot::State;
 use testkit::model::{Action, Error, ErrorKind, Outcome};
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 struct Sim(Simulation);
 
@@ -15,7 +15,7 @@ impl Sim {
     /// Three brokers and the topic `t`, with dedicated controllers or a combined quorum.
     fn start(seed: u64, controllers: i32, replicas: &[i32], min_isr: i32) -> Self {
         let mut simulation =
-            Simulation::with_controllers(SimConfig::new(seed), controllers).unwrap();
+            crate::support::with_controllers(SimSetup::new(seed), controllers).unwrap();
         simulation.wait_until_all_live().unwrap();
         let mut sim = Self(simulation);
         let config = json!({ "min.insync.replicas": min_isr });

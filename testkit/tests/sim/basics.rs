@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::{NodeId, Offset};
-use testkit::sim::{ConsumerSettings, ProducerSettings, SimConfig, Simulation};
+use testkit::sim::{ConsumerSettings, ProducerSettings, SimSetup, Simulation};
 
 fn written_and_read(seed: u64) -> Result<Simulation> {
-    let mut simulation = Simulation::new(SimConfig::new(seed))?;
+    let mut simulation = SimSetup::new(seed).start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic("t", &[&[1, 2, 3]], &[])?;
     let partition = simulation.partition_id("t", 0)?;

@@ -8,8 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use protocol::{NodeId, Offset};
+use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{ConsumerSettings, Plane, ProducerSettings, SimConfig, Simulation};
+use testkit::sim::{ConsumerSettings, ProducerSettings, SimSetup, Simulation};
 
 use crate::groups;
 use crate::support::{TOPIC, healthy, truncations, until};
@@ -17,8 +18,8 @@ use crate::support::{TOPIC, healthy, truncations, until};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rolls segments every 250 ms and compacts them as soon as possible.
-fn eager(seed: u64) -> SimConfig {
-    SimConfig::new(seed)
+fn eager(seed: u64) -> SimSetup {
+    SimSetup::new(seed)
         .set("min.insync.replicas", 2)
         .set("log.roll.ms", 250)
         .set("log.cleaner.backoff.ms", 50)
@@ -27,8 +28,8 @@ fn eager(seed: u64) -> SimConfig {
         .set("log.cleaner.io.buffer.size", 500)
 }
 
-fn cluster(config: SimConfig) -> Result<Simulation> {
-    let mut simulation = Simulation::new(config)?;
+fn cluster(config: SimSetup) -> Result<Simulation> {
+    let mut simulation = config.start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic(TOPIC, &[&[1, 2, 3]], &[("cleanup.policy", "compact")])?;
     simulation.wait_for_isr(TOPIC, 0, &[1, 2, 3])?;
@@ -159,7 +160,7 @@ fn follower_truncates_during_compaction() -> Result<()> {
         let clients = add_clients(&mut simulation, 80)?;
         let partition = simulation.partition_id(TOPIC, 0)?;
         wait_for_cleanings(&mut simulation, 2)?;
-        simulation.isolate(NodeId(1), Plane::All);
+        simulation.isolate(NodeId(1), None);
         let unreplicated = ProducerSettings {
             acks: 1,
             idempotent: false,

@@ -10,7 +10,7 @@ use protocol::messages::alter_partition_request::{BrokerState, PartitionData, To
 use protocol::{NodeId, ResponseBody};
 use replication::trace::Event;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, Plane, Simulation};
+use testkit::sim::{Kind, Simulation};
 
 use crate::support::*;
 
@@ -248,7 +248,7 @@ fn c01_partitioned_controller_is_replaced() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[], &[("min.insync.replicas", "2")])?;
     let (old, term) = simulation.active_controller().expect("a controller");
     write(&mut simulation, 1, -1, 1)?;
-    simulation.isolate(old, Plane::All);
+    simulation.isolate(old, None);
     until(&mut simulation, "another controller", |simulation| {
         simulation.active_controller().is_some_and(|(active, newer)| active != old && newer > term)
     })?;

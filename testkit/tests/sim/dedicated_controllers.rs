@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use protocol::NodeId;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 fn start(seed: u64, controllers: i32) -> Result<Simulation> {
-    let mut cluster = Simulation::with_controllers(SimConfig::new(seed), controllers)?;
+    let mut cluster = crate::support::with_controllers(SimSetup::new(seed), controllers)?;
     cluster.wait_until_all_live()?;
     cluster.create_topic("t", &[&[1, 2, 3]], &[])?;
     Ok(cluster)

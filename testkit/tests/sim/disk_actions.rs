@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use protocol::NodeId;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 use crate::support::{
     TOPIC, cluster, cluster_of, healthy, offsets, produce, produced, send, until, write,
@@ -23,8 +23,8 @@ fn restart(simulation: &mut Simulation) -> Result<()> {
 fn power_loss_discards_all_unsynced_writes_and_no_others() -> Result<()> {
     for seed in 0..8 {
         for (configs, kept) in [(&[][..], 2), (SYNCED, 6)] {
-            let mut config = SimConfig::new(seed);
-            config.nodes = 1;
+            let mut config = SimSetup::new(seed);
+            config.cluster.brokers = 1;
             // The only replica loses committed records.
             config.model.unclean_elections = true;
             let mut simulation = cluster_of(config, &[1], configs)?;
@@ -83,8 +83,8 @@ fn a_full_disk_stops_the_node_and_a_wipe_replaces_it() -> Result<()> {
 #[test]
 fn a_dedicated_controller_is_delayed_by_a_slow_disk_and_stopped_by_a_full_one() -> Result<()> {
     const CONTROLLER: NodeId = NodeId(3000);
-    let config = SimConfig { nodes: 1, ..SimConfig::new(3) };
-    let mut simulation = Simulation::with_controllers(config, 1)?;
+    let config = SimSetup::of(testkit::model::ClusterSetup::with_brokers(1), 3);
+    let mut simulation = crate::support::with_controllers(config, 1)?;
     simulation.wait_until_all_live()?;
     let latency = Duration::from_millis(300);
     let earliest = simulation.after(latency);

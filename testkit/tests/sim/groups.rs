@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use protocol::NodeId;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{EmbeddedProtocol, MemberSettings, SimConfig, Simulation};
+use testkit::sim::{EmbeddedProtocol, MemberSettings, SimSetup, Simulation};
 
 pub const GROUP: &str = "readers";
 const TOPIC: &str = "t";
@@ -15,12 +15,12 @@ pub const PARTITIONS: i32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn small(seed: u64) -> Result<Simulation> {
-    cluster(SimConfig::new(seed).set("min.insync.replicas", 2))
+    cluster(SimSetup::new(seed).set("min.insync.replicas", 2))
 }
 
 /// A live cluster with the group's topic.
-pub fn cluster(config: SimConfig) -> Result<Simulation> {
-    let mut simulation = Simulation::new(config)?;
+pub fn cluster(config: SimSetup) -> Result<Simulation> {
+    let mut simulation = config.start()?;
     simulation.wait_until_all_live()?;
     let replicas: [&[i32]; PARTITIONS as usize] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 3, 2]];
     simulation.create_topic(TOPIC, &replicas, &[])?;
@@ -159,7 +159,7 @@ fn partitioned_coordinator_loses_no_acknowledged_commit() -> Result<()> {
         let members = add_members(&mut simulation, 3);
         wait_for_commits(&mut simulation, &members, 20)?;
         let victim = coordinator(&simulation)?;
-        simulation.isolate(victim, testkit::sim::Plane::All);
+        simulation.isolate(victim, None);
         wait_for_commits(&mut simulation, &members, 20).with_context(|| format!("seed {seed}"))?;
         simulation.heal_network();
         simulation.run_until("full ISRs", TIMEOUT, Simulation::is_replicated_everywhere)?;

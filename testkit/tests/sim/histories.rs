@@ -1,11 +1,11 @@
 //! Client histories of random runs pass the history checker, and recording does not affect a run.
 
 use testkit::history::{Action, Phase, Recorder, Report, Rule, check, read_history, write_history};
-use testkit::sim::{FaultPattern, Faults, Recording, RunPlan, Simulation, play_and_record};
+use testkit::sim::{FaultPattern, Faults, RandomRun, Recording, RunPlan, Simulation};
 
 fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
     let recording = Recording::default();
-    play_and_record(&plan.script(seed), plan, Some(&recording)).expect("the run passes");
+    RandomRun::new(plan.script(seed), plan).play(Some(&recording)).expect("the run passes");
     let report = check(&recording.history.operations());
     (recording.history, report)
 }
@@ -46,8 +46,8 @@ fn recording_does_not_change_the_run() {
     let (second, _) = recorded(7, &plan);
     assert_eq!(first.operations(), second.operations());
     let recording = Recording::default();
-    let written = Simulation::scripted_and_recorded(&plan.script(7), &plan, Some(&recording));
-    let other = Simulation::scripted(&plan.script(7), &plan);
+    let written = RandomRun::new(plan.script(7), &plan).play(Some(&recording));
+    let other = Simulation::random(7, &plan);
     let fingerprint =
         |report: anyhow::Result<testkit::sim::RunReport>| report.expect("a run").fingerprint;
     assert_eq!(fingerprint(written), fingerprint(other));

@@ -7,15 +7,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use protocol::NodeId;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{
-    EmbeddedProtocol, Kip848MemberSettings, MemberSettings, Plane, SimConfig, Simulation,
-};
+use testkit::sim::{EmbeddedProtocol, Kip848MemberSettings, MemberSettings, SimSetup, Simulation};
 
 use crate::groups::{GROUP, PARTITIONS, cluster, coordinator, wait_until_assigned};
 use crate::support::{TOPIC, until};
 
 fn small(seed: u64) -> Result<Simulation> {
-    cluster(SimConfig::new(seed).set("min.insync.replicas", 2))
+    cluster(SimSetup::new(seed).set("min.insync.replicas", 2))
 }
 
 fn settings(instance_id: Option<&str>) -> Kip848MemberSettings {
@@ -144,7 +142,7 @@ fn partitioned_coordinator_reassigns_no_partitions() -> Result<()> {
         add(&mut simulation, 2);
         wait_for_commits(&mut simulation, 20)?;
         let victim = coordinator(&simulation)?;
-        simulation.isolate(victim, Plane::All);
+        simulation.isolate(victim, None);
         add(&mut simulation, 1);
         wait_for_commits(&mut simulation, 20).with_context(|| format!("seed {seed}"))?;
         simulation.heal_network();

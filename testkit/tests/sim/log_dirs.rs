@@ -11,7 +11,7 @@ use testkit::client::{
     delete_topics_request, fetch_request, metadata_request, produce_request, responses,
 };
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{SimConfig, Simulation, log_dir};
+use testkit::sim::{SimSetup, Simulation, log_dir};
 
 use crate::support::TOPIC;
 
@@ -21,9 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Three nodes with two directories each, and partitions with these replicas.
 fn cluster(partitions: &[&[i32]]) -> Result<Simulation> {
-    let mut config = SimConfig::new(21);
-    config.settings.log_dirs = 2;
-    let mut simulation = Simulation::new(config)?;
+    let mut config = SimSetup::new(21);
+    config.cluster.log_dirs = 2;
+    let mut simulation = config.start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic(TOPIC, partitions, &[])?;
     let count = partitions.len() as i32;

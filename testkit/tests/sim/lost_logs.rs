@@ -8,7 +8,7 @@ use protocol::NodeId;
 use replication::trace::{Event, Why};
 use storage::{Disk, DiskFile, OpenMode};
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{SimConfig, Simulation, log_dir};
+use testkit::sim::{SimSetup, Simulation, log_dir};
 
 use crate::support::{TOPIC, cluster, cluster_of, healthy, offsets, until, write};
 
@@ -27,9 +27,9 @@ fn end(simulation: &mut Simulation, node: NodeId, is_clean: bool) -> Result<()> 
 
 /// Five nodes, so that the quorum outlives the two replicas.
 fn two_replicas(log_dirs: usize) -> Result<Simulation> {
-    let mut config = SimConfig::new(11);
-    config.nodes = 5;
-    config.settings.log_dirs = log_dirs;
+    let mut config = SimSetup::new(11);
+    config.cluster.brokers = 5;
+    config.cluster.log_dirs = log_dirs;
     let mut simulation = cluster_of(config, &[5, 4], &[])?;
     write(&mut simulation, 5, -1, RECORDS)?;
     Ok(simulation)
@@ -174,7 +174,7 @@ fn c09_a_volume_snapshot_yields_to_a_longer_log() -> Result<()> {
 
 #[test]
 fn c09_a_wiped_sole_replica_starts_empty() -> Result<()> {
-    let mut config = SimConfig::new(11);
+    let mut config = SimSetup::new(11);
     config.model.unclean_elections = true;
     let mut simulation = cluster_of(config, &[3], &[])?;
     write(&mut simulation, 3, -1, RECORDS)?;

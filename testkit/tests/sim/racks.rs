@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::NodeId;
+use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{ConsumerSettings, Plane, SimConfig, Simulation};
+use testkit::sim::{ConsumerSettings, SimSetup, Simulation};
 
 use crate::support::*;
 
 /// A cluster with three racks and a consumer in b2's rack.
 fn racks() -> Result<(Simulation, u32)> {
-    let mut config = SimConfig::new(11);
-    config.settings.racks = true;
+    let mut config = SimSetup::new(11);
+    config.cluster.racks = true;
     let mut simulation = cluster_of(config, &[1, 2, 3], &[("min.insync.replicas", "1")])?;
     let partition = simulation.partition_id(TOPIC, 0)?;
     let settings = ConsumerSettings { near: Some(NodeId(2)), ..ConsumerSettings::default() };

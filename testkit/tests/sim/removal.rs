@@ -16,8 +16,9 @@ use testkit::client::{
     CoordinatorType, find_coordinator_request, produce_request, responses, set_config_request,
 };
 use testkit::invariants::Violation;
+use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, Plane, SimConfig, Simulation};
+use testkit::sim::{Kind, SimSetup, Simulation};
 
 use crate::support::{TOPIC, cluster_of, events, healthy, reassign, until};
 
@@ -27,8 +28,8 @@ const THIRD: NodeId = NodeId(3);
 const COMPACTED: &[(&str, &str)] =
     &[("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime")];
 
-fn eager_cleaning(nodes: i32) -> SimConfig {
-    SimConfig { nodes, ..SimConfig::new(5) }
+fn eager_cleaning(nodes: i32) -> SimSetup {
+    SimSetup::of(testkit::model::ClusterSetup::with_brokers(nodes), 5)
         .set("log.roll.ms", 200)
         .set("log.cleaner.backoff.ms", 300)
         .set("log.cleaner.min.cleanable.ratio", 0)
@@ -318,7 +319,7 @@ fn t13_an_unclean_election_restores_a_value_that_a_follower_had_compacted() -> R
     for changes in 0..30 {
         let mut config = eager_cleaning(5).set("unclean.leader.election.enable", true);
         config.model.unclean_elections = true;
-        config.settings.high_watermark_checkpoint_interval = Duration::from_secs(3600);
+        config = config.set("replica.high.watermark.checkpoint.interval.ms", 3_600_000);
         let mut simulation = cluster_of(config, &[4, 5], COMPACTED)?;
         let old = write(&mut simulation, "k", Some("old"))?;
         simulation.stop_and_wait(behind)?;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use protocol::NodeId;
+use testkit::model::action::Plane;
 use testkit::model::snapshot::{QuorumRole, Replica, State};
 use testkit::model::{Role, Snapshot};
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Plane, SimConfig, Simulation, log_dir};
+use testkit::sim::{SimSetup, Simulation, log_dir};
 
 use crate::support::{TOPIC, cluster, cluster_of, healthy, produce, reassign, until, write};
 
@@ -20,7 +21,7 @@ fn replica(snapshot: &Snapshot, node: i32) -> Result<Replica> {
 fn an_isolated_leader_is_a_leader_in_its_own_view() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
     write(&mut simulation, 1, -1, 2)?;
-    simulation.isolate(NodeId(1), Plane::All);
+    simulation.isolate(NodeId(1), None);
     let successor = simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?.get();
     assert_eq!(produce(&mut simulation, 1, 1, &["doomed"])?, (0, 2));
     until(&mut simulation, "a proposal to shrink the ISR", |simulation| {
@@ -115,8 +116,8 @@ fn the_high_watermark_waits_for_a_follower_and_then_for_min_isr() -> Result<()> 
 
 #[test]
 fn a_replica_in_a_failed_log_directory_is_offline() -> Result<()> {
-    let mut config = SimConfig::new(21);
-    config.settings.log_dirs = 2;
+    let mut config = SimSetup::new(21);
+    config.cluster.log_dirs = 2;
     let mut simulation = cluster_of(config, &[1, 2, 3], &[])?;
     simulation.run_for(Duration::from_secs(1))?;
     let disk = simulation.node(NodeId(1)).disk.clone();
@@ -133,7 +134,7 @@ fn a_replica_in_a_failed_log_directory_is_offline() -> Result<()> {
 #[test]
 fn a_leader_that_was_reassigned_while_isolated_is_still_shown() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2], &[], &[])?;
-    simulation.isolate(NodeId(1), Plane::All);
+    simulation.isolate(NodeId(1), None);
     simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?;
     assert_eq!(reassign(&mut simulation, &[2, 3])?, 0);
     simulation.wait_for_isr(TOPIC, 0, &[2, 3])?;
@@ -150,7 +151,7 @@ fn snapshots_do_not_affect_a_run() -> Result<()> {
     let run = |observe: fn(&Simulation)| -> Result<u64> {
         let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
         write(&mut simulation, 1, -1, 2)?;
-        simulation.isolate(NodeId(1), Plane::All);
+        simulation.isolate(NodeId(1), None);
         until(&mut simulation, "another leader", |simulation| {
             observe(simulation);
             simulation.leads(TOPIC, 0).is_some_and(|leader| leader != NodeId(1))

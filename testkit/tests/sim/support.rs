@@ -13,7 +13,7 @@ use testkit::client::{
     elect_leaders_request, epoch_end_request, list_offsets_request, produce_request,
     reassignment_request, responses,
 };
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 pub use testkit::backend::FetchParams;
 
@@ -39,8 +39,8 @@ pub fn cluster(
     configs: &[(&str, &str)],
     settings: &[(&str, &str)],
 ) -> Result<Simulation> {
-    let mut config = SimConfig::new(11);
-    config.nodes = nodes;
+    let mut config = SimSetup::new(11);
+    config.cluster.brokers = nodes;
     for (key, value) in settings {
         config = config.set(key, value);
         config.model.unclean_elections |=
@@ -49,13 +49,19 @@ pub fn cluster(
     cluster_of(config, replicas, configs)
 }
 
+/// Starts a cluster with dedicated controllers, or with combined nodes if there are none.
+pub fn with_controllers(mut setup: SimSetup, controllers: i32) -> Result<Simulation> {
+    setup.cluster.controllers = Some(controllers);
+    setup.start()
+}
+
 /// Like [`cluster`], from an existing configuration.
 pub fn cluster_of(
-    config: SimConfig,
+    config: SimSetup,
     replicas: &[i32],
     configs: &[(&str, &str)],
 ) -> Result<Simulation> {
-    let mut simulation = Simulation::new(config)?;
+    let mut simulation = config.start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic(TOPIC, &[replicas], configs)?;
     simulation.wait_for_isr(TOPIC, 0, replicas)?;

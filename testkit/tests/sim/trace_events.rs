@@ -7,7 +7,7 @@ use broker::core::details::{PartitionDetails, RecordKind, read_records};
 use protocol::{NodeId, TopicPartition, Uuid};
 use replication::trace::{FetchCompletion, RequestInfo};
 use testkit::backend::{CONSUMER, one_fetch};
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 use crate::support::{self, FetchParams, TOPIC, cluster_of, fetch, produce, send, until};
 
@@ -27,10 +27,9 @@ fn texts(simulation: &Simulation, from: usize, kind: &str) -> Vec<String> {
 
 fn three_replicas() -> Result<Simulation> {
     // A frozen follower must leave the ISR by lagging, not by being fenced.
-    let mut config = SimConfig::new(11);
-    config.nodes = 4;
-    config.settings.replica_lag_time_max = Duration::from_secs(4);
-    config.settings.session_timeout = Duration::from_secs(60);
+    let mut config = SimSetup::new(11);
+    config.cluster.brokers = 4;
+    config = config.set("replica.lag.time.max.ms", 4000).set("broker.session.timeout.ms", 60_000);
     cluster_of(config, &[1, 2, 3], &[("min.insync.replicas", "3")])
 }
 

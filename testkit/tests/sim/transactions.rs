@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use protocol::{ApiKey, NodeId};
 use testkit::sim::disk::{CrashKind, IoFault, IoFaultKind, IoOperation};
 use testkit::sim::{
-    ConsumerSettings, Kind, SimConfig, SimTransactionalProducer, Simulation,
+    ConsumerSettings, Kind, SimSetup, SimTransactionalProducer, Simulation,
     TransactionalProducerSettings, log_dir,
 };
 
@@ -16,7 +16,7 @@ use crate::support::{TOPIC, cluster_of, offsets, until};
 const REPLICAS: &[i32] = &[1, 2, 3];
 
 fn small(seed: u64) -> Result<Simulation> {
-    cluster_of(SimConfig::new(seed).set("min.insync.replicas", 2), REPLICAS, &[])
+    cluster_of(SimSetup::new(seed).set("min.insync.replicas", 2), REPLICAS, &[])
 }
 
 #[test]

@@ -7,8 +7,9 @@ use protocol::{ApiKey, NodeId, ResponseBody};
 use replication::trace::Event;
 use testkit::backend::CONSUMER;
 use testkit::client::delete_records_request;
+use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{ConsumerSettings, Kind, Plane, Simulation};
+use testkit::sim::{ConsumerSettings, Kind, Simulation};
 
 use crate::support::*;
 
@@ -133,7 +134,7 @@ fn t07_a_follower_that_missed_two_epochs_of_the_same_leader_is_truncated() -> Re
     simulation.block_one_way(NodeId(3), NodeId(1), Plane::Data);
     write(&mut simulation, 1, 1, 3)?;
     until(&mut simulation, "b2 has them", |simulation| offsets(simulation, 2).1 == 5)?;
-    simulation.isolate(NodeId(2), Plane::All);
+    simulation.isolate(NodeId(2), None);
     simulation.freeze(NodeId(1));
     simulation.wait_for_isr(TOPIC, 0, &[3])?;
     simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?;

@@ -7,8 +7,9 @@ use anyhow::Result;
 use protocol::{ApiKey, NodeId};
 use replication::trace::Event;
 use testkit::backend::CONSUMER;
+use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, Plane, Simulation};
+use testkit::sim::{Kind, Simulation};
 
 use crate::support::*;
 

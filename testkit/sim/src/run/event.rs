@@ -5,12 +5,13 @@ use std::fmt;
 use std::time::Duration;
 
 use protocol::ApiKey;
+use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
 use crate::clients::{ConsumerSettings, ProducerSettings, TransactionalProducerSettings};
 use crate::disk::{IoFault, IoFaultKind, IoOperation};
-use crate::network::{Kind, MessageClass, Plane};
+use crate::network::{Kind, MessageClass};
 
 /// A scheduled action in a [`Script`](crate::Script).
 #[derive(Clone, Debug)]
@@ -70,19 +71,23 @@ impl fmt::Display for Target {
     }
 }
 
+pub(super) fn plane_name(plane: Option<Plane>) -> String {
+    plane.map_or("All".to_owned(), |plane| format!("{plane:?}"))
+}
+
 /// Selects messages by class and endpoints. `None` matches any endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MessageFilter {
-    pub(crate) sort: MessageClass,
+    pub(crate) class: MessageClass,
     pub(crate) from: Option<Target>,
     pub(crate) to: Option<Target>,
 }
 
 impl fmt::Display for MessageFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.sort {
+        match self.class {
             MessageClass::Of(kind) => write!(f, "{kind}")?,
-            MessageClass::On(plane) => write!(f, "messages ({plane:?})")?,
+            MessageClass::On(plane) => write!(f, "messages ({})", plane_name(plane))?,
         }
         if let Some(from) = self.from {
             write!(f, " from {from}")?;
@@ -122,9 +127,9 @@ pub(crate) enum Action {
     /// Pause the process.
     Freeze { target: Target, lasts: Duration },
     /// Partition a node from all others.
-    Isolate { target: Target, plane: Plane, lasts: Duration },
+    Isolate { target: Target, plane: Option<Plane>, lasts: Duration },
     /// Drop the messages between two nodes.
-    BlockLink { from: Target, to: Target, both_ways: bool, plane: Plane, lasts: Duration },
+    BlockLink { from: Target, to: Target, both_ways: bool, plane: Option<Plane>, lasts: Duration },
     /// Drop a fraction of all messages between nodes.
     Lose { per_mille: u64, lasts: Duration },
     /// Hold up to `limit` messages, then deliver or drop them.
@@ -232,11 +237,11 @@ impl fmt::Display for Action {
             Action::Stop { target, down } => write!(f, "stop {target}, start after {down:?}"),
             Action::Freeze { target, lasts } => write!(f, "freeze {target} for {lasts:?}"),
             Action::Isolate { target, plane, lasts } => {
-                write!(f, "isolate {target} ({plane:?}) for {lasts:?}")
+                write!(f, "isolate {target} ({}) for {lasts:?}", plane_name(*plane))
             }
             Action::BlockLink { from, to, both_ways, plane, lasts } => {
                 let arrow = if *both_ways { "<->" } else { "->" };
-                write!(f, "block link {from} {arrow} {to} ({plane:?}) for {lasts:?}")
+                write!(f, "block link {from} {arrow} {to} ({}) for {lasts:?}", plane_name(*plane))
             }
             Action::Lose { per_mille, lasts } => {
                 write!(f, "drop {per_mille} in 1000 messages for {lasts:?}")

@@ -7,11 +7,12 @@
 use std::time::Duration;
 
 use protocol::{ApiKey, NodeId};
+use testkit_model::action::Plane;
 
 use super::event::{Action, Event, KINDS, MessageFilter, Target};
 use super::plan::{Faults, RunPlan};
 use crate::clients::{ConsumerSettings, ProducerSettings};
-use crate::network::{Kind, MessageClass, Plane};
+use crate::network::{Kind, MessageClass};
 use crate::random::SimRandom;
 
 mod patterns;
@@ -27,7 +28,7 @@ pub struct Script {
     pub min_isr: u64,
     /// Maximum one-way network latency without faults.
     pub latency_max: Duration,
-    /// See [`crate::NodeSettings::snapshots`].
+    /// See [`crate::SimSetup::snapshots`].
     pub snapshots: Option<(u64, u64)>,
     /// Server properties for all nodes.
     pub properties: Vec<(String, String)>,
@@ -284,8 +285,8 @@ impl Generator<'_> {
         }
     }
 
-    fn plane(&mut self) -> Plane {
-        *self.random.choose(&[Plane::All, Plane::Control, Plane::Data]).unwrap_or(&Plane::All)
+    fn plane(&mut self) -> Option<Plane> {
+        *self.random.choose(&[None, Some(Plane::Control), Some(Plane::Data)]).unwrap_or(&None)
     }
 
     fn messages(&mut self) -> MessageFilter {
@@ -293,7 +294,7 @@ impl Generator<'_> {
         let target = self.target();
         let (from, to) =
             if self.random.one_in(2) { (Some(target), None) } else { (None, Some(target)) };
-        MessageFilter { sort: MessageClass::Of(kind), from, to }
+        MessageFilter { class: MessageClass::Of(kind), from, to }
     }
 
     fn single(&mut self, kind: FaultKind) -> Action {
@@ -329,7 +330,7 @@ impl Generator<'_> {
             FaultKind::Slow => {
                 let mut messages = self.messages();
                 if self.random.one_in(2) {
-                    messages.sort = MessageClass::On(self.plane());
+                    messages.class = MessageClass::On(self.plane());
                 }
                 Action::Slow { messages, by: self.millis(2, 400), lasts: self.lasts() }
             }
@@ -368,7 +369,7 @@ impl Generator<'_> {
 
 /// A filter for one message type.
 fn of(kind: Kind, from: Option<Target>, to: Option<Target>) -> MessageFilter {
-    MessageFilter { sort: MessageClass::Of(kind), from, to }
+    MessageFilter { class: MessageClass::Of(kind), from, to }
 }
 
 const FETCHES: Kind = Kind::Request(ApiKey::Fetch);

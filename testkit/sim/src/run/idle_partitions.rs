@@ -43,7 +43,7 @@ impl RunPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Simulation;
+    use crate::RandomRun;
     use crate::run::Faults;
 
     #[test]
@@ -58,6 +58,6 @@ mod tests {
         let known = few.script(1).events.len() as u32;
         let mut script = many.script(1);
         script.events.retain(|event| event.number > known);
-        assert!(Simulation::scripted(&script, &many).unwrap().records > 0);
+        assert!(RandomRun::new(script, &many).play(None).unwrap().records > 0);
     }
 }

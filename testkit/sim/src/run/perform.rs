@@ -10,19 +10,20 @@ use anyhow::Result;
 use protocol::{BrokerEpoch, NodeId, TopicPartition};
 use replication::time::Instant;
 use testkit_client::{elect_leaders_request, reassignment_request};
+use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
-use super::event::{Action, MessageFilter, Target};
+use super::event::{Action, MessageFilter, Target, plane_name};
 use super::{Run, TOPIC};
 use crate::disk::CrashKind;
-use crate::network::{HoldId, Pattern, Plane};
+use crate::network::{HoldId, Pattern};
 
 /// A scheduled repair.
 #[derive(Debug)]
 pub(super) enum Undo {
     Start(NodeId),
     Thaw(NodeId),
-    Unblock(Vec<(NodeId, NodeId)>, Plane),
+    Unblock(Vec<(NodeId, NodeId)>, Option<Plane>),
     EndLoss,
     EndHold(HoldId, bool),
     SpeedUp(HoldId),
@@ -148,7 +149,7 @@ impl Run<'_> {
             Some(target) => self.node(target).map(Some),
             None => Some(None),
         };
-        Some(Pattern { sort: messages.sort, from: find(messages.from)?, to: find(messages.to)? })
+        Some(Pattern { class: messages.class, from: find(messages.from)?, to: find(messages.to)? })
     }
 
     /// Performs an action, or skips it if it is impossible or outside the fault model at this
@@ -194,7 +195,7 @@ impl Run<'_> {
             }
             Action::When { messages, then } => {
                 if let Some(pattern) = self.pattern(*messages) {
-                    let watch = self.simulation.network.watch(pattern);
+                    let watch = self.simulation.network.watch_for(pattern);
                     self.armed.push(Armed { watch, then: (**then).clone() });
                 }
                 Ok(())
@@ -285,7 +286,7 @@ impl Run<'_> {
                 self.schedule_undo(*lasts, Undo::Thaw(node));
             }
             Action::Isolate { plane, lasts, .. } => {
-                self.log(format!("isolate {node}, {plane:?}, for {lasts:?}"));
+                self.log(format!("isolate {node}, {}, for {lasts:?}", plane_name(*plane)));
                 self.simulation.isolate(node, *plane);
                 let others = self.simulation.node_ids().iter().filter(|other| **other != node);
                 let links = others.flat_map(|other| [(node, *other), (*other, node)]).collect();
@@ -390,7 +391,7 @@ impl Run<'_> {
                 if *both_ways {
                     links.push((to, from));
                 }
-                self.log(format!("block links {links:?}, {plane:?}, for {lasts:?}"));
+                self.log(format!("block links {links:?}, {}, for {lasts:?}", plane_name(*plane)));
                 for (from, to) in &links {
                     self.simulation.block_one_way(*from, *to, *plane);
                 }
@@ -404,14 +405,14 @@ impl Run<'_> {
             Action::Hold { messages, limit, arrives, lasts } => {
                 if let Some(pattern) = self.pattern(*messages) {
                     self.log(format!("{action}: {} to {}", name(pattern.from), name(pattern.to)));
-                    let hold = self.simulation.network.hold_some(pattern, *limit);
+                    let hold = self.simulation.network.hold_matching(pattern, *limit);
                     self.schedule_undo(*lasts, Undo::EndHold(hold, *arrives));
                 }
             }
             Action::Slow { messages, by, lasts } => {
                 if let Some(pattern) = self.pattern(*messages) {
                     self.log(format!("{action}: {} to {}", name(pattern.from), name(pattern.to)));
-                    let slow = self.simulation.network.slow_down(pattern, *by);
+                    let slow = self.simulation.network.add_jitter(pattern, *by);
                     self.schedule_undo(*lasts, Undo::SpeedUp(slow));
                 }
             }

@@ -123,7 +123,7 @@ pub struct RunPlan {
     /// Assign racks and add two consumers that fetch from followers (KIP-392). One of them
     /// validates its position with OffsetForLeaderEpoch (KIP-320).
     pub racks: bool,
-    /// See [`crate::SimConfig::late_ends`]. Some runs are expected to fail with this enabled.
+    /// See [`crate::SimSetup::late_ends`]. Some runs are expected to fail with this enabled.
     pub late_ends: bool,
     /// Historical bugs to enable. [`crate::Script::with_bugs`] accepts all of them.
     pub bugs: Vec<replication::bugs::Bug>,

@@ -8,9 +8,7 @@ use testkit_checker::invariants::Violation;
 
 use super::event::Event;
 use super::generate::Script;
-use super::plan::RunPlan;
-use super::{Recording, RunReport};
-use crate::world::Simulation;
+use super::{RandomRun, Recording, RunReport};
 
 /// A failed run.
 #[derive(Clone, Debug)]
@@ -36,72 +34,61 @@ pub struct Shrunk {
     pub runs: usize,
 }
 
-/// Executes a script.
-///
-/// # Errors
-/// If the run fails or panics.
-pub fn play(script: &Script, plan: &RunPlan) -> Result<RunReport, RunFailure> {
-    play_and_record(script, plan, None)
-}
+impl RandomRun<'_> {
+    /// Executes the script, optionally recording its trace and client history. The history ends with a
+    /// full read of every partition.
+    ///
+    /// # Errors
+    /// If the run fails or panics. The recording is kept.
+    pub fn play(&self, recording: Option<&Recording>) -> Result<RunReport, RunFailure> {
+        match catch_unwind(AssertUnwindSafe(|| self.execute(recording))) {
+            Ok(Ok(report)) => Ok(report),
+            Ok(Err(error)) => {
+                let root = error.root_cause().to_string();
+                let what = root.lines().next().unwrap_or_default().to_owned();
+                let by = match error.downcast_ref::<Violation>() {
+                    Some(violation) => violation.invariant.to_owned(),
+                    None => what.chars().take_while(|c| !c.is_ascii_digit()).collect(),
+                };
+                let whole = error.chain().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+                Err(RunFailure { by, what, whole })
+            }
+            Err(panic) => {
+                let text = panic_text(panic.as_ref());
+                let what = format!("panicked: {text}");
+                Err(RunFailure { by: "panic".into(), whole: what.clone(), what })
+            }
+        }
+    }
 
-/// Executes a script, optionally recording its trace and client history.
-///
-/// # Errors
-/// If the run fails or panics. The recording is kept.
-pub fn play_and_record(
-    script: &Script,
-    plan: &RunPlan,
-    recording: Option<&Recording>,
-) -> Result<RunReport, RunFailure> {
-    let ran = catch_unwind(AssertUnwindSafe(|| {
-        Simulation::scripted_and_recorded(script, plan, recording)
-    }));
-    match ran {
-        Ok(Ok(report)) => Ok(report),
-        Ok(Err(error)) => {
-            let root = error.root_cause().to_string();
-            let what = root.lines().next().unwrap_or_default().to_owned();
-            let by = match error.downcast_ref::<Violation>() {
-                Some(violation) => violation.invariant.to_owned(),
-                None => what.chars().take_while(|c| !c.is_ascii_digit()).collect(),
-            };
-            let whole = error.chain().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-            Err(RunFailure { by, what, whole })
-        }
-        Err(panic) => {
-            let text = panic_text(panic.as_ref());
-            let what = format!("panicked: {text}");
-            Err(RunFailure { by: "panic".into(), whole: what.clone(), what })
-        }
+    /// Shrinks a failing script in at most `budget` runs. Returns `None` if the script passes.
+    pub fn shrink(&self, budget: usize) -> Option<Shrunk> {
+        let script = &self.script;
+        let mut failure = self.play(None).err()?;
+        let mut runs = 1;
+        let events = minimize(&script.events, |events: &[Event]| {
+            if runs >= budget {
+                return false;
+            }
+            runs += 1;
+            let smaller = Script { events: events.to_vec(), ..script.clone() };
+            match (Self { script: smaller, ..self.clone() }).play(None) {
+                Err(other) if other.by == failure.by => {
+                    failure = other;
+                    true
+                }
+                _ => false,
+            }
+        });
+        let events_before = script.events.len();
+        let script = Script { events, ..script.clone() };
+        Some(Shrunk { script, failure, events_before, runs })
     }
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
-}
-
-/// Shrinks a failing script in at most `budget` runs. Returns `None` if the script passes.
-pub fn shrink(script: &Script, plan: &RunPlan, budget: usize) -> Option<Shrunk> {
-    let mut failure = play(script, plan).err()?;
-    let mut runs = 1;
-    let events = minimize(&script.events, |events: &[Event]| {
-        if runs >= budget {
-            return false;
-        }
-        runs += 1;
-        let smaller = Script { events: events.to_vec(), ..script.clone() };
-        match play(&smaller, plan) {
-            Err(other) if other.by == failure.by => {
-                failure = other;
-                true
-            }
-            _ => false,
-        }
-    });
-    let events_before = script.events.len();
-    let script = Script { events, ..script.clone() };
-    Some(Shrunk { script, failure, events_before, runs })
 }
 
 /// Removes chunks of decreasing size, from halves down to single items, while `holds` stays true.

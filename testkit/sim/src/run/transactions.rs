@@ -80,7 +80,7 @@ impl RunPlan {
         let (target, faults) = (Target::Coordinator, self.faults);
         let lasts = millis(random, 20, 6000);
         let kind = *random.choose(&KINDS).unwrap_or(&KINDS[0]);
-        let messages = MessageFilter { sort: MessageClass::Of(kind), from: None, to: None };
+        let messages = MessageFilter { class: MessageClass::Of(kind), from: None, to: None };
         let down = millis(random, 0, 3000);
         match random.below(8) {
             0 | 1 => Some(Action::Renew {

@@ -8,7 +8,7 @@ mod shrinking;
 use anyhow::Result;
 use replication::bugs::Bug;
 use testkit::invariants::{FaultModel, Violation};
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 use crate::support::cluster_of;
 
@@ -38,12 +38,12 @@ impl Case {
     };
 
     fn play(&self, bugs: &[Bug]) -> Result<()> {
-        let mut config = SimConfig::new(self.seed)
+        let mut config = SimSetup::new(self.seed)
             .set("min.insync.replicas", self.min_isr)
             .set("unclean.leader.election.enable", self.model.unclean_elections);
-        config.nodes = self.nodes;
+        config.cluster.brokers = self.nodes;
         config.model = self.model;
-        config.bugs = bugs.to_vec();
+        config.bugs = bugs.iter().map(|bug| (*bug).into()).collect();
         let mut simulation = cluster_of(config, self.replicas, &[])?;
         (self.script)(&mut simulation)?;
         simulation.check_everything()

@@ -7,9 +7,10 @@ use anyhow::{Result, ensure};
 use protocol::{ApiKey, NodeId};
 use replication::bugs::Bug;
 use testkit::invariants::FaultModel;
+use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{
-    ConsumerSettings, Kind, Plane, ProducerSettings, Simulation, TransactionalProducerSettings,
+    ConsumerSettings, Kind, ProducerSettings, Simulation, TransactionalProducerSettings,
 };
 
 use super::Case;

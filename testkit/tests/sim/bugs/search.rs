@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use replication::bugs::HistoricalBug;
-use testkit::sim::{FaultPattern, Faults, RunFailure, RunPlan, play};
+use testkit::sim::{FaultPattern, Faults, RandomRun, RunFailure, RunPlan};
 
 use crate::support::seeds_from_env;
 
@@ -53,7 +53,8 @@ fn only(pattern: FaultPattern, base: RunPlan) -> RunPlan {
 fn find(bug: HistoricalBug, seeds: Range<u64>) -> Option<(u64, RunFailure)> {
     let plan = plan(bug);
     seeds.into_iter().find_map(|seed| {
-        play(&plan.script(seed).with_bugs(&[bug]), &plan).err().map(|failure| (seed, failure))
+        let run = RandomRun::new(plan.script(seed), &plan).with_bugs(&[bug]);
+        run.play(None).err().map(|failure| (seed, failure))
     })
 }
 
@@ -108,7 +109,9 @@ fn search(bugs: &[HistoricalBug], range: Range<u64>) {
             (seed - range.start + 1, plan(bug).command(seed, &[]) + " --bug " + bug.name());
         println!("| {} | {} | {needed} | INV-{by} | `{command}` |", bug.name(), about.origin);
         let without = plan(bug);
-        play(&without.script(seed), &without).expect("the same run passes without the bug");
+        RandomRun::new(without.script(seed), &without)
+            .play(None)
+            .expect("the same run passes without the bug");
     }
     assert!(missed.is_empty(), "not found by random runs: {missed:?}");
 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use testkit_model::action::Plane;
+
 use super::super::event::{Action, MessageFilter, Target};
 use super::{ALTER, ALTERED, FETCHED, FETCHES, Generator, of};
-use crate::network::{Kind, Plane};
+use crate::network::Kind;
 
 /// A group of related faults aimed at one replication race.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +71,7 @@ impl Generator<'_> {
             FaultPattern::LateJoiner => self.late_joiner(at, leader, follower),
             FaultPattern::Lonely => {
                 let lasts = self.millis(3000, 6000);
-                let plane = Plane::Data;
+                let plane = Some(Plane::Data);
                 self.add(at, Action::Isolate { target: leader, plane, lasts });
                 lasts / 2
             }
@@ -81,7 +83,7 @@ impl Generator<'_> {
                         from: leader,
                         to: follower,
                         both_ways: true,
-                        plane: Plane::Data,
+                        plane: Some(Plane::Data),
                         lasts,
                     };
                     self.add(at, block);
@@ -151,7 +153,7 @@ impl Generator<'_> {
             down
         } else {
             // Long enough for the leader to exceed the lag limit and request an ISR shrink.
-            let (from, to, plane) = (leader, follower, Plane::Data);
+            let (from, to, plane) = (leader, follower, Some(Plane::Data));
             let lasts = self.millis(4500, 6000);
             self.add(at, Action::BlockLink { from, to, both_ways: true, plane, lasts });
             lasts

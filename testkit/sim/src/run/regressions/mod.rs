@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use protocol::NodeId;
 
-use super::{RunPlan, Script, play};
-use crate::{SimConfig, Simulation};
+use super::{RandomRun, RunPlan, Script};
+use crate::{SimSetup, Simulation};
 
 #[track_caller]
 fn assert_passes(script: &Script, plan: &RunPlan) {
-    if let Err(failure) = play(script, plan) {
+    if let Err(failure) = RandomRun::new(script.clone(), plan).play(None) {
         panic!("{}", failure.whole);
     }
 }
@@ -105,7 +105,10 @@ fn late_end_txn_breaks_atomicity_without_epoch_bumps() {
     let plan = RunPlan { transactions: 2, ..RunPlan::default() };
     assert_passes(&script, &plan);
     let late = RunPlan { late_ends: true, ..plan };
-    assert_eq!(play(&script, &late).expect_err("atomicity is violated").by, "X2");
+    assert_eq!(
+        RandomRun::new(script.clone(), &late).play(None).expect_err("atomicity is violated").by,
+        "X2"
+    );
 }
 
 /// A slow disk blocks a node once for every partition, which can last long after the fault has ended.
@@ -113,7 +116,7 @@ fn late_end_txn_breaks_atomicity_without_epoch_bumps() {
 #[test]
 fn recovery_timeout_starts_when_a_slow_disk_unblocks_its_node() {
     let (slow, timeout) = (NodeId(3), Duration::from_secs(10));
-    let mut simulation = Simulation::new(SimConfig::new(1)).unwrap();
+    let mut simulation = SimSetup::new(1).start().unwrap();
     simulation.wait_until_all_live().unwrap();
     simulation.stall_syncs(slow, Duration::from_millis(1500));
     simulation.create_topic("t", &[&[1, 2, 3][..]; 12], &[]).unwrap();

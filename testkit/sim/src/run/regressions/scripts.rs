@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use protocol::{ApiKey, NodeId};
+use testkit_model::action::Plane::Data;
 
 use crate::disk::{IoFault, IoFaultKind, IoFaultKind::*, IoOperation, IoOperation::*};
-use crate::network::{Kind::*, MessageClass, MessageClass::*, Plane::*};
+use crate::network::{Kind::*, MessageClass, MessageClass::*};
 use crate::run::event::{Action, Action::*, MessageFilter, Target, Target::*};
 use crate::{ConsumerSettings, Event, ProducerSettings, Script, TransactionalProducerSettings};
 
@@ -22,8 +23,8 @@ fn default<T: Default>() -> T {
     T::default()
 }
 
-fn filter(sort: MessageClass, from: Option<Target>, to: Option<Target>) -> MessageFilter {
-    MessageFilter { sort, from, to }
+fn filter(class: MessageClass, from: Option<Target>, to: Option<Target>) -> MessageFilter {
+    MessageFilter { class, from, to }
 }
 
 fn io(call: IoOperation, flaw: IoFaultKind, after: u64, selector: u64) -> IoFault {
@@ -47,7 +48,7 @@ pub(super) fn commit_then_disk_failure() -> Script {
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(271_325), JumpClock { target: Node(1), by_ms: -9640 }),
         (us(2_255_368), BreakDisk { target: Leader(0), full: false, lasts: ms(1492) }),
-        (us(3_425_962), Isolate { target: Leader(0), plane: Data, lasts: ms(3202) }),
+        (us(3_425_962), Isolate { target: Leader(0), plane: Some(Data), lasts: ms(3202) }),
         (us(5_535_142), BreakDisk { target: Leader(0), full: false, lasts: ms(511) }),
     ]);
     Script { seed: 3464, min_isr: 2, latency_max: ms(4), snapshots: None, properties: vec![], events }
@@ -150,7 +151,7 @@ pub(super) fn compaction_with_bit_flip() -> Script {
         (us(112_628), Reassign { partition: 0, replicas: vec![2, 3, 1] }),
         (us(841_098), FlipBit { target: Follower(0, 0), selector: 16335737813476964619, lasts: ms(1170) }),
         (ms(1046), FailIo { target: Leader(0), fault: io(Sync, Fails, 1, 4899685594581710253), lasts: ms(1288) }),
-        (us(1_822_409), Isolate { target: Leader(0), plane: Data, lasts: ms(4124) }),
+        (us(1_822_409), Isolate { target: Leader(0), plane: Some(Data), lasts: ms(4124) }),
         (ms(3140), FailIo { target: Leader(0), fault: io(Rename, Fails, 2, 6755753118457385530), lasts: ms(422) }),
         (ms(3815), FailIo { target: Leader(0), fault: io(Read, Fails, 0, 12548990629776673111), lasts: ms(1256) }),
         (us(4_298_489), Stop { target: Node(1), down: ms(2036) }),
@@ -317,7 +318,7 @@ pub(super) fn late_duplicate_with_compaction() -> Script {
             settings: TransactionalProducerSettings { id: "tx1".into(), raises_epoch: true, timeout: ms(4123),
             batches: 4, interval: ms(223), ..default() } }),
         (us(180_208), Freeze { target: Node(3), lasts: ms(2294) }),
-        (us(561_286), BlockLink { from: Leader(0), to: Follower(0, 1), both_ways: true, plane: Data,
+        (us(561_286), BlockLink { from: Leader(0), to: Follower(0, 1), both_ways: true, plane: Some(Data),
             lasts: ms(3358) }),
         (us(561_286), When { messages: filter(Of(Call(ApiKey::AlterPartition)), None, None),
             then: Box::new(Crash { target: Follower(0, 1), down: ms(1202) }) }),
@@ -354,7 +355,7 @@ pub(super) fn bit_flip_on_sole_copy() -> Script {
             settings: ProducerSettings { acks: 1, idempotent: false, interval: ms(150), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(111_960), DriftClock { target: Node(2), millionths: -83682, lasts: ms(2039) }),
-        (us(239_359), Isolate { target: Leader(0), plane: Data, lasts: ms(3862) }),
+        (us(239_359), Isolate { target: Leader(0), plane: Some(Data), lasts: ms(3862) }),
         (us(2_489_837), DriftClock { target: Node(3), millionths: 122932, lasts: ms(372) }),
         (us(2_774_313), Slow { messages: filter(Of(MetadataRead), Some(Node(3)), None), by: ms(313),
             lasts: ms(828) }),
