@@ -8,12 +8,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use protocol::{RequestBody, ResponseBody};
+use protocol::{RequestBody, ResponseBody, Uuid};
+use replication::trace::Event;
 use storage::DynDisk;
 
 use crate::action::Plane;
 use crate::snapshot::State;
-use crate::{Action, BackendKind, ClientFault, Error, MessageType, NodeId, Snapshot};
+use crate::{Action, BackendKind, ClientFault, Error, ErrorKind, MessageType, NodeId, Snapshot};
 
 /// The default timeout of waits.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -123,7 +124,33 @@ pub struct NodeFiles {
     pub log_dirs: Vec<PathBuf>,
 }
 
+/// A trace event of one node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TraceEvent {
+    /// Time since the cluster started.
+    pub at: Duration,
+    /// The node that emitted the event.
+    pub node: NodeId,
+    /// The event and its cause.
+    pub event: Event,
+}
+
+impl TraceEvent {
+    /// Creates an event.
+    pub fn new(at: Duration, node: NodeId, event: Event) -> Self {
+        Self { at, node, event }
+    }
+}
+
+fn unsupported<T>(kind: BackendKind, what: &str) -> Result<T> {
+    let message = format!("the {kind} backend does not support {what}");
+    Err(Error::new(ErrorKind::Unsupported, message).into())
+}
+
 /// A cluster that the engine can perform actions on.
+///
+/// By default, a cluster has no faults beyond process control and exposes no internal state.
 pub trait Driver {
     /// The kind of cluster, which determines the supported actions.
     fn kind(&self) -> BackendKind;
@@ -171,26 +198,88 @@ pub trait Driver {
         false
     }
 
+    /// Pipelines a request on the connection of `first`.
+    fn send_behind(&mut self, _first: &Pending, _request: Request) -> Result<Pending> {
+        unsupported(self.kind(), "request pipelining")
+    }
+
+    /// Closes a request's connection and abandons the response.
+    fn disconnect(&mut self, _pending: Pending) -> Result<()> {
+        Ok(())
+    }
+
+    /// Sends a broker-to-controller request to the active controller, and waits for the response.
+    fn call_controller(&mut self, _version: i16, _body: RequestBody) -> Result<ResponseBody> {
+        unsupported(self.kind(), "direct requests to the controller")
+    }
+
+    /// The number of fetches in a running broker's purgatory.
+    fn delayed_fetches(&mut self, _node: NodeId) -> Option<usize> {
+        None
+    }
+
+    /// The epoch of a broker's registration.
+    fn broker_epoch(&mut self, _node: NodeId) -> Option<i64> {
+        None
+    }
+
+    /// The controller's epoch of a partition, which every change to it increments.
+    fn partition_epoch(&mut self, _topic: &str, _partition: i32) -> Option<i32> {
+        None
+    }
+
+    /// The id of a controller's metadata directory.
+    fn directory_id(&mut self, _node: NodeId) -> Option<Uuid> {
+        None
+    }
+
+    /// The trace events after the first `from`, if the driver sees each as it happens.
+    fn trace_events(&mut self, _from: usize) -> Vec<TraceEvent> {
+        Vec::new()
+    }
+
+    /// Checks the invariants that need a view inside the nodes, rereading every log.
+    fn check_invariants(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns a node's files, whether or not it is running.
-    fn files(&mut self, node: NodeId) -> Result<NodeFiles>;
+    fn files(&mut self, _node: NodeId) -> Result<NodeFiles> {
+        unsupported(self.kind(), "reading a node's files")
+    }
 
     /// Performs an operation on a node's process or disk.
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()>;
 
     /// Injects a network fault and returns its id.
-    fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64>;
+    fn add_link_fault(&mut self, _fault: LinkFault) -> Result<u64> {
+        unsupported(self.kind(), "network faults")
+    }
+
+    /// Holds the votes that controllers grant, but no other Raft message. Returns the fault's id.
+    fn hold_votes(&mut self, _from: Option<NodeId>, _to: Option<NodeId>) -> Result<u64> {
+        unsupported(self.kind(), "holding votes")
+    }
 
     /// Injects a client fault, whose `node` is an id, and returns the fault's id.
-    fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64>;
+    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
+        unsupported(self.kind(), "client faults")
+    }
 
     /// The number of messages that a fault has affected, or `None` if it is not active.
-    fn hits(&mut self, id: u64) -> Option<u64>;
+    fn hits(&mut self, _id: u64) -> Option<u64> {
+        None
+    }
 
     /// Removes an active fault. Its held messages are delivered, unless `lost` is set.
-    fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()>;
+    fn remove_fault(&mut self, _id: u64, _lost: bool) -> Result<()> {
+        unsupported(self.kind(), "network faults")
+    }
 
     /// Removes all network and client faults, and returns their number.
-    fn heal(&mut self) -> Result<usize>;
+    fn heal(&mut self) -> Result<usize> {
+        Ok(0)
+    }
 
     /// Announces that committed records may be lost from now on, so that an invariant checker does
     /// not report it.
