@@ -309,12 +309,17 @@ impl Simulation {
 
     /// Sends a request to a broker and returns an id for [`Simulation::wait_for_response`].
     pub fn send(&mut self, to: NodeId, version: i16, body: impl Into<RequestBody>) -> u64 {
-        let request = RpcRequest::Kafka { version, body: body.into() };
-        self.send_rpc(Address::Client(RAW_CLIENT), to, request, Purpose::Client, REQUEST_TIMEOUT)
+        let body = body.into();
+        let writes = self.durable_writes(to, &body);
+        let (from, request) = (Address::Client(RAW_CLIENT), RpcRequest::Kafka { version, body });
+        let rpc = self.send_rpc(from, to, request, Purpose::Client, REQUEST_TIMEOUT);
+        self.observer.durable_writes.insert(rpc, writes);
+        rpc
     }
 
     /// Closes the connection of an in-flight request.
     pub fn hang_up(&mut self, rpc: u64) {
+        self.observer.durable_writes.remove(&rpc);
         self.abandon(rpc);
     }
 

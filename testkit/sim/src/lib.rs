@@ -31,11 +31,12 @@
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
 //! | `client_faults` | faults in the requests of those clients |
-//! | `observe`, `violations` | feed node state to the invariant checker; list its findings |
+//! | `observe`, `acknowledgements`, `violations` | feed node state and writes to the invariant checker; list its findings |
 //! | `run` | generates, executes and shrinks random runs |
 //! | `trace_lines` | writes the trace as JSON Lines |
 //! | `probe` | lets a recorder watch every message and step |
 
+mod acknowledgements;
 pub mod bugs;
 mod client_faults;
 mod clients;

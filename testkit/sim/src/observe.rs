@@ -49,6 +49,8 @@ pub(super) struct Observer {
     cleaned: u64,
     /// Unclean elections are allowed but none has occurred, so every invariant still applies.
     pub(super) awaits_unclean_election: bool,
+    /// The `acks=all` writes in each individual request that is in flight.
+    pub(super) durable_writes: BTreeMap<u64, Vec<super::acknowledgements::Write>>,
 }
 
 impl Simulation {

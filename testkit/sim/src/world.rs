@@ -518,6 +518,7 @@ impl Simulation {
             return;
         }
         if client == RAW_CLIENT {
+            self.check_acknowledgements(id, &response);
             self.raw_responses.insert(id, response);
         } else {
             self.deliver_to_client(client, response);

@@ -1,0 +1,77 @@
+//! Checks that the `acks=all` writes of actions and scripts are committed when they are
+//! acknowledged (INV-I2). The simulated producers report their own.
+
+use bytes::Bytes;
+use protocol::records::Batches;
+use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition, Uuid};
+use testkit_client::read_batches;
+
+use super::network::RpcResponse;
+use super::world::Simulation;
+
+/// One partition's batch in an `acks=all` request.
+#[derive(Debug)]
+pub(super) struct Write {
+    partition: TopicIdPartition,
+    batch: Bytes,
+}
+
+impl Simulation {
+    /// The writes in a request. Topic names are resolved as the broker does, since its metadata may
+    /// still have an earlier topic of that name.
+    pub(super) fn durable_writes(&self, to: NodeId, request: &RequestBody) -> Vec<Write> {
+        let process = self.nodes.get(&to).and_then(|node| node.running());
+        let (RequestBody::Produce(produce), Some(process)) = (request, process) else {
+            return Vec::new();
+        };
+        let online = process.broker.replicas.online_partitions();
+        let topics = produce.topic_data.iter().filter(|_| produce.acks == -1);
+        let sent =
+            topics.flat_map(|topic| topic.partition_data.iter().map(move |data| (topic, data)));
+        sent.filter_map(|(topic, data)| {
+            let partition = online
+                .iter()
+                .map(|it| it.id())
+                .find(|id| is_named(id, (&topic.name, topic.topic_id), data.index))?;
+            Some(Write { partition: partition.clone(), batch: data.records.as_ref()?.read().ok()? })
+        })
+        .collect()
+    }
+
+    /// Checks the response to the request `rpc`.
+    pub(super) fn check_acknowledgements(&mut self, rpc: u64, response: &RpcResponse) {
+        let writes = self.observer.durable_writes.remove(&rpc).unwrap_or_default();
+        let RpcResponse::Kafka(ResponseBody::Produce(response)) = response else { return };
+        for topic in &response.responses {
+            for result in topic.partition_responses.iter().filter(|it| it.error_code == 0) {
+                let is_own = |it: &&Write| {
+                    is_named(&it.partition, (&topic.name, topic.topic_id), result.index)
+                };
+                if let Some(write) = writes.iter().find(is_own) {
+                    self.check_write(write, Offset(result.base_offset));
+                }
+            }
+        }
+    }
+
+    fn check_write(&mut self, Write { partition, batch }: &Write, base: Offset) {
+        let mut records = Vec::new();
+        let is_current =
+            self.cluster.topic_id(&partition.topic_partition.topic) == Some(partition.topic_id);
+        // A repeated sequence number gets the offset of the first batch, whose values may differ.
+        let first = Batches::new(batch.clone()).next().and_then(Result::ok);
+        let may_repeat = first.is_some_and(|it| it.view().header().producer_id().get() >= 0)
+            && base < self.checker.true_high_watermark(partition);
+        if is_current && !may_repeat && read_batches(batch.clone(), 0, &mut records).is_ok() {
+            let values: Vec<Bytes> =
+                records.into_iter().map(|it| it.value.unwrap_or_default().into()).collect();
+            self.checker.on_acked(partition, base, &values);
+        }
+    }
+}
+
+/// A Produce message names a topic by name or by id, depending on its version.
+fn is_named(id: &TopicIdPartition, (name, topic_id): (&str, Uuid), index: i32) -> bool {
+    id.topic_partition.partition == index
+        && (id.topic_id == topic_id || *id.topic_partition.topic == *name)
+}
