@@ -22,12 +22,14 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::file::RunOptions;
-use testkit::sim::{RandomRun, Recording, RunFailure, RunPlan, Shrunk};
+use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, RunPlan, Shrunk};
 
+use crate::output;
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one, shell_word};
 use plan::PlanArguments;
-use summary::{Outcome, RunStats, Summary};
+pub use summary::DURABILITY_UNCHECKED;
+use summary::{Outcome, Summary};
 
 /// Number of runs when neither `--seeds` nor `--until-failure` is given.
 const DEFAULT_SEEDS: u64 = 100;
@@ -95,24 +97,22 @@ impl Workload {
     }
 
     fn run_seed(&self, seed: u64) -> Outcome {
-        let result = match self {
+        let mut coverage = Coverage::default();
+        let failure = match self {
             Workload::Run { plan, bugs, only, recording } => {
-                Self::random_run(plan, bugs, only, seed).play(recording.as_ref()).map(|report| {
-                    RunStats {
-                        simulated: report.simulated,
-                        steps: report.steps,
-                        records: report.records as u64,
-                    }
-                })
+                let run = Self::random_run(plan, bugs, only, seed);
+                run.play_measured(recording.as_ref(), &mut coverage).err()
             }
-            Workload::Scenario { scenario, bugs } => run_scenario(scenario, bugs, seed),
+            Workload::Scenario { scenario, bugs } => {
+                run_scenario(scenario, bugs, seed, &mut coverage).err()
+            }
         };
-        Outcome { seed, result }
+        Outcome { seed, coverage, failure }
     }
 
     fn shrink_seed(&self, seed: u64, budget: usize) -> Option<Shrunk> {
         match self {
-            Workload::Run { plan, bugs, only, .. } if budget > 0 => {
+            Workload::Run { plan, bugs, only, .. } if budget > 0 && !output::is_reader_gone() => {
                 eprintln!("shrinking seed {seed}");
                 Self::random_run(plan, bugs, only, seed).shrink(budget)
             }
@@ -125,22 +125,20 @@ fn run_scenario(
     scenario: &Runnable,
     bugs: &[HistoricalBug],
     seed: u64,
-) -> Result<RunStats, RunFailure> {
+    total: &mut Coverage,
+) -> Result<(), RunFailure> {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        let mut last = None;
         for run in scenario.runs() {
-            let backend = last.insert(run.start_simulated(Some(seed), bugs)?);
-            run.run(backend, &RunOptions::default(), &mut |_| {})?;
+            let mut backend = run.start_simulated(Some(seed), bugs)?;
+            let result = run.run(&mut backend, &RunOptions::default(), &mut |_| {});
+            let coverage = backend.simulation().coverage();
+            total.simulated += coverage.simulated;
+            total.steps += coverage.steps;
+            total.records += coverage.records;
+            total.allows_data_loss |= coverage.allows_data_loss;
+            result?;
         }
-        let mut backend = last.ok_or_else(|| anyhow::anyhow!("the scenario has no run"))?;
-        let simulation = backend.simulation();
-        let led =
-            simulation.cluster().partitions().filter(|(topic, ..)| !topic.name.starts_with("__"));
-        let ends = led.filter_map(|(topic, index, _)| {
-            simulation.replica(simulation.leads(&topic.name, index)?, &topic.name, index)
-        });
-        let records = ends.map(|facts| facts.log_end.get().unsigned_abs()).sum();
-        Ok(RunStats { simulated: simulation.now().0, steps: simulation.steps(), records })
+        Ok(())
     }));
     result.unwrap_or_else(|_| Err(anyhow::anyhow!("the scenario panicked"))).map_err(
         |error: anyhow::Error| {
@@ -250,7 +248,7 @@ fn run_all(
         for outcome in incoming {
             let reproduce = reproduce(outcome.seed);
             summary.add(outcome, &reproduce);
-            if arguments.until_failure && !summary.failed.is_empty() {
+            if (arguments.until_failure && !summary.failed.is_empty()) || output::is_reader_gone() {
                 stop.store(true, Ordering::SeqCst);
             }
             if last_progress.elapsed() >= PROGRESS_INTERVAL {
@@ -259,6 +257,9 @@ fn run_all(
             }
         }
     });
+    if summary.runs < count && summary.failed.is_empty() {
+        output::exit_unfinished();
+    }
     summary
 }
 
@@ -274,8 +275,8 @@ mod tests {
             scenario: select_one("H01").expect("H01 exists"),
             bugs: Vec::new(),
         };
-        let result = workload.run_seed(5).result.map(|stats| stats.records > 0);
-        assert!(result.is_ok_and(|passed| passed));
+        let Outcome { coverage, failure, .. } = workload.run_seed(5);
+        assert!(coverage.records > 0 && failure.is_none());
         let broken = Scenario {
             script: |runner| {
                 runner.until_leader(1)?;
@@ -283,8 +284,7 @@ mod tests {
             },
             ..*find("H01").expect("H01 exists")
         };
-        let failure = run_scenario(&Runnable::BuiltIn(broken), &[], 1)
-            .map(|_| ())
+        let failure = run_scenario(&Runnable::BuiltIn(broken), &[], 1, &mut Coverage::default())
             .expect_err("the assertion is false");
         assert!(failure.what.contains("assertion failed: always false"), "{}", failure.what);
     }

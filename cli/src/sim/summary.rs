@@ -5,25 +5,24 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use testkit::sim::{RunFailure, Shrunk};
+use testkit::sim::{Coverage, RunFailure, Shrunk};
+
+/// What a verdict leaves out if [`Coverage::allows_data_loss`].
+pub const DURABILITY_UNCHECKED: &str = "not checked: the durability of committed records";
 
 /// The result of one seed.
 pub struct Outcome {
     pub seed: u64,
-    pub result: Result<RunStats, RunFailure>,
-}
-
-/// Statistics of a successful run.
-pub struct RunStats {
-    pub simulated: Duration,
-    pub steps: u64,
-    pub records: u64,
+    pub coverage: Coverage,
+    pub failure: Option<RunFailure>,
 }
 
 /// Totals over the completed runs.
 pub struct Summary {
     started: Instant,
-    runs: u64,
+    pub runs: u64,
+    /// The runs that allowed data loss.
+    lossy_runs: u64,
     simulated: Duration,
     steps: u64,
     records: u64,
@@ -35,6 +34,7 @@ impl Summary {
         Self {
             started: Instant::now(),
             runs: 0,
+            lossy_runs: 0,
             simulated: Duration::ZERO,
             steps: 0,
             records: 0,
@@ -44,22 +44,19 @@ impl Summary {
 
     /// Records a result. `reproduce` is the command that reproduces the run.
     pub fn add(&mut self, outcome: Outcome, reproduce: &str) {
+        let Outcome { seed, coverage, failure } = outcome;
         self.runs += 1;
-        match outcome.result {
-            Ok(stats) => {
-                self.simulated += stats.simulated;
-                self.steps += stats.steps;
-                self.records += stats.records;
-            }
-            Err(failure) => {
-                let seed = outcome.seed;
-                eprintln!("seed {seed} FAILED: {}\n  reproduce: {reproduce}", failure.what);
-                self.failed.push((seed, failure));
-            }
+        self.lossy_runs += u64::from(coverage.allows_data_loss);
+        self.simulated += coverage.simulated;
+        self.steps += coverage.steps;
+        self.records += coverage.records;
+        if let Some(failure) = failure {
+            eprintln!("seed {seed} FAILED: {}\n  reproduce: {reproduce}", failure.what);
+            self.failed.push((seed, failure));
         }
     }
 
-    /// Formats a progress line. Simulated time, steps and records count successful runs only.
+    /// Formats a progress line.
     pub fn line(&self) -> String {
         let seconds = self.started.elapsed().as_secs_f64().max(0.001);
         let simulated = self.simulated.as_secs_f64();
@@ -86,6 +83,13 @@ impl Summary {
     ) -> Result<()> {
         let mut out = crate::output::Stdout;
         writeln!(out, "{}", self.line())?;
+        if self.lossy_runs > 0 {
+            writeln!(
+                out,
+                "{DURABILITY_UNCHECKED}, in {} runs that allowed data loss",
+                self.lossy_runs
+            )?;
+        }
         self.failed.sort_by_key(|(seed, _)| *seed);
         let Some((first, failure)) = self.failed.first() else {
             return Ok(());

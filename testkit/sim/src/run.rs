@@ -32,6 +32,7 @@ use testkit_checker::history::Recorder;
 use super::clients::TransactionalProducerSettings;
 use super::links::SimTrace;
 use super::setup::SimSetup;
+use super::violations::Coverage;
 use super::volumes::Backup;
 use super::world::Simulation;
 
@@ -150,6 +151,10 @@ impl<'a> RandomRun<'a> {
     }
 
     pub(crate) fn execute(&self, recording: Option<&Recording>) -> Result<RunReport> {
+        self.measure(recording, &mut Coverage::default())
+    }
+
+    fn measure(&self, recording: Option<&Recording>, coverage: &mut Coverage) -> Result<RunReport> {
         let (script, plan) = (&self.script, self.plan);
         let mut setup = SimSetup::new(script.seed)
             .with_bugs(&self.bugs)
@@ -187,7 +192,9 @@ impl<'a> RandomRun<'a> {
         if let Some(recording) = recording {
             run.simulation.record_history(recording.history.clone());
         }
-        run.play(script).map_err(|error| {
+        let result = run.play(script);
+        *coverage = run.simulation.coverage();
+        result.map_err(|error| {
             let fault_log = run.fault_log.join("\n  ");
             error.context(format!("seed {}; injected faults:\n  {fault_log}", script.seed))
         })

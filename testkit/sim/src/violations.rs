@@ -1,10 +1,40 @@
-//! Lets a run continue after an invariant violation, to show what a historical bug leads to.
+//! The invariant checker's verdict on a run: what it found, and what it covered.
+
+use std::time::Duration;
 
 use testkit_checker::invariants::Violation;
 
 use super::world::Simulation;
 
+/// How much of a run the invariant checker has seen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// Elapsed virtual time.
+    pub simulated: Duration,
+    /// Number of simulation steps.
+    pub steps: u64,
+    /// Committed records, including transaction markers, outside internal topics.
+    pub records: u64,
+    /// Whether the run gave up committed records, so that the invariants about them were dropped.
+    pub allows_data_loss: bool,
+}
+
 impl Simulation {
+    /// How much has been checked so far.
+    pub fn coverage(&self) -> Coverage {
+        let partitions =
+            self.cluster.partitions().filter(|(topic, ..)| !topic.name.starts_with("__"));
+        let ids =
+            partitions.filter_map(|(topic, index, _)| self.partition_id(&topic.name, index).ok());
+        Coverage {
+            simulated: self.now().0,
+            steps: self.steps(),
+            records: ids.map(|id| self.checker.true_high_watermark(&id).get().unsigned_abs()).sum(),
+            allows_data_loss: self.checker.model().unclean_elections,
+        }
+    }
+
     /// Stops reporting invariant violations as errors. [`Simulation::violations`] still lists them.
     pub fn continue_after_violations(&mut self) {
         self.tolerates_violations = true;

@@ -238,6 +238,11 @@ impl Checker {
         self.model.unclean_elections = true;
     }
 
+    /// The faults that the checks allow for so far.
+    pub fn model(&self) -> FaultModel {
+        self.model
+    }
+
     /// Records that a fault removed the tail of one replica's batch at `base`. Other replicas have
     /// the longer batch, with the same offset and epoch, until they truncate it.
     pub fn on_shortened_batch(&mut self, partition: &TopicIdPartition, base: Offset) {
@@ -420,7 +425,7 @@ impl Checker {
         let mut found = Vec::new();
         for (partition, tracker) in &self.partitions {
             let mut here = Vec::new();
-            logs::check_pairs(tracker, &mut here);
+            logs::check_pairs(tracker, self.model, &mut here);
             if let Some(controller) = self.cluster.partition(partition)
                 && !self.model.unclean_elections
             {

@@ -8,7 +8,7 @@ use testkit_checker::invariants::Violation;
 
 use super::event::Event;
 use super::generate::Script;
-use super::{RandomRun, Recording, RunReport};
+use super::{Coverage, RandomRun, Recording, RunReport};
 
 /// A failed run.
 #[derive(Clone, Debug)]
@@ -41,7 +41,19 @@ impl RandomRun<'_> {
     /// # Errors
     /// If the run fails or panics. The recording is kept.
     pub fn play(&self, recording: Option<&Recording>) -> Result<RunReport, RunFailure> {
-        match catch_unwind(AssertUnwindSafe(|| self.execute(recording))) {
+        self.play_measured(recording, &mut Coverage::default())
+    }
+
+    /// Like [`RandomRun::play`], and sets `coverage` whether the run passes or fails.
+    ///
+    /// # Errors
+    /// If the run fails or panics.
+    pub fn play_measured(
+        &self,
+        recording: Option<&Recording>,
+        coverage: &mut Coverage,
+    ) -> Result<RunReport, RunFailure> {
+        match catch_unwind(AssertUnwindSafe(|| self.measure(recording, coverage))) {
             Ok(Ok(report)) => Ok(report),
             Ok(Err(error)) => {
                 let root = error.root_cause().to_string();
