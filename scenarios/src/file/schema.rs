@@ -158,6 +158,7 @@ fn generate() -> Value {
         "type": "object",
         "required": ["version", "title", "steps"],
         "properties": properties,
+        "patternProperties": { "^x-": {} },
         "additionalProperties": false,
         "$defs": definitions,
     })
