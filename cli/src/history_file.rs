@@ -19,9 +19,7 @@ const MAX_LINE_CHARS: usize = 160;
 pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
     let shown = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {shown}"))?;
-    let history = History::read(BufReader::new(file)).with_context(|| {
-        format!("{shown} (convert a trace with `highwater trace --to history`)")
-    })?;
+    let history = History::read(BufReader::new(file)).with_context(|| shown.to_string())?;
     let (operations, skipped) = (&history.operations, history.describe_skipped());
     let contents = skipped.as_ref().map_or("is empty".into(), |lines| format!("has only {lines}"));
     ensure!(!operations.is_empty(), "{shown} {contents}: there are no operations to check");

@@ -28,6 +28,7 @@ mod group_failover;
 mod group_kcat;
 mod groups;
 mod historical_bugs;
+mod inputs;
 mod lab;
 mod lessons;
 mod log_dirs;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, Write};
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use super::{Action, Operation, Phase, RecordName};
@@ -16,23 +16,24 @@ struct JsonLine {
     index: u64,
     time: u64,
     process: u64,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     client: String,
     r#type: String,
     f: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     partition: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     transaction: Option<String>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_false")]
     read_committed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     acks: Option<i16>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_false")]
     may_repeat: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<i64>,
-    #[serde(default, rename = "final", skip_serializing_if = "is_false")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_false")]
+    #[serde(rename = "final")]
     is_final: bool,
     value: Value,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,6 +61,13 @@ pub struct History {
 
 /// Records returned by a poll, by partition.
 type Polled = BTreeMap<String, Vec<(i64, RecordName)>>;
+
+/// Other writers put `null` in an optional key.
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
 
 fn is_false(flag: &bool) -> bool {
     !flag
@@ -166,7 +174,12 @@ fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result
         let number = line.number;
         ensure!(!line.is_cut, "line {number} is incomplete; delete it to check the rest");
         let (text, invalid) = (line.text()?, || format!("line {number}: invalid history entry"));
-        let Function { f } = serde_json::from_str(text).with_context(invalid)?;
+        let Function { f } = serde_json::from_str(text)
+            .context(
+                "expected one JSON object with the key `f` on each line (convert a trace with \
+             `highwater trace --to history`)",
+            )
+            .with_context(invalid)?;
         if !FUNCTIONS.contains(&f.as_str()) {
             *skipped.entry(f).or_default() += 1;
             continue;
@@ -188,7 +201,8 @@ fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result
             let invoked = open.remove(&process);
             ensure!(
                 invoked == Some(what),
-                "line {number}: process {process} has no matching invocation"
+                "line {number}: process {process} has no matching invocation{}",
+                if skipped.is_empty() { "" } else { "; an earlier line has an unknown `f`" }
             );
             if operation.phase == Phase::Info {
                 retired.insert(process);
