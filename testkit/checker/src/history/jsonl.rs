@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, Write};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
@@ -46,6 +46,8 @@ struct Function {
     f: String,
 }
 
+const FORMAT_HELP: &str = "expected one JSON object with the key `f` on each line (convert a trace \
+                           with `highwater trace --to history`)";
 /// The values of `f` that can be checked.
 const FUNCTIONS: [&str; 5] = ["send", "poll", "assign", "commit", "abort"];
 
@@ -174,12 +176,9 @@ fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result
         let number = line.number;
         ensure!(!line.is_cut, "line {number} is incomplete; delete it to check the rest");
         let (text, invalid) = (line.text()?, || format!("line {number}: invalid history entry"));
-        let Function { f } = serde_json::from_str(text)
-            .context(
-                "expected one JSON object with the key `f` on each line (convert a trace with \
-             `highwater trace --to history`)",
-            )
-            .with_context(invalid)?;
+        let function =
+            serde_json::from_str(text).map_err(|error| anyhow!("{error}; {FORMAT_HELP}"));
+        let Function { f } = function.with_context(invalid)?;
         if !FUNCTIONS.contains(&f.as_str()) {
             *skipped.entry(f).or_default() += 1;
             continue;
