@@ -21,7 +21,8 @@ use protocol::{NodeId, Offset, ProducerId};
 
 use super::partition::{PartitionTracker, record_at};
 use super::{
-    BatchEntry, BrokerFacts, LogChange, PartitionFacts, RecordEntry, TxnPart, Violation, violation,
+    BatchEntry, BrokerFacts, FaultModel, LogChange, PartitionFacts, RecordEntry, TxnPart,
+    Violation, violation,
 };
 
 /// Checker state for a compacted partition.
@@ -37,8 +38,8 @@ pub(super) struct Compaction {
     expired: BTreeSet<Offset>,
     /// The logs of replicas that are down, as last seen.
     down: BTreeMap<NodeId, Vec<BatchEntry>>,
-    /// An unclean election has lost committed records.
-    is_rewound: bool,
+    /// The offset of each key's last expired tombstone, even if an unclean election has lost it.
+    deleted: BTreeMap<Option<Bytes>, Offset>,
 }
 
 impl Compaction {
@@ -50,9 +51,8 @@ impl Compaction {
 
     /// Forgets the records after `committed`, which an unclean election has lost.
     pub(super) fn rewind(&mut self, committed: &[BatchEntry]) {
-        let Self { mut expired, down, .. } = std::mem::take(self);
-        expired.retain(|offset| committed.last().is_some_and(|last| *offset < last.next));
-        *self = Self { expired, down, is_rewound: true, ..Self::new(committed) };
+        let Self { deleted, down, .. } = std::mem::take(self);
+        *self = Self { deleted, down, ..Self::new(committed) };
     }
 
     /// Indexes newly committed batches.
@@ -158,12 +158,18 @@ impl Compaction {
             after.iter().flat_map(|batch| &batch.records).map(|record| record.offset).collect();
         for batch in before {
             for record in &batch.records {
-                let is_present = kept.contains(&record.offset);
-                if is_present || record.offset >= end || self.is_replaced_below(record, end) {
+                if kept.contains(&record.offset) || record.offset >= end {
                     continue;
                 }
                 let is_expired = record.value.is_none()
                     && batch.delete_horizon.is_some_and(|at| at <= change.wall_clock_ms);
+                if is_expired {
+                    let last = self.deleted.entry(record.key.clone()).or_insert(record.offset);
+                    *last = record.offset.max(*last);
+                }
+                if self.is_replaced_below(record, end) {
+                    continue;
+                }
                 if is_expired || self.expired.contains(&record.offset) {
                     self.expired.insert(record.offset);
                     continue;
@@ -188,12 +194,14 @@ impl Compaction {
         one: &[BatchEntry],
         other: &[BatchEntry],
         end: Offset,
+        model: FaultModel,
     ) -> Option<String> {
         for (here, there) in [(one, other), (other, one)] {
-            // Until it truncates, a replica still has the lost records for which it removed others.
+            // With unclean elections, a replica can have compacted another history than the committed one.
             let has_successor = |record: &RecordEntry| {
                 let mut records = there.iter().flat_map(|batch| &batch.records);
                 records.any(|later| later.offset > record.offset && later.key == record.key)
+                    || self.deleted.get(&record.key).is_some_and(|last| *last >= record.offset)
             };
             for batch in here.iter().take_while(|batch| batch.base < end) {
                 let at = there.partition_point(|candidate| candidate.base < batch.base);
@@ -204,7 +212,7 @@ impl Compaction {
                 let missing = batch.records.iter().find(|record| {
                     !(same.is_some_and(|found| found.records.contains(record))
                         || self.may_lack(record)
-                        || (self.is_rewound && has_successor(record)))
+                        || (model.unclean_elections && has_successor(record)))
                 });
                 if let Some(missing) = missing {
                     return Some(format!("one has {missing:?}, the other has {same:?}"));

@@ -3,10 +3,14 @@
 
 use super::compaction::Compaction;
 use super::partition::PartitionTracker;
-use super::{BatchEntry, Violation};
+use super::{BatchEntry, FaultModel, Violation};
 use protocol::{NodeId, Offset};
 
-pub(super) fn check_pairs(tracker: &PartitionTracker, found: &mut Vec<Violation>) {
+pub(super) fn check_pairs(
+    tracker: &PartitionTracker,
+    model: FaultModel,
+    found: &mut Vec<Violation>,
+) {
     let replicas: Vec<_> = tracker.replicas().iter().collect();
     for (at, (first, one)) in replicas.iter().enumerate() {
         for (second, other) in &replicas[at + 1..] {
@@ -21,7 +25,7 @@ pub(super) fn check_pairs(tracker: &PartitionTracker, found: &mut Vec<Violation>
                     (pair[0].1, pair[1].1) = (&pair[0].1[..at[0]], &pair[1].1[..at[1]]);
                 }
             }
-            check_pair(pair, start, tracker.compaction(), found);
+            check_pair(pair, start, tracker.compaction(), model, found);
         }
     }
 }
@@ -32,6 +36,7 @@ fn check_pair(
     [one, other]: [(NodeId, &[BatchEntry]); 2],
     start: Offset,
     compaction: Option<&Compaction>,
+    model: FaultModel,
     found: &mut Vec<Violation>,
 ) {
     let above = |batches: &[BatchEntry]| batches.partition_point(|batch| batch.base < start);
@@ -50,7 +55,7 @@ fn check_pair(
         return;
     }
     let differing = match compaction {
-        Some(compaction) => compaction.difference(first, second, first[at].next),
+        Some(compaction) => compaction.difference(first, second, first[at].next, model),
         None => {
             let differing = first[..=at].iter().zip(&second[..=there]).find(|(a, b)| a != b);
             Some(format!("{differing:?}"))
