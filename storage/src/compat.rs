@@ -46,3 +46,32 @@ impl SimDisk {
         self.fail_dir(dir);
     }
 }
+
+pub(crate) mod io_fault {
+    use std::path::PathBuf;
+
+    use crate::memory::{IoFaultKind, IoOperation, OneShotFault, SimDisk};
+
+    /// A one-shot I/O fault.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    pub struct IoFault {
+        /// The kind of operation to hit.
+        pub call: IoOperation,
+        /// How that operation misbehaves.
+        pub flaw: IoFaultKind,
+        /// Number of matching operations that succeed first.
+        pub after: u64,
+        /// Selects the length of a torn write, or the bit to flip.
+        pub place: u64,
+        /// Bits flip only in files whose path starts with this string.
+        pub folders: PathBuf,
+    }
+
+    #[doc(hidden)]
+    impl SimDisk {
+        pub fn fail_call(&self, fault: IoFault) {
+            let IoFault { call, flaw, after, place, folders } = fault;
+            self.inject_fault(OneShotFault::new(call, flaw, after, place, folders));
+        }
+    }
+}

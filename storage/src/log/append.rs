@@ -204,21 +204,12 @@ impl<D: Disk> Log<D> {
         let Some(first) = incoming.first() else {
             return Ok(None);
         };
+        // The rest is validated first, because accepting a straddling batch changes the log.
+        check_ascending(&incoming[1..], first.summary.last_offset.next())?;
         if first.summary.base_offset < self.log_end_offset() {
             self.accept_straddling(first.summary, now)?;
         }
-        let mut expected = self.log_end_offset();
-        for batch in &incoming {
-            let (first, last) = (batch.summary.base_offset, batch.summary.last_offset);
-            if first < expected {
-                return Err(LogError::UnexpectedAppendOffset {
-                    first,
-                    last,
-                    log_end_offset: expected,
-                });
-            }
-            expected = last.next();
-        }
+        check_ascending(&incoming[..1], self.log_end_offset())?;
         let mut total: Option<AppendInfo> = None;
         let mut rest = &incoming[..];
         while !rest.is_empty() {
@@ -270,6 +261,7 @@ impl<D: Disk> Log<D> {
         };
         let size_bytes = batches.iter().map(|batch| batch.summary.size_bytes).sum();
         self.flush_now(FlushScope::Pending)?;
+        self.assert_may_append(first.base_offset);
         let rolled = self.maybe_roll(&merged(batches, size_bytes), now)?;
         let end = last.last_offset.next();
         let is_flush_due = end.distance_from(self.recovery_point) >= self.config.flush_messages;
@@ -304,6 +296,7 @@ impl<D: Disk> Log<D> {
             }
         }
         self.producers.set_map_end_offset(end);
+        self.assert_appended(end, batches[batches.len() - 1].epoch);
         self.unflushed_since.get_or_insert(now.monotonic);
         if flushes {
             self.flush()?;
@@ -391,6 +384,18 @@ impl AppendInfo {
         self.completed.extend(next.completed);
         self
     }
+}
+
+/// Checks that the batches start at or after `expected`, and do not overlap.
+fn check_ascending(batches: &[Incoming<'_>], mut expected: Offset) -> Result<()> {
+    for batch in batches {
+        let (first, last) = (batch.summary.base_offset, batch.summary.last_offset);
+        if first < expected {
+            return Err(LogError::UnexpectedAppendOffset { first, last, log_end_offset: expected });
+        }
+        expected = last.next();
+    }
+    Ok(())
 }
 
 /// Parses and validates the complete batches at the start of `records`.

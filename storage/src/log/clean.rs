@@ -59,12 +59,12 @@ impl Cleanable {
 pub struct Swap {
     disk: DynDisk,
     dir: PathBuf,
-    stage: SwapStage,
+    phase: SwapPhase,
 }
 
 /// The renames that the next sync makes durable.
 #[derive(Debug)]
-enum SwapStage {
+enum SwapPhase {
     /// Nothing is renamed yet, and the sync writes this removal offset.
     Removing(Removal, Box<CleanedSegment>),
     /// The new segment has the `.swap` suffix.
@@ -75,7 +75,7 @@ enum SwapStage {
     Renamed,
 }
 
-impl SwapStage {
+impl SwapPhase {
     fn staged(mut cleaned: Box<CleanedSegment>) -> Result<Self> {
         cleaned.segment.rename_suffix(".swap")?;
         Ok(Self::Staged(cleaned))
@@ -88,8 +88,8 @@ impl Swap {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn sync(&self) -> Result<()> {
-        match &self.stage {
-            SwapStage::Removing(removal, _) => removal.write(&self.disk, &self.dir),
+        match &self.phase {
+            SwapPhase::Removing(removal, _) => removal.write(&self.disk, &self.dir),
             _ => self.disk.sync_dir(&self.dir).at("sync", &self.dir),
         }
     }
@@ -244,11 +244,11 @@ impl<D: Disk> Log<D> {
             if !log.is_being_cleaned_by(cleaning) || log.range_of(&cleaned.sources).is_none() {
                 return cleaned.segment.remove_files().map(|()| None);
             }
-            let stage = match cleaned.removal {
-                Some(removal) => SwapStage::Removing(removal, Box::new(cleaned)),
-                None => SwapStage::staged(Box::new(cleaned))?,
+            let phase = match cleaned.removal {
+                Some(removal) => SwapPhase::Removing(removal, Box::new(cleaned)),
+                None => SwapPhase::staged(Box::new(cleaned))?,
             };
-            Ok(Some(Swap { disk: log.disk.clone(), dir: log.dir.clone(), stage }))
+            Ok(Some(Swap { disk: log.disk.clone(), dir: log.dir.clone(), phase }))
         })
     }
 
@@ -266,24 +266,24 @@ impl<D: Disk> Log<D> {
     ) -> Result<Option<Swap>> {
         self.run_interruptible(|log| {
             synced?;
-            let stage = match swap.stage {
-                SwapStage::Removing(_, cleaned) => Some(SwapStage::staged(cleaned)?),
-                SwapStage::Staged(cleaned) => log.replace_sources(*cleaned, now)?,
-                SwapStage::Replaced(base_offset) => {
+            let phase = match swap.phase {
+                SwapPhase::Removing(_, cleaned) => Some(SwapPhase::staged(cleaned)?),
+                SwapPhase::Staged(cleaned) => log.replace_sources(*cleaned, now)?,
+                SwapPhase::Replaced(base_offset) => {
                     let at = log.segment_at(base_offset);
                     log.segments[at].rename_suffix("")?;
-                    Some(SwapStage::Renamed)
+                    Some(SwapPhase::Renamed)
                 }
-                SwapStage::Renamed => {
+                SwapPhase::Renamed => {
                     cleaning.installed();
                     None
                 }
             };
-            Ok(stage.map(|stage| Swap { disk: swap.disk, dir: swap.dir, stage }))
+            Ok(phase.map(|phase| Swap { disk: swap.disk, dir: swap.dir, phase }))
         })
     }
 
-    fn replace_sources(&mut self, cleaned: CleanedSegment, now: Now) -> Result<Option<SwapStage>> {
+    fn replace_sources(&mut self, cleaned: CleanedSegment, now: Now) -> Result<Option<SwapPhase>> {
         let Some(range) = self.range_of(&cleaned.sources) else {
             // The next `begin_swap` finds no cleaned segment, which ends the cleaning.
             self.dir_version += 1;
@@ -301,7 +301,7 @@ impl<D: Disk> Log<D> {
         self.swaps += 1;
         self.removal = cleaned.removal.or(self.removal);
         self.remove_snapshots(|offset| replaced.contains(&offset))?;
-        Ok(Some(SwapStage::Replaced(base_offset)))
+        Ok(Some(SwapPhase::Replaced(base_offset)))
     }
 
     /// The index range of the source segments, if all are present and unchanged.

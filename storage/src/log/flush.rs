@@ -59,6 +59,8 @@ pub struct FlushTicket<D: Disk = DynDisk> {
     epochs: Option<EpochWrite>,
     /// The directory version that this flush covers, if the directory needs syncing.
     dir_version: Option<u64>,
+    /// The log end offset when the flush began.
+    log_end: Offset,
     up_to: Offset,
     sealed: Vec<Offset>,
     truncations: u64,
@@ -133,6 +135,7 @@ impl<D: Disk> Log<D> {
             pending: self.pending_sync,
             epochs: self.epoch_checkpoint.prepare(&self.epochs, end),
             dir_version: (!self.is_dir_synced()).then_some(self.dir_version),
+            log_end: end,
             up_to: if scope == FlushScope::All { end } else { self.segments[0].base_offset() },
             sealed: Vec::new(),
             truncations: self.truncations,
@@ -172,6 +175,7 @@ impl<D: Disk> Log<D> {
         if ticket.truncations != self.truncations {
             return;
         }
+        self.assert_not_truncated_since(ticket.log_end);
         let last = self.segments.len() - 1;
         for segment in &mut self.segments[..last] {
             if ticket.sealed.binary_search(&segment.base_offset()).is_ok() {

@@ -17,11 +17,13 @@
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
 //! | `relocate.rs` | moving to another log directory |
 //! | `repair.rs` | file descriptor exhaustion |
+//! | `invariants.rs` | assertions, which stay on in release builds |
 
 mod append;
 mod clean;
 mod epoch_checkpoint;
 mod flush;
+mod invariants;
 mod open;
 mod producers;
 mod read;
@@ -66,7 +68,8 @@ pub use timestamps::TimestampAndOffset;
 /// One partition's log.
 ///
 /// Invariants:
-/// - `log_start_offset <= log_end_offset`, and the first segment starts at or below the former.
+/// - The log start offset, recovery point and cleaner offset do not exceed the log end offset.
+/// - Only a truncation lowers the log end offset, and it is durable before the next append.
 /// - The epoch cache covers every batch, and its checkpoint covers every batch below the recovery
 ///   point (INV-I9, T12).
 /// - The producer state reflects every batch below the log end offset (INV-I14, X02).

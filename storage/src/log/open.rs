@@ -102,6 +102,7 @@ impl<D: Disk> Log<D> {
             log.write_epochs_below(end)?;
         }
         log.drop_stray_snapshots()?;
+        log.assert_nothing_beyond_end();
         log.reload_producers(now)?;
         if !open.clean_shutdown && !is_new && !log.is_unused() {
             // Make the deletions durable. Otherwise a later crash could restore segments and

@@ -42,6 +42,7 @@ impl<D: Disk> Log<D> {
             self.roll(now)?;
         }
         self.delete_segments(0..expired, now)?;
+        self.assert_kept_uncommitted(high_watermark);
         let first = self.segments[0].base_offset();
         self.increment_log_start(first)?;
         self.remove_snapshots(|offset| offset < first)?;

@@ -40,7 +40,11 @@ impl<D: Disk> Log<D> {
         copy: Option<PrefixCopy>,
         now: Now,
     ) -> Result<bool> {
-        self.run_interruptible(|log| log.truncate_tail(target, copy, now))
+        let is_truncated = self.run_interruptible(|log| log.truncate_tail(target, copy, now))?;
+        if is_truncated {
+            self.assert_truncated(target);
+        }
+        Ok(is_truncated)
     }
 
     /// The copy that truncating to `target` needs because a reader is using the segment (F08).

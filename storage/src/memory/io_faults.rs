@@ -45,30 +45,44 @@ pub enum IoFaultKind {
 
 /// A one-shot I/O fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct IoFault {
+#[non_exhaustive]
+pub struct OneShotFault {
     /// The kind of operation to hit.
-    pub call: IoOperation,
+    pub operation: IoOperation,
     /// How that operation misbehaves.
-    pub flaw: IoFaultKind,
+    pub kind: IoFaultKind,
     /// Number of matching operations that succeed first.
     pub after: u64,
     /// Selects the length of a torn write, or the bit to flip.
-    pub place: u64,
+    pub selector: u64,
     /// Bits flip only in files whose path starts with this string.
-    pub folders: PathBuf,
+    pub path_prefix: PathBuf,
+}
+
+impl OneShotFault {
+    /// A fault with these fields.
+    pub fn new(
+        operation: IoOperation,
+        kind: IoFaultKind,
+        after: u64,
+        selector: u64,
+        path_prefix: impl Into<PathBuf>,
+    ) -> Self {
+        Self { operation, kind, after, selector, path_prefix: path_prefix.into() }
+    }
 }
 
 /// The pending one-shot fault, or the kind of the one that was triggered.
 #[derive(Debug, Default)]
 pub(super) struct IoFaults {
-    waiting: Option<IoFault>,
+    waiting: Option<OneShotFault>,
     triggered: Option<IoFaultKind>,
     /// Faults are suspended while a checker inspects the disk.
     is_inspecting: bool,
 }
 
 impl IoFaults {
-    pub(super) fn set(&mut self, fault: IoFault) {
+    pub(super) fn set(&mut self, fault: OneShotFault) {
         self.waiting = Some(fault);
         self.triggered = None;
     }
@@ -86,8 +100,8 @@ impl IoFaults {
 
     /// Whether a pending or triggered fault can cause the broker to exit.
     pub(super) fn may_end_a_process(&self) -> bool {
-        let waits = self.waiting.as_ref().map(|fault| fault.flaw);
-        [waits, self.triggered].into_iter().flatten().any(|flaw| flaw != IoFaultKind::FlipsABit)
+        let waits = self.waiting.as_ref().map(|fault| fault.kind);
+        [waits, self.triggered].into_iter().flatten().any(|kind| kind != IoFaultKind::FlipsABit)
     }
 
     pub(super) fn set_inspecting(&mut self, is_inspecting: bool) -> bool {
@@ -102,20 +116,20 @@ impl IoFaults {
     fn trigger(
         &mut self,
         call: IoOperation,
-        is_it: impl Fn(&IoFault) -> bool,
+        is_it: impl Fn(&OneShotFault) -> bool,
     ) -> Option<(IoFaultKind, u64)> {
         let fault = self.waiting.as_mut().filter(|_| !self.is_inspecting)?;
-        if fault.call != call || !is_it(fault) {
+        if fault.operation != call || !is_it(fault) {
             return None;
         }
         if fault.after > 0 {
             fault.after -= 1;
             return None;
         }
-        let (flaw, selector) = (fault.flaw, fault.place);
+        let (kind, selector) = (fault.kind, fault.selector);
         self.waiting = None;
-        self.triggered = Some(flaw);
-        Some((flaw, selector))
+        self.triggered = Some(kind);
+        Some((kind, selector))
     }
 
     /// Applies the pending fault before an operation. Returns the selector if this write is to be
@@ -124,7 +138,7 @@ impl IoFaults {
     /// # Errors
     /// If the operation is to fail.
     pub(super) fn before(&mut self, call: IoOperation, path: &Path) -> io::Result<Option<u64>> {
-        match self.trigger(call, |fault| fault.flaw != IoFaultKind::FlipsABit) {
+        match self.trigger(call, |fault| fault.kind != IoFaultKind::FlipsABit) {
             None => Ok(None),
             Some((IoFaultKind::IsTorn, selector)) if call == IoOperation::Write => {
                 Ok(Some(selector))
@@ -142,8 +156,8 @@ impl IoFaults {
         file: &[u8],
         touched: Range<usize>,
     ) -> Option<(usize, u8)> {
-        let waits = self.waiting.as_ref().filter(|fault| fault.flaw == IoFaultKind::FlipsABit)?;
-        let is_below = path.to_string_lossy().starts_with(&*waits.folders.to_string_lossy());
+        let waits = self.waiting.as_ref().filter(|fault| fault.kind == IoFaultKind::FlipsABit)?;
+        let is_below = path.to_string_lossy().starts_with(&*waits.path_prefix.to_string_lossy());
         if self.is_inspecting
             || !is_below
             || path.extension().is_none_or(|suffix| suffix != SEGMENT)

@@ -9,7 +9,7 @@
 //!   its own directory, and each unsynced entry change is kept or lost independently.
 //!
 //! Other faults are a full disk, a failed directory, failure after n mutations, latency, bit rot,
-//! file descriptor exhaustion and one-shot I/O faults ([`IoFault`]).
+//! file descriptor exhaustion and one-shot I/O faults ([`OneShotFault`]).
 
 mod crash;
 mod file;
@@ -28,7 +28,10 @@ use parking_lot::Mutex;
 
 pub use crash::{Crash, CrashKind};
 pub use file::SimFile;
-pub use io_faults::{IoFault, IoFaultKind, IoOperation, crc_protected_positions};
+pub use io_faults::{IoFaultKind, IoOperation, OneShotFault, crc_protected_positions};
+
+#[doc(hidden)]
+pub use crate::compat::io_fault::IoFault;
 pub use random::SimRandom;
 
 /// "Too many open files" on Linux and macOS.
@@ -271,7 +274,7 @@ impl SimDisk {
     }
 
     /// Arms a one-shot I/O fault, replacing any pending one. A crash disarms it.
-    pub fn fail_call(&self, fault: IoFault) {
+    pub fn inject_fault(&self, fault: OneShotFault) {
         self.state.lock().faults.lock().io_faults.set(fault);
     }
 

@@ -84,8 +84,8 @@ fn a_lock_is_held_until_its_last_handle_is_dropped() {
     assert!(second.try_lock().expect("lock"));
 }
 
-fn io_fault(call: IoOperation, flaw: IoFaultKind, after: u64) -> IoFault {
-    IoFault { call, flaw, after, place: 3 << 32 | 5, folders: PathBuf::from("/d/t-") }
+fn io_fault(call: IoOperation, kind: IoFaultKind, after: u64) -> OneShotFault {
+    OneShotFault::new(call, kind, after, 3 << 32 | 5, "/d/t-")
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn io_fault_hits_only_the_selected_operation() {
         (IoOperation::Rename, Box::new(|| disk.rename(Path::new("/d/a"), Path::new("/d/a")))),
     ];
     for (call, make) in &io_faults {
-        disk.fail_call(io_fault(*call, IoFaultKind::Fails, 1));
+        disk.inject_fault(io_fault(*call, IoFaultKind::Fails, 1));
         assert!(disk.is_broken(), "a pending fault can stop the broker");
         for (other, make) in &io_faults {
             assert!(other == call || make().is_ok(), "{other:?} is not {call:?}");
@@ -127,7 +127,7 @@ fn torn_write_stores_a_prefix_and_fails() {
     disk.create_dir_all(Path::new("/d")).expect("create");
     write(&disk, "/d/a", "12", true);
     let file = disk.open(Path::new("/d/a"), OpenMode::ReadWrite).expect("open");
-    disk.fail_call(io_fault(IoOperation::Write, IoFaultKind::IsTorn, 0));
+    disk.inject_fault(io_fault(IoOperation::Write, IoFaultKind::IsTorn, 0));
     file.write_at(&[b"345", b"6789"], 2).expect_err("torn");
     assert_eq!(disk.end_call_fault(), Some(IoFaultKind::IsTorn));
     let length = 2 + ((3u64 << 32 | 5) % 7) as usize;
@@ -151,7 +151,7 @@ fn corrupt_write_stores_a_bit_flip_that_inspection_hides() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/d/t-0")).expect("create");
     disk.create_dir_all(Path::new("/d/u-0")).expect("create");
-    disk.fail_call(io_fault(IoOperation::Write, IoFaultKind::FlipsABit, 0));
+    disk.inject_fault(io_fault(IoOperation::Write, IoFaultKind::FlipsABit, 0));
     for other in ["/d/u-0/0.log", "/d/t-0/0.index"] {
         write(&disk, other, std::str::from_utf8(&batch()).expect("text"), false);
         assert_eq!(read(&disk, other), Some(batch()), "{other}");
@@ -181,7 +181,7 @@ fn corrupt_read_spares_batch_headers_and_stored_data() {
     disk.create_dir_all(Path::new("/d/t-0")).expect("create");
     let file = disk.open(Path::new("/d/t-0/0.log"), OpenMode::Create).expect("open");
     file.write_at(&[&batch()], 0).expect("write");
-    disk.fail_call(io_fault(IoOperation::Read, IoFaultKind::FlipsABit, 0));
+    disk.inject_fault(io_fault(IoOperation::Read, IoFaultKind::FlipsABit, 0));
     let mut head = [0; 61];
     file.read_at(&mut head, 0).expect("read");
     assert_eq!(flipped(&head, &batch()), [], "headers are not corrupted");

@@ -200,6 +200,16 @@ fn t11_empty_follower_accepts_straddling_batch() {
 }
 
 #[test]
+fn t11_rejected_response_with_a_straddling_batch_leaves_the_log_unchanged() {
+    let (_root, _dir, mut log) = temporary(small());
+    log.truncate_fully_and_start_at(Offset(15), None, now(1)).expect("emptied");
+    let overlapping = [batch_at(14, 2, &[1, 2, 3]), batch_at(16, 2, &[4])].concat();
+    let rejected = log.append_as_follower(&overlapping.into(), LeaderEpoch(2), now(1));
+    assert!(matches!(rejected, Err(LogError::UnexpectedAppendOffset { .. })));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(15), Offset(15)));
+}
+
+#[test]
 fn follower_stops_at_partial_batch_or_newer_epoch() {
     let (_root, _dir, mut log) = temporary(small());
     let mut fetched = Vec::new();
