@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use protocol::{LeaderEpoch, Offset, Records, TopicIdPartition};
 use replication::EpochEndOffset;
-use replication::trace::Event;
+use replication::trace::{Event, Why};
 use replication::truncation::Truncation;
 
 /// A snapshot of a follower's log offsets.
@@ -100,6 +100,18 @@ pub trait ReplicaAccess {
         offset: Offset,
     ) -> Result<(), ReplicaError>;
 
+    /// Like [`Self::truncate_to`], with the rule that chose `offset`, for the trace. The fetcher
+    /// always calls this form.
+    fn truncate_with_reason(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        _why: Why,
+    ) -> Result<(), ReplicaError> {
+        self.truncate_to(partition, leader_epoch, offset)
+    }
+
     /// Removes all records and epochs and restarts the log at `offset` (T11).
     fn truncate_fully_and_start_at(
         &self,
@@ -175,6 +187,16 @@ impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
         offset: Offset,
     ) -> Result<(), ReplicaError> {
         self.0.truncate_to(partition, leader_epoch, offset)
+    }
+
+    fn truncate_with_reason(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        why: Why,
+    ) -> Result<(), ReplicaError> {
+        self.0.truncate_with_reason(partition, leader_epoch, offset, why)
     }
 
     fn truncate_fully_and_start_at(

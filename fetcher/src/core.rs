@@ -7,6 +7,10 @@
 //! - A partition's fetch offset equals its log end offset; one replica call updates both.
 //! - A response applies only if the partition is still fetching at the same epoch and offset (T10).
 //! - The session contains exactly the ready partitions, so a request costs only the changes.
+//! - A partition is in at most one of the session, the backoff queue and the ListOffsets queue.
+//!
+//! They are asserted in release builds, in constant time. The assertions cover only the fetcher's
+//! own bookkeeping, so neither a response nor a replica can trigger one.
 
 use crate::access::{ByRef, PartitionFailure, ReplicaAccess, ReplicaError};
 use crate::log_starts::LogStartSweep;
@@ -248,6 +252,13 @@ impl FetcherCore {
         self.backoff_until = None;
         self.wake_delayed(access, now);
         self.resume_flushed(access, now);
+        let queued = self.session.len() + self.delayed.len() + self.needs_offsets.len();
+        assert!(
+            queued <= self.partitions.len(),
+            "the fetcher for leader {} has {} partitions, but {queued} in its session and queues",
+            self.leader,
+            self.partitions.len()
+        );
         if !self.needs_offsets.is_empty() {
             return Some(self.build_list_offsets());
         }
@@ -256,7 +267,7 @@ impl FetcherCore {
         }
         self.sweep_log_starts(access);
         let fetch = self.session.build();
-        self.in_flight = Some(InFlight::Fetch);
+        self.begin_request(InFlight::Fetch);
         let mut config = self.config;
         if let Some(at) = self.flush_check_at {
             config.max_wait = config.max_wait.min(at.since(now));
@@ -267,6 +278,11 @@ impl FetcherCore {
             request_pacing(&mut request);
         }
         Some(FetcherRequest::Fetch(request))
+    }
+
+    fn begin_request(&mut self, request: InFlight) {
+        let earlier = self.in_flight.replace(request);
+        assert!(earlier.is_none(), "two requests are in flight to leader {}", self.leader);
     }
 
     /// The next time to call [`Self::poll`], which is `now` if a request is due. `None` while a
@@ -306,10 +322,8 @@ impl FetcherCore {
                 self.delayed.insert((until, key));
                 return;
             }
-            let Some(state) = self.partitions.get_mut(&key) else {
-                continue;
-            };
-            state.delayed_until = None;
+            let state = self.partitions.get_mut(&key).expect("removal ends a partition's backoff");
+            assert_eq!(state.delayed_until.take(), Some(until), "{key:?} has two backoffs");
             match state.phase {
                 Phase::Starting => self.start(access, &key, now),
                 Phase::Fetching => self.sync_session(&key),
@@ -334,7 +348,8 @@ impl FetcherCore {
             let use_high_watermark = log.latest_epoch.is_none()
                 || bugs::is_active(HistoricalBug::TruncateToHighWatermark);
             if use_high_watermark && log.high_watermark < log.log_end_offset {
-                access.truncate_to(partition, state.leader_epoch, log.high_watermark)?;
+                let (to, why) = (log.high_watermark, Why::TruncateByEpochOnly);
+                access.truncate_with_reason(partition, state.leader_epoch, to, why)?;
                 return access.log(partition);
             }
             Ok(log)
@@ -485,10 +500,13 @@ impl FetcherCore {
 
     fn build_list_offsets(&mut self) -> FetcherRequest {
         let states = &self.partitions;
-        let queries =
-            self.needs_offsets.iter().filter_map(|key| states.get(key).map(|state| (key, state)));
+        let queries = self.needs_offsets.iter().map(|key| {
+            let state = states.get(key).expect("removal cancels a partition's offset query");
+            assert!(state.is_ready_for_offset_query(), "an offset query is queued for {state:?}");
+            (key, state)
+        });
         let (request, queries) = request::list_offsets_request(&self.config, queries);
-        self.in_flight = Some(InFlight::ListOffsets(queries));
+        self.begin_request(InFlight::ListOffsets(queries));
         FetcherRequest::ListOffsets(request)
     }
 }

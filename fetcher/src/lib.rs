@@ -23,6 +23,82 @@
 //! Partitions may be added or removed while a request is in flight; the core discards stale results
 //! (T10). The decision rules are in [`replication::truncation`], and rule ids are defined in
 //! `docs/reference/replication-rules.md`.
+//!
+//! # Example
+//!
+//! Broker 2 has five records of epoch 0, but the new leader has only three of them. The first
+//! response reports the divergence, so the fetcher truncates and continues from offset 3.
+//!
+//! ```
+//! use std::cell::Cell;
+//!
+//! use fetcher::*;
+//! use protocol::messages::FetchResponse;
+//! use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+//! use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition, TopicPartition, Uuid};
+//! use replication::truncation::{FollowerLog, Truncation, decide_truncation};
+//! use replication::{EpochEndOffset, Instant, LeaderEpochCache, trace::Event};
+//!
+//! type Result<T> = std::result::Result<T, ReplicaError>;
+//!
+//! /// A replica that keeps only its log end offset.
+//! struct Replica(Cell<Offset>);
+//!
+//! impl ReplicaAccess for Replica {
+//!     fn log(&self, _: &TopicIdPartition) -> Result<ReplicaLog> {
+//!         Ok(ReplicaLog {
+//!             log_start_offset: Offset::ZERO,
+//!             log_end_offset: self.0.get(),
+//!             high_watermark: Offset::ZERO,
+//!             latest_epoch: Some(LeaderEpoch(0)),
+//!         })
+//!     }
+//!
+//!     fn decide_truncation(&self, _: &TopicIdPartition, end: EpochEndOffset) -> Result<Truncation> {
+//!         let mut epochs = LeaderEpochCache::new();
+//!         epochs.assign(LeaderEpoch(0), Offset::ZERO);
+//!         let log = FollowerLog { epochs: &epochs, log_end: self.0.get(), high_watermark: Offset::ZERO };
+//!         Ok(decide_truncation(end, &log))
+//!     }
+//!
+//!     fn truncate_to(&self, _: &TopicIdPartition, _: LeaderEpoch, offset: Offset) -> Result<()> {
+//!         self.0.set(offset);
+//!         Ok(())
+//!     }
+//!
+//!     // The other methods are not needed here.
+//! #   fn truncate_fully_and_start_at(&self, _: &TopicIdPartition, _: LeaderEpoch, _: Offset) -> Result<()> {
+//! #       unreachable!("the fetch offset stays in range")
+//! #   }
+//! #   fn append_from_leader(&self, _: &TopicIdPartition, _: LeaderData) -> Result<ReplicaLog> {
+//! #       unreachable!("the leader sends no records")
+//! #   }
+//! #   fn trace(&self, _: Event) {}
+//! #   fn on_partition_failed(&self, _: &TopicIdPartition, _: &PartitionFailure) {}
+//! }
+//!
+//! let (replica, now, topic_id) = (Replica(Cell::new(Offset(5))), Instant::ZERO, Uuid([7; 16]));
+//! let partition = TopicIdPartition { topic_id, topic_partition: TopicPartition::new("orders", 0) };
+//! let mut core = FetcherCore::new(NodeId(1), 0, FetcherConfig::new(NodeId(2)));
+//! core.add_partitions(&replica, [FollowAssignment { partition, leader_epoch: LeaderEpoch(1) }], now);
+//!
+//! let next_fetch_offset = |core: &mut FetcherCore| match core.poll(&replica, BrokerEpoch(1), now) {
+//!     Some(FetcherRequest::Fetch(request)) => Some(request.topics[0].partitions[0].fetch_offset),
+//!     _ => None,
+//! };
+//! assert_eq!(next_fetch_offset(&mut core), Some(5));
+//! assert_eq!(next_fetch_offset(&mut core), None, "one request at a time");
+//!
+//! // On the leader, epoch 0 ends at offset 3.
+//! let mut data = PartitionData::default();
+//! (data.diverging_epoch.epoch, data.diverging_epoch.end_offset) = (0, 3);
+//! let topic = FetchableTopicResponse { topic_id, partitions: vec![data], ..Default::default() };
+//! let response = FetchResponse { responses: vec![topic], ..Default::default() };
+//! core.on_response(&replica, FetcherResponse::Fetch(response), now);
+//!
+//! assert_eq!(replica.0.get(), Offset(3));
+//! assert_eq!(next_fetch_offset(&mut core), Some(3));
+//! ```
 
 pub mod access;
 #[cfg(feature = "host")]

@@ -13,7 +13,8 @@ use crate::request::OffsetQuery;
 use protocol::messages::ListOffsetsResponse;
 use protocol::{ErrorCode, Offset};
 use replication::time::Instant;
-use replication::truncation::OutOfRangeStep;
+use replication::trace::Why;
+use replication::truncation::OutOfRangeRecovery;
 use std::collections::BTreeMap;
 
 /// The next step after a ListOffsets result.
@@ -104,8 +105,8 @@ impl FetcherCore {
             return Err(ReplicaError::NotFollower);
         };
         let log = access.log(&state.partition)?;
-        let OutOfRangeStep::TruncateTo(offset) =
-            OutOfRangeStep::on_leader_latest(leader_end, log.log_end_offset)
+        let OutOfRangeRecovery::TruncateTo(offset) =
+            OutOfRangeRecovery::on_leader_latest(leader_end, log.log_end_offset)
         else {
             return Ok(Step::QueryEarliest(leader_end));
         };
@@ -113,7 +114,8 @@ impl FetcherCore {
             partition = %query.name, from = %log.log_end_offset, to = %offset,
             "truncating to the leader's log end offset"
         );
-        access.truncate_to(&state.partition, state.leader_epoch, offset)?;
+        let why = Why::BeyondLeaderLogEnd;
+        access.truncate_with_reason(&state.partition, state.leader_epoch, offset, why)?;
         Ok(Step::Resume(access.log(&state.partition)?, 0))
     }
 
@@ -128,8 +130,8 @@ impl FetcherCore {
             return Err(ReplicaError::NotFollower);
         };
         let mut log = access.log(&state.partition)?;
-        let step = OutOfRangeStep::on_leader_earliest(leader_start, log.log_end_offset);
-        if let OutOfRangeStep::StartAt(offset) = step {
+        let step = OutOfRangeRecovery::on_leader_earliest(leader_start, log.log_end_offset);
+        if let OutOfRangeRecovery::StartAt(offset) = step {
             tracing::debug!(
                 partition = %query.name, end = %log.log_end_offset, start = %offset,
                 "fully truncating the log because it ends before the leader's log start offset"

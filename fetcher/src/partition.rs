@@ -62,6 +62,11 @@ impl FetchState {
         self.phase == Phase::Fetching && self.delayed_until.is_none()
     }
 
+    pub(crate) fn is_ready_for_offset_query(&self) -> bool {
+        matches!(self.phase, Phase::AskingLatest | Phase::AskingEarliest { .. })
+            && self.delayed_until.is_none()
+    }
+
     pub(crate) fn fetch_params(&self, max_bytes: i32) -> PartitionFetch {
         PartitionFetch {
             fetch_offset: self.fetch_offset,

@@ -102,12 +102,13 @@ impl FetcherCore {
         let (Some(state), Some(sent)) = (self.partitions.get(key), self.session.sent(key)) else {
             return;
         };
+        assert!(state.is_ready_for_fetch(), "the fetch session contains {state:?}");
         let requested = FetchPoint {
             fetch_offset: sent.fetch_offset,
             leader_epoch: sent.current_leader_epoch,
             last_fetched_epoch: sent.last_fetched_epoch,
         };
-        let current = state.is_ready_for_fetch().then_some(FetchPoint {
+        let current = Some(FetchPoint {
             fetch_offset: state.fetch_offset,
             leader_epoch: state.leader_epoch,
             last_fetched_epoch: state.last_fetched_epoch,
@@ -205,7 +206,8 @@ impl FetcherCore {
         match appended {
             Ok(log) => {
                 state.early_tries = 0;
-                state.lag = Some((data.high_watermark - log.log_end_offset.get()).max(0));
+                state.lag =
+                    Some(data.high_watermark.saturating_sub(log.log_end_offset.get()).max(0));
                 if has_records {
                     self.session.move_to_end(key);
                 }
@@ -297,7 +299,16 @@ impl FetcherCore {
             below_high_watermark = truncation.below_high_watermark,
             "truncating the log because it diverges from the leader's"
         );
-        let truncated = access.truncate_to(partition, state.leader_epoch, truncation.to);
+        let why = if bugs::is_active(HistoricalBug::OneStepEpochLookup) {
+            // Bug (KIP-279): the leader's end offset is used without finding a common epoch.
+            Why::LogsDiverge
+        } else if truncation.complete {
+            Why::CommonEpochEnd
+        } else {
+            Why::FloorOfUnknownEpoch
+        };
+        let truncated =
+            access.truncate_with_reason(partition, state.leader_epoch, truncation.to, why);
         match truncated.and_then(|()| access.log(partition)) {
             Ok(log) => self.resume_at(key, &log),
             Err(error) => self.on_replica_error(access, key, error, now),

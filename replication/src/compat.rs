@@ -9,6 +9,7 @@ use crate::quota::{Measured, QuotaWindow, Rate};
 use crate::{Instant, LogOffsetMetadata, PartitionState};
 
 mod bug;
+pub(crate) mod delayed_fetch;
 
 pub(crate) mod bugs {
     pub use super::bug::{Bug, select};
@@ -58,11 +59,46 @@ pub(crate) mod producer_state {
 pub(crate) mod truncation {
     use std::convert::Infallible;
 
+    use protocol::Offset;
+
     pub use crate::truncation::{
         FetchOutcome as FetchAnswer, FetchResponseStep as FetchAnswerStep,
         is_response_current as is_answer_current,
     };
-    use crate::truncation::{FetchPoint, FollowerLog, decide_truncation, on_fetch_response};
+    use crate::truncation::{
+        FetchPoint, FollowerLog, OutOfRangeRecovery, decide_truncation, on_fetch_response,
+    };
+
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum OutOfRangeStep {
+        AskLatest,
+        AskEarliest,
+        TruncateTo(Offset),
+        StartAt(Offset),
+        FetchFrom(Offset),
+    }
+
+    impl OutOfRangeStep {
+        pub const FIRST: Self = Self::of(OutOfRangeRecovery::FIRST);
+
+        pub fn on_leader_latest(leader_log_end: Offset, log_end: Offset) -> Self {
+            Self::of(OutOfRangeRecovery::on_leader_latest(leader_log_end, log_end))
+        }
+
+        pub fn on_leader_earliest(leader_log_start: Offset, log_end: Offset) -> Self {
+            Self::of(OutOfRangeRecovery::on_leader_earliest(leader_log_start, log_end))
+        }
+
+        const fn of(step: OutOfRangeRecovery) -> Self {
+            match step {
+                OutOfRangeRecovery::QueryLatest => Self::AskLatest,
+                OutOfRangeRecovery::QueryEarliest => Self::AskEarliest,
+                OutOfRangeRecovery::TruncateTo(offset) => Self::TruncateTo(offset),
+                OutOfRangeRecovery::StartAt(offset) => Self::StartAt(offset),
+                OutOfRangeRecovery::FetchFrom(offset) => Self::FetchFrom(offset),
+            }
+        }
+    }
 
     pub fn on_fetch_answer(
         requested: FetchPoint,

@@ -1,61 +1,17 @@
-//! Completion conditions for a delayed fetch (F02, F04), evaluated on values that the host reads
-//! from each partition.
+//! The conditions that complete a delayed fetch (F02, F04), evaluated on values that the host reads
+//! from each partition. The cases have the letters that Kafka gives them.
 //!
-//! | case | the fetch completes because |
-//! |---|---|
-//! | A | it requires a leader and this broker is no longer the leader |
-//! | B | this broker no longer hosts a replica |
-//! | C | a partition no longer exists |
-//! | D | a partition's log directory failed |
-//! | E | the request's leader epoch no longer matches |
-//! | F | the log was truncated below the fetch offset, or the readable end is in a later segment |
-//! | G | `min_bytes` are readable across all partitions |
-//! | H | the last fetched epoch ends below the fetch offset, so the fetcher must truncate |
-//!
-//! Case F ignores a fetch offset equal to the readable end: just after a segment roll the two can
-//! be on different segments with nothing to read (KAFKA-3159). A partition contributes no bytes if
-//! its fetch offset could not be located on arrival or if the follower is throttled.
+//! Apart from these, a wait ends only with its request: at `max_wait_ms`, on a disconnect or a
+//! shutdown, or when a newer fetch of the same session arrives (S01).
 
-use crate::log_offset::LogOffsetMetadata;
 use protocol::types::{LeaderEpoch, Offset};
 
-/// The reason a delayed fetch completes. Letters refer to the table in the module docs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FetchWake {
-    /// This broker is no longer the leader (case A).
-    NotLeader,
-    /// The replica was removed (case B).
-    NotReplica,
-    /// The partition no longer exists (case C).
-    UnknownPartition,
-    /// The log directory failed (case D).
-    StorageOffline,
-    /// The leader epoch changed (case E).
-    EpochMismatch,
-    /// The log was truncated below the fetch offset (case F).
-    Truncated,
-    /// The fetch offset is on an older segment than the readable end (case F).
-    OlderSegment,
-    /// At least `min_bytes` are readable (case G).
-    EnoughBytes,
-    /// The fetcher's log diverges (case H).
-    Diverging,
-}
+use crate::error::PartitionError;
+use crate::log_offset::LogOffsetMetadata;
+use crate::trace::FetchCompletion;
 
-/// The reason the host cannot read a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FetchPartitionFault {
-    /// `NOT_LEADER_OR_FOLLOWER`: the fetch requires a leader (case A).
-    NotLeader,
-    /// `NOT_LEADER_OR_FOLLOWER`: there is no local replica (case B).
-    NotReplica,
-    /// `UNKNOWN_TOPIC_OR_PARTITION`, `UNKNOWN_TOPIC_ID` or `INCONSISTENT_TOPIC_ID` (case C).
-    UnknownPartition,
-    /// `KAFKA_STORAGE_ERROR` (case D).
-    StorageOffline,
-    /// `FENCED_LEADER_EPOCH` or `UNKNOWN_LEADER_EPOCH` (case E).
-    EpochMismatch,
-}
+#[doc(hidden)]
+pub use crate::compat::delayed_fetch::*;
 
 /// The current read limit of a partition at the fetch's isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,7 +26,16 @@ pub struct ReadableEnd {
 }
 
 /// The state of a partition at the time of the check.
-pub type FetchPartitionNow = Result<ReadableEnd, FetchPartitionFault>;
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum PartitionStatus {
+    /// The fetch may read it.
+    Readable(ReadableEnd),
+    /// It rejects the fetch; see [`crate::PartitionState::check_fetch`].
+    Rejected(PartitionError),
+    /// This broker has no replica of it.
+    Missing,
+}
 
 /// The per-partition state of a delayed fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,70 +48,89 @@ pub struct ParkedPartition {
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// Returns the number of bytes that one partition contributes towards `min_bytes`.
-///
-/// # Errors
-/// Returns the reason if the fetch must complete regardless of the byte count.
-pub fn partition_bytes(
-    parked: &ParkedPartition,
-    now: &FetchPartitionNow,
-) -> Result<u64, FetchWake> {
-    let Some(start) = parked.start else {
-        return Ok(0);
-    };
-    let readable = match now {
-        Ok(readable) => readable,
-        Err(FetchPartitionFault::NotLeader) => return Err(FetchWake::NotLeader),
-        Err(FetchPartitionFault::NotReplica) => return Err(FetchWake::NotReplica),
-        Err(FetchPartitionFault::UnknownPartition) => return Err(FetchWake::UnknownPartition),
-        Err(FetchPartitionFault::StorageOffline) => return Err(FetchWake::StorageOffline),
-        Err(FetchPartitionFault::EpochMismatch) => return Err(FetchWake::EpochMismatch),
-    };
-    let bytes = bytes_between(&start, parked.max_bytes, readable)?;
-    if parked.last_fetched_epoch > LeaderEpoch::NONE
-        && let Some((epoch, end)) = readable.epoch_end
-    {
-        let unknown = epoch == LeaderEpoch::NONE || end == Offset::NONE;
-        if unknown || epoch < parked.last_fetched_epoch || end < start.offset {
-            return Err(FetchWake::Diverging);
-        }
-    }
-    Ok(bytes)
+/// Sums the bytes that count towards `min_bytes`. `K` identifies a partition.
+pub(crate) trait ByteTally<K> {
+    /// Records the bytes that a partition has now.
+    fn record(&mut self, partition: K, bytes: u64);
+
+    fn total(&self) -> u64;
 }
 
-/// Evaluates cases F and G for one partition.
-fn bytes_between(
-    start: &LogOffsetMetadata,
-    max_bytes: i32,
-    readable: &ReadableEnd,
-) -> Result<u64, FetchWake> {
-    let end = &readable.end;
-    if start.offset > end.offset {
-        let is_in_next_batch = end.position_diff(start) == Some(0);
-        return if is_in_next_batch { Ok(0) } else { Err(FetchWake::Truncated) };
+/// The tally of a check that visits every partition once.
+impl ByteTally<()> for u64 {
+    fn record(&mut self, (): (), bytes: u64) {
+        *self = self.saturating_add(bytes);
     }
-    if start.offset == end.offset || readable.is_throttled {
-        return Ok(0);
+
+    fn total(&self) -> u64 {
+        *self
     }
-    if start.is_on_older_segment(end) {
-        return Err(FetchWake::OlderSegment);
-    }
-    let available = end.position_diff(start).unwrap_or(0);
-    Ok(available.clamp(0, i64::from(max_bytes.max(0))) as u64)
 }
 
-/// Returns the reason the fetch can complete, or `None` if it must keep waiting. A fetch with a
-/// `min_bytes` of 0 or less never waits.
-pub fn wake_reason<'a>(
+/// Returns the reason why a fetch of `partitions` completes, or `None` if it must keep waiting. A
+/// fetch with a `min_bytes` of 0 or less never waits.
+pub fn try_complete(
     min_bytes: i32,
-    partitions: impl IntoIterator<Item = (&'a ParkedPartition, FetchPartitionNow)>,
-) -> Option<FetchWake> {
-    let mut bytes: u64 = 0;
-    for (parked, now) in partitions {
-        match partition_bytes(parked, &now) {
-            Ok(more) => bytes = bytes.saturating_add(more),
-            Err(reason) => return Some(reason),
+    partitions: impl IntoIterator<Item = (ParkedPartition, PartitionStatus)>,
+) -> Option<FetchCompletion> {
+    let partitions = partitions.into_iter().map(|(parked, status)| ((), parked, status));
+    try_complete_with(min_bytes, &mut 0_u64, partitions)
+}
+
+/// Like [`try_complete`], where `tally` already has the bytes of the partitions that are not in
+/// `changed`.
+pub(crate) fn try_complete_with<K>(
+    min_bytes: i32,
+    tally: &mut impl ByteTally<K>,
+    changed: impl IntoIterator<Item = (K, ParkedPartition, PartitionStatus)>,
+) -> Option<FetchCompletion> {
+    for (partition, parked, status) in changed {
+        // An offset that could not be located on arrival contributes nothing.
+        let Some(start) = parked.start else { continue };
+        let ReadableEnd { end, epoch_end, is_throttled } = match status {
+            PartitionStatus::Readable(readable) => readable,
+            // Cases B and C: the replica has moved away, or its topic was deleted.
+            PartitionStatus::Missing => return Some(FetchCompletion::ReplicaRemoved),
+            // Case D: the log directory has failed.
+            PartitionStatus::Rejected(PartitionError::StorageOffline) => {
+                return Some(FetchCompletion::StorageOffline);
+            }
+            // Case E: the request's leader epoch no longer matches.
+            PartitionStatus::Rejected(
+                PartitionError::FencedLeaderEpoch { .. }
+                | PartitionError::UnknownLeaderEpoch { .. },
+            ) => return Some(FetchCompletion::EpochChanged),
+            // Case A: the fetch requires the leader, which this broker no longer is.
+            PartitionStatus::Rejected(_) => return Some(FetchCompletion::NotLeader),
+        };
+
+        // Case F: the log was truncated below the fetch offset. An offset inside the first batch
+        // that may not be read yet is also above the end, but has the same position.
+        let available = end.position_diff(&start);
+        if start.offset > end.offset && available != Some(0) {
+            return Some(FetchCompletion::Truncated);
         }
+        // Case F: there are records in a later segment. Just after a roll, equal offsets can be on
+        // different segments with nothing to read (KAFKA-3159).
+        let has_records = start.offset < end.offset && !is_throttled;
+        if has_records && start.is_on_older_segment(&end) {
+            return Some(FetchCompletion::SegmentRolled);
+        }
+
+        // Case H: the last fetched epoch is unknown or ends below the fetch offset, so the reader
+        // must truncate.
+        if parked.last_fetched_epoch > LeaderEpoch::NONE
+            && let Some((epoch, epoch_end)) = epoch_end
+            && (epoch < parked.last_fetched_epoch
+                || epoch_end == Offset::NONE
+                || epoch_end < start.offset)
+        {
+            return Some(FetchCompletion::Diverging);
+        }
+
+        let bytes = available.filter(|_| has_records).unwrap_or(0);
+        tally.record(partition, bytes.clamp(0, i64::from(parked.max_bytes.max(0))) as u64);
     }
-    (bytes >= min_bytes.max(0) as u64).then_some(FetchWake::EnoughBytes)
+    // Case G: `min_bytes` are readable across all partitions.
+    (tally.total() >= u64::try_from(min_bytes).unwrap_or(0)).then_some(FetchCompletion::EnoughBytes)
 }

@@ -3,6 +3,68 @@
 //! The real broker and the simulator run these same types. Rule ids such as H03 and invariant ids
 //! such as INV-I9 are defined in `docs/reference/replication-rules.md`.
 //!
+//! # Example
+//!
+//! Broker 1 leads a partition that broker 2 follows. An acks=all write is acknowledged when the
+//! follower's *next* fetch shows that it has the record.
+//!
+//! ```
+//! use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
+//! use replication::{
+//!     AckStatus, BrokerMetadata, BrokerStatus, FollowerFetch, Instant, LeaderRecoveryState,
+//!     LogFacts, LogOffsetMetadata, PartitionRegistration, PartitionSettings, PartitionState,
+//! };
+//!
+//! struct AllAlive;
+//!
+//! impl BrokerMetadata for AllAlive {
+//!     fn broker(&self, _id: NodeId) -> Option<BrokerStatus> {
+//!         Some(BrokerStatus { epoch: BrokerEpoch(1), fenced: false, in_controlled_shutdown: false })
+//!     }
+//!
+//!     fn local_epoch(&self) -> BrokerEpoch {
+//!         BrokerEpoch(1)
+//!     }
+//! }
+//!
+//! // The host owns the log. This one has a single segment of 100-byte batches.
+//! let at = |offset: u32| LogOffsetMetadata::new(Offset(offset.into()), Offset::ZERO, offset * 100);
+//! let log = |end| LogFacts { log_start: Offset::ZERO, log_end: at(end), first_unstable: None };
+//! let (leader, follower, epoch, now) = (NodeId(1), NodeId(2), LeaderEpoch(0), Instant::ZERO);
+//!
+//! let name = TopicPartition::new("orders", 0);
+//! let mut state = PartitionState::new(leader, name, PartitionSettings::default(), &log(0), None);
+//! let registration = PartitionRegistration {
+//!     leader,
+//!     leader_epoch: epoch,
+//!     partition_epoch: PartitionEpoch(0),
+//!     replicas: vec![leader, follower],
+//!     adding_replicas: Vec::new(),
+//!     isr: vec![leader, follower],
+//!     leader_recovery_state: LeaderRecoveryState::Recovered,
+//! };
+//! let (_role, effects) = state.become_leader(&registration, &log(0), &AllAlive, now);
+//! assert!(effects.assign_epoch.is_some());
+//!
+//! // The host appends offset 0. That wakes the follower's fetch, and the producer waits.
+//! state.check_produce(-1)?;
+//! assert!(state.on_leader_append(&log(1), &AllAlive, now).wake.fetch);
+//! assert_eq!(state.check_enough_replicas(epoch, Offset(1)), AckStatus::Waiting);
+//!
+//! // The follower has copied the record, and fetches from offset 1.
+//! let fetch = FollowerFetch {
+//!     fetch_offset: at(1),
+//!     log_start_offset: Offset::ZERO,
+//!     leader_log_end: Offset(1),
+//!     broker_epoch: BrokerEpoch(1),
+//!     at: now,
+//! };
+//! assert!(state.on_follower_fetch(follower, &fetch, &log(1), &AllAlive)?.wake.produce);
+//! assert_eq!(state.high_watermark().offset, Offset(1));
+//! assert_eq!(state.check_enough_replicas(epoch, Offset(1)), AckStatus::Acknowledged);
+//! # Ok::<(), replication::PartitionError>(())
+//! ```
+//!
 //! # Layout
 //!
 //! | modules | responsibility |

@@ -54,7 +54,7 @@ pub enum FetchResponseStep {
     Truncate(Truncation),
     /// Append the records, then update the watermarks.
     Append,
-    /// Query the leader's offsets, starting with [`OutOfRangeStep::AskLatest`].
+    /// Query the leader's offsets, starting with [`OutOfRangeRecovery::QueryLatest`].
     ResolveOutOfRange,
     /// Stop fetching this partition until metadata with a new epoch arrives.
     StopUntilMetadata,
@@ -148,11 +148,12 @@ pub fn decide_truncation(diverging: EpochEndOffset, log: &FollowerLog<'_>) -> Tr
 /// leader's latest offset and then, unless that is below its own log end, the earliest. Both
 /// requests carry the follower's leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OutOfRangeStep {
+#[non_exhaustive]
+pub enum OutOfRangeRecovery {
     /// Request the latest offset and pass it to [`on_leader_latest`](Self::on_leader_latest).
-    AskLatest,
+    QueryLatest,
     /// Request the earliest offset and pass it to [`on_leader_earliest`](Self::on_leader_earliest).
-    AskEarliest,
+    QueryEarliest,
     /// Truncate to this offset and fetch from it.
     TruncateTo(Offset),
     /// Truncate fully, clear the epoch cache and restart the log at this offset.
@@ -161,26 +162,26 @@ pub enum OutOfRangeStep {
     FetchFrom(Offset),
 }
 
-impl OutOfRangeStep {
+impl OutOfRangeRecovery {
     /// The first step.
-    pub const FIRST: OutOfRangeStep = OutOfRangeStep::AskLatest;
+    pub const FIRST: OutOfRangeRecovery = OutOfRangeRecovery::QueryLatest;
 
     /// The next step given the leader's log end offset. A longer local log is truncated to it.
-    pub fn on_leader_latest(leader_log_end: Offset, log_end: Offset) -> OutOfRangeStep {
+    pub fn on_leader_latest(leader_log_end: Offset, log_end: Offset) -> OutOfRangeRecovery {
         if leader_log_end < log_end {
-            OutOfRangeStep::TruncateTo(leader_log_end)
+            OutOfRangeRecovery::TruncateTo(leader_log_end)
         } else {
-            OutOfRangeStep::AskEarliest
+            OutOfRangeRecovery::QueryEarliest
         }
     }
 
     /// The next step given the leader's log start offset. A local log that ends before it is
     /// discarded. Otherwise the leader's log has changed since the error, and fetching resumes.
-    pub fn on_leader_earliest(leader_log_start: Offset, log_end: Offset) -> OutOfRangeStep {
+    pub fn on_leader_earliest(leader_log_start: Offset, log_end: Offset) -> OutOfRangeRecovery {
         if leader_log_start > log_end {
-            OutOfRangeStep::StartAt(leader_log_start)
+            OutOfRangeRecovery::StartAt(leader_log_start)
         } else {
-            OutOfRangeStep::FetchFrom(log_end)
+            OutOfRangeRecovery::FetchFrom(log_end)
         }
     }
 }

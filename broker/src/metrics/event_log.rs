@@ -121,7 +121,7 @@ fn broker_change(event: &Event) -> Option<String> {
             format!("ISR proposal {proposed} failed with {}", ErrorCode::from_code(*error_code))
         }
         Event::Truncated { from, to, .. } if from > to => "log truncated".to_owned(),
-        Event::TruncatedFully { from, to, .. } if from > to => {
+        _ if event.is_compaction_discard() => {
             "copying the log again after compaction (T13)".to_owned()
         }
         Event::TruncatedFully { .. } => "log fully truncated".to_owned(),

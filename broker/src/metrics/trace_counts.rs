@@ -69,7 +69,7 @@ impl TraceCounters {
                 self.truncated(partition, "epoch");
             }
             // These records are not divergent: they are copied again, or the leader has deleted them.
-            Event::TruncatedFully { partition, from, to, .. } if from > to => {
+            Event::TruncatedFully { partition, .. } if event.is_compaction_discard() => {
                 self.truncated(partition, "compaction");
             }
             Event::TruncatedFully { partition, .. } => self.truncated(partition, "log_start"),

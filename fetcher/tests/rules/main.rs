@@ -1,5 +1,6 @@
 //! Tests of the follower rules against an in-memory leader and replicas.
 
+mod bad_responses;
 mod fake;
 mod fetching;
 #[cfg(feature = "host")]

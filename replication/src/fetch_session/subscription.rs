@@ -20,7 +20,7 @@ use protocol::{LeaderEpoch, SessionId, TopicIdPartition};
 
 use super::context::lock;
 use super::partitions::PartitionSlot;
-use crate::delayed_fetch::{FetchPartitionNow, ParkedPartition, partition_bytes};
+use crate::delayed_fetch::{ByteTally, ParkedPartition, PartitionStatus, try_complete_with};
 use crate::time::Instant;
 use crate::trace::FetchCompletion;
 
@@ -195,6 +195,20 @@ struct AvailableBytes {
     total: u64,
 }
 
+impl ByteTally<PartitionSlot> for AvailableBytes {
+    fn record(&mut self, slot: PartitionSlot, bytes: u64) {
+        let before = match bytes {
+            0 => self.by_slot.remove(&slot),
+            _ => self.by_slot.insert(slot, bytes),
+        };
+        self.total = self.total - before.unwrap_or(0) + bytes;
+    }
+
+    fn total(&self) -> u64 {
+        self.total
+    }
+}
+
 impl SessionWait {
     pub(super) fn new(
         watch: Arc<SessionWatch>,
@@ -220,13 +234,13 @@ impl SessionWait {
         self.has_postponed
     }
 
-    /// Gives the same verdict as [`crate::delayed_fetch::wake_reason`] over all partitions, but
+    /// Gives the same result as [`crate::delayed_fetch::try_complete`] over all partitions, but
     /// calls `status` only for those that changed since the last call. The fetch must complete once
     /// this returns a reason. That includes a fetch superseded by another in its session (S01).
-    pub fn completion(
+    pub fn try_complete(
         &self,
         min_bytes: i32,
-        status: impl Fn(&WatchedRead) -> FetchPartitionNow,
+        status: impl Fn(&WatchedRead) -> PartitionStatus,
     ) -> Option<FetchCompletion> {
         let unchecked = {
             let mut watch = lock(&self.watch.state);
@@ -235,23 +249,12 @@ impl SessionWait {
             }
             std::mem::take(&mut watch.unchecked)
         };
-        let mut available = lock(&self.available);
-        for subscription in unchecked.iter().filter_map(Weak::upgrade).filter(|it| !it.is_closed())
-        {
+        let open = unchecked.iter().filter_map(Weak::upgrade).filter(|it| !it.is_closed());
+        let changed = open.map(|subscription| {
             // Clear the flag first, so that a change during the evaluation is not lost.
             lock(&subscription.state).is_unchecked = false;
-            let (slot, read) = (subscription.slot, &subscription.read);
-            let bytes = match partition_bytes(&read.parked, &status(read)) {
-                Ok(bytes) => bytes,
-                Err(wake) => return Some(wake.into()),
-            };
-            let before = match bytes {
-                0 => available.by_slot.remove(&slot),
-                _ => available.by_slot.insert(slot, bytes),
-            };
-            available.total = available.total - before.unwrap_or(0) + bytes;
-        }
-        let is_enough = available.total >= u64::try_from(min_bytes).unwrap_or(0);
-        is_enough.then_some(FetchCompletion::EnoughBytes)
+            (subscription.slot, subscription.read.parked, status(&subscription.read))
+        });
+        try_complete_with(min_bytes, &mut *lock(&self.available), changed)
     }
 }

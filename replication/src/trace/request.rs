@@ -6,7 +6,6 @@ use protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::{Event, Why};
-use crate::delayed_fetch::FetchWake;
 
 /// Longer client ids are truncated, because each event of a request repeats the id.
 const MAX_CLIENT_ID_CHARS: usize = 100;
@@ -114,21 +113,6 @@ impl FetchCompletion {
     }
 }
 
-impl From<FetchWake> for FetchCompletion {
-    fn from(wake: FetchWake) -> Self {
-        match wake {
-            FetchWake::NotLeader => Self::NotLeader,
-            FetchWake::NotReplica | FetchWake::UnknownPartition => Self::ReplicaRemoved,
-            FetchWake::StorageOffline => Self::StorageOffline,
-            FetchWake::EpochMismatch => Self::EpochChanged,
-            FetchWake::Truncated => Self::Truncated,
-            FetchWake::OlderSegment => Self::SegmentRolled,
-            FetchWake::EnoughBytes => Self::EnoughBytes,
-            FetchWake::Diverging => Self::Diverging,
-        }
-    }
-}
-
 impl Event {
     /// Whether the event reports a broker's response and changes no state. Even an idle cluster
     /// emits these, so summaries of a trace omit them.
@@ -140,6 +124,12 @@ impl Event {
                 | Event::FetchServed { .. }
                 | Event::RequestRefused { .. }
         )
+    }
+
+    /// Whether a follower discarded its log to copy it again after compaction (T13). Any other full
+    /// truncation skips ahead to the leader's log start offset (T11).
+    pub fn is_compaction_discard(&self) -> bool {
+        matches!(self, Event::TruncatedFully { from, to, .. } if to < from)
     }
 
     /// Whether the number of such events grows with the produce and fetch traffic.

@@ -35,7 +35,7 @@ macro_rules! whys {
 }
 
 whys! {
-    TruncateByEpochOnly = "T01", Some(101), "logs are truncated by leader epoch, never on restart";
+    TruncateByEpochOnly = "T01", Some(101), "truncation to the high watermark, the old rule that leader epochs replaced";
     FloorOfUnknownEpoch = "T03", Some(279), "the diverging epoch is unknown locally, so truncate to the end of the previous one and fetch again";
     CommonEpochEnd = "T04", Some(279), "both logs contain the epoch, so truncate to the lower end offset";
     LogsDiverge = "T05", Some(320), "the last fetched epoch is unknown locally or ends before the fetch offset";

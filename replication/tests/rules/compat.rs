@@ -1,6 +1,10 @@
 //! The adapters that keep released paths working.
 
-use protocol::{ErrorCode, Offset};
+use protocol::{ErrorCode, LeaderEpoch, Offset};
+use replication::LogOffsetMetadata;
+use replication::delayed_fetch::{
+    FetchPartitionFault, FetchWake, ParkedPartition, ReadableEnd, partition_bytes, wake_reason,
+};
 use replication::delayed_produce::{ProducePartitionNow, Settlement, SettlementTable, settle};
 use replication::producer_state::last_stable_offset;
 use replication::truncation::{FetchAnswer, FetchAnswerStep, FollowerLog, on_fetch_answer};
@@ -73,4 +77,33 @@ fn fetch_response_adapter() {
     let outcome = FetchAnswer { error: ErrorCode::None, diverging: None };
     assert_eq!(on_fetch_answer(point, Some(point), &outcome, &log), FetchAnswerStep::Append);
     assert_eq!(on_fetch_answer(point, None, &outcome, &log), FetchAnswerStep::Drop);
+}
+
+#[test]
+fn the_released_delayed_fetch_functions_keep_their_reasons() {
+    use FetchPartitionFault as Fault;
+    let at = |offset, segment, position| {
+        LogOffsetMetadata::new(Offset(offset), Offset(segment), position)
+    };
+    let parked = ParkedPartition {
+        start: Some(at(5, 0, 50)),
+        max_bytes: 30,
+        last_fetched_epoch: LeaderEpoch(3),
+    };
+    let up_to = |end, epoch_end| Ok(ReadableEnd { end, epoch_end, is_throttled: false });
+    for (now, expected) in [
+        (Err(Fault::NotLeader), FetchWake::NotLeader),
+        (Err(Fault::NotReplica), FetchWake::NotReplica),
+        (Err(Fault::UnknownPartition), FetchWake::UnknownPartition),
+        (Err(Fault::StorageOffline), FetchWake::StorageOffline),
+        (Err(Fault::EpochMismatch), FetchWake::EpochMismatch),
+        (up_to(at(4, 0, 40), None), FetchWake::Truncated),
+        (up_to(at(6, 6, 0), None), FetchWake::OlderSegment),
+        (up_to(at(5, 0, 50), Some((LeaderEpoch(3), Offset(4)))), FetchWake::Diverging),
+    ] {
+        assert_eq!(partition_bytes(&parked, &now), Err(expected));
+        assert_eq!(wake_reason(1, [(&parked, now)]), Some(expected));
+    }
+    let two = [(&parked, up_to(at(9, 0, 90), None)); 2];
+    assert_eq!([wake_reason(60, two), wake_reason(61, two)], [Some(FetchWake::EnoughBytes), None]);
 }

@@ -2,10 +2,10 @@
 
 use protocol::ErrorCode;
 use protocol::types::{LeaderEpoch, Offset};
-use replication::delayed_fetch::{
-    FetchPartitionFault, FetchPartitionNow, FetchWake, ParkedPartition, ReadableEnd, wake_reason,
-};
+use replication::delayed_fetch::PartitionStatus::{self, Missing, Readable, Rejected};
+use replication::delayed_fetch::{ParkedPartition, ReadableEnd, try_complete};
 use replication::delayed_produce::{Settlement, ack_status, settle_delete_records};
+use replication::trace::FetchCompletion;
 use replication::{AckStatus, LogOffsetMetadata, PartitionError};
 
 fn position(offset: i64, segment: i64, position: u32) -> LogOffsetMetadata {
@@ -20,60 +20,72 @@ fn end(end: LogOffsetMetadata) -> ReadableEnd {
     ReadableEnd { end, epoch_end: None, is_throttled: false }
 }
 
-fn wake(min_bytes: i32, parked: ParkedPartition, now: FetchPartitionNow) -> Option<FetchWake> {
-    wake_reason(min_bytes, [(&parked, now)])
+fn wake(min_bytes: i32, parked: ParkedPartition, now: PartitionStatus) -> Option<FetchCompletion> {
+    try_complete(min_bytes, [(parked, now)])
 }
 
 #[test]
 fn f04_a_to_e_an_unreadable_partition_wakes_the_fetch() {
-    use FetchPartitionFault as Fault;
-    for (fault, expected) in [
-        (Fault::NotLeader, FetchWake::NotLeader),
-        (Fault::NotReplica, FetchWake::NotReplica),
-        (Fault::UnknownPartition, FetchWake::UnknownPartition),
-        (Fault::StorageOffline, FetchWake::StorageOffline),
-        (Fault::EpochMismatch, FetchWake::EpochMismatch),
+    let (requested, current) = (LeaderEpoch(1), LeaderEpoch(2));
+    for (status, expected) in [
+        (Rejected(PartitionError::NotLeaderOrFollower), FetchCompletion::NotLeader),
+        (Missing, FetchCompletion::ReplicaRemoved),
+        (Rejected(PartitionError::StorageOffline), FetchCompletion::StorageOffline),
+        (
+            Rejected(PartitionError::FencedLeaderEpoch { requested, current }),
+            FetchCompletion::EpochChanged,
+        ),
+        (
+            Rejected(PartitionError::UnknownLeaderEpoch { requested, current }),
+            FetchCompletion::EpochChanged,
+        ),
     ] {
-        assert_eq!(wake(1, parked(position(5, 0, 50)), Err(fault)), Some(expected));
+        assert_eq!(wake(1, parked(position(5, 0, 50)), status), Some(expected));
     }
 }
 
 #[test]
 fn f04_f_a_truncation_below_the_offset_or_a_roll_with_data_wakes_it() {
     let at_five = parked(position(5, 0, 50));
-    assert_eq!(wake(1, at_five, Ok(end(position(4, 0, 40)))), Some(FetchWake::Truncated));
-    assert_eq!(wake(500, at_five, Ok(end(position(6, 6, 0)))), Some(FetchWake::OlderSegment));
+    assert_eq!(
+        wake(1, at_five, Readable(end(position(4, 0, 40)))),
+        Some(FetchCompletion::Truncated)
+    );
+    assert_eq!(
+        wake(500, at_five, Readable(end(position(6, 6, 0)))),
+        Some(FetchCompletion::SegmentRolled)
+    );
 }
 
 /// Kafka 4.4.0 also delays a `read_committed` fetch inside the first batch of an open transaction.
 #[test]
 fn f04_f_an_offset_within_the_first_batch_that_may_not_be_read_waits() {
-    assert_eq!(wake(1, parked(position(5, 0, 40)), Ok(end(position(4, 0, 40)))), None);
+    assert_eq!(wake(1, parked(position(5, 0, 40)), Readable(end(position(4, 0, 40)))), None);
 }
 
 #[test]
 fn f04_f_nothing_to_read_right_after_a_roll_does_not_wake_it() {
     // The watermark lies at the end of the old segment, the fetch at the start of the new one.
     let after_roll = parked(position(6, 6, 0));
-    assert_eq!(wake(1, after_roll, Ok(end(position(6, 0, 60)))), None);
+    assert_eq!(wake(1, after_roll, Readable(end(position(6, 0, 60)))), None);
     let before_roll = parked(position(6, 0, 60));
-    assert_eq!(wake(1, before_roll, Ok(end(position(6, 6, 0)))), None);
+    assert_eq!(wake(1, before_roll, Readable(end(position(6, 6, 0)))), None);
 }
 
 #[test]
 fn f02_g_bytes_are_summed_up_to_each_partitions_limit() {
     let start = parked(position(0, 0, 0));
-    let now = Ok(end(position(9, 0, 5000)));
-    assert_eq!(wake(1000, start, now), Some(FetchWake::EnoughBytes));
+    let now = Readable(end(position(9, 0, 5000)));
+    assert_eq!(wake(1000, start, now), Some(FetchCompletion::EnoughBytes));
     assert_eq!(wake(1001, start, now), None, "capped at the partition's max_bytes");
-    let two = [(&start, now), (&start, now)];
-    assert_eq!(wake_reason(2000, two), Some(FetchWake::EnoughBytes));
-    assert_eq!(wake_reason(2001, two), None);
-    let throttled = Ok(ReadableEnd { is_throttled: true, ..end(position(9, 0, 5000)) });
+    let two = [(start, now), (start, now)];
+    assert_eq!(try_complete(2000, two), Some(FetchCompletion::EnoughBytes));
+    assert_eq!(try_complete(2001, two), None);
+    let throttled = Readable(ReadableEnd { is_throttled: true, ..end(position(9, 0, 5000)) });
     assert_eq!(wake(1, start, throttled), None);
     let nowhere = ParkedPartition { start: None, ..start };
     assert_eq!(wake(1, nowhere, now), None);
-    assert_eq!(wake_reason(0, [(&nowhere, now)]), Some(FetchWake::EnoughBytes));
+    assert_eq!(try_complete(0, [(nowhere, now)]), Some(FetchCompletion::EnoughBytes));
 }
 
 #[test]
@@ -82,15 +94,15 @@ fn f04_h_divergence_wakes_the_fetch() {
         ParkedPartition { last_fetched_epoch: LeaderEpoch(3), ..parked(position(5, 0, 50)) };
     let with = |epoch: i32, offset: i64| {
         let epoch_end = Some((LeaderEpoch(epoch), Offset(offset)));
-        wake(1, follower, Ok(ReadableEnd { epoch_end, ..end(position(5, 0, 50)) }))
+        wake(1, follower, Readable(ReadableEnd { epoch_end, ..end(position(5, 0, 50)) }))
     };
     assert_eq!(with(3, 5), None);
-    assert_eq!(with(3, 4), Some(FetchWake::Diverging));
-    assert_eq!(with(2, 5), Some(FetchWake::Diverging));
-    assert_eq!(with(-1, -1), Some(FetchWake::Diverging));
+    assert_eq!(with(3, 4), Some(FetchCompletion::Diverging));
+    assert_eq!(with(2, 5), Some(FetchCompletion::Diverging));
+    assert_eq!(with(-1, -1), Some(FetchCompletion::Diverging));
     let consumer = ParkedPartition { last_fetched_epoch: LeaderEpoch(-1), ..follower };
     let epoch_end = Some((LeaderEpoch(2), Offset(1)));
-    let now = Ok(ReadableEnd { epoch_end, ..end(position(5, 0, 50)) });
+    let now = Readable(ReadableEnd { epoch_end, ..end(position(5, 0, 50)) });
     assert_eq!(wake(1, consumer, now), None, "no last epoch, no comparison");
 }
 

@@ -1,7 +1,7 @@
 //! Stale fetch responses (T10) and out-of-range offsets (T11, I02).
 
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use replication::truncation::{FetchResponseStep, OutOfRangeStep};
+use replication::truncation::{FetchResponseStep, OutOfRangeRecovery};
 
 use crate::support::{Cluster, TestLog};
 
@@ -112,14 +112,15 @@ fn t11_a_follower_beyond_the_leaders_log_end_truncates_to_it() {
 
 #[test]
 fn t11_out_of_range_recovery_steps() {
-    let latest = |leader, own| OutOfRangeStep::on_leader_latest(Offset(leader), Offset(own));
-    let earliest = |leader, own| OutOfRangeStep::on_leader_earliest(Offset(leader), Offset(own));
-    assert_eq!(latest(20, 30), OutOfRangeStep::TruncateTo(Offset(20)));
-    assert_eq!(latest(30, 30), OutOfRangeStep::AskEarliest);
-    assert_eq!(latest(40, 30), OutOfRangeStep::AskEarliest);
-    assert_eq!(earliest(35, 30), OutOfRangeStep::StartAt(Offset(35)));
-    assert_eq!(earliest(30, 30), OutOfRangeStep::FetchFrom(Offset(30)));
-    assert_eq!(earliest(10, 30), OutOfRangeStep::FetchFrom(Offset(30)));
+    let latest = |leader, own| OutOfRangeRecovery::on_leader_latest(Offset(leader), Offset(own));
+    let earliest =
+        |leader, own| OutOfRangeRecovery::on_leader_earliest(Offset(leader), Offset(own));
+    assert_eq!(latest(20, 30), OutOfRangeRecovery::TruncateTo(Offset(20)));
+    assert_eq!(latest(30, 30), OutOfRangeRecovery::QueryEarliest);
+    assert_eq!(latest(40, 30), OutOfRangeRecovery::QueryEarliest);
+    assert_eq!(earliest(35, 30), OutOfRangeRecovery::StartAt(Offset(35)));
+    assert_eq!(earliest(30, 30), OutOfRangeRecovery::FetchFrom(Offset(30)));
+    assert_eq!(earliest(10, 30), OutOfRangeRecovery::FetchFrom(Offset(30)));
 }
 
 #[test]

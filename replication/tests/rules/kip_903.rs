@@ -27,11 +27,11 @@ fn lose_disk(cluster: &mut Cluster) {
 #[test]
 fn h11a_a_fetch_with_a_stale_broker_epoch_is_rejected() {
     let mut cluster = outside();
-    let held = cluster.request(3);
+    let delayed = cluster.request(3);
     lose_disk(&mut cluster);
     cluster.publish(1);
     let before = cluster.node(1).state.follower(NodeId(3)).copied();
-    assert_eq!(cluster.serve(&held).error, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(cluster.serve(&delayed).error, ErrorCode::NotLeaderOrFollower);
     assert_eq!(cluster.node(1).state.follower(NodeId(3)).copied(), before);
     assert!(cluster.node(1).outbox.is_empty());
 }
@@ -39,9 +39,9 @@ fn h11a_a_fetch_with_a_stale_broker_epoch_is_rejected() {
 #[test]
 fn h11b_the_controller_rejects_a_stale_broker_epoch() {
     let mut cluster = outside();
-    let held = cluster.request(3);
+    let delayed = cluster.request(3);
     lose_disk(&mut cluster);
-    assert_eq!(cluster.serve(&held).error, ErrorCode::None);
+    assert_eq!(cluster.serve(&delayed).error, ErrorCode::None);
     assert_eq!(cluster.node(1).outbox.len(), 1);
     cluster.settle(1);
     assert_eq!(cluster.controller.isr, [1, 2]);
@@ -52,11 +52,11 @@ fn h11b_the_controller_rejects_a_stale_broker_epoch() {
 #[test]
 fn h11c_a_fetch_without_a_broker_epoch_skips_the_check() {
     let mut cluster = outside();
-    let mut held = cluster.request(3);
-    held.broker_epoch = BrokerEpoch::NONE;
+    let mut delayed = cluster.request(3);
+    delayed.broker_epoch = BrokerEpoch::NONE;
     lose_disk(&mut cluster);
     cluster.publish(1);
-    assert_eq!(cluster.serve(&held).error, ErrorCode::None);
+    assert_eq!(cluster.serve(&delayed).error, ErrorCode::None);
     let proposal = &cluster.node(1).outbox[0];
     let member = proposal.new_isr.iter().find(|member| member.replica == NodeId(3));
     assert_eq!(member.map(|member| member.broker_epoch), Some(BrokerEpoch::NONE));
@@ -65,9 +65,9 @@ fn h11c_a_fetch_without_a_broker_epoch_skips_the_check() {
 #[test]
 fn h11d_the_proposal_carries_the_state_that_was_checked() {
     let mut cluster = outside();
-    let held = cluster.request(3);
+    let delayed = cluster.request(3);
     lose_disk(&mut cluster);
-    cluster.serve(&held);
+    cluster.serve(&delayed);
     // A fetch of the new registration arrives before the proposal is sent.
     cluster.publish(1);
     cluster.publish(3);

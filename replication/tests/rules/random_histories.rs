@@ -17,8 +17,8 @@ enum Step {
     Produce(i32),
     Fetch(i32),
     HoldFetch(i32),
-    ServeHeld(usize),
-    DeliverHeld(usize),
+    ServeDelayed(usize),
+    DeliverDelayed(usize),
     Publish(i32),
     SendProposal(i32),
     DeliverProposalResponse(usize, bool),
@@ -36,8 +36,8 @@ fn step() -> impl Strategy<Value = Step> {
         6 => node().prop_map(Step::Produce),
         12 => node().prop_map(Step::Fetch),
         4 => node().prop_map(Step::HoldFetch),
-        4 => (0..6usize).prop_map(Step::ServeHeld),
-        4 => (0..6usize).prop_map(Step::DeliverHeld),
+        4 => (0..6usize).prop_map(Step::ServeDelayed),
+        4 => (0..6usize).prop_map(Step::DeliverDelayed),
         8 => node().prop_map(Step::Publish),
         5 => node().prop_map(Step::SendProposal),
         5 => ((0..4usize), prop::bool::weighted(0.8)).prop_map(|(i, ok)| Step::DeliverProposalResponse(i, ok)),
@@ -52,8 +52,8 @@ fn step() -> impl Strategy<Value = Step> {
 
 struct History {
     cluster: Cluster,
-    held_fetches: Vec<(FetchRequest, Option<FetchReply>)>,
-    held_proposals: Vec<(i32, IsrProposal, AlterPartitionResponse)>,
+    delayed_fetches: Vec<(FetchRequest, Option<FetchReply>)>,
+    delayed_proposals: Vec<(i32, IsrProposal, AlterPartitionResponse)>,
     /// Every record that any leader has committed, from offset 0.
     committed: Vec<Record>,
     /// Each leader's last observed epoch and high watermark.
@@ -65,8 +65,8 @@ impl History {
     fn new(min_isr: usize) -> Self {
         Self {
             cluster: Cluster::new(3, min_isr),
-            held_fetches: Vec::new(),
-            held_proposals: Vec::new(),
+            delayed_fetches: Vec::new(),
+            delayed_proposals: Vec::new(),
             committed: Vec::new(),
             observed: BTreeMap::new(),
             next_value: 0,
@@ -90,17 +90,17 @@ impl History {
             }
             Step::HoldFetch(id) => {
                 if self.cluster.node(id).fetching {
-                    self.held_fetches.push((self.cluster.request(id), None));
+                    self.delayed_fetches.push((self.cluster.request(id), None));
                 }
             }
-            Step::ServeHeld(index) => {
-                if let Some((request, reply)) = self.held_fetches.get_mut(index)
+            Step::ServeDelayed(index) => {
+                if let Some((request, reply)) = self.delayed_fetches.get_mut(index)
                     && reply.is_none()
                 {
                     *reply = Some(self.cluster.serve(request));
                 }
             }
-            Step::DeliverHeld(index) => self.deliver_held(index),
+            Step::DeliverDelayed(index) => self.deliver_delayed(index),
             Step::Publish(id) => drop(self.cluster.publish(id)),
             Step::SendProposal(id) => self.send_proposal(id),
             Step::DeliverProposalResponse(index, arrives) => {
@@ -139,11 +139,11 @@ impl History {
         }
     }
 
-    fn deliver_held(&mut self, index: usize) {
-        if self.held_fetches.get(index).is_none_or(|(_, reply)| reply.is_none()) {
+    fn deliver_delayed(&mut self, index: usize) {
+        if self.delayed_fetches.get(index).is_none_or(|(_, reply)| reply.is_none()) {
             return;
         }
-        let (request, reply) = self.held_fetches.remove(index);
+        let (request, reply) = self.delayed_fetches.remove(index);
         let incarnation = BrokerEpoch(self.cluster.node(request.replica).metadata.local_epoch);
         // A connection does not survive the process.
         if incarnation == request.broker_epoch {
@@ -157,14 +157,14 @@ impl History {
         }
         let proposal = self.cluster.node_mut(id).outbox.remove(0);
         let response = self.cluster.controller.alter_partition(id, &proposal);
-        self.held_proposals.push((id, proposal, response));
+        self.delayed_proposals.push((id, proposal, response));
     }
 
     fn deliver_proposal_response(&mut self, index: usize, arrives: bool) {
-        if index >= self.held_proposals.len() {
+        if index >= self.delayed_proposals.len() {
             return;
         }
-        let (id, proposal, response) = self.held_proposals.remove(index);
+        let (id, proposal, response) = self.delayed_proposals.remove(index);
         let lost = AlterPartitionResponse::Error(ErrorCode::RequestTimedOut);
         self.cluster.respond(id, &proposal, if arrives { &response } else { &lost });
     }
@@ -293,7 +293,7 @@ fn heal(history: &mut History) -> i32 {
     let leader = history.cluster.controller.leader;
     for _ in 0..12 {
         history.cluster.publish_all();
-        for (id, proposal, _) in std::mem::take(&mut history.held_proposals) {
+        for (id, proposal, _) in std::mem::take(&mut history.delayed_proposals) {
             let lost = AlterPartitionResponse::Error(ErrorCode::RequestTimedOut);
             history.cluster.respond(id, &proposal, &lost);
         }

@@ -156,14 +156,14 @@ fn exchange(
         forgotten: sent.to_forget,
     };
     let mut context = cache.new_context(request, at(0));
-    let mut held = BTreeMap::new();
+    let mut cached = BTreeMap::new();
     let mut returned = Vec::new();
     if let Some(reply) = context.error_reply() {
         handler.on_response(reply.error_code, reply.session_id, false, std::iter::empty());
-        return held;
+        return cached;
     }
     context.for_each(&no_names, |_, partition| {
-        held.insert(partition.key.partition, partition.fetch.fetch_offset.get());
+        cached.insert(partition.key.partition, partition.fetch.fetch_offset.get());
     });
     let mut rows: Vec<Row> = read(&mut context, idle);
     let reply = context.finish(cache, &mut rows, at(0));
@@ -173,7 +173,7 @@ fn exchange(
     } else {
         handler.on_response(reply.error_code, reply.session_id, false, returned.iter());
     }
-    held
+    cached
 }
 
 proptest! {
@@ -205,8 +205,8 @@ proptest! {
             if wanted.is_empty() {
                 continue;
             }
-            let held = exchange(&cache, &mut handler, loss_roll == 0);
-            prop_assert_eq!(&held, &wanted);
+            let cached = exchange(&cache, &mut handler, loss_roll == 0);
+            prop_assert_eq!(&cached, &wanted);
         }
     }
 }

@@ -17,7 +17,7 @@ use protocol::{
 use replication::EpochEndOffset;
 use replication::fetch_session::{FetchContext, FetchSessionCache};
 use replication::time::{Instant, Now};
-use replication::trace::Event;
+use replication::trace::{Event, Why};
 use replication::truncation::Truncation;
 use storage::{Disk, DynDisk, LogDir};
 
@@ -329,6 +329,16 @@ impl<D: Disk> ReplicaAccess for ReplicaManager<D> {
         offset: Offset,
     ) -> Result<(), ReplicaError> {
         self.inner.truncate_to(partition, leader_epoch, offset)
+    }
+
+    fn truncate_with_reason(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        why: Why,
+    ) -> Result<(), ReplicaError> {
+        self.inner.truncate_with_reason(partition, leader_epoch, offset, why)
     }
 
     fn truncate_fully_and_start_at(

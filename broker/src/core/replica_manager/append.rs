@@ -1,6 +1,7 @@
 //! The produce path. Each batch is validated outside its partition's lock and appended under it.
-//! With acks=0 or 1 it completes immediately, unless `flush.messages` requires a flush. With acks=all it waits for the maximal ISR (H03),
-//! subject to `min.insync.replicas` (H06, H07).
+//! The append wakes the followers' delayed fetches. With acks=0 or 1 the request then completes,
+//! unless `flush.messages` requires a flush. With acks=all it waits for the maximal ISR (H03),
+//! subject to `min.insync.replicas` (H06, H07), until a follower's next fetch completes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use storage::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions, Log
 
 use super::delayed::{DelayedProduce, DelayedRequest, WaitingProduce};
 use super::{ReplicaManager, RequestTrace};
+use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition, Replica};
 
 /// The request's timeout is meant for replication, and may be zero with acks=1.
@@ -161,7 +163,8 @@ impl ReplicaManager {
             partition.counts().on_produced(error, entry.records.len());
             match (&mut trace, &appended) {
                 (Some(trace), Ok(appended)) => {
-                    trace.on_appended(outcomes.len(), &entry.partition, appended, acks);
+                    let offsets = Offset(appended.outcome.base_offset)..appended.required;
+                    trace.on_appended(outcomes.len(), &entry.partition, offsets, acks);
                 }
                 (Some(trace), Err(_)) => self.trace_refused_produce(trace, &entry.partition, error),
                 (None, _) => {}
@@ -231,7 +234,7 @@ impl ReplicaManager {
             self.leader_hint(ErrorCode::NotLeaderOrFollower, &partition.id().topic_partition)
         });
         if let Some(trace) = trace {
-            self.trace_produce(*trace, &outcomes);
+            self.trace_produce(*trace, |at| outcomes[at].error);
         }
         reply(outcomes);
     }
@@ -300,16 +303,14 @@ impl ReplicaManager {
         if let Some(producer) = begins {
             replica.guards.forget(producer);
         }
-        let deferred = self.after_leader_append(partition, &mut replica, &metadata, now);
+        let wakeups = self.notify_followers(partition, &mut replica, &appended, &metadata, now);
         let log_start_offset = replica.log.log_start_offset();
         let awaits_flush = replica.log.is_flush_owed();
         drop(replica);
         partition.counts().on_appended(appended.record_count, appended.size_bytes);
-        let deferred = match deferred {
-            Ok(deferred) => deferred,
-            Err(error) => return Err(self.append_failed(partition, &error)),
-        };
-        self.apply_deferred(partition, with_append_event(deferred, partition, &appended, epoch));
+        let wakeups = wakeups.map_err(|error| self.append_failed(partition, &error))?;
+        // The followers' delayed fetches complete here, with the new records.
+        self.apply_deferred(partition, wakeups);
         Ok(Appended {
             outcome: ProduceOutcome {
                 log_append_time_ms: appended.log_append_time_ms,
@@ -319,6 +320,38 @@ impl ReplicaManager {
             required: appended.last_offset.next(),
             awaits_flush,
         })
+    }
+
+    /// Follows every leader append, under the same lock. It advances the high watermark if no other
+    /// replica is in sync, and returns the effects that wake the followers' delayed fetches.
+    ///
+    /// If `flush.messages` requires a flush, both wait for it (`flushes.rs`).
+    pub(super) fn notify_followers(
+        &self,
+        partition: &Arc<Partition>,
+        replica: &mut Replica,
+        appended: &AppendInfo,
+        metadata: &MetadataCache,
+        now: Now,
+    ) -> Result<DeferredEffects, LogError> {
+        let mut deferred = if replica.log.is_flush_owed() {
+            self.logs.request_flush(partition);
+            DeferredEffects::default()
+        } else {
+            let facts = replica.facts();
+            let effects = replica.state.on_leader_append(&facts, metadata, now.monotonic);
+            replica.apply_effects(effects)?
+        };
+        let event = Event::AppendedAsLeader {
+            partition: partition.id().topic_partition.clone(),
+            base_offset: appended.base_offset,
+            log_end: appended.last_offset.next(),
+            leader_epoch: replica.state.leader_epoch(),
+            why: Why::AppendedByLeader,
+        };
+        // The append precedes the events that it caused.
+        deferred.events.insert(0, event);
+        Ok(deferred)
     }
 
     pub(super) fn append_failed(&self, partition: &Partition, error: &LogError) -> ProduceOutcome {
@@ -362,26 +395,6 @@ fn admit_transaction(
         replica.check_verified(producer, Some(header.base_sequence()), entry.guard)?;
     }
     Ok(Some(header.producer_id()))
-}
-
-/// Inserts the append's trace event ahead of the events that it caused.
-pub(super) fn with_append_event(
-    mut deferred: DeferredEffects,
-    partition: &Partition,
-    appended: &AppendInfo,
-    epoch: LeaderEpoch,
-) -> DeferredEffects {
-    deferred.events.insert(
-        0,
-        Event::AppendedAsLeader {
-            partition: partition.id().topic_partition.clone(),
-            base_offset: appended.base_offset,
-            log_end: appended.last_offset.next(),
-            leader_epoch: epoch,
-            why: Why::AppendedByLeader,
-        },
-    );
-    deferred
 }
 
 pub(super) fn not_admitted(error: &PartitionError, log_start: Offset) -> ProduceOutcome {

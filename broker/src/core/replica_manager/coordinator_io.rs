@@ -13,7 +13,7 @@ use replication::time::Now;
 use storage::{LeaderAppend, LeaderAppendOptions, LogError};
 
 use super::ReplicaManager;
-use super::append::{log_error_code, with_append_event};
+use super::append::log_error_code;
 use crate::core::log_manager::RETRY_BACKOFF;
 use crate::core::partition::{DeferredEffects, Partition};
 
@@ -60,7 +60,7 @@ impl ReplicaManager {
         epoch: LeaderEpoch,
         batch: &Bytes,
         now: Now,
-        unsettled: &mut CoordinatorEffects,
+        effects: &mut CoordinatorEffects,
     ) -> Result<Offset, ErrorCode> {
         let metadata = self.metadata();
         let mut replica = partition.lock();
@@ -73,20 +73,20 @@ impl ReplicaManager {
             Ok(LeaderAppend::Appended(info)) => info,
             // Only batches of idempotent producers are ever duplicates.
             Ok(LeaderAppend::Duplicate(_)) => return Err(ErrorCode::UnknownServerError),
-            Err(error) => return Err(unsettled.refuse(error)),
+            Err(error) => return Err(effects.refuse(error)),
         };
         partition.counts().on_appended(appended.record_count, appended.size_bytes);
-        let deferred = self
-            .after_leader_append(partition, &mut replica, &metadata, now)
-            .map_err(|error| unsettled.refuse(error))?;
-        unsettled.then(with_append_event(deferred, partition, &appended, epoch));
+        let wakeups = self
+            .notify_followers(partition, &mut replica, &appended, &metadata, now)
+            .map_err(|error| effects.refuse(error))?;
+        effects.then(wakeups);
         Ok(appended.base_offset)
     }
 
     /// Applies deferred side effects. The caller must hold no lock.
-    pub fn apply_coordinator_effects(&self, partition: &Partition, unsettled: CoordinatorEffects) {
-        self.apply_deferred(partition, unsettled.deferred);
-        if let Some(error) = unsettled.failure {
+    pub fn apply_coordinator_effects(&self, partition: &Partition, effects: CoordinatorEffects) {
+        self.apply_deferred(partition, effects.deferred);
+        if let Some(error) = effects.failure {
             self.on_storage_failure(partition, &error);
         }
     }
@@ -102,7 +102,7 @@ impl ReplicaManager {
         epoch: LeaderEpoch,
         from: Offset,
         max_bytes: usize,
-        unsettled: &mut CoordinatorEffects,
+        effects: &mut CoordinatorEffects,
     ) -> Result<Bytes, ErrorCode> {
         let replica = partition.lock();
         if !replica.state.is_leader() || replica.state.leader_epoch() != epoch {
@@ -112,11 +112,11 @@ impl ReplicaManager {
         let read = replica.log.read(from, max_bytes, replica.log.log_end(), true);
         let path = replica.log.dir().to_owned();
         drop(replica);
-        let found = read.map_err(|error| unsettled.refuse(error))?;
+        let found = read.map_err(|error| effects.refuse(error))?;
         // This must fail the log directory (C08), or the broker would stay leader with no
         // coordinator.
         let failed = |source| LogError::Storage { path, action: "read", source };
-        found.records.read().map_err(|source| unsettled.refuse(failed(source)))
+        found.records.read().map_err(|source| effects.refuse(failed(source)))
     }
 
     /// The high watermark, as long as this broker leads in `epoch`. Records that still await a

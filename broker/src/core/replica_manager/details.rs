@@ -2,12 +2,12 @@
 
 use protocol::{NodeId, TopicPartition};
 use replication::fetch_session::PartitionKey;
-use replication::partition::{FetchIsolation, FetchReader};
+use replication::partition::FetchReader;
 use replication::time::Instant;
 
 use super::ReplicaManager;
-use super::delayed_fetch::{DelayedFetch, FetchKey, FetchWait};
-use crate::core::details::{DelayedFetchView, MAX_ENTRIES, PartitionDetails, SessionView};
+use super::fetch::FetchKey;
+use crate::core::details::{MAX_ENTRIES, PartitionDetails, SessionView};
 
 impl ReplicaManager {
     /// The delayed requests and sessions of `name`. The other fields are left empty.
@@ -22,15 +22,12 @@ impl ReplicaManager {
         for session in &details.sessions {
             let key = FetchKey::Session(session.id.into());
             self.fetches.inspect(&key, 1, &mut |fetch, deadline| {
-                fetches.push(view(fetch, session.id, session.fetch_offset, now, deadline));
+                fetches.push(fetch.view(name, Some(session), now, deadline));
             });
         }
         let room = MAX_ENTRIES.saturating_sub(fetches.len());
         self.fetches.inspect(&FetchKey::Partition(name.clone()), room, &mut |fetch, deadline| {
-            let FetchWait::Partitions(watched) = &fetch.wait else { return };
-            let own = watched.iter().find(|it| it.read.partition.topic_partition == *name);
-            let offset = own.and_then(|it| it.read.parked.start).map_or(-1, |at| at.offset.get());
-            fetches.push(view(fetch, 0, offset, now, deadline));
+            fetches.push(fetch.view(name, None, now, deadline));
         });
         details
     }
@@ -60,25 +57,5 @@ impl ReplicaManager {
         // A stable order keeps the rows of a panel in place.
         sessions.sort_by_key(|session| (!session.is_follower, session.reader, session.id));
         sessions
-    }
-}
-
-fn view(
-    fetch: &DelayedFetch,
-    session_id: i32,
-    fetch_offset: i64,
-    now: Instant,
-    deadline: Instant,
-) -> DelayedFetchView {
-    let (params, remaining) = (&fetch.params, deadline.since(now));
-    DelayedFetchView {
-        reader: params.reader_id().get(),
-        client_id: fetch.trace.as_ref().and_then(|trace| trace.info.client_id.clone()),
-        session_id,
-        fetch_offset,
-        min_bytes: params.min_bytes,
-        read_committed: params.isolation == FetchIsolation::TransactionCommitted,
-        waited_ms: params.max_wait.saturating_sub(remaining).as_millis() as u64,
-        remaining_ms: remaining.as_millis() as u64,
     }
 }

@@ -3,8 +3,6 @@
 //! The append returns at once and queues the flush. As in Kafka, the leader then neither advances
 //! the high watermark on its own nor responds until the records are durable.
 
-use std::sync::Arc;
-
 use protocol::Offset;
 use replication::partition::Wake;
 use replication::time::{Instant, Now};
@@ -29,23 +27,7 @@ impl ReplicaManager {
         self.with_logs(LogManager::on_flush_tick)
     }
 
-    /// Updates the replication state after a leader append, or leaves that to the flush.
-    pub(super) fn after_leader_append(
-        &self,
-        partition: &Arc<Partition>,
-        replica: &mut Replica,
-        metadata: &MetadataCache,
-        now: Now,
-    ) -> Result<DeferredEffects, LogError> {
-        if replica.log.is_flush_owed() {
-            self.logs.request_flush(partition);
-            return Ok(DeferredEffects::default());
-        }
-        let facts = replica.facts();
-        let effects = replica.state.on_leader_append(&facts, metadata, now.monotonic);
-        replica.apply_effects(effects)
-    }
-
+    /// Wakes the followers and producers that waited for a flush.
     pub(super) fn on_flushed(&self, partition: &Partition) {
         let (metadata, now) = (self.metadata(), self.now());
         let advanced = advance_to_flushed(&mut partition.lock(), &metadata, now);

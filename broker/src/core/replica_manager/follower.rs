@@ -23,8 +23,8 @@ use crate::core::partition::{DeferredEffects, Partition, Replica};
 /// What a truncation removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Removal {
-    /// The records from the offset on.
-    Tail,
+    /// The records from the offset on, because of this rule.
+    Tail(Why),
     /// Like `Tail`, from the start of the first segment, in order to copy the log again (T13).
     /// Unlike `All`, a crash leaves a prefix of the log, never a suffix that passes for retention.
     Discard,
@@ -100,10 +100,10 @@ impl ReplicaManager {
         }
         let (name, from) = (partition.id().topic_partition.clone(), replica.log.log_end_offset());
         let (why, event) = match removal {
-            Removal::Tail => {
+            Removal::Tail(why) => {
                 replica.log.truncate_unsynced(offset, copy, self.now())?;
-                let (to, why) = (replica.log.log_end_offset(), Why::CommonEpochEnd);
-                (why, Event::Truncated { partition: name, from, to, complete: false, why })
+                let (to, complete) = (replica.log.log_end_offset(), why == Why::CommonEpochEnd);
+                (why, Event::Truncated { partition: name, from, to, complete, why })
             }
             Removal::Discard | Removal::All => {
                 if removal == Removal::All {
@@ -211,6 +211,16 @@ impl ReplicaAccess for ReplicaManager {
         leader_epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), ReplicaError> {
+        self.truncate_with_reason(partition, leader_epoch, offset, Why::CommonEpochEnd)
+    }
+
+    fn truncate_with_reason(
+        &self,
+        partition: &TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        why: Why,
+    ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
         let replica = found.lock();
         // After an unclean election, the lost records may be the ones for which compaction has
@@ -226,7 +236,7 @@ impl ReplicaAccess for ReplicaManager {
         drop(replica);
         match first {
             Some(first) => self.truncate(partition, leader_epoch, first, Removal::Discard),
-            None => self.truncate(partition, leader_epoch, offset, Removal::Tail),
+            None => self.truncate(partition, leader_epoch, offset, Removal::Tail(why)),
         }
     }
 

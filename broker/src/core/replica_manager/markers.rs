@@ -9,7 +9,7 @@ use replication::time::Now;
 use storage::{LeaderAppend, LeaderAppendOptions};
 
 use super::ReplicaManager;
-use super::append::{Appended, ProduceOutcome, not_admitted, with_append_event};
+use super::append::{Appended, ProduceOutcome, not_admitted};
 use super::delayed::{DelayedProduce, WaitingProduce};
 use crate::core::partition::{Partition, TransactionEnd};
 
@@ -75,12 +75,12 @@ impl ReplicaManager {
                 return Err(self.append_failed(partition, &error));
             }
         };
-        let deferred = self.after_leader_append(partition, &mut replica, &metadata, now);
+        let wakeups = self.notify_followers(partition, &mut replica, &appended, &metadata, now);
         let awaits_flush = replica.log.is_flush_owed();
         drop(replica);
         partition.counts().on_appended(appended.record_count, appended.size_bytes);
-        let deferred = deferred.map_err(|error| self.append_failed(partition, &error))?;
-        self.apply_deferred(partition, with_append_event(deferred, partition, &appended, epoch));
+        let wakeups = wakeups.map_err(|error| self.append_failed(partition, &error))?;
+        self.apply_deferred(partition, wakeups);
         let outcome = ProduceOutcome::appended(appended.base_offset, log_start);
         Ok(Appended { outcome, epoch, required: appended.last_offset.next(), awaits_flush })
     }

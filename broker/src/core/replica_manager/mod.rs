@@ -1,7 +1,7 @@
 //! The replica manager: produce, fetch, role changes and ISR maintenance for local partitions. It
 //! owns the purgatories and fetch sessions, and leaves files to the [`LogManager`].
 //!
-//! Start reading at `append.rs` (produce), `fetch.rs` (fetch), `follower.rs` (replication) or
+//! Start reading at `append.rs` (produce), `fetch/mod.rs` (fetch), `follower.rs` (replication) or
 //! `metadata.rs` (roles).
 //!
 //! Lock order: fetch session, partition, purgatory shard. The partition table is locked only to
@@ -13,7 +13,6 @@ mod assignments;
 mod coordinator_io;
 mod creation;
 mod delayed;
-mod delayed_fetch;
 mod delete_records;
 mod details;
 mod fetch;
@@ -27,8 +26,6 @@ mod markers;
 mod metadata;
 mod offsets;
 mod outbox;
-mod partition_read;
-mod read_pass;
 mod request_trace;
 #[cfg(test)]
 mod tests;
@@ -62,18 +59,17 @@ pub use append::{ProduceEntry, ProduceOutcome, ProduceReply};
 pub use coordinator_io::{CoordinatorEffects, ProgressWatcher};
 pub use delayed::DelayedRequest;
 pub use delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
-pub(crate) use fetch::RemovalOffsets;
 pub use fetch::{FetchParams, FetchReply, FetchResult};
+pub(crate) use fetch::{RemovalOffsets, error_result};
 pub use markers::{MarkerEntry, MarkersWritten};
 pub use offsets::{EpochEndResult, OffsetQuery, OffsetResult, special};
-pub(crate) use partition_read::error_result;
 
 use outbox::Outbox;
 pub(crate) use request_trace::RequestTrace;
 use throttle::Throttles;
 
 use delayed::{DelayedDeleteRecords, DelayedProduce};
-use delayed_fetch::DelayedFetch;
+use fetch::DelayedFetch;
 
 /// Broker settings for the replica manager and its log manager.
 #[derive(Clone)]
@@ -310,6 +306,8 @@ impl ReplicaManager {
         self.wake(partition, deferred.wake);
     }
 
+    /// Completes the delayed requests that a change to `partition` has satisfied: fetches after an
+    /// append, and acks=all requests after the high watermark has advanced.
     fn wake(&self, partition: &Partition, wake: Wake) {
         let name = &partition.id().topic_partition;
         if wake.produce {

@@ -1,16 +1,13 @@
-//! Reports produce and fetch responses to the trace. A request has a trace only while a sink
-//! listens, so otherwise none of this code runs.
+//! The trace of a request, and the events that report a produce response or a rejected query. A
+//! request has a trace only while a sink listens, so otherwise none of this code runs.
+
+use std::ops::Range;
 
 use protocol::{ErrorCode, NodeId, Offset, TopicPartition};
-use replication::fetch_session::FetchContext;
-use replication::partition::FetchReader;
 use replication::time::Instant;
-use replication::trace::{Event, FetchCompletion, RequestInfo, Why};
+use replication::trace::{Event, RequestInfo, Why};
 
 use super::ReplicaManager;
-use super::append::{Appended, ProduceOutcome};
-use super::fetch::{FetchParams, FetchResult};
-use super::partition_read::error_result;
 
 /// A request that is being traced.
 #[derive(Debug)]
@@ -38,10 +35,10 @@ impl RequestTrace {
         &mut self,
         at: usize,
         partition: &TopicPartition,
-        appended: &Appended,
+        offsets: Range<Offset>,
         acks: i16,
     ) {
-        let (base_offset, end_offset) = (Offset(appended.outcome.base_offset), appended.required);
+        let (base_offset, end_offset) = (offsets.start, offsets.end);
         let partition = partition.clone();
         self.batches.push(TracedBatch { at, partition, base_offset, end_offset, acks });
     }
@@ -51,15 +48,6 @@ impl RequestTrace {
         let waited = u64::try_from(now.since(self.arrived).as_micros()).unwrap_or(u64::MAX);
         if self.is_delayed { waited } else { 0 }
     }
-}
-
-/// The offsets that one partition's read returned.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ServedRange {
-    /// Index into the pass's results.
-    pub(super) at: usize,
-    pub(super) fetch_offset: Offset,
-    pub(super) end_offset: Offset,
 }
 
 impl ReplicaManager {
@@ -101,10 +89,15 @@ impl ReplicaManager {
         self.emit_request(Event::ProduceRefused { partition, error_code, why }, &trace.info);
     }
 
-    pub(super) fn trace_produce(&self, mut trace: RequestTrace, outcomes: &[ProduceOutcome]) {
+    /// `error_at` returns the error of the outcome with that index.
+    pub(super) fn trace_produce(
+        &self,
+        mut trace: RequestTrace,
+        error_at: impl Fn(usize) -> ErrorCode,
+    ) {
         trace.info.waited_us = trace.waited_us(self.now().monotonic);
         for TracedBatch { at, partition, base_offset, end_offset, acks } in trace.batches {
-            let error = outcomes[at].error;
+            let error = error_at(at);
             let why = match error {
                 ErrorCode::None => Why::AcksSatisfied,
                 error => Why::of_error(error).unwrap_or(Why::AppendedByLeader),
@@ -116,70 +109,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Reports each partition that the response will include, other than unknown ones, whose number
-    /// and names a client chooses freely.
-    pub(super) fn trace_fetch(
-        &self,
-        mut trace: RequestTrace,
-        completion: Option<FetchCompletion>,
-        (params, context): (&FetchParams, &FetchContext),
-        (results, served): (&[FetchResult], &[ServedRange]),
-    ) {
-        let returned = served.iter().filter(|range| context.includes(&results[range.at]));
-        let mut events: Vec<Event> =
-            returned.filter_map(|range| fetch_event(params, &results[range.at], range)).collect();
-        let returned_partitions = events.len();
-        if events.is_empty() && completion.is_some() {
-            events.extend(idle_event(params, context));
-        }
-        trace.info.waited_us = trace.waited_us(self.now().monotonic);
-        let fetch = trace.info.fetch.get_or_insert_default();
-        fetch.returned_partitions = returned_partitions;
-        fetch.bytes = results.iter().map(|result| result.records.len()).sum();
-        fetch.completion = completion;
-        for event in events {
-            self.emit_request(event, &trace.info);
-        }
-    }
-
-    fn emit_request(&self, event: Event, request: &RequestInfo) {
+    pub(super) fn emit_request(&self, event: Event, request: &RequestInfo) {
         self.host.trace.emit_request(self.now(), self.config.node, event, request);
     }
-}
-
-fn fetch_event(params: &FetchParams, result: &FetchResult, range: &ServedRange) -> Option<Event> {
-    let partition = TopicPartition::new(result.topic.clone()?, result.key.partition);
-    let reader = params.reader_id();
-    let why = match params.reader {
-        _ if result.diverging_epoch.is_some() => Why::LogsDiverge,
-        FetchReader::Replica(_) => Why::ReplicaReadsToEnd,
-        FetchReader::Consumer | FetchReader::OldConsumer => Why::ReadByIsolation,
-    };
-    Some(match result.error {
-        ErrorCode::None => Event::FetchServed {
-            partition,
-            reader,
-            fetch_offset: range.fetch_offset,
-            end_offset: range.end_offset,
-            high_watermark: result.high_watermark,
-            why,
-        },
-        error => Event::RequestRefused {
-            partition,
-            requester: reader,
-            error_code: error.code(),
-            why: Why::of_error(error).unwrap_or(why),
-        },
-    })
-}
-
-/// The event of an incremental fetch that returns no partition.
-fn idle_event(params: &FetchParams, context: &FetchContext) -> Option<Event> {
-    let (slot, first) = context.first_partition()?;
-    let result = FetchResult {
-        high_watermark: first.sent_high_watermark(),
-        ..error_result(slot, &first, ErrorCode::None)
-    };
-    let offset = first.fetch.fetch_offset;
-    fetch_event(params, &result, &ServedRange { at: 0, fetch_offset: offset, end_offset: offset })
 }

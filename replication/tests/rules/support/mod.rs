@@ -12,8 +12,8 @@ use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartiti
 use replication::partition::FetchReader;
 use replication::trace::{Event, Why};
 use replication::truncation::{
-    FetchOutcome, FetchPoint, FetchResponseStep, FollowerLog, OutOfRangeStep, decide_truncation,
-    on_fetch_response,
+    FetchOutcome, FetchPoint, FetchResponseStep, FollowerLog, OutOfRangeRecovery,
+    decide_truncation, on_fetch_response,
 };
 use replication::{
     AlterPartitionResponse, BrokerMetadata, BrokerStatus, Effects, EpochEndOffset, FetchIsolation,
@@ -327,24 +327,25 @@ impl Cluster {
         let leader_log = self.node(leader).log.clone();
         let node = self.node_mut(id);
         let log_end = Offset(node.log.end());
-        let mut step = OutOfRangeStep::FIRST;
+        let mut step = OutOfRangeRecovery::FIRST;
         loop {
             step = match step {
-                OutOfRangeStep::AskLatest => {
-                    OutOfRangeStep::on_leader_latest(Offset(leader_log.end()), log_end)
+                OutOfRangeRecovery::QueryLatest => {
+                    OutOfRangeRecovery::on_leader_latest(Offset(leader_log.end()), log_end)
                 }
-                OutOfRangeStep::AskEarliest => {
-                    OutOfRangeStep::on_leader_earliest(Offset(leader_log.start), log_end)
+                OutOfRangeRecovery::QueryEarliest => {
+                    OutOfRangeRecovery::on_leader_earliest(Offset(leader_log.start), log_end)
                 }
-                OutOfRangeStep::TruncateTo(to) => {
+                OutOfRangeRecovery::TruncateTo(to) => {
                     node.log.truncate_to(to.get());
                     break;
                 }
-                OutOfRangeStep::StartAt(start) => {
+                OutOfRangeRecovery::StartAt(start) => {
                     node.log.start_at(start.get());
                     break;
                 }
-                OutOfRangeStep::FetchFrom(_) => break,
+                OutOfRangeRecovery::FetchFrom(_) => break,
+                other => panic!("unknown step {other:?}"),
             };
         }
         let effects = node.state.on_truncated(&node.log.facts(), Why::BelowLeaderLogStart);

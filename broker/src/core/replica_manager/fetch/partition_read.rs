@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, Records, TopicPartition, Uuid};
-use replication::delayed_fetch::{ParkedPartition, partition_bytes};
+use replication::delayed_fetch::{ParkedPartition, PartitionStatus, ReadableEnd, try_complete};
 use replication::fetch_session::{
     PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
 };
@@ -14,12 +14,11 @@ use replication::trace::{Event, Why};
 use replication::{FollowerFetch, LogOffsetMetadata, PartitionError, removal};
 use storage::LogError;
 
-use super::append::log_error_code;
-use super::delayed_fetch::readable_end;
-use super::fetch::{FetchParams, FetchResult};
-use super::{LookupError, ReplicaManager};
+use super::types::{FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition, Replica, Task};
+use crate::core::replica_manager::append::log_error_code;
+use crate::core::replica_manager::{LookupError, ReplicaManager};
 
 /// The inputs for reading one partition.
 pub(super) struct ReadRequest<'a> {
@@ -246,8 +245,10 @@ impl ReplicaManager {
             parked,
             is_throttled,
         };
-        let at_end = data.start.offset == bound.offset
-            && partition_bytes(&parked, &Ok(readable_end(replica, &watched, bound))) == Ok(0);
+        let at_end = data.start.offset == bound.offset && {
+            let status = PartitionStatus::Readable(readable_end(replica, &watched, bound));
+            try_complete(1, [(parked, status)]).is_none()
+        };
         let watched = Some(watched);
         Ok(PartitionRead {
             watched,
@@ -259,7 +260,8 @@ impl ReplicaManager {
         })
     }
 
-    /// Records a follower's position, which may expand the ISR and advance the high watermark.
+    /// Records a follower's position, which may expand the ISR and advance the high watermark. In
+    /// that case the returned effects complete the acks=all requests that it has passed (H07).
     fn update_follower(
         &self,
         replica: &mut Replica,
@@ -353,24 +355,16 @@ impl From<LogError> for ReadError {
     }
 }
 
-/// An error result: all offsets are -1, and records are empty, not null (F06).
-pub(crate) fn error_result(
-    slot: PartitionSlot,
-    requested: &SessionPartition,
-    error: ErrorCode,
-) -> FetchResult {
-    FetchResult {
-        slot,
-        key: requested.key.clone(),
-        topic: requested.topic.clone(),
-        error,
-        high_watermark: Offset::NONE,
-        last_stable_offset: Offset::NONE,
-        log_start_offset: Offset::NONE,
-        diverging_epoch: None,
-        aborted_transactions: None,
-        preferred_read_replica: None,
-        records: Records::empty(),
-        current_leader: None,
-    }
+/// The limits of `read`, given that the replica is readable up to `end`.
+pub(super) fn readable_end(
+    replica: &Replica,
+    read: &WatchedRead,
+    end: LogOffsetMetadata,
+) -> ReadableEnd {
+    let last_epoch = read.parked.last_fetched_epoch;
+    let epoch_end = (last_epoch > LeaderEpoch::NONE).then(|| {
+        let found = replica.log.epochs().end_offset_for(last_epoch, replica.log.log_end_offset());
+        (found.epoch, found.end_offset)
+    });
+    ReadableEnd { end, epoch_end, is_throttled: read.is_throttled }
 }

@@ -7,23 +7,43 @@ use std::sync::Arc;
 
 use protocol::{ErrorCode, Offset, Uuid};
 use replication::fetch_session::{
-    FetchContext, PartitionSlot, ReadView, SessionPartition, Subscriber,
+    FetchContext, PartitionSlot, ReadView, SessionPartition, SessionWait, Subscriber, WatchedRead,
 };
 use replication::partition::FetchReader;
 use replication::time::Now;
 use security::acl::{Access, Operation, ResourceType};
 use storage::LogError;
 
-use super::delayed_fetch::{FetchWait, WatchedPartition};
-use super::fetch::{FetchParams, FetchResult, RemovalOffsets};
-use super::partition_read::{ReadRequest, error_result};
-use super::request_trace::ServedRange;
-use super::{LookupError, ReplicaManager};
+use super::partition_read::ReadRequest;
+use super::types::{FetchParams, FetchResult, RemovalOffsets, error_result};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
+use crate::core::replica_manager::{LookupError, ReplicaManager};
 
 /// The partitions that returned records, with their sizes.
 pub(super) type BytesRead = Vec<(Arc<Partition>, usize)>;
+
+/// One partition of a fetch that has no subscriptions.
+pub(super) struct WatchedPartition {
+    pub(super) slot: PartitionSlot,
+    pub(super) partition: Arc<Partition>,
+    pub(super) read: WatchedRead,
+}
+
+/// What a fetch waits for.
+pub(super) enum FetchWait {
+    Partitions(Vec<WatchedPartition>),
+    Session(SessionWait),
+}
+
+/// The offsets that one partition's read returned.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ServedRange {
+    /// Index into the pass's results.
+    pub(super) at: usize,
+    pub(super) fetch_offset: Offset,
+    pub(super) end_offset: Offset,
+}
 
 /// Why a partition is being read.
 enum Visit<'a> {
@@ -140,6 +160,9 @@ impl<'a> ReadPass<'a> {
 
     /// Applies the effects of the reads, and returns the results in response order. As in Kafka,
     /// unknown topic ids precede unknown partitions.
+    ///
+    /// No session or partition is locked any more, so this is where a follower's fetch completes
+    /// the delayed produce requests that its offset has committed.
     pub(super) fn finish(mut self) -> (Vec<FetchResult>, BytesRead, Vec<ServedRange>) {
         for (partition, deferred) in self.deferred {
             self.manager.apply_deferred(&partition, deferred);

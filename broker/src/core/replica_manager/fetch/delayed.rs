@@ -1,0 +1,140 @@
+//! A fetch that is waiting for `min_bytes`. It reads the status of its partitions, and
+//! [`try_complete`] decides whether the wait ends (F04).
+//!
+//! An incremental fetch waits under its session's key, and each check evaluates only the partitions
+//! that have changed. Any other fetch waits under the key of every partition and evaluates them all.
+
+use std::cell::Cell;
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use protocol::{SessionId, TopicPartition};
+use replication::PartitionError;
+use replication::delayed_fetch::{PartitionStatus, try_complete};
+use replication::fetch_session::{FetchContext, WatchedRead};
+use replication::partition::FetchIsolation;
+use replication::purgatory::{DelayedOperation, Trigger};
+use replication::time::Instant;
+use replication::trace::FetchCompletion;
+use security::acl::Access;
+
+use super::partition_read::readable_end;
+use super::read_pass::{FetchWait, WatchedPartition};
+use super::types::{FetchParams, OnFetched};
+use crate::core::details::{DelayedFetchView, SessionView};
+use crate::core::partition::Partition;
+use crate::core::replica_manager::{ReplicaManager, RequestTrace};
+
+/// The purgatory key of a delayed fetch.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) enum FetchKey {
+    Partition(TopicPartition),
+    Session(SessionId),
+}
+
+impl FetchKey {
+    pub(super) fn all_of(wait: &FetchWait) -> Vec<FetchKey> {
+        match wait {
+            FetchWait::Partitions(watched) => {
+                let names = watched.iter().map(|watched| &watched.read.partition.topic_partition);
+                names.cloned().map(FetchKey::Partition).collect()
+            }
+            FetchWait::Session(wait) => vec![FetchKey::Session(wait.session_id())],
+        }
+    }
+}
+
+pub(crate) struct DelayedFetch {
+    pub(super) manager: Weak<ReplicaManager>,
+    /// Orders the fetches that one change completes.
+    pub(super) sequence: u64,
+    pub(super) params: FetchParams,
+    /// The reader's permissions when the request arrived.
+    pub(super) access: Option<Access>,
+    pub(super) wait: FetchWait,
+    pub(super) context: FetchContext,
+    pub(super) reply: OnFetched,
+    /// The reason found by the last evaluation of the condition.
+    pub(super) completion: Cell<Option<FetchCompletion>>,
+    pub(super) trace: Option<Box<RequestTrace>>,
+}
+
+impl fmt::Debug for DelayedFetch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DelayedFetch").field("params", &self.params).finish_non_exhaustive()
+    }
+}
+
+impl DelayedOperation for DelayedFetch {
+    type Key = FetchKey;
+
+    fn is_satisfied(&self, _trigger: Trigger<'_, FetchKey>) -> bool {
+        let min_bytes = self.params.min_bytes;
+        let completion = match &self.wait {
+            FetchWait::Partitions(watched) => {
+                let partitions =
+                    watched.iter().map(|WatchedPartition { partition, read, .. }| {
+                        (read.parked, self.status(partition, read))
+                    });
+                try_complete(min_bytes, partitions)
+            }
+            FetchWait::Session(wait) => wait.try_complete(min_bytes, |read| {
+                self.find(read).map_or(PartitionStatus::Missing, |it| self.status(&it, read))
+            }),
+        };
+        self.completion.set(completion);
+        completion.is_some()
+    }
+}
+
+impl DelayedFetch {
+    fn status(&self, partition: &Partition, read: &WatchedRead) -> PartitionStatus {
+        if partition.is_removed() {
+            return PartitionStatus::Missing;
+        }
+        let mut locked = partition.lock();
+        let replica = locked.untracked();
+        let checked = replica.state.check_fetch(self.params.reader, read.current_leader_epoch);
+        let end = checked.and_then(|()| {
+            replica.readable_end(self.params.isolation).map_err(|_| PartitionError::StorageOffline)
+        });
+        match end {
+            Ok(end) => PartitionStatus::Readable(readable_end(replica, read, end)),
+            Err(error) => PartitionStatus::Rejected(error),
+        }
+    }
+
+    /// A session holds no partitions, so an abandoned one cannot keep a deleted log's files open.
+    fn find(&self, read: &WatchedRead) -> Option<Arc<Partition>> {
+        let id = &read.partition;
+        self.manager.upgrade()?.partition(&id.topic_partition, id.topic_id).ok()
+    }
+
+    /// The fetch's wait for `name`. `session` is the one that it waits under, if any.
+    pub(crate) fn view(
+        &self,
+        name: &TopicPartition,
+        session: Option<&SessionView>,
+        now: Instant,
+        deadline: Instant,
+    ) -> DelayedFetchView {
+        let fetch_offset = match &self.wait {
+            FetchWait::Session(_) => session.map(|session| session.fetch_offset),
+            FetchWait::Partitions(watched) => {
+                let own = watched.iter().find(|it| it.read.partition.topic_partition == *name);
+                own.and_then(|it| it.read.parked.start).map(|start| start.offset.get())
+            }
+        };
+        let (params, remaining) = (&self.params, deadline.since(now));
+        DelayedFetchView {
+            reader: params.reader_id().get(),
+            client_id: self.trace.as_ref().and_then(|trace| trace.info.client_id.clone()),
+            session_id: session.map_or(0, |session| session.id),
+            fetch_offset: fetch_offset.unwrap_or(-1),
+            min_bytes: params.min_bytes,
+            read_committed: params.isolation == FetchIsolation::TransactionCommitted,
+            waited_ms: params.max_wait.saturating_sub(remaining).as_millis() as u64,
+            remaining_ms: remaining.as_millis() as u64,
+        }
+    }
+}
