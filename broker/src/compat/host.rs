@@ -1,11 +1,13 @@
 //! Released names that need the `host` feature, grouped by the module that re-exports them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use controller::rpc::HostError;
 use protocol::ResponseBody;
+use storage::RealDisk;
 
+use crate::core::BrokerCore;
 use crate::host::{DirsFailure, FatalError, Node};
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, NetworkServer, Reply, RequestService};
@@ -16,6 +18,7 @@ pub(crate) mod counting {
 }
 
 pub(crate) mod metrics {
+    pub use crate::compat::exporter::{BrokerSource, Exporter, Sources};
     pub use crate::metrics::{
         InFlightRequest as Observed, TraceCounters as TraceNumbers, TraceRole as Teller,
     };
@@ -41,7 +44,27 @@ pub enum NodeFailure {
     Dirs(#[from] DirsFailure),
 }
 
+/// The handle that [`Node::core`] creates on its first call.
+#[derive(Default)]
+pub(crate) struct CoreHandle(OnceLock<Arc<BrokerCore<RealDisk>>>);
+
+impl Drop for CoreHandle {
+    /// Delayed requests keep a killed broker alive. The holder of a `Weak` expects to release them
+    /// with `forget_waiting`, but cannot reach it once this handle is gone.
+    fn drop(&mut self) {
+        if let Some(core) = self.0.get().filter(|core| Arc::weak_count(core) > 0) {
+            core.forget_waiting();
+        }
+    }
+}
+
 impl Node {
+    #[doc(hidden)]
+    pub fn core(&self) -> Option<&Arc<BrokerCore<RealDisk>>> {
+        let broker = self.broker()?;
+        Some(self.core_handle.0.get_or_init(|| BrokerCore::wrap(broker.clone())))
+    }
+
     #[doc(hidden)]
     pub async fn failed(&mut self) -> NodeFailure {
         match self.wait_for_failure().await {

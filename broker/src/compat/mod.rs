@@ -3,4 +3,6 @@
 pub(crate) mod config;
 pub(crate) mod core;
 #[cfg(feature = "host")]
+mod exporter;
+#[cfg(feature = "host")]
 pub(crate) mod host;

@@ -35,6 +35,7 @@ mod producer_expiry;
 pub mod producer_ids;
 pub mod quotas;
 pub mod replica_manager;
+pub mod reply;
 mod scheduler;
 pub mod settings;
 #[doc(hidden)]
@@ -48,7 +49,7 @@ use std::time::Duration;
 
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
-use protocol::{NodeId, Offset, ResponseBody};
+use protocol::{NodeId, Offset};
 use replication::quota::QuotaWindow;
 use replication::time::Instant;
 use security::Principal;
@@ -98,22 +99,6 @@ pub struct HandlerConfig {
     /// `request.timeout.ms`: the timeout for requests forwarded to the controller.
     pub request_timeout: Duration,
 }
-
-/// The action to take on the connection when a request completes.
-#[derive(Debug)]
-pub enum Outcome {
-    /// Send the response.
-    Answer(ResponseBody),
-    /// Throttle: send the response (`None` for acks=0), then mute the connection for this long.
-    HeldBack(Option<ResponseBody>, Duration),
-    /// Send nothing (acks=0).
-    NoResponse,
-    /// Close the connection, which is how an acks=0 error is signalled.
-    Close,
-}
-
-/// Receives the outcome of a request. Called once, from any thread.
-pub type Responder = Box<dyn FnOnce(Outcome) + Send>;
 
 /// The connection of a request: who is on the other end, and when they disconnect.
 pub trait ClientGone: Send + Sync {

@@ -26,7 +26,8 @@ use protocol::{ErrorCode, ResponseBody};
 
 use super::describe_configs::broker_value;
 use super::forward::to_controller;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 const LOGGERS_UNSUPPORTED: &str =
     "AlterConfigs cannot change log levels; use IncrementalAlterConfigs";
@@ -92,9 +93,9 @@ pub(super) fn handle(
     }
     let merged: Responder = Box::new(move |outcome| {
         reply(match outcome {
-            Outcome::Answer(ResponseBody::AlterConfigs(mut response)) => {
+            Outcome::Response(ResponseBody::AlterConfigs(mut response)) => {
                 response.responses = merge(slots, response.responses);
-                Outcome::Answer(response.into())
+                Outcome::Response(response.into())
             }
             other => other,
         });
@@ -146,9 +147,9 @@ pub(super) fn handle_incremental(
     }
     let merged: Responder = Box::new(move |outcome| {
         reply(match outcome {
-            Outcome::Answer(ResponseBody::IncrementalAlterConfigs(mut response)) => {
+            Outcome::Response(ResponseBody::IncrementalAlterConfigs(mut response)) => {
                 response.responses = merge(slots, response.responses);
-                Outcome::Answer(response.into())
+                Outcome::Response(response.into())
             }
             other => other,
         });

@@ -20,7 +20,8 @@ use protocol::{ErrorCode, RequestBody, ResponseBody};
 use super::forward;
 use crate::core::host::CallError;
 use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC};
-use crate::core::{Broker, CallContext, Responder};
+use crate::core::reply::Responder;
+use crate::core::{Broker, CallContext};
 
 /// The CreateTopics version used for automatic creation.
 const AUTO_CREATE_VERSION: i16 = 7;

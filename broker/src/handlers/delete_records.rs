@@ -14,7 +14,8 @@ use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use protocol::{Offset, TopicPartition};
 
 use crate::core::replica_manager::DeleteRecordsOutcome;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 pub(super) fn handle(
     core: &Broker,
@@ -36,7 +37,7 @@ pub(super) fn handle(
     let names: Vec<TopicPartition> =
         partitions.iter().map(|(partition, _)| partition.clone()).collect();
     let on_done = Box::new(move |outcomes: Vec<DeleteRecordsOutcome>| {
-        reply(Outcome::Answer(respond(&names, &outcomes).into()));
+        reply(Outcome::Response(respond(&names, &outcomes).into()));
     });
     let delayed = core.replicas.delete_records(timeout, partitions, on_done);
     context.cancel_with_client(delayed);

@@ -462,12 +462,12 @@ mod tests {
         assert!(
             call(&broker, GROUP, "g", Some(&["streams.num.warmup.replicas"])).configs.is_empty()
         );
-        for (key, given, shown) in [
+        for (key, value, shown) in [
             ("streams.num.warmup.replicas", "5", "5"),
             ("consumer.session.timeout.ms", " 50000 ", "50000"),
             ("streams.rack.aware.assignment.tags", "a , b", "a,b"),
         ] {
-            broker.set_config(i32::from(GROUP), "g", key, given);
+            broker.set_config(i32::from(GROUP), "g", key, value);
             let described = described(&broker, GROUP, "g", key);
             assert!(
                 described.starts_with(&format!("{shown} 8 [{key}={shown} 8, group.{key}=")),

@@ -34,9 +34,10 @@ use replication::trace::RequestInfo;
 use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::quotas::{Meter, throttled};
+use crate::core::quotas::Meter;
 use crate::core::replica_manager::{FetchParams, FetchResult, RemovalOffsets};
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder, throttled};
+use crate::core::{Broker, CallContext};
 
 /// The frame's length prefix, which Kafka counts towards the quota.
 const SIZE_PREFIX_BYTES: usize = 4;
@@ -110,7 +111,7 @@ pub(super) fn handle(
                 let error_code = ErrorCode::UnknownServerError.code();
                 response = FetchResponse { error_code, session_id, ..FetchResponse::default() };
             }
-            reply(Outcome::Answer(response.into()));
+            reply(Outcome::Response(response.into()));
         },
     );
     let trace = core.replicas.trace_request(|| request_info(&request, context));

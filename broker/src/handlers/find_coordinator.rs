@@ -19,7 +19,8 @@ use security::acl::{Access, Operation, ResourceType};
 use super::create_topics::create_missing;
 use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC, partition_of};
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, CallContext, Responder};
+use crate::core::reply::Responder;
+use crate::core::{Broker, CallContext};
 
 /// The first version that batches keys.
 const FIRST_BATCHED: i16 = 4;

@@ -18,8 +18,8 @@ use controller::error_responses;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use crate::core::host::CallError;
-use crate::core::quotas::throttled;
-use crate::core::{Broker, CallContext, Responder};
+use crate::core::reply::{Responder, throttled};
+use crate::core::{Broker, CallContext};
 
 /// Forwards a request and passes the controller's response, or an error response, to `reply`.
 pub(super) fn to_controller(

@@ -14,7 +14,8 @@ use coordinator::transactions::{ProducerIdAndEpoch, TxnRequest, TxnResponse};
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
-use crate::core::{Broker, Responder};
+use crate::core::Broker;
+use crate::core::reply::Responder;
 
 const NONE: i16 = -1;
 /// The first version that supports `PRODUCER_FENCED`.

@@ -11,8 +11,9 @@ use std::time::Duration;
 use protocol::messages::{DescribeTopicPartitionsResponse, MetadataResponse};
 use protocol::{ErrorCode, LeaderEpoch, NodeId, ResponseBody, TopicId, TopicPartition};
 
+use crate::core::Broker;
 use crate::core::replica_manager::LookupError;
-use crate::core::{Broker, Responder};
+use crate::core::reply::Responder;
 
 /// The wait for a request that names its topics. It allows for log creation on a slow disk.
 const NAMED_TOPICS_WAIT: Duration = Duration::from_secs(4);

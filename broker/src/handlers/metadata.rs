@@ -29,7 +29,8 @@ use security::acl::{Access, Operation, ResourceType};
 use super::operations;
 use crate::core::internal_topics::INTERNAL_TOPICS;
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, CallContext, Responder};
+use crate::core::reply::Responder;
+use crate::core::{Broker, CallContext};
 
 /// The first version that supports `LISTENER_NOT_FOUND`.
 const FIRST_WITH_LISTENER_ERROR: i16 = 6;

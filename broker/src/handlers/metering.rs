@@ -5,8 +5,8 @@ use std::sync::Arc;
 use protocol::RequestBody;
 
 use super::authorization::dispatch;
-use crate::core::quotas::throttled;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder, throttled};
+use crate::core::{Broker, CallContext};
 
 /// Transaction markers are exempt because other clients wait on them. Other inter-broker requests,
 /// except follower fetches, are charged like client requests.
@@ -31,11 +31,11 @@ pub(super) fn dispatch_metered(
         _ => {
             let (core, meter) = (Arc::clone(core), Arc::clone(&meter));
             let charge = move |outcome| match outcome {
-                Outcome::Answer(response) => {
+                Outcome::Response(response) => {
                     let now = core.host.clock.now().monotonic;
                     reply(throttled(response, core.quotas.charge_handler(&meter, now)));
                 }
-                Outcome::HeldBack(Some(response), throttle) => {
+                Outcome::Throttled(Some(response), throttle) => {
                     let now = core.host.clock.now().monotonic;
                     reply(throttled(
                         response,

@@ -47,7 +47,10 @@ use protocol::{ApiKey, RequestBody, ResponseBody};
 
 #[doc(hidden)]
 pub use self::client_faults::FilterScope;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+#[doc(hidden)]
+pub use crate::compat::core::reply::handle;
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 /// The APIs that a broker's listeners serve; ApiVersions lists exactly these.
 pub const SERVED: &[ApiKey] = &[
@@ -117,12 +120,17 @@ pub fn serves(api_key: ApiKey, version: i16) -> bool {
 }
 
 fn respond(reply: Responder, response: impl Into<ResponseBody>) {
-    reply(Outcome::Answer(response.into()));
+    reply(Outcome::Response(response.into()));
 }
 
 /// Handles one request from a client or another broker. `reply` may be called before this returns,
 /// or later from any thread.
-pub fn handle(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
+pub fn handle_request(
+    core: &Arc<Broker>,
+    context: CallContext,
+    request: RequestBody,
+    reply: Responder,
+) {
     if core.client_faults.is_active() {
         client_faults::intercept(core, context, request, reply);
     } else {

@@ -20,9 +20,10 @@ use replication::trace::RequestInfo;
 
 use crate::core::internal_topics::INTERNAL_TOPICS;
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::quotas::{Meter, throttled};
+use crate::core::quotas::Meter;
 use crate::core::replica_manager::{ProduceEntry, ProduceOutcome, RequestTrace};
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder, throttled};
+use crate::core::{Broker, CallContext};
 
 /// The first version that names topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
@@ -104,7 +105,7 @@ fn append(
             return reply(match (failed, throttle.is_zero()) {
                 (true, _) => Outcome::Close,
                 (false, true) => Outcome::NoResponse,
-                (false, false) => Outcome::HeldBack(None, throttle),
+                (false, false) => Outcome::Throttled(None, throttle),
             });
         }
         let metadata = core_for_reply.metadata();

@@ -12,7 +12,7 @@ use protocol::records::ProducerStamp;
 use protocol::{Request, RequestBody};
 
 use super::testing::{NOW_MS, TestBroker, batch, log_end, produce, topic_id};
-use crate::core::Outcome;
+use crate::core::reply::Outcome;
 
 /// A broker with a partition of records and this quota for every user.
 fn broker(key: &str, value: f64) -> TestBroker {
@@ -44,8 +44,8 @@ where
     RequestBody: From<R>,
 {
     match broker.send(version, request).take() {
-        Some(Outcome::Answer(response)) => (response.try_into().unwrap(), Duration::ZERO),
-        Some(Outcome::HeldBack(Some(response), throttle)) => {
+        Some(Outcome::Response(response)) => (response.try_into().unwrap(), Duration::ZERO),
+        Some(Outcome::Throttled(Some(response), throttle)) => {
             assert_eq!(
                 u128::from(response.throttle_time_ms().unsigned_abs()),
                 throttle.as_millis()
@@ -94,7 +94,7 @@ fn produce_over_quota_succeeds_and_is_throttled() {
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(throttle, Duration::from_secs(10));
     match broker.send(12, request(0)).take() {
-        Some(Outcome::HeldBack(None, throttle)) => assert_eq!(throttle, Duration::from_secs(20)),
+        Some(Outcome::Throttled(None, throttle)) => assert_eq!(throttle, Duration::from_secs(20)),
         other => panic!("expected throttling without a response, got {other:?}"),
     }
     assert_eq!(log_end(&broker, "t", 0), before + 3, "all of it was written");
@@ -192,7 +192,7 @@ fn controller_throttle_time_mutes_client() {
     assert_eq!((&*client.user, &*client.client_id), ("ANONYMOUS", "tests"));
     call.respond(DeleteTopicsResponse { throttle_time_ms: 700, ..Default::default() });
     match inbox.take() {
-        Some(Outcome::HeldBack(Some(response), throttle)) => {
+        Some(Outcome::Throttled(Some(response), throttle)) => {
             assert_eq!((response.throttle_time_ms(), throttle), (700, Duration::from_millis(700)));
         }
         other => panic!("expected throttling, got {other:?}"),

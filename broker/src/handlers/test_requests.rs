@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::SERVED;
 use super::testing::{TestBroker, topic_id};
-use crate::core::Outcome;
 use crate::core::host::CallError;
+use crate::core::reply::Outcome;
 
 /// The names and indexes that lead to an error field, such as `["g0", "t1", "p0"]`.
 pub(super) type Path = Vec<String>;
@@ -78,8 +78,8 @@ pub(super) fn exchange(
     let (api, inbox) = (request.api_key(), broker.send(version, request.clone()));
     broker.calls().into_iter().for_each(|call| call.fail(CallError::TimedOut));
     let (response, muted) = match inbox.take() {
-        Some(Outcome::Answer(response)) => (response, Duration::ZERO),
-        Some(Outcome::HeldBack(Some(response), muted)) => (response, muted),
+        Some(Outcome::Response(response)) => (response, Duration::ZERO),
+        Some(Outcome::Throttled(Some(response), muted)) => (response, muted),
         other => panic!("{api} v{version}: {other:?}"),
     };
     let bytes =

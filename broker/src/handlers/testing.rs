@@ -36,8 +36,9 @@ use crate::core::host::{
 use crate::core::lifecycle::{BrokerLifecycle, LifecycleConfig};
 use crate::core::log_manager::{OpenReplicas, open_dirs};
 use crate::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
+use crate::core::reply::Outcome;
 use crate::core::settings::StaticConfigs;
-use crate::core::{Broker, CallContext, ClientGone, HandlerConfig, Outcome};
+use crate::core::{Broker, CallContext, ClientGone, HandlerConfig};
 
 /// The listener that requests come in on.
 pub(crate) const LISTENER: &str = "PLAINTEXT";
@@ -358,7 +359,7 @@ impl TestBroker {
             let before = outcome.0.lock().replace(result);
             assert!(before.is_none(), "responded twice");
         });
-        crate::handlers::handle(&self.core, context, request, reply);
+        crate::handlers::handle_request(&self.core, context, request, reply);
         inbox
     }
 
@@ -388,7 +389,7 @@ impl TestBroker {
 /// Takes the response and checks that it encodes in `version`.
 pub(crate) fn response_of<R: Request>(inbox: &Inbox, version: i16) -> R::Response {
     match inbox.take() {
-        Some(Outcome::Answer(response)) => {
+        Some(Outcome::Response(response)) => {
             protocol::frame::encode_response(1, R::KEY, version, &response)
                 .unwrap_or_else(|error| panic!("{:?} in version {version}: {error}", R::KEY));
             response.try_into().unwrap()

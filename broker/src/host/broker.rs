@@ -11,7 +11,6 @@ use controller::tasks::TaskGroup;
 use fetcher::host::{ConnectionConfig, run_blocking};
 use protocol::Offset;
 use rand::RngCore;
-use storage::RealDisk;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -31,9 +30,9 @@ use super::security::NodeSecurity;
 use super::service::CoreService;
 use super::{disk, drive};
 use crate::config::BrokerConfig;
+use crate::core::Broker;
 use crate::core::host::Host;
 use crate::core::log_manager::OpenReplicas;
-use crate::core::{Broker, BrokerCore};
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, NetworkServer};
 use crate::{assembly, open_files};
@@ -57,8 +56,6 @@ pub(super) struct NodeServices<'a> {
 
 pub(super) struct RunningBroker {
     pub(super) core: Arc<Broker>,
-    /// The same broker, as the type that `Node::core` and `metrics::Sources` expose.
-    pub(super) handle: Arc<BrokerCore<RealDisk>>,
     pub(super) addresses: BTreeMap<String, SocketAddr>,
     server: JoinHandle<Option<NetworkServer>>,
     pub(super) applied: watch::Receiver<Offset>,
@@ -114,8 +111,7 @@ impl RunningBroker {
             addresses.extend(listeners.address(&listener.name).map(|bound| (listener.name, bound)));
         }
         let registry = Arc::new(FetcherRegistry::default());
-        let handle = BrokerCore::wrap(core.clone());
-        observability.register_broker(&handle, &registry);
+        observability.register_broker(&core, &registry);
         let observer = observability.observer();
         let group = TaskGroup::current();
         let controller = controller.map(ControllerHost::handle);
@@ -123,7 +119,7 @@ impl RunningBroker {
         if let Some(agent) = services.agent {
             super::client_faults::attach(agent, &core);
         }
-        let service = CoreService(handle.clone(), health.clone());
+        let service = CoreService(core.clone(), health.clone());
         let server =
             group.spawn("the network server", serve_once_caught_up(service, listeners, observer));
         let (applied_sender, applied) = watch::channel(Offset::NONE);
@@ -160,7 +156,6 @@ impl RunningBroker {
         ];
         Ok(Self {
             core,
-            handle,
             addresses,
             server,
             applied,
@@ -218,7 +213,7 @@ async fn serve_once_caught_up(
     listeners: BoundListeners,
     observer: Arc<Observer>,
 ) -> NetworkServer {
-    let core = service.0.broker();
+    let core = &service.0;
     poll_until(|| core.lifecycle.has_caught_up()).await;
     // A client that connected early would otherwise get metadata without this broker.
     let _ = tokio::time::timeout(UNFENCE_GRACE, poll_until(|| is_unfenced(core))).await;

@@ -11,7 +11,7 @@ use siphasher::sip::SipHasher13;
 use storage::{LogError, RealDisk, checkpoint};
 
 use super::errors::StartError;
-use super::founding::{log_if_joining, with_initial_voters};
+use super::initial_voters::{log_if_joining, with_initial_voters};
 use super::kafka_data;
 use super::quorum::{bind_controller, formation_grace, host_and_port};
 use super::security::NodeSecurity;

@@ -8,7 +8,7 @@ use storage::{DynDisk, Identity, LogDir};
 use super::disk_faults::open_disk;
 use super::errors::StartError;
 use super::kafka_data;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, LogConfig};
 use crate::core::log_manager::{DirToLoad, StartupError, open_dirs};
 
 /// A node's directories, locked from before the first write until the node stops.
@@ -33,6 +33,17 @@ impl LockedDirs {
         let opened = self.logs.dirs.iter().filter_map(|dir| dir.opened.as_ref().ok());
         let dir = opened.chain(&self.locked).find(|dir| dir.path() == config.log.metadata_dir);
         dir.map_or(Uuid::ZERO, LogDir::directory_id)
+    }
+}
+
+/// Resolves the directories against the working directory. As in Kafka, clients see and name them
+/// by their absolute paths, with no trailing slash.
+pub(super) fn make_dirs_absolute(log: &mut LogConfig) {
+    for dir in log.dirs.iter_mut().chain([&mut log.metadata_dir]) {
+        // Without a working directory, opening the path reports the error.
+        if let Ok(absolute) = std::path::absolute(&*dir) {
+            *dir = absolute.components().collect();
+        }
     }
 }
 

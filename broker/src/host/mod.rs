@@ -6,7 +6,7 @@
 //! | `node.rs`, `options.rs`, `errors.rs` | the public API; startup and shutdown order |
 //! | `broker.rs`, `quorum.rs` | the broker role and the controller role |
 //! | `log_dirs.rs`, `kafka_data.rs` | directory locking and formatting; rejecting Kafka's directories |
-//! | `founding.rs` | the initial voters of a controller that lists none |
+//! | `initial_voters.rs` | the initial voters of a controller that lists none |
 //! | `readiness.rs` | when a node serves clients |
 //! | `cluster_id.rs` | the stored, discovered or derived cluster ID |
 //! | `health.rs` | what the node is waiting for, for its log and health checks |
@@ -30,9 +30,9 @@ mod disk_faults;
 mod drive;
 mod errors;
 mod fetchers;
-mod founding;
 mod gated_disk;
 mod health;
+mod initial_voters;
 mod kafka_data;
 mod links;
 mod log_dirs;
@@ -50,8 +50,8 @@ pub use cluster_id::{cluster_id_of, derive_cluster_id, find_cluster_id, stored_c
 #[doc(hidden)]
 pub use disk_faults::FAULT_DIR_KEY;
 pub use errors::{DirsFailure, FatalError, StartError};
-pub use founding::INITIAL_VOTERS_FILE;
 pub use health::HEALTH_TAG;
+pub use initial_voters::INITIAL_VOTERS_FILE;
 pub use kafka_data::reject_kafka_data;
 pub use node::Node;
 pub use options::NodeOptions;

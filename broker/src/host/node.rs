@@ -11,19 +11,20 @@ use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::host::run_blocking;
 use protocol::Offset;
-use storage::{LogDir, RealDisk};
+use storage::LogDir;
 use tokio::sync::watch;
 
 use super::agent::{AgentTask, serve_view};
 use super::broker::{NodeServices, RunningBroker};
 use super::errors::{FatalError, StartError};
-use super::log_dirs::{LockedDirs, lock_dirs};
+use super::log_dirs::{LockedDirs, lock_dirs, make_dirs_absolute};
 use super::observability::{Endpoint, Observability};
 use super::options::NodeOptions;
 use super::quorum::ControllerStart;
 use super::security::NodeSecurity;
+use crate::compat::host::CoreHandle;
 use crate::config::BrokerConfig;
-use crate::core::{Broker, BrokerCore};
+use crate::core::Broker;
 use crate::metrics::TraceRole;
 use crate::open_files;
 
@@ -33,6 +34,8 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub struct Node {
     broker: ManuallyDrop<Option<RunningBroker>>,
     controller: ManuallyDrop<Option<ControllerHost>>,
+    /// Empty unless the released `Node::core` was called.
+    pub(crate) core_handle: CoreHandle,
     observability: Arc<Observability>,
     metrics: Option<Endpoint>,
     tasks: TaskGroup,
@@ -55,12 +58,6 @@ impl Node {
     /// The broker's core, if the node is a broker.
     pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.broker.as_ref().map(|broker| &broker.core)
-    }
-
-    /// The released form of [`Node::broker`].
-    #[doc(hidden)]
-    pub fn core(&self) -> Option<&Arc<BrokerCore<RealDisk>>> {
-        self.broker.as_ref().map(|broker| &broker.handle)
     }
 
     /// The bound address of a broker listener.
@@ -107,14 +104,15 @@ impl Node {
 impl Node {
     #[inline(never)]
     fn start_boxed(
-        config: BrokerConfig,
+        mut config: BrokerConfig,
         mut options: NodeOptions,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(TaskGroup::current().scope(async move {
             replication::bugs::disable();
             open_files::raise_limit();
-            let config = super::founding::with_initial_voters(config).await?;
-            super::founding::log_if_joining(&config);
+            make_dirs_absolute(&mut config.log);
+            let config = super::initial_voters::with_initial_voters(config).await?;
+            super::initial_voters::log_if_joining(&config);
             let clock = MonotonicClock::start();
             let observability = Observability::prepare(&config, &options.cluster_id, clock)?;
             let security = Arc::new(NodeSecurity::of(&config)?);
@@ -156,6 +154,7 @@ impl Node {
             Ok(Node {
                 broker: ManuallyDrop::new(broker),
                 controller: ManuallyDrop::new(controller),
+                core_handle: CoreHandle::default(),
                 observability,
                 metrics,
                 tasks: TaskGroup::current(),
@@ -199,6 +198,7 @@ impl Node {
         Box::pin(async move {
             if let Some(broker) = self.broker.take() {
                 broker.stop().await;
+                self.core_handle = CoreHandle::default();
             }
             self.observability.flush().await;
         })

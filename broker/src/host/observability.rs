@@ -10,7 +10,6 @@ use controller::ClusterImage;
 use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use protocol::NodeId;
-use storage::RealDisk;
 use tokio::net::TcpListener;
 use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
@@ -19,12 +18,12 @@ use super::errors::StartError;
 use super::fetchers::FetcherRegistry;
 use super::options::NodeOptions;
 use crate::config::BrokerConfig;
-use crate::core::BrokerCore;
+use crate::core::Broker;
 use crate::core::settings::{StaticConfigs, broker_layers};
 use crate::http_server::AllowedHosts;
 use crate::metrics::{
-    BrokerSource, CountedTrace, EventLog, Exporter, LineLog, Observer, Sources, TraceCounters,
-    TraceFile, TraceRole, http, syncs,
+    BrokerMetrics, CountedTrace, EventLog, LineLog, NodeExporter, NodeMetrics, Observer,
+    TraceCounters, TraceFile, TraceRole, http, syncs,
 };
 
 const LOG_ENABLED: &str = "highwater.request.log.enable";
@@ -38,7 +37,7 @@ pub(super) struct Observability {
     has_metrics: bool,
     events: Arc<EventLog>,
     trace: Arc<LineLog>,
-    sources: Arc<Sources<RealDisk>>,
+    sources: Arc<NodeMetrics>,
 }
 
 impl Observability {
@@ -63,7 +62,7 @@ impl Observability {
         if has_metrics {
             storage::watch_syncs(syncs::record);
         }
-        let sources = Sources {
+        let sources = NodeMetrics {
             node: config.node_id,
             cluster_id: cluster_id.to_owned(),
             clock,
@@ -110,14 +109,10 @@ impl Observability {
     }
 
     /// Adds the started broker to the metrics sources.
-    pub(super) fn register_broker(
-        &self,
-        core: &Arc<BrokerCore<RealDisk>>,
-        registry: &Arc<FetcherRegistry>,
-    ) {
+    pub(super) fn register_broker(&self, core: &Arc<Broker>, registry: &Arc<FetcherRegistry>) {
         let registry = Arc::downgrade(registry);
         let fetchers = Arc::new(move || registry.upgrade().map_or(Vec::new(), |all| all.reports()));
-        let source = BrokerSource { core: Arc::downgrade(core), fetchers };
+        let source = BrokerMetrics { core: Arc::downgrade(core), fetchers };
         // Cannot fail: a node starts its broker only once.
         let _ = self.sources.broker.set(source);
     }
@@ -143,7 +138,7 @@ impl Observability {
         if let Some(controller) = controller {
             let _ = self.sources.controller.set(controller.handle());
         }
-        let exporter = Arc::new(Exporter::new(self.sources.clone()));
+        let exporter = Arc::new(NodeExporter::new(self.sources.clone()));
         let render: Arc<http::Render> = Arc::new(move || {
             let exporter = exporter.clone();
             Box::pin(async move { exporter.page().await })

@@ -9,15 +9,15 @@ use fetcher::host::{MAX_INLINE_PARTITIONS, run_blocking};
 use protocol::{ApiKey, FileRegion, RequestBody};
 use security::Principal;
 use security::scram::{ScramCredential, ScramMechanism};
-use storage::RealDisk;
 
 use super::health::Health;
-use crate::core::{BrokerCore, CallContext, ClientGone, Outcome};
+use crate::core::reply::Outcome;
+use crate::core::{Broker, CallContext, ClientGone};
 use crate::handlers;
 use crate::network::{Cancellation, Reply, RequestContext, RequestService};
 
 /// Exposes the broker as a [`RequestService`].
-pub(super) struct CoreService(pub(super) Arc<BrokerCore<RealDisk>>, pub(super) Arc<Health>);
+pub(super) struct CoreService(pub(super) Arc<Broker>, pub(super) Arc<Health>);
 
 struct ClientConnection(Cancellation, Principal);
 
@@ -57,7 +57,7 @@ impl RequestService for CoreService {
     }
 
     fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
-        self.0.broker().metadata().image.scram_credential(user, mechanism).cloned()
+        self.0.metadata().image.scram_credential(user, mechanism).cloned()
     }
 
     fn call_as(
@@ -67,7 +67,7 @@ impl RequestService for CoreService {
         body: RequestBody,
         reply: Reply,
     ) {
-        if let Some(response) = self.1.respond(self.0.broker(), &body) {
+        if let Some(response) = self.1.respond(&self.0, &body) {
             return reply.send(response);
         }
         let context = CallContext {
@@ -79,22 +79,16 @@ impl RequestService for CoreService {
             meter: None,
             gone: Box::new(ClientConnection(context.cancellation, principal.clone())),
         };
-        // A delayed request keeps the handle alive, so that a `Weak` taken from `Node::core` can
-        // still reach the broker and drop its pending requests after the node is killed.
-        let handle = Arc::clone(&self.0);
-        let responder = Box::new(move |outcome| {
-            match outcome {
-                Outcome::Answer(response) => reply.send(response),
-                Outcome::HeldBack(response, hold) => reply.send_and_mute(response, hold),
-                Outcome::NoResponse => reply.no_response(),
-                Outcome::Close => reply.close(),
-            }
-            drop(handle);
+        let responder = Box::new(move |outcome| match outcome {
+            Outcome::Response(response) => reply.send(response),
+            Outcome::Throttled(response, throttle) => reply.send_and_mute(response, throttle),
+            Outcome::NoResponse => reply.no_response(),
+            Outcome::Close => reply.close(),
         });
         if partitions_accessed(&body) > MAX_INLINE_PARTITIONS {
-            run_blocking(|| handlers::handle(self.0.broker(), context, body, responder));
+            run_blocking(|| handlers::handle_request(&self.0, context, body, responder));
         } else {
-            handlers::handle(self.0.broker(), context, body, responder);
+            handlers::handle_request(&self.0, context, body, responder);
         }
     }
 
@@ -106,7 +100,7 @@ impl RequestService for CoreService {
     /// If that fails too, the disk is at fault and its log directory goes offline (F08).
     fn on_disk_error(&self, region: &Arc<dyn FileRegion>, error: &io::Error) {
         tracing::error!(%error, "cannot read a log segment while sending a fetch response");
-        let (core, region) = (Arc::clone(self.0.broker()), Arc::clone(region));
+        let (core, region) = (Arc::clone(&self.0), Arc::clone(region));
         tokio::task::spawn_blocking(move || {
             if let (Err(error), Some(dir)) = (region.read(), region.folder()) {
                 core.replicas.on_read_error(dir, &error);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use controller::rpc::{ControllerHandle, MonotonicClock};
 use protocol::NodeId;
 use replication::time::Instant;
-use storage::Disk;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OnceCell};
 
@@ -20,7 +19,7 @@ use super::recent::RecentQuantiles;
 use super::text::Page;
 use super::trace_counts::TraceCounters;
 use super::{families, process};
-use crate::core::{Broker, BrokerCore};
+use crate::core::Broker;
 
 /// How long a scrape waits for the controller's metadata image.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,29 +30,29 @@ const FIFTEEN_MINUTES: Duration = Duration::from_secs(15 * 60);
 pub type FetcherReports = Arc<dyn Fn() -> Vec<FetcherReport> + Send + Sync>;
 
 /// The source of broker metrics.
-pub struct BrokerSource<D: Disk> {
+pub(crate) struct BrokerMetrics {
     /// The broker. Weak, so that the exporter does not keep a stopped broker alive.
-    pub core: Weak<BrokerCore<D>>,
+    pub(crate) core: Weak<Broker>,
     /// Its replica fetchers.
-    pub fetchers: FetcherReports,
+    pub(crate) fetchers: FetcherReports,
 }
 
 /// Everything a scrape reads.
-pub struct Sources<D: Disk> {
+pub(crate) struct NodeMetrics {
     /// The node ID.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The cluster ID.
-    pub cluster_id: String,
+    pub(crate) cluster_id: String,
     /// The node's clock.
-    pub clock: MonotonicClock,
+    pub(crate) clock: MonotonicClock,
     /// Request and connection statistics.
-    pub observer: Arc<Observer>,
+    pub(crate) observer: Arc<Observer>,
     /// Counters derived from trace events.
-    pub trace: Arc<TraceCounters>,
+    pub(crate) trace: Arc<TraceCounters>,
     /// Set once the broker has started, if the node has that role.
-    pub broker: OnceCell<BrokerSource<D>>,
+    pub(crate) broker: OnceCell<BrokerMetrics>,
     /// Set once the controller has started, if the node has that role.
-    pub controller: OnceCell<ControllerHandle>,
+    pub(crate) controller: OnceCell<ControllerHandle>,
 }
 
 /// State carried from one scrape to the next.
@@ -66,15 +65,15 @@ struct ScrapeState {
 }
 
 /// Renders metrics pages, one at a time.
-pub struct Exporter<D: Disk> {
-    sources: Arc<Sources<D>>,
+pub(crate) struct NodeExporter {
+    sources: Arc<NodeMetrics>,
     started: Instant,
     state: Arc<Mutex<ScrapeState>>,
 }
 
-impl<D: Disk> Exporter<D> {
+impl NodeExporter {
     /// Creates an exporter for `sources`.
-    pub fn new(sources: Arc<Sources<D>>) -> Self {
+    pub(crate) fn new(sources: Arc<NodeMetrics>) -> Self {
         let state = ScrapeState {
             requests: RecentRequests::default(),
             bytes: ByteRates::over(FIFTEEN_MINUTES),
@@ -87,7 +86,7 @@ impl<D: Disk> Exporter<D> {
     }
 
     /// Renders the current page. This takes partition locks, so it runs on a blocking thread.
-    pub async fn page(&self) -> String {
+    pub(crate) async fn page(&self) -> String {
         let mut state = Arc::clone(&self.state).lock_owned().await;
         let controller = match self.sources.controller.get() {
             Some(handle) => Some(snapshot_controller(handle).await),
@@ -106,7 +105,7 @@ impl<D: Disk> Exporter<D> {
                     &mut page,
                     &sources,
                     broker,
-                    core.broker(),
+                    &core,
                     &mut state,
                     ScrapeTime { now, started },
                 );
@@ -138,10 +137,10 @@ async fn snapshot_controller(handle: &ControllerHandle) -> ControllerSnapshot {
     ControllerSnapshot { status, image: image.ok().and_then(Result::ok) }
 }
 
-fn add_broker<D: Disk>(
+fn add_broker(
     page: &mut Page,
-    sources: &Sources<D>,
-    broker: &BrokerSource<D>,
+    sources: &NodeMetrics,
+    broker: &BrokerMetrics,
     core: &Broker,
     state: &mut ScrapeState,
     time: ScrapeTime,

@@ -32,7 +32,8 @@ mod trace_file;
 
 pub use event_log::EVENT_LOGGER;
 pub(crate) use event_log::EventLog;
-pub use exporter::{BrokerSource, Exporter, FetcherReports, Sources};
+pub use exporter::FetcherReports;
+pub(crate) use exporter::{BrokerMetrics, NodeExporter, NodeMetrics};
 pub use families::fetchers::FetcherReport;
 pub use line_log::LineLog;
 pub use observer::{InFlightRequest, Observer};

@@ -1,7 +1,8 @@
-//! Integration tests of the network layer over loopback sockets.
+//! Integration tests of the network layer and of single nodes, over loopback sockets.
 
 mod large_requests;
 mod network;
+mod node;
 #[cfg(target_os = "linux")]
 mod portable;
 mod request_memory;

@@ -80,7 +80,7 @@ impl<D: Disk> BrokerCore<D> {
             reply(outcome);
             drop(handle);
         });
-        crate::handlers::handle(&self.inner, context, request, reply);
+        super::reply::handle(&self.inner, context, request, reply);
     }
 
     pub fn directory(&self) -> Arc<MetadataCache> {

@@ -8,6 +8,7 @@ mod broker;
 pub mod groups;
 mod partition;
 pub mod replicas;
+pub(crate) mod reply;
 #[cfg(test)]
 mod tests;
 pub mod transactions;
@@ -22,6 +23,7 @@ use crate::core::quotas::{Meter, QuotaManager};
 
 pub mod root_names {
     pub use super::broker::BrokerCore;
+    pub use super::reply::{Outcome, Responder};
     pub use super::{groups, replicas, transactions};
 
     pub mod directory {
@@ -38,7 +40,7 @@ pub mod host_names {
 }
 
 pub mod quota_names {
-    pub use crate::core::quotas::throttled as held_back;
+    pub use super::reply::{throttled, throttled as held_back};
 }
 
 #[doc(hidden)]

@@ -4,9 +4,14 @@ use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use protocol::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
-use replication::partition::Effects;
-use storage::{Disk, LogError};
+use parking_lot::Mutex;
+use protocol::{
+    ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition,
+};
+use replication::partition::{Effects, LogFacts, PartitionState};
+use replication::time::{Instant, Now};
+use storage::memory::SimDisk;
+use storage::{Disk, DynDisk, Log, LogConfig, LogError, OpenLog};
 
 use crate::core::counts::TopicCounts;
 use crate::core::partition::{
@@ -49,7 +54,10 @@ impl<D: Disk> Partition<D> {
 
     pub fn lock(&self) -> Held<'_, D> {
         let mut guard = self.inner.lock();
-        Held { replica: guard.slot().take().map(Replica::cast), guard }
+        let spare = PLACEHOLDERS.lock().pop();
+        let mut replica = spare.unwrap_or_else(placeholder);
+        guard.swap(&mut replica);
+        Held { replica: Some(replica.cast()), guard }
     }
 
     pub fn id(&self) -> &TopicIdPartition {
@@ -108,8 +116,32 @@ impl<D: Disk> Partition<D> {
     }
 }
 
+/// The placeholders that no [`Held`] is using.
+static PLACEHOLDERS: Mutex<Vec<Replica>> = Mutex::new(Vec::new());
+
+/// An empty replica in memory.
+fn placeholder() -> Replica {
+    let name = TopicPartition::new("placeholder", 0);
+    let open = OpenLog {
+        disk: &DynDisk::new(SimDisk::new()),
+        dir: "/placeholder-0".into(),
+        topic_partition: name.clone(),
+        config: LogConfig::default(),
+        log_start_offset: Offset::ZERO,
+        recovery_point: Offset::ZERO,
+        high_watermark: Offset::ZERO,
+        cleaner_offset: None,
+        clean_shutdown: true,
+    };
+    let log = Log::open(open, Now { monotonic: Instant::ZERO, wall_clock_ms: 0 });
+    let log = log.expect("a new disk in memory has no faults");
+    let facts = LogFacts { log_start: Offset::ZERO, log_end: log.log_end(), first_unstable: None };
+    let state = PartitionState::new(NodeId::NONE, name, Default::default(), &facts, None);
+    Replica { state, log, guards: Default::default() }
+}
+
 /// A locked partition. A reference cannot change its disk type without `unsafe`, so this guard
-/// moves the replica out and puts it back before unlocking.
+/// exchanges the replica for a placeholder, and puts it back before unlocking.
 pub struct Held<'a, D: Disk> {
     replica: Option<Replica<D>>,
     guard: ReplicaGuard<'a>,
@@ -146,6 +178,9 @@ impl<D: Disk> DerefMut for Held<'_, D> {
 
 impl<D: Disk> Drop for Held<'_, D> {
     fn drop(&mut self) {
-        *self.guard.slot() = self.replica.take().map(Replica::cast);
+        if let Some(mut replica) = self.replica.take().map(Replica::cast) {
+            self.guard.swap(&mut replica);
+            PLACEHOLDERS.lock().push(replica);
+        }
     }
 }

@@ -12,13 +12,10 @@ use replication::fetch_session::Subscription;
 use super::subscribers::IdleFollowers;
 use super::{Partition, Replica};
 
-const REPLICA_PRESENT: &str = "a replica is put back before its partition is unlocked";
-
 /// The state under the partition lock.
 #[derive(Debug)]
 pub(super) struct Locked {
-    /// Always `Some` while unlocked; see [`ReplicaGuard::slot`].
-    replica: Option<Replica>,
+    replica: Replica,
     idle_followers: IdleFollowers,
     /// The log start offset as of the last reported change.
     log_start: Offset,
@@ -27,7 +24,7 @@ pub(super) struct Locked {
 impl Locked {
     pub(super) fn new(replica: Replica) -> Self {
         let log_start = replica.log.log_start_offset();
-        Self { replica: Some(replica), idle_followers: IdleFollowers::default(), log_start }
+        Self { replica, idle_followers: IdleFollowers::default(), log_start }
     }
 }
 
@@ -68,22 +65,21 @@ pub struct ReplicaGuard<'a> {
 impl<'a> ReplicaGuard<'a> {
     pub(super) fn new(partition: &'a Partition) -> Self {
         let mut locked = partition.locked.lock();
-        if let Locked { replica: Some(replica), idle_followers, .. } = &mut *locked {
-            idle_followers.record_fetches(&mut replica.state);
-        }
+        let Locked { replica, idle_followers, .. } = &mut *locked;
+        idle_followers.record_fetches(&mut replica.state);
         Self { locked, partition, is_changed: false, before_untracked: None }
     }
 
-    /// Lets the compatibility guard move the replica out, to present it with another disk type.
-    /// The replica must be put back before this guard is dropped.
-    pub(crate) fn slot(&mut self) -> &mut Option<Replica> {
-        &mut self.locked.replica
+    /// Exchanges the replica with `other`, which does not count as a change. The exchange must be
+    /// undone before unlocking.
+    pub(crate) fn swap(&mut self, other: &mut Replica) {
+        std::mem::swap(&mut self.locked.replica, other);
     }
 
     /// Mutable access for changes that cannot affect a fetch response, such as caching a position,
     /// flushing, or recording follower progress. Debug builds assert this when unlocking.
     pub fn untracked(&mut self) -> &mut Replica {
-        let replica = self.locked.replica.as_mut().expect(REPLICA_PRESENT);
+        let replica = &mut self.locked.replica;
         if cfg!(debug_assertions) {
             self.before_untracked.get_or_insert_with(|| Box::new(Visible::of(replica)));
         }
@@ -130,23 +126,21 @@ impl Deref for ReplicaGuard<'_> {
     type Target = Replica;
 
     fn deref(&self) -> &Replica {
-        self.locked.replica.as_ref().expect(REPLICA_PRESENT)
+        &self.locked.replica
     }
 }
 
 impl DerefMut for ReplicaGuard<'_> {
     fn deref_mut(&mut self) -> &mut Replica {
         self.is_changed = true;
-        self.locked.replica.as_mut().expect(REPLICA_PRESENT)
+        &mut self.locked.replica
     }
 }
 
 impl Drop for ReplicaGuard<'_> {
     fn drop(&mut self) {
         let partition = self.partition;
-        let Locked { replica: Some(replica), idle_followers, log_start } = &mut *self.locked else {
-            return;
-        };
+        let Locked { replica, idle_followers, log_start } = &mut *self.locked;
         if !self.is_changed {
             if let Some(before) = self.before_untracked.take().filter(|_| !std::thread::panicking())
             {

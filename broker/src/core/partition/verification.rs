@@ -51,8 +51,8 @@ impl VerificationGuards {
     /// of an active guard gets `NO_GUARD`, so that a fenced producer cannot displace its successor.
     fn take(&mut self, request: &VerificationRequest, leader_epoch: LeaderEpoch) -> u64 {
         let (id, producer_epoch) = request.producer;
-        let held = self.by_producer.get_mut(&id);
-        if let Some(guard) = held.filter(|guard| guard.leader_epoch == leader_epoch) {
+        let active = self.by_producer.get_mut(&id);
+        if let Some(guard) = active.filter(|guard| guard.leader_epoch == leader_epoch) {
             if guard.producer_epoch == producer_epoch {
                 guard.in_flight += 1;
                 self.evictable.remove(&guard.number);
@@ -182,15 +182,15 @@ impl Replica {
             return Ok(());
         }
         let at = (epoch, self.state.leader_epoch());
-        let held = self.guards.by_producer.get(&id).filter(|held| {
-            Some(held.number) == guard && (held.producer_epoch, held.leader_epoch) == at
+        let active = self.guards.by_producer.get(&id).filter(|active| {
+            Some(active.number) == guard && (active.producer_epoch, active.leader_epoch) == at
         });
-        let held = held.ok_or(ErrorCode::InvalidTxnState)?;
+        let active = active.ok_or(ErrorCode::InvalidTxnState)?;
         let Some(sequence) = sequence else { return Ok(()) };
         let known = self.log.producers().entry(id);
         let is_known = known.is_some_and(|entry| entry.last_sequence() != NO_SEQUENCE);
-        let is_late = sequence > held.lowest_sequence;
-        if is_late || (held.raises_epoch && sequence != 0 && !is_known) {
+        let is_late = sequence > active.lowest_sequence;
+        if is_late || (active.raises_epoch && sequence != 0 && !is_known) {
             return Err(ErrorCode::OutOfOrderSequenceNumber);
         }
         Ok(())
@@ -217,8 +217,8 @@ impl Partition {
     /// [`Partition::complete_verification`].
     pub fn begin_verification(&self, request: &VerificationRequest) -> Option<PendingVerification> {
         let (id, epoch) = request.producer;
-        let mut held = self.lock();
-        let replica = held.untracked();
+        let mut locked = self.lock();
+        let replica = locked.untracked();
         if !replica.state.is_leader() || replica.has_transaction(id, epoch) {
             return None;
         }

@@ -30,12 +30,11 @@ use controller::ImageDelta;
 use controller::image::ClientQuotas;
 use controller::image::quota::{QuotaKey, QuotaLimits};
 use parking_lot::{Mutex, RwLock};
-use protocol::ResponseBody;
 use replication::quota::QuotaWindow;
 use replication::time::Instant;
 
+use super::CallContext;
 use super::host::ClientIdentity;
-use super::{CallContext, Outcome};
 use sensors::Sensors;
 
 #[doc(hidden)]
@@ -211,15 +210,6 @@ impl QuotaManager {
         let limit = limits.find(&meter.user, &meter.client_id);
         limit.map_or(i32::MAX, |(quota, _)| self.window.max_burst(quota) as i32)
     }
-}
-
-/// The outcome that sends `response` and, unless the duration is zero, throttles the client.
-pub fn throttled(mut response: ResponseBody, throttle: Duration) -> Outcome {
-    if throttle.is_zero() {
-        return Outcome::Answer(response);
-    }
-    response.set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
-    Outcome::HeldBack(Some(response), throttle)
 }
 
 #[cfg(test)]

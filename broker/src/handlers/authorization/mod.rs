@@ -17,7 +17,8 @@ use security::acl::{Access, CLUSTER_NAME, Operation, ResourceType};
 
 use self::rules::Rule;
 use super::entries::{self, Entry, Selection, Selector};
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 /// Passes the allowed parts of a request to its handler.
 pub(super) fn dispatch(
@@ -57,11 +58,11 @@ pub(super) fn dispatch(
         reply(match outcome {
             // With acks=0, closing the connection is the only way to report an error (P04).
             _ if !expects_response => Outcome::Close,
-            Outcome::Answer(response) => {
-                amend(Some(response)).map_or(Outcome::Close, Outcome::Answer)
+            Outcome::Response(response) => {
+                amend(Some(response)).map_or(Outcome::Close, Outcome::Response)
             }
-            Outcome::HeldBack(response, throttle) => Outcome::HeldBack(amend(response), throttle),
-            Outcome::NoResponse => amend(None).map_or(Outcome::Close, Outcome::Answer),
+            Outcome::Throttled(response, throttle) => Outcome::Throttled(amend(response), throttle),
+            Outcome::NoResponse => amend(None).map_or(Outcome::Close, Outcome::Response),
             Outcome::Close => Outcome::Close,
         });
     };

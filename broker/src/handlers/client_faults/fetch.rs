@@ -14,7 +14,8 @@ use replication::fetch_session::{FetchContext, SessionRequest};
 use super::selection::matches;
 use crate::core::client_faults::Filter;
 use crate::core::replica_manager::{FetchResult, error_result};
-use crate::core::{Broker, CallContext, Responder};
+use crate::core::reply::Responder;
+use crate::core::{Broker, CallContext};
 use crate::handlers::entries::Entry;
 use crate::handlers::{fetch, respond};
 

@@ -27,8 +27,8 @@ pub use self::selection::FilterScope;
 use self::selection::select;
 use super::entries;
 use crate::core::client_faults::{Effect, Filter, InstalledRule, Resume, is_internal_client};
-use crate::core::quotas::throttled;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder, throttled};
+use crate::core::{Broker, CallContext};
 
 /// Handles a request while client faults are active.
 pub(super) fn intercept(
@@ -203,8 +203,8 @@ impl Plan {
         // With acks=0, closing the connection is the only way to report an error (P04).
         let closes = self.drops_response || (!expects_response && !self.failures.is_empty());
         let (mut response, throttle) = match outcome {
-            Outcome::Answer(response) if !closes => (Some(response), Duration::ZERO),
-            Outcome::HeldBack(response, throttle) if !closes => (response, throttle),
+            Outcome::Response(response) if !closes => (Some(response), Duration::ZERO),
+            Outcome::Throttled(response, throttle) if !closes => (response, throttle),
             Outcome::NoResponse if !closes => (None, Duration::ZERO),
             _ => return (Outcome::Close, self.delays),
         };
@@ -224,7 +224,7 @@ impl Plan {
         let outcome = match response {
             Some(response) => throttled(response, throttle),
             None if throttle.is_zero() => Outcome::NoResponse,
-            None => Outcome::HeldBack(None, throttle),
+            None => Outcome::Throttled(None, throttle),
         };
         (outcome, self.delays)
     }

@@ -114,7 +114,7 @@ fn an_error_with_acks_0_closes_the_connection() {
         assert_eq!(log_ends(&broker), ends);
     }
     inject(&broker, 1, &[(any(), Effect::Throttle(SECOND))]);
-    assert!(matches!(broker.send(12, write(0)).take(), Some(Outcome::HeldBack(None, SECOND))));
+    assert!(matches!(broker.send(12, write(0)).take(), Some(Outcome::Throttled(None, SECOND))));
 }
 
 #[test]

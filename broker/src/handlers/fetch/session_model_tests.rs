@@ -202,8 +202,9 @@ impl Twins {
         let placement = REPLICAS.map(|replicas| (1, replicas));
         self.both(|broker| _ = broker.add_topic("t", self.topic, &placement));
         for (reader, id) in READERS.into_iter().enumerate() {
-            let held = (0..).zip(REPLICAS).filter(|(_, replicas)| id < 0 || replicas.contains(&id));
-            held.for_each(|(partition, _)| self.seek(reader, partition, 0));
+            let local =
+                (0..).zip(REPLICAS).filter(|(_, replicas)| id < 0 || replicas.contains(&id));
+            local.for_each(|(partition, _)| self.seek(reader, partition, 0));
         }
     }
 

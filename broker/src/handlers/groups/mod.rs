@@ -27,7 +27,8 @@ use protocol::messages::{
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::operations;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 /// The first version of OffsetFetch that names several groups.
 const FIRST_BATCHED_FETCH: i16 = 8;
@@ -53,7 +54,7 @@ pub(super) fn handle(
         RequestBody::ListGroups(request) => list(core, context, &request, reply),
         request => {
             let group = group_of(&request).unwrap_or_default().to_owned();
-            let reply = Box::new(move |response| reply(Outcome::Answer(response)));
+            let reply = Box::new(move |response| reply(Outcome::Response(response)));
             let partition = core.groups.partition_of(&group);
             let access = core.access(context, request.api_key());
             core.groups.request_as(access, partition, &caller(context), version, request, reply);

@@ -10,7 +10,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, RequestBody};
 
-use crate::core::Outcome;
+use crate::core::reply::Outcome;
 use crate::handlers::testing::TestBroker;
 
 /// A broker with topic `t`, and `__consumer_offsets` led by `coordinator` if there is one. A local
@@ -25,7 +25,7 @@ fn broker(coordinator: Option<i32>) -> TestBroker {
 }
 
 fn errors(broker: &TestBroker, version: i16, request: RequestBody) -> Vec<ErrorCode> {
-    let Some(Outcome::Answer(response)) = broker.send(version, request).take() else {
+    let Some(Outcome::Response(response)) = broker.send(version, request).take() else {
         panic!("no response");
     };
     let mut errors = Vec::new();

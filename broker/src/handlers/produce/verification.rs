@@ -20,11 +20,12 @@ use replication::bugs::{self, HistoricalBug};
 use replication::time::Instant;
 
 use super::{ProduceParams, Slot};
+use crate::core::Broker;
 use crate::core::coordinators::transactions::VerificationReply;
 use crate::core::partition::PendingVerification;
 use crate::core::replica_manager::{ProduceEntry, ProduceOutcome};
+use crate::core::reply::Responder;
 use crate::core::settings::broker_layers;
-use crate::core::{Broker, Responder};
 
 /// The first version that adds partitions to the transaction implicitly.
 pub(super) const FIRST_ADDING_VERSION: i16 = 12;

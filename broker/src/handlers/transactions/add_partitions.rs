@@ -17,7 +17,8 @@ use security::acl::{Operation, ResourceType};
 use super::{error_for_version, producer};
 use crate::core::internal_topics::INTERNAL_TOPICS;
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 /// The first inter-broker version, which batches transactions.
 const FIRST_BATCHED: i16 = 4;
@@ -62,7 +63,7 @@ pub(super) fn handle(
             results_by_topic_v3_and_below: results,
             ..AddPartitionsToTxnResponse::default()
         };
-        reply(Outcome::Answer(response.into()));
+        reply(Outcome::Response(response.into()));
     };
     let access = core.access(context, ApiKey::AddPartitionsToTxn);
     let may_write = |topic: &str| {
@@ -76,7 +77,7 @@ pub(super) fn handle(
 
 fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Responder) {
     if request.transactions.is_empty() {
-        return reply(Outcome::Answer(AddPartitionsToTxnResponse::default().into()));
+        return reply(Outcome::Response(AddPartitionsToTxnResponse::default().into()));
     }
     let results = request.transactions.iter().map(|part| AddPartitionsToTxnResult {
         transactional_id: part.transactional_id.clone(),
@@ -109,7 +110,7 @@ fn batched(core: &Arc<Broker>, request: AddPartitionsToTxnRequest, reply: Respon
             let reply = gathered.reply.take();
             drop(gathered);
             if let Some(reply) = reply {
-                reply(Outcome::Answer(ResponseBody::from(response)));
+                reply(Outcome::Response(ResponseBody::from(response)));
             }
         });
     }

@@ -24,7 +24,8 @@ use coordinator::transactions::{ProducerIdAndEpoch, TxnRequest, TxnResponse};
 use protocol::messages::{EndTxnRequest, EndTxnResponse, WriteTxnMarkersRequest};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody};
 
-use crate::core::{Broker, CallContext, Responder};
+use crate::core::reply::Responder;
+use crate::core::{Broker, CallContext};
 
 /// The first EndTxn version that bumps the epoch.
 const FIRST_WITH_EPOCH_BUMP: i16 = 5;

@@ -14,7 +14,8 @@ use super::{error_for_version, producer};
 use crate::core::coordinators::groups::{GroupReply, Verified};
 use crate::core::internal_topics::{GROUP_TOPIC, partition_of};
 use crate::core::partition::VerificationRequest;
-use crate::core::{Broker, CallContext, Outcome, Responder};
+use crate::core::reply::{Outcome, Responder};
+use crate::core::{Broker, CallContext};
 
 /// The first TxnOffsetCommit version that adds the partition implicitly.
 const FIRST_ADDING_VERSION: i16 = 5;
@@ -65,7 +66,7 @@ pub(in crate::handlers) fn commit(
     let id = request.transactional_id.clone();
     let index = core.groups.partition_of(&request.group_id);
     let request = RequestBody::TxnOffsetCommit(request);
-    let on_response: GroupReply = Box::new(move |response| reply(Outcome::Answer(response)));
+    let on_response: GroupReply = Box::new(move |response| reply(Outcome::Response(response)));
     if let Some(rejection) = core.groups.validate(version, &request) {
         return on_response(rejection);
     }

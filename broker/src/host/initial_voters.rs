@@ -1,7 +1,7 @@
 //! Finds the initial voters of a controller that has no `controller.quorum.voters`.
 //!
 //! Kafka takes them from `kafka-storage format`, which Highwater does not require. A controller whose
-//! bootstrap servers name only itself has no quorum to join, so it founds one.
+//! bootstrap servers name only itself has no quorum to join, so it starts one.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
