@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use testkit::client::{Client, batch_of};
-use testkit::model::Preset;
-use testkit::real::{Cluster, ClusterSpec, LinkFilter, NodeId, Quorum, RunMode, partitions_of};
+use testkit::model::{Action, Condition, Preset};
+use testkit::real::{Cluster, ClusterSpec, NodeId, Quorum, RunMode, partitions_of};
 
 use crate::machine;
 use crate::system::retry;
@@ -108,7 +108,7 @@ fn start(options: &Options) -> Result<Cluster> {
     spec.timeout = TIMEOUT;
     let mut cluster = spec.start()?;
     let replicas: [&[NodeId]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
-    cluster.create_topic(TOPIC, &replicas, &[("min.insync.replicas", "2")])?;
+    cluster.perform(&Action::create_topic(TOPIC, &replicas, &[("min.insync.replicas", "2")]))?;
     Ok(cluster)
 }
 
@@ -145,9 +145,9 @@ fn write_steadily(cluster: &Cluster, duration: Duration) -> Result<(u64, u64)> {
 /// As when a virtual machine is suspended. The controllers resume first, which is the worst order.
 fn pause_all_nodes(cluster: &mut Cluster) -> Result<()> {
     let nodes = cluster.nodes();
-    nodes.iter().try_for_each(|node| cluster.freeze(*node))?;
+    nodes.iter().try_for_each(|node| cluster.perform(&Action::freeze(*node)).map(drop))?;
     thread::sleep(PAUSE);
-    nodes.iter().rev().try_for_each(|node| cluster.thaw(*node))?;
+    nodes.iter().rev().try_for_each(|node| cluster.perform(&Action::thaw(*node)).map(drop))?;
     thread::sleep(PAUSE);
     Ok(())
 }
@@ -162,11 +162,11 @@ fn rounds(
     for _ in 0..count {
         cluster.wait_until_all_live()?;
         for partition in 0..3 {
-            cluster.wait_for_isr(TOPIC, partition, &BROKERS)?;
+            cluster.wait(Condition::on(TOPIC, partition).isr(&BROKERS))?;
         }
         // Varies the phase of the heartbeats and of the ISR check.
         thread::sleep(Duration::from_millis(rand::random_range(0..750)));
-        let leader = cluster.leader(TOPIC, 0)?;
+        let leader = cluster.snapshot(false).partition(TOPIC, 0).context("no partition")?.leader;
         write(&mut cluster.client(leader)?, 0, -1)?;
         times.push(round(cluster, leader, leader % 3 + 1)?.as_millis());
     }
@@ -178,7 +178,7 @@ fn rounds(
 fn kill_leader(cluster: &mut Cluster, leader: NodeId, follower: NodeId) -> Result<Duration> {
     let mut observer = cluster.client(follower)?;
     let killed = Instant::now();
-    cluster.kill(leader)?;
+    cluster.perform(&Action::kill(leader))?;
     retry(killed + TIMEOUT, "a write to the new leader", || {
         let known = partitions_of(&observer.metadata()?, TOPIC);
         let successor = known.iter().find(|known| known.partition_index == 0);
@@ -187,7 +187,7 @@ fn kill_leader(cluster: &mut Cluster, leader: NodeId, follower: NodeId) -> Resul
         write(&mut cluster.client(successor)?, 0, -1)
     })?;
     let gap = killed.elapsed();
-    cluster.start(leader)?;
+    cluster.perform(&Action::start(leader))?;
     Ok(gap)
 }
 
@@ -196,7 +196,7 @@ fn kill_leader(cluster: &mut Cluster, leader: NodeId, follower: NodeId) -> Resul
 fn stall_follower(cluster: &mut Cluster, leader: NodeId, follower: NodeId) -> Result<Duration> {
     let mut client = cluster.client(leader)?;
     let stalled = Instant::now();
-    let fault = cluster.hold("Fetch".parse()?, LinkFilter::between(follower, leader))?;
+    let fault = cluster.perform(&Action::hold("Fetch", Some(follower), Some(leader)))?.fault_ids[0];
     write(&mut client, 0, 1)?;
     retry(stalled + TIMEOUT, "the ISR to shrink", || {
         let known = partitions_of(&client.metadata()?, TOPIC);
@@ -205,6 +205,6 @@ fn stall_follower(cluster: &mut Cluster, leader: NodeId, follower: NodeId) -> Re
         Ok(())
     })?;
     let gap = stalled.elapsed();
-    cluster.release(fault)?;
+    cluster.perform(&Action::release(fault))?;
     Ok(gap)
 }

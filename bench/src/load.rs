@@ -53,15 +53,10 @@ pub struct Outcome {
     /// CPU time of all nodes during the measurement.
     pub cpu: Duration,
     /// Round-trip time of each request.
-    latencies: Vec<Duration>,
+    pub latencies: Vec<Duration>,
 }
 
 impl Outcome {
-    /// Returns a latency quantile; `fraction` is between 0 and 1.
-    pub fn quantile(&mut self, fraction: f64) -> Duration {
-        quantile(&mut self.latencies, fraction)
-    }
-
     /// Throughput in units of 10^6 bytes per second.
     pub fn megabytes_per_second(&self) -> f64 {
         self.bytes as f64 / 1e6 / self.took.as_secs_f64()

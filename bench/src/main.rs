@@ -3,7 +3,6 @@
 // Some shared code is used only by the subcommands that need Linux to compile.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 
-mod cluster;
 #[cfg(target_os = "linux")]
 mod compare;
 mod disk;
@@ -24,8 +23,9 @@ use clap::Parser;
 /// Benchmarks Highwater, optionally next to Apache Kafka. Build `highwater` with --release first.
 #[derive(Parser)]
 enum Command {
-    /// Startup, idle cost, produce, fetch, groups and failover on three nodes
-    Cluster(cluster::Options),
+    #[cfg(target_os = "linux")]
+    #[command(hide = true)]
+    Cluster(compare::compat::ClusterOptions),
     /// Highwater against a warm Kafka, in interleaved rounds; takes 15 to 25 minutes
     #[cfg(target_os = "linux")]
     Compare(compare::Options),
@@ -51,7 +51,8 @@ fn main() -> Result<()> {
     let command = Command::parse();
     ensure!(cfg!(target_os = "linux"), "the benchmarks read /proc and need Linux");
     match command {
-        Command::Cluster(options) => cluster::run(&options)?,
+        #[cfg(target_os = "linux")]
+        Command::Cluster(options) => compare::compat::run(options)?,
         #[cfg(target_os = "linux")]
         Command::Fetch(options) => fetch::run(&options)?,
         #[cfg(target_os = "linux")]

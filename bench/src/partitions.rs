@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::machine;
@@ -41,7 +42,7 @@ pub fn run(options: &Options) -> Result<()> {
         .collect();
     let wanted: Vec<&[i32]> = partitions.iter().map(Vec::as_slice).collect();
     let started = Instant::now();
-    cluster.create_topic("many", &wanted, &[])?;
+    cluster.perform(&Action::create_topic("many", &wanted, &[]))?;
     println!("{} partitions, {} brokers", options.partitions, options.brokers);
     println!("created and known everywhere: {:.1} s", started.elapsed().as_secs_f64());
     wait_in_sync(&mut cluster, options)?;
@@ -50,17 +51,17 @@ pub fn run(options: &Options) -> Result<()> {
     show_idle(&cluster, options, "after creation")?;
 
     let started = Instant::now();
-    cluster.stop(1)?;
+    cluster.perform(&Action::stop(1))?;
     println!("clean stop of node 1: {:.1} s", started.elapsed().as_secs_f64());
     restart(&mut cluster, options, "a clean stop")?;
-    cluster.kill(1)?;
+    cluster.perform(&Action::kill(1))?;
     restart(&mut cluster, options, "kill -9")?;
     show_idle(&cluster, options, "after the restarts")
 }
 
 fn restart(cluster: &mut Cluster, options: &Options, what: &str) -> Result<()> {
     let started = Instant::now();
-    cluster.start(1)?;
+    cluster.perform(&Action::start(1))?;
     cluster.wait_until_all_live()?;
     let live = started.elapsed().as_secs_f64();
     wait_in_sync(cluster, options)?;

@@ -31,12 +31,12 @@ pub const KAFKA_NAME: &str = "Apache Kafka 4.4.0";
 pub struct Selection {
     /// Also measure Apache Kafka; needs Java and Maven
     #[arg(long)]
-    kafka: bool,
+    pub kafka: bool,
     /// Measure only Kafka
     #[arg(long, requires = "kafka")]
-    no_highwater: bool,
+    pub no_highwater: bool,
     #[command(flatten)]
-    programs: Programs,
+    pub programs: Programs,
 }
 
 /// The programs that start each system.
@@ -194,6 +194,13 @@ impl System {
     /// The CPU time of all nodes.
     pub fn cpu_time(&self) -> Result<Duration> {
         self.pids()?.into_iter().map(machine::cpu_time).sum()
+    }
+
+    /// The resident memory of all nodes.
+    pub fn resident_megabytes(&self) -> Result<f64> {
+        let bytes: u64 =
+            self.pids()?.into_iter().map(machine::resident_bytes).sum::<Result<_>>()?;
+        Ok(bytes as f64 / 1e6)
     }
 
     /// Waits until the nodes together use less than a quarter of a core, for at most `limit`.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use rustix::process::Signal;
 
-use crate::cluster::NODES;
+use super::NODES;
 use crate::system::{System, retry};
 
 /// The settings of both systems that are not defaults. None affects the produce or fetch path.

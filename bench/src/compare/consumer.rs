@@ -11,8 +11,8 @@ use protocol::Uuid;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
 
-use crate::cluster::NODES;
-use crate::cluster::measure::records_in;
+use super::NODES;
+use super::requests::records_in;
 use crate::load::{self, Connection, OnResponse};
 use crate::system::System;
 

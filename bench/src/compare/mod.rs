@@ -4,9 +4,14 @@
 //! runs for several rounds on clusters that take turns on the machine ([`clusters`]). A shared
 //! machine's speed drifts, so every ratio is taken between measurements of the same round.
 
+mod catch_up;
 mod clusters;
+pub mod compat;
 mod consumer;
+mod groups;
+mod lifecycle;
 mod plot;
+mod requests;
 mod results;
 mod statistics;
 mod warm_up;
@@ -18,13 +23,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum, value_parser};
 
-use crate::cluster::measure::{FIRST_TOPIC, first_record};
-use crate::cluster::{NODES, catch_up};
 use crate::machine;
 use crate::system::{KAFKA_NAME, Programs, System};
 use clusters::{Clusters, Subject};
 use results::{Metric, Results};
 use workloads::{Job, Workload};
+
+const NODES: usize = 3;
 
 /// The values of `--only`.
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -32,8 +37,10 @@ enum Part {
     /// Start time and idle memory of three nodes
     Start,
     /// Produce with 1 KB batches, and the cluster's CPU time per request
+    #[value(alias = "requests")]
     ProduceSmall,
     /// Produce with 64 KB batches
+    #[value(alias = "produce")]
     ProduceLarge,
     /// Two consumers, and a bare sendfile loop
     Fetch,
@@ -45,6 +52,14 @@ enum Part {
     IdlePartitions,
     /// One busy partition beside the largest number, with a consumer assigned to all partitions
     Consumer,
+    /// Latency from a producer to a waiting consumer; runs only if named
+    Tail,
+    /// CPU use of a new, idle cluster; runs only if named
+    Idle,
+    /// 1,000 consumer groups on a new cluster; runs only if named
+    Groups,
+    /// SIGKILL of a leader in a new cluster; runs only if named
+    Failover,
 }
 
 #[derive(Args)]
@@ -54,6 +69,9 @@ pub struct Options {
     /// Measure only Highwater
     #[arg(long)]
     no_kafka: bool,
+    /// Measure only Kafka
+    #[arg(long, conflicts_with_all = ["no_kafka", "against"])]
+    no_highwater: bool,
     /// Compare with this Highwater binary instead of Kafka
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
@@ -96,7 +114,8 @@ impl Options {
     fn selects(&self, part: Part) -> bool {
         // The busy partition alone is the first point of the idle partitions' curve.
         let is_implied = part == Part::Busy && self.only.contains(&Part::IdlePartitions);
-        self.only.is_empty() || self.only.contains(&part) || is_implied
+        let is_default = !matches!(part, Part::Tail | Part::Idle | Part::Groups | Part::Failover);
+        (self.only.is_empty() && is_default) || self.only.contains(&part) || is_implied
     }
 
     fn uses_kafka(&self) -> bool {
@@ -104,7 +123,10 @@ impl Options {
     }
 
     fn needs_load(&self) -> bool {
-        self.only.is_empty() || self.only.iter().any(|part| *part != Part::Start)
+        self.only.is_empty()
+            || self.only.iter().any(|part| {
+                !matches!(part, Part::Start | Part::Idle | Part::Groups | Part::Failover)
+            })
     }
 
     fn validate(&self) -> Result<()> {
@@ -188,18 +210,35 @@ impl Run<'_> {
     fn measure(&mut self) -> Result<()> {
         let options = self.options;
         let binary = options.programs.highwater()?;
-        let mut binaries = vec![(Subject::Highwater, &binary)];
+        let mut binaries = Vec::new();
+        binaries.extend((!options.no_highwater).then_some((Subject::Highwater, &binary)));
         binaries.extend(options.against.iter().map(|other| (Subject::Reference, other)));
         if options.selects(Part::Start) {
-            for round in 0..options.rounds {
-                for (subject, binary) in statistics::round_order(&binaries, round) {
-                    let system = System::highwater(binary, NODES, &[]);
-                    let values = system.and_then(|mut system| start(&mut system, options.duration));
-                    self.results.record(&Metric::of_start(), subject, values);
-                }
+            self.on_new_clusters(&binaries, &Metric::of_start(), |system| {
+                lifecycle::start(system, options.duration)
+            });
+        }
+        for (part, metrics, measure) in [
+            (Part::Idle, Metric::of_idle(), lifecycle::idle as fn(&mut System) -> _),
+            (Part::Groups, Metric::of_groups(), groups::measure),
+            (Part::Failover, Metric::of_failover(), lifecycle::failover),
+        ] {
+            if !options.selects(part) {
+                continue;
+            }
+            let once_started = |system: &mut System| {
+                lifecycle::start(system, Duration::ZERO).and_then(|_| measure(system))
+            };
+            self.on_new_clusters(&binaries, &metrics, once_started);
+            if options.uses_kafka() {
+                let system = System::kafka(&options.programs.refkafka(), NODES, &[]);
+                let values = system.and_then(|mut system| once_started(&mut system));
+                self.results.record(&metrics, Subject::Reference, values);
+                self.results.note(format!("Kafka ran once and cold for \"{}\".", metrics[0].label));
             }
         }
         if options.uses_kafka()
+            && (options.selects(Part::Start) || options.needs_load())
             && let Err(error) = self.start_kafka()
         {
             self.clusters.retire(Subject::Reference, &error);
@@ -216,6 +255,7 @@ impl Run<'_> {
             (Part::ProduceLarge, Workload::ProduceLarge),
             (Part::Fetch, Workload::Fetch),
             (Part::CatchUp, Workload::CatchUp),
+            (Part::Tail, Workload::Tail),
             (Part::Busy, Workload::Busy { idle: 0, with_consumer: false }),
         ] {
             if options.selects(part) {
@@ -229,16 +269,32 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Measures a new cluster of each binary in each round.
+    fn on_new_clusters(
+        &mut self,
+        binaries: &[(Subject, &PathBuf)],
+        metrics: &[Metric],
+        measure: impl Fn(&mut System) -> Result<Vec<f64>>,
+    ) {
+        for round in 0..self.options.rounds {
+            for (subject, binary) in statistics::round_order(binaries, round) {
+                let values = System::highwater(binary, NODES, &[])
+                    .and_then(|mut system| measure(&mut system));
+                self.results.record(metrics, subject, values);
+            }
+        }
+    }
+
     /// Kafka starts only once, because every start needs a new warm-up.
     fn start_kafka(&mut self) -> Result<()> {
         let options = self.options;
         let mut system = clusters::launch_kafka(&options.programs.refkafka())?;
-        let values = start(&mut system, options.duration)?;
+        let values = lifecycle::start(&mut system, options.duration)?;
         if options.selects(Part::Start) {
             self.results.record(&Metric::of_start(), Subject::Reference, Ok(values));
         }
         if options.needs_load() {
-            system.delete_topic(FIRST_TOPIC)?;
+            system.delete_topic(lifecycle::FIRST_TOPIC)?;
             self.results.note(warm_up::run(&system, options.min_warm_up, options.max_warm_up)?);
             self.clusters.add(Subject::Reference, system);
         }
@@ -311,17 +367,6 @@ impl Run<'_> {
             }
         }
     }
-}
-
-/// The values of [`Metric::of_start`] for a cluster that was just launched.
-fn start(system: &mut System, idle: Duration) -> Result<Vec<f64>> {
-    let first_record = first_record(system)?;
-    let ready = system.time_to_ready()?;
-    std::thread::sleep(idle);
-    let resident: u64 =
-        system.pids()?.into_iter().map(machine::resident_bytes).sum::<Result<_>>()?;
-    let milliseconds = |time: Duration| time.as_secs_f64() * 1e3;
-    Ok(vec![milliseconds(ready), milliseconds(first_record), resident as f64 / 1e6])
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::table::{self, Column};
 /// One row of the results.
 #[derive(Clone, PartialEq)]
 pub struct Metric {
-    label: String,
+    pub label: String,
     /// Whether lower values are better.
     is_cost: bool,
 }
@@ -35,14 +35,40 @@ impl Metric {
         ]
     }
 
+    pub fn of_idle() -> Vec<Metric> {
+        vec![Metric::cost("Idle CPU of three nodes, % of a core")]
+    }
+
+    pub fn of_groups() -> Vec<Metric> {
+        vec![
+            Metric::cost("1,000 groups of 10 members stabilize, s"),
+            Metric::cost("Cluster CPU for their heartbeats, % of a core"),
+            Metric::cost("Heartbeat p50, ms"),
+            Metric::cost("Heartbeat p99, ms"),
+            Metric::cost("RSS of three nodes with the groups, MB"),
+        ]
+    }
+
+    pub fn of_failover() -> Vec<Metric> {
+        vec![Metric::cost("Leader kill to the next acks=all write, ms")]
+    }
+
     /// The metrics of a workload, in the order of its measured values.
     pub fn of(workload: Workload) -> Vec<Metric> {
         match workload {
             Workload::ProduceSmall => vec![
                 Metric::rate("Produce, 1 KB batches, requests/s"),
                 Metric::cost("Cluster CPU per 1 KB request, microseconds"),
+                Metric::cost("Produce, 1 KB batches, p99 in ms"),
             ],
-            Workload::ProduceLarge => vec![Metric::rate("Produce, 64 KB batches, MB/s")],
+            Workload::ProduceLarge => vec![
+                Metric::rate("Produce, 64 KB batches, MB/s"),
+                Metric::cost("Produce, 64 KB batches, p99 in ms"),
+            ],
+            Workload::Tail => vec![
+                Metric::cost("Producer to waiting consumer, p50 in ms"),
+                Metric::cost("Producer to waiting consumer, p99 in ms"),
+            ],
             Workload::Fetch => vec![Metric::rate("Fetch, two consumers, MB/s")],
             Workload::CatchUp => vec![Metric::rate("Follower catch-up, MB/s")],
             Workload::Busy { idle, with_consumer } => vec![Metric::busy(idle, with_consumer)],
@@ -243,8 +269,8 @@ mod tests {
     #[test]
     fn a_lower_cost_is_an_advantage() {
         let (mut results, metrics) = (Results::new(None), Metric::of(Workload::ProduceSmall));
-        results.record(&metrics, Subject::Reference, Ok(vec![100., 600.]));
-        results.record(&metrics, Subject::Highwater, Ok(vec![400., 200.]));
+        results.record(&metrics, Subject::Reference, Ok(vec![100., 600., 1.]));
+        results.record(&metrics, Subject::Highwater, Ok(vec![400., 200., 1.]));
         assert_eq!(results.advantage(&metrics[0], Subject::Reference), [4.]);
         assert_eq!(results.advantage(&metrics[1], Subject::Reference), [3.]);
     }

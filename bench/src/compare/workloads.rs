@@ -9,6 +9,7 @@
 //!   serves the same segment file to the same two readers.
 //! - **Busy partition:** one connection with one 1 KB request in flight.
 //! - **Catch-up:** see [`catch_up`].
+//! - **Tail:** see [`tail`].
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -19,10 +20,11 @@ use bytes::Bytes;
 
 use super::clusters::check_health;
 use super::consumer::Consumer;
-use crate::cluster::NODES;
-use crate::cluster::catch_up::{self, Outage};
-use crate::cluster::measure::{batch, producer, write_to_each};
+use super::lifecycle::milliseconds;
+use super::requests::{batch, producer, write_to_each};
+use super::{NODES, catch_up};
 use crate::fetch::sendfile::Framing;
+use crate::fetch::tail;
 use crate::fetch::throughput::{self, Log};
 use crate::load::{self, Outcome};
 use crate::system::System;
@@ -34,6 +36,7 @@ const PRODUCERS: usize = 2;
 const IN_FLIGHT: usize = 5;
 const CONSUMERS: usize = 2;
 const FETCH_KB: usize = 1024;
+const TAIL_RECORDS: usize = 1000;
 /// Upper bound on the unmeasured start of each load.
 const LEAD_IN: Duration = Duration::from_millis(500);
 /// To bound disk use, the produce workloads replace their topic after this long.
@@ -47,6 +50,7 @@ pub enum Workload {
     ProduceLarge,
     Fetch,
     CatchUp,
+    Tail,
     Busy { idle: i32, with_consumer: bool },
 }
 
@@ -58,6 +62,7 @@ pub enum Job {
     Fetch(Log),
     BareLoop(PathBuf, Log),
     CatchUp { megabytes: usize },
+    Tail,
     Busy { leader: usize, with_consumer: bool },
 }
 
@@ -68,6 +73,7 @@ impl Job {
             Workload::ProduceLarge => Job::ProduceLarge,
             Workload::Fetch => Job::Fetch(throughput::fill(system, megabytes, FETCH_KB)?),
             Workload::CatchUp => Job::CatchUp { megabytes },
+            Workload::Tail => Job::Tail,
             Workload::Busy { with_consumer, .. } => {
                 Job::Busy { leader: system.create_topic(BUSY_TOPIC, 1)?[0], with_consumer }
             }
@@ -93,12 +99,13 @@ impl Job {
     pub fn measure(&self, system: &System, duration: Duration) -> Result<Vec<f64>> {
         let rate = match self {
             Job::ProduceSmall => {
-                let outcome = produce(system, &small_batch()?, duration)?;
+                let mut outcome = produce(system, &small_batch()?, duration)?;
                 let cpu_us = outcome.cpu.as_secs_f64() * 1e6 / outcome.responses as f64;
-                return Ok(vec![outcome.per_second(), cpu_us]);
+                return Ok(vec![outcome.per_second(), cpu_us, p99_ms(&mut outcome)]);
             }
             Job::ProduceLarge => {
-                produce(system, &batch(63, 1024)?, duration)?.megabytes_per_second()
+                let mut outcome = produce(system, &batch(63, 1024)?, duration)?;
+                return Ok(vec![outcome.megabytes_per_second(), p99_ms(&mut outcome)]);
             }
             Job::Fetch(log) => {
                 throughput::node(system, log, CONSUMERS, duration)?.megabytes_per_second()
@@ -108,14 +115,23 @@ impl Job {
                     .megabytes_per_second()
             }
             Job::CatchUp { megabytes } => {
-                let rate = catch_up::measure(system, *megabytes, Outage::Brief);
+                let rate = catch_up::measure(system, *megabytes);
                 let deleted = system.delete_topic(catch_up::TOPIC);
                 rate.and_then(|rate| deleted.map(|()| rate))?
+            }
+            Job::Tail => {
+                let latencies = tail::latencies_ms(system, TAIL_RECORDS);
+                let deleted = system.delete_topic(tail::TOPIC);
+                return latencies.and_then(|latencies| deleted.map(|()| latencies.to_vec()));
             }
             Job::Busy { leader, with_consumer } => busy(system, *leader, *with_consumer, duration)?,
         };
         Ok(vec![rate])
     }
+}
+
+fn p99_ms(outcome: &mut Outcome) -> f64 {
+    milliseconds(load::quantile(&mut outcome.latencies, 0.99))
 }
 
 fn small_batch() -> Result<Bytes> {
@@ -134,6 +150,7 @@ fn produce(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome
         total.responses += outcome.responses;
         total.bytes += outcome.bytes;
         total.cpu += outcome.cpu;
+        total.latencies.extend(outcome.latencies);
     }
     ensure!(total.responses > 0, "no request completed in {duration:?}; raise --seconds");
     Ok(total)

@@ -12,6 +12,7 @@ use protocol::ErrorCode;
 use protocol::messages::produce_request::PartitionProduceData;
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::client::{batch_of, delete_topics_request, produce_request};
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::machine;
@@ -87,7 +88,8 @@ fn create_topic(
 ) -> Result<()> {
     let rotations: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
     let assignments: Vec<&[i32]> = rotations.into_iter().cycle().take(partitions).collect();
-    cluster.create_topic(topic, &assignments, configs)
+    cluster.perform(&Action::create_topic(topic, &assignments, configs))?;
+    Ok(())
 }
 
 /// Writes `value` to every partition with acks=all, in one request per leader. Retries the

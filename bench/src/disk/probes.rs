@@ -86,10 +86,8 @@ impl Probes {
             rows.push((format!("worst delay of {name}"), format!("{} ms", worst.as_millis())));
         }
         // Fencing a broker moves its partitions to a new leader epoch.
-        let mut leader_changes = 0;
-        for partition in 0..NODES {
-            leader_changes += cluster.partition(BUSY_TOPIC, partition)?.leader_epoch;
-        }
+        let partitions = testkit::real::partitions_of(&cluster.metadata()?, BUSY_TOPIC);
+        let leader_changes: i32 = partitions.iter().map(|known| known.leader_epoch).sum();
         let elections = controller_epoch(cluster)? - self.controller_epoch;
         rows.push(("error responses".into(), errors.to_string()));
         rows.push(("partition leader changes".into(), leader_changes.to_string()));

@@ -6,7 +6,7 @@ mod parked;
 mod reader;
 pub mod sendfile;
 mod slices;
-mod tail;
+pub mod tail;
 pub mod throughput;
 
 use std::time::Duration;
@@ -106,7 +106,8 @@ fn measure(
         }
     }
     if options.only.contains(&Workload::Tail) {
-        column.add("produce to fetch response, p50 / p99", tail::tail(node, options)?);
+        let [p50, p99] = tail::latencies_ms(node, options.records)?;
+        column.add("produce to fetch response, p50 / p99", format!("{p50:.2} / {p99:.2} ms"));
     }
     if options.only.contains(&Workload::Parked) {
         parked::measure(node, options, column)?;

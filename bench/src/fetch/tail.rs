@@ -7,23 +7,22 @@ use anyhow::{Context, Result, bail, ensure};
 use protocol::messages::FetchRequest;
 use testkit::client::{batch_of, fetch_request};
 
-use super::Options;
 use super::reader::{Reader, framed};
 use crate::system::System;
 
-const TOPIC: &str = "tail";
+pub const TOPIC: &str = "tail";
 const VERSION: i16 = 12;
 /// Lets the consumer's next fetch arrive before the next record.
 const PAUSE: Duration = Duration::from_millis(5);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Median and 99th percentile.
-pub fn tail(node: &System, options: &Options) -> Result<String> {
-    node.create_topic(TOPIC, 1)?;
+/// The median and 99th percentile of `records` acks=all writes.
+pub fn latencies_ms(system: &System, records: usize) -> Result<[f64; 2]> {
+    let leader = system.create_topic(TOPIC, 1)?[0];
     let batch = batch_of(&[&[7; 100]])?;
     let (arrived, arrivals) = mpsc::channel();
-    let address = node.address(1);
-    let (records, least) = (options.records, batch.len());
+    let address = system.address(leader);
+    let least = batch.len();
     let consumer = std::thread::spawn(move || -> Result<()> {
         let mut reader = Reader::connect(&address)?;
         for offset in 0..records {
@@ -37,7 +36,7 @@ pub fn tail(node: &System, options: &Options) -> Result<String> {
         }
         Ok(())
     });
-    let mut producer = node.client(1)?;
+    let mut producer = system.client(leader)?;
     let mut latencies = Vec::with_capacity(records);
     for _ in 0..records {
         std::thread::sleep(PAUSE);
@@ -51,6 +50,6 @@ pub fn tail(node: &System, options: &Options) -> Result<String> {
     ended?;
     // The first tenth of the samples is warm-up.
     let mut counted = latencies.split_off(records / 10);
-    let mut at = |fraction| crate::load::quantile(&mut counted, fraction).as_secs_f64() * 1000.0;
-    Ok(format!("{:.2} / {:.2} ms", at(0.5), at(0.99)))
+    Ok([0.5, 0.99]
+        .map(|fraction| crate::load::quantile(&mut counted, fraction).as_secs_f64() * 1e3))
 }

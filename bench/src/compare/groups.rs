@@ -12,9 +12,8 @@ use protocol::messages::{
 };
 use testkit::client::Client;
 
-use super::measure::{Rows, format_latencies, memory};
+use super::lifecycle::milliseconds;
 use crate::load::quantile;
-use crate::machine;
 use crate::system::{System, retry};
 
 const GROUPS: usize = 1000;
@@ -200,8 +199,9 @@ fn on_all(
         .collect()
 }
 
-/// Forms the groups and measures their steady state.
-pub fn groups(system: &System) -> Result<Rows> {
+/// Returns the seconds until the groups are stable. Then, in their steady state: the percentage of a
+/// core, the median and p99 heartbeat latency in milliseconds, and the resident MB.
+pub fn measure(system: &mut System) -> Result<Vec<f64>> {
     system.create_topic(TOPIC, MEMBERS as i32)?;
     let mut by_node: BTreeMap<usize, Vec<Member>> = BTreeMap::new();
     for (group, node) in coordinators(system)?.into_iter().enumerate() {
@@ -228,26 +228,10 @@ pub fn groups(system: &System) -> Result<Rows> {
     let all = on_all(all, CoordinatorClient::form)?;
     let formed = started.elapsed();
 
-    let pids = system.pids()?;
-    let cpu =
-        || -> Result<Vec<Duration>> { pids.iter().map(|pid| machine::cpu_time(*pid)).collect() };
-    let before = cpu()?;
+    let before = system.cpu_time()?;
     let all = on_all(all, |coordinator| coordinator.watch(WATCHED))?;
-    let shares: Vec<String> = before
-        .iter()
-        .zip(&cpu()?)
-        .map(|(before, after)| {
-            let used = after.saturating_sub(*before).as_secs_f64();
-            format!("{:.1}", used / WATCHED.as_secs_f64() * 100.0)
-        })
-        .collect();
+    let cpu = system.cpu_time()?.saturating_sub(before).div_duration_f64(WATCHED) * 100.0;
     let mut latencies: Vec<Duration> = all.into_iter().flat_map(|one| one.latencies).collect();
-    let (p50, p99) = (quantile(&mut latencies, 0.5), quantile(&mut latencies, 0.99));
-    let what = format!("time to stabilize {GROUPS} groups of {MEMBERS} members");
-    Ok(vec![
-        (what, format!("{:.1} s", formed.as_secs_f64())),
-        ("  CPU per node for heartbeats".into(), format!("{} % of a core", shares.join(" / "))),
-        ("  heartbeat p50 / p99".into(), format_latencies(p50, p99)),
-        ("  memory per node with the groups".into(), memory(system)?),
-    ])
+    let [p50, p99] = [0.5, 0.99].map(|fraction| milliseconds(quantile(&mut latencies, fraction)));
+    Ok(vec![formed.as_secs_f64(), cpu, p50, p99, system.resident_megabytes()?])
 }

@@ -1,13 +1,13 @@
-//! Follower catch-up: one follower is paused while its leader accepts writes, and then resumed.
+//! Follower catch-up: one follower is paused while its leader accepts writes, and then resumed. It
+//! stays in the ISR, so the high watermark waits for it.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use testkit::client::Client;
 
 use super::NODES;
-use super::measure::{PRODUCE_TIMEOUT, batch, write_to_each};
+use super::requests::{batch, write, write_to_each};
 use crate::system::{System, partitions_seen_by, retry};
 
 pub const TOPIC: &str = "lagging";
@@ -16,18 +16,9 @@ pub const MEGABYTES: usize = 300;
 const RECORDS_PER_BATCH: usize = 63;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long the follower stays paused.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Outage {
-    /// Until it has left the ISR, which takes the session timeout, and the backlog is written.
-    LeavesIsr,
-    /// Only until the backlog is written. It holds back the high watermark until it has caught up.
-    Brief,
-}
-
 /// Returns the backlog in MB divided by the time from resuming the follower until it is in the ISR
 /// and the high watermark is at the end of the log.
-pub fn measure(system: &System, megabytes: usize, outage: Outage) -> Result<f64> {
+pub fn measure(system: &System, megabytes: usize) -> Result<f64> {
     let leaders = system.create_topic(TOPIC, 1)?;
     let batch = batch(RECORDS_PER_BATCH, 1024)?;
     write_to_each(system, TOPIC, &leaders, &batch)?;
@@ -41,16 +32,9 @@ pub fn measure(system: &System, megabytes: usize, outage: Outage) -> Result<f64>
 
     system.signal(follower, Signal::STOP)?;
     let mut write_backlog = || -> Result<i64> {
-        if outage == Outage::LeavesIsr {
-            retry(deadline, "the follower to leave the ISR", || {
-                expect_isr(&mut client, NODES - 1)
-            })?;
-        }
         let mut end = 0;
         for _ in 0..batches {
-            let response = client.produce(TOPIC, 0, 1, batch.clone(), PRODUCE_TIMEOUT)?;
-            ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
-            end = response.base_offset + RECORDS_PER_BATCH as i64;
+            end = write(&mut client, TOPIC, 0, 1, &batch)? + RECORDS_PER_BATCH as i64;
         }
         // The other follower finishes first.
         system.settle(Duration::from_secs(3))?;
@@ -65,13 +49,9 @@ pub fn measure(system: &System, megabytes: usize, outage: Outage) -> Result<f64>
         let (error, high_watermark) = client.list_offset(TOPIC, 0, -1)?;
         ensure!(error == 0, "error {error}");
         ensure!(high_watermark >= end, "the high watermark is {high_watermark} of {end}");
-        expect_isr(&mut client, NODES)
+        let isr = partitions_seen_by(&mut client, TOPIC)?.pop().context("no partition")?.isr_nodes;
+        ensure!(isr.len() == NODES, "the ISR is {isr:?}");
+        Ok(())
     })?;
     Ok((batches * batch.len()) as f64 / 1e6 / resumed.elapsed().as_secs_f64())
-}
-
-fn expect_isr(client: &mut Client, size: usize) -> Result<()> {
-    let partition = partitions_seen_by(client, TOPIC)?.pop().context("no partition")?;
-    ensure!(partition.isr_nodes.len() == size, "the ISR is {:?}", partition.isr_nodes);
-    Ok(())
 }
