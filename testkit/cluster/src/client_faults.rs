@@ -88,22 +88,7 @@ impl Faults {
 impl Cluster {
     /// Injects a fault into matching client requests and returns its id. When this returns, every
     /// running broker applies it, and so will any broker that starts later.
-    ///
-    /// ```no_run
-    /// use testkit_cluster::Cluster;
-    /// use testkit_model::ClientFault;
-    ///
-    /// let cluster = Cluster::builder().with_faults(true).start()?;
-    /// let id = cluster.inject_client_fault(&ClientFault::disconnect().api("Metadata").count(1))?;
-    /// assert!(cluster.client(1)?.metadata().is_err());
-    /// assert_eq!(cluster.client_fault(id).map(|fault| fault.hits), Some(1));
-    /// # anyhow::Ok(())
-    /// ```
-    ///
-    /// # Errors
-    /// The fault is invalid, its `node` is not a broker's id, there are too many faults, or the
-    /// cluster was built without [`crate::ClusterBuilder::with_faults`].
-    pub fn inject_client_fault(&self, fault: &ClientFault) -> Result<u64> {
+    pub(crate) fn add_client_fault(&self, fault: &ClientFault) -> Result<u64> {
         let (faults, agents) = (self.faults()?, self.supervisor.agents()?);
         let brokers: Vec<NodeId> = self.plan.brokers().map(|node| node.id).collect();
         let metadata = || newest_metadata(agents, &brokers);
@@ -119,6 +104,18 @@ impl Cluster {
     }
 
     /// The client fault with this id, and its hit count.
+    ///
+    /// ```no_run
+    /// use testkit_cluster::Cluster;
+    /// use testkit_model::{Action, ClientFault};
+    ///
+    /// let mut cluster = Cluster::builder().with_faults(true).start()?;
+    /// let fault = ClientFault::disconnect().api("Metadata").count(1);
+    /// let id = cluster.perform(&Action::ClientFault(fault))?.fault_ids[0];
+    /// assert!(cluster.client(1)?.metadata().is_err());
+    /// assert_eq!(cluster.client_fault(id).map(|fault| fault.hits), Some(1));
+    /// # anyhow::Ok(())
+    /// ```
     pub fn client_fault(&self, id: u64) -> Option<ActiveClientFault> {
         self.faults().ok()?.client.table.get(id)
     }
@@ -126,23 +123,6 @@ impl Cluster {
     /// The client faults, oldest first.
     pub fn client_faults(&self) -> Vec<ActiveClientFault> {
         self.faults().map(|faults| faults.client.table.list()).unwrap_or_default()
-    }
-
-    /// Removes a client fault and frees the requests that it holds. Returns `None` if no client
-    /// fault has this id.
-    ///
-    /// # Errors
-    /// A running node does not confirm the removal.
-    pub fn remove_client_fault(&self, id: u64) -> Result<Option<ActiveClientFault>> {
-        self.faults().map_or(Ok(None), |faults| faults.client.remove(id))
-    }
-
-    /// Removes all client faults and returns their number.
-    ///
-    /// # Errors
-    /// See [`Cluster::remove_client_fault`].
-    pub fn clear_client_faults(&self) -> Result<usize> {
-        self.faults().map_or(Ok(0), |faults| faults.client.clear())
     }
 }
 

@@ -1,20 +1,16 @@
-//! A running cluster: its addresses, node lifecycle and fault injection. Replica inspection is in
-//! `topics.rs`, and polling in `waits.rs`.
+//! A running cluster: its nodes and their addresses. Actions are in `driver.rs`, waits in
+//! `waits.rs` and snapshots in `observe`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use protocol::messages::MetadataResponse;
 use testkit_client::Client;
 
+use crate::observe::first_metadata;
 use crate::plan::{NodeLayout, Plan};
-use crate::remote::RemoteServer;
-use crate::{
-    ClusterBuilder, FaultId, FaultKind, Faults, LinkFilter, Mesh, Message, NetworkNamespaces,
-    NodeState, Plane, Supervisor,
-};
+use crate::{ClusterBuilder, FaultId, Faults, Mesh, NetworkNamespaces, NodeState, Supervisor};
 
 /// A `node.id`. Brokers are numbered from 1.
 pub type NodeId = i32;
@@ -22,8 +18,6 @@ pub type NodeId = i32;
 /// A running cluster. Dropping it kills its nodes and removes its temporary directory.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Set if the nodes run on other hosts. The supervisor then starts none.
-    pub(crate) remote: Option<RemoteServer>,
     pub(crate) supervisor: Supervisor,
     pub(crate) mesh: Option<Mesh>,
     pub(crate) engine: testkit_model::Engine,
@@ -71,13 +65,6 @@ impl Cluster {
         self.plan.node(node).unwrap_or_else(|| panic!("no node {node} in this cluster"))
     }
 
-    /// The running brokers, including frozen ones.
-    pub(crate) fn running_brokers(&self) -> Vec<NodeId> {
-        let mut nodes = self.supervisor.running();
-        nodes.retain(|node| self.layout(*node).is_broker);
-        nodes
-    }
-
     /// The client addresses of the brokers that are running and not frozen.
     pub(crate) fn responsive_brokers(&self) -> BTreeMap<NodeId, String> {
         let mut addresses = BTreeMap::new();
@@ -87,48 +74,14 @@ impl Cluster {
         addresses
     }
 
-    /// Whether the cluster supports network partitions.
-    pub fn can_cut(&self) -> bool {
-        self.plan.namespaces.is_some() || self.mesh.is_some()
-    }
-
-    /// Partitions two nodes from each other on one plane, until [`Cluster::heal`].
-    ///
-    /// # Errors
-    /// The cluster has neither a fault proxy nor network namespaces.
-    pub fn cut(&mut self, one: NodeId, other: NodeId, plane: Plane) -> Result<()> {
-        if self.mesh.is_some() {
-            return self.faults()?.cut_both_ways(one, other, Some(plane)).map(|_| ());
-        }
-        let endpoint = |node| match plane {
-            Plane::Data => (node, self.port(node)),
-            Plane::Control => (node, self.controller_port(node)),
-        };
-        let (one, other) = (endpoint(one), endpoint(other));
-        let namespaces = self
-            .plan
-            .namespaces
-            .as_mut()
-            .context("network partitions require `with_faults(true)`")?;
-        namespaces.cut(one, other)
-    }
-
-    /// Removes all network and client faults, and delivers held messages.
-    ///
-    /// # Errors
-    /// A namespace routing rule cannot be removed.
-    pub fn heal(&mut self) -> Result<()> {
-        self.remove_all_faults().map(drop)
-    }
-
-    /// Like [`Cluster::heal`], and returns the number of proxy and client faults that it removed.
+    /// Removes all network and client faults, and returns the number of those that had an id.
     pub(crate) fn remove_all_faults(&mut self) -> Result<usize> {
         let removed = self.mesh.as_ref().map_or(Ok(0), |mesh| mesh.faults().remove_all())?;
         self.plan.namespaces.as_mut().map_or(Ok(()), NetworkNamespaces::heal)?;
         Ok(removed)
     }
 
-    /// The handle for injecting network faults.
+    /// The active network faults, and the connections that pass the fault proxy.
     ///
     /// # Errors
     /// The cluster was built without [`ClusterBuilder::with_faults`].
@@ -137,115 +90,13 @@ impl Cluster {
         mesh.map(Mesh::faults).context("this cluster was built without `with_faults(true)`")
     }
 
-    /// Blocks traffic in one direction, on both planes.
-    ///
-    /// # Errors
-    /// See [`Cluster::faults`].
-    pub fn cut_one_way(&self, from: NodeId, to: NodeId) -> Result<FaultId> {
-        self.faults()?.add(LinkFilter::between(from, to), FaultKind::Cut)
-    }
-
-    /// Adds latency from one node to another, with an optional bandwidth limit per connection.
-    ///
-    /// # Errors
-    /// See [`Faults::add`].
-    pub fn slow(
-        &self,
-        from: NodeId,
-        to: NodeId,
-        latency: Duration,
-        bytes_per_second: Option<u64>,
-    ) -> Result<FaultId> {
-        self.faults()?
-            .add(LinkFilter::between(from, to), FaultKind::Slow { latency, bytes_per_second })
-    }
-
-    /// Holds matching messages until [`Cluster::release`], [`Cluster::discard`] or
-    /// [`Cluster::heal`].
-    ///
-    /// # Errors
-    /// See [`Faults::add`].
-    pub fn hold(&self, message: Message, filter: LinkFilter) -> Result<FaultId> {
-        self.faults()?.add(filter, FaultKind::Hold(message))
-    }
-
-    /// Drops matching messages until the fault is removed.
-    ///
-    /// # Errors
-    /// See [`Faults::add`].
-    pub fn drop_messages(&self, message: Message, filter: LinkFilter) -> Result<FaultId> {
-        self.faults()?.add(filter, FaultKind::Drop(message))
-    }
-
-    /// The number of messages that a fault currently holds.
-    ///
-    /// # Errors
-    /// The fault is not active.
-    pub fn held(&self, fault: FaultId) -> Result<u64> {
-        Ok(self
-            .faults()?
-            .get(fault)
-            .with_context(|| format!("no active fault has id {fault}"))?
-            .held)
-    }
-
-    /// Removes a fault and delivers its held messages in order.
-    ///
-    /// # Errors
-    /// The fault is not active.
-    pub fn release(&self, fault: FaultId) -> Result<()> {
-        self.remove_fault(fault, false)
-    }
-
-    /// Removes a fault and discards its held messages.
-    ///
-    /// # Errors
-    /// The fault is not active.
-    pub fn discard(&self, fault: FaultId) -> Result<()> {
-        self.remove_fault(fault, true)
-    }
-
     pub(crate) fn remove_fault(&self, fault: FaultId, discard: bool) -> Result<()> {
         let removed = self.faults()?.remove_any(fault, discard)?;
         removed.map(drop).with_context(|| format!("no active fault has id {fault}"))
     }
 
-    /// Fails the log directory at index `dir` of `log.dirs`; see [`Supervisor::fail_disk`].
-    ///
-    /// # Errors
-    /// The directory does not exist or has already failed.
-    pub fn fail_disk(&mut self, node: NodeId, dir: usize) -> Result<()> {
-        let dir = self.log_dir(node, dir)?;
-        self.supervisor.fail_disk(node, &dir)
-    }
-
     pub(crate) fn log_dir(&self, node: NodeId, index: usize) -> Result<PathBuf> {
-        let dirs = self.supervisor.log_dirs(node)?;
-        dirs.get(index).cloned().with_context(|| {
-            format!(
-                "index {index} is out of range: the log directories of node {node} are {dirs:?}"
-            )
-        })
-    }
-
-    /// Repairs a node's failed, slow or full disk. The node uses offline log directories again after
-    /// its next start.
-    ///
-    /// # Errors
-    /// A directory cannot be moved back.
-    pub fn repair_disk(&mut self, node: NodeId) -> Result<()> {
-        self.supervisor.repair_disk(node).map(|_| ())
-    }
-
-    /// The index in `log.dirs` of the directory that contains a replica.
-    ///
-    /// # Errors
-    /// The node has no such replica.
-    pub fn log_dir_of(&self, node: NodeId, topic: &str, partition: i32) -> Result<usize> {
-        let dirs = self.supervisor.log_dirs(node)?;
-        let name = format!("{topic}-{partition}");
-        let found = dirs.iter().position(|dir| Supervisor::files_of(dir).join(&name).is_dir());
-        found.with_context(|| format!("node {node} has no log of {name}"))
+        self.supervisor.log_dir(node, index)
     }
 
     /// The value for a client's `bootstrap.servers`.
@@ -272,60 +123,12 @@ impl Cluster {
 
     /// The node's lifecycle state.
     pub fn state(&self, node: NodeId) -> NodeState {
-        match &self.remote {
-            Some(remote) => remote.nodes.state(node),
-            None => self.supervisor.state(node),
-        }
-    }
-
-    /// Starts a node without waiting for it to become ready.
-    ///
-    /// # Errors
-    /// The node is already running or cannot be started.
-    pub fn start(&mut self, node: NodeId) -> Result<()> {
-        self.supervisor.start(node)
-    }
-
-    /// Crashes a node.
-    ///
-    /// # Errors
-    /// The node is not running.
-    pub fn kill(&mut self, node: NodeId) -> Result<()> {
-        self.supervisor.kill(node)
-    }
-
-    /// Performs a controlled shutdown, which moves leadership off the node first.
-    ///
-    /// # Errors
-    /// The node is not running or does not stop cleanly.
-    pub fn stop(&mut self, node: NodeId) -> Result<()> {
-        self.supervisor.stop(node, self.plan.spec.timeout)
-    }
-
-    /// Suspends a node. Its sockets stay open but it does not respond.
-    ///
-    /// # Errors
-    /// The node is not running.
-    pub fn freeze(&mut self, node: NodeId) -> Result<()> {
-        self.supervisor.freeze(node)
-    }
-
-    /// Resumes a frozen node.
-    ///
-    /// # Errors
-    /// The node is not frozen.
-    pub fn thaw(&mut self, node: NodeId) -> Result<()> {
-        self.supervisor.thaw(node)
+        self.supervisor.state(node)
     }
 
     /// Connects a test client to a broker.
     pub fn client(&self, node: NodeId) -> Result<Client> {
         Client::connect(&self.address(node), self.plan.spec.timeout)
-    }
-
-    /// Connects a client that client faults do not affect.
-    pub(crate) fn internal_client(&self, node: NodeId) -> Result<Client> {
-        self.client(node).map(Client::internal)
     }
 
     /// The node's client address, as `host:port`.
@@ -335,13 +138,6 @@ impl Cluster {
 
     /// Fetches metadata from the first broker that responds.
     pub fn metadata(&self) -> Result<MetadataResponse> {
-        let mut last = None;
-        for node in self.responsive_brokers().into_keys() {
-            match self.internal_client(node).and_then(|mut client| client.metadata()) {
-                Ok(metadata) => return Ok(metadata),
-                Err(error) => last = Some(error),
-            }
-        }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no broker is running")))
+        first_metadata(&self.responsive_brokers(), self.plan.spec.timeout)
     }
 }

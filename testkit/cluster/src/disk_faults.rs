@@ -1,5 +1,5 @@
-//! Power loss, and wiped, slow and full disks, on real nodes. [`storage::faults`] has the
-//! mechanism.
+//! Power loss, and failed, wiped, slow and full disks, on real nodes. [`storage::faults`] has the
+//! mechanism of those that act on single operations.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,10 @@ use storage::faults::FaultDir;
 use storage::{RealDisk, checkpoint};
 use testkit_model::snapshot::Node;
 
-use crate::{Cluster, MAX_LATENCY, NodeId, NodeSpec, Supervisor};
+use crate::{MAX_LATENCY, NodeId, NodeSpec, Supervisor};
+
+/// Extension of a log directory during an injected failure. It persists in data directories.
+const FAILED_DIR_EXTENSION: &str = "taken-away";
 
 impl NodeSpec {
     /// Enables disk faults. Those of an earlier run end, and existing files count as synced.
@@ -67,77 +70,104 @@ impl Supervisor {
         let is_full = self.spec(node)?.fault_dir().map_or(Ok(false), |dir| dir.is_full())?;
         Ok(is_full || self.log_dirs(node)?.iter().any(|dir| Self::is_disk_failed(dir)))
     }
-}
 
-impl Cluster {
-    /// Cuts a node's power: crashes it, unless it is already down, and reverts each of its files to
-    /// the contents at its last sync. The node stays down until [`Cluster::start`].
+    /// Fails a log directory by renaming it and putting a regular file at its path.
     ///
-    /// ```no_run
-    /// let builder = testkit_cluster::Cluster::builder().in_one_process().with_faults(true);
-    /// let mut cluster = builder.start()?;
-    /// cluster.power_loss(1)?;
-    /// cluster.start(1)?;
-    /// # anyhow::Ok(())
-    /// ```
+    /// As with an unmounted volume, open files keep working but nothing can be opened, created or
+    /// renamed. A running node notices at its next checkpoint or segment roll.
     ///
     /// # Errors
-    /// The node does not exist, or the cluster was built without `with_faults(true)`.
-    pub fn power_loss(&mut self, node: NodeId) -> Result<()> {
-        let faults = self.supervisor.fault_dir(node)?;
-        let dirs = self.supervisor.spec(node)?.data_dirs()?;
-        self.supervisor.kill_if_running(node)?;
-        let dirs: Vec<PathBuf> = dirs.iter().map(|dir| Supervisor::files_of(dir)).collect();
+    /// The directory does not belong to the node or has already failed.
+    pub fn fail_disk(&mut self, node: NodeId, dir: &Path) -> Result<()> {
+        let dirs = self.log_dirs(node)?;
+        ensure!(
+            dirs.iter().any(|candidate| candidate == dir),
+            "{} is not a log directory of node {node}; expected one of {dirs:?}",
+            dir.display()
+        );
+        ensure!(dir.is_dir(), "{} has already failed", dir.display());
+        fs::rename(dir, failed_path(dir))?;
+        fs::write(dir, "placeholder for a log directory with an injected failure\n")?;
+        Ok(())
+    }
+
+    /// Ends a node's disk faults, and returns their number: one for each failed log directory, a slow
+    /// disk and a full disk. The node uses offline directories again after its next start.
+    ///
+    /// # Errors
+    /// A directory cannot be moved back.
+    pub fn repair_disk(&mut self, node: NodeId) -> Result<usize> {
+        let mut repaired = self.end_io_faults(node)?;
+        for dir in self.log_dirs(node)? {
+            if Self::is_disk_failed(&dir) {
+                if dir.is_file() {
+                    fs::remove_file(&dir)?;
+                }
+                fs::rename(failed_path(&dir), &dir)?;
+                repaired += 1;
+            }
+        }
+        Ok(repaired)
+    }
+
+    /// Whether a log directory has a failure injected by [`Supervisor::fail_disk`].
+    pub fn is_disk_failed(dir: &Path) -> bool {
+        failed_path(dir).is_dir()
+    }
+
+    /// The current location of a log directory's files, which differs during an injected failure.
+    pub fn files_of(dir: &Path) -> PathBuf {
+        if Self::is_disk_failed(dir) { failed_path(dir) } else { dir.to_path_buf() }
+    }
+
+    /// Cuts a node's power: crashes it, unless it is already down, and reverts each of its files to
+    /// the contents at its last sync.
+    pub(crate) fn power_loss(&mut self, node: NodeId) -> Result<()> {
+        let faults = self.fault_dir(node)?;
+        let dirs = self.spec(node)?.data_dirs()?;
+        self.kill_if_running(node)?;
+        let dirs: Vec<PathBuf> = dirs.iter().map(|dir| Self::files_of(dir)).collect();
         let discarded = faults.discard_unsynced(&dirs);
         discarded.with_context(|| format!("cannot discard the unsynced writes of node {node}"))
     }
 
     /// Replaces a node's disk with an empty, healthy one: crashes the node, unless it is already
-    /// down, ends its disk faults, and deletes its logs and its metadata log. The node stays down
-    /// until [`Cluster::start`].
-    ///
-    /// # Errors
-    /// The node does not exist, or is configured with a directory that holds someone else's files.
-    /// Nothing is changed in that case.
-    pub fn wipe(&mut self, node: NodeId) -> Result<()> {
-        let spec = self.supervisor.spec(node)?;
+    /// down, ends its disk faults, and deletes its logs and its metadata log. Changes nothing if
+    /// the node is configured with a directory that holds someone else's files.
+    pub(crate) fn wipe(&mut self, node: NodeId) -> Result<()> {
+        let spec = self.spec(node)?;
         let (dirs, faults) = (spec.data_dirs()?, spec.fault_dir());
         for dir in &dirs {
-            check_owner(&Supervisor::files_of(dir), node, &spec.folder)?;
+            check_owner(&Self::files_of(dir), node, &spec.folder)?;
         }
-        self.supervisor.kill_if_running(node)?;
-        self.supervisor.repair_disk(node)?;
+        self.kill_if_running(node)?;
+        self.repair_disk(node)?;
         for dir in &dirs {
             delete_contents(dir).with_context(|| format!("cannot wipe {}", dir.display()))?;
         }
         Ok(faults.map_or(Ok(()), |faults| faults.mark_all_synced())?)
     }
 
-    /// Delays each of a node's syncs by `latency`, across restarts, until [`Cluster::repair_disk`].
-    /// Reads and unsynced writes use the page cache and are not delayed.
-    ///
-    /// # Errors
-    /// The node does not exist, `latency` exceeds [`MAX_LATENCY`], or the cluster was built without
-    /// `with_faults(true)`.
-    pub fn slow_disk(&mut self, node: NodeId, latency: Duration) -> Result<()> {
+    /// Delays each of a node's syncs by `latency`, across restarts. Reads and unsynced writes use
+    /// the page cache and are not delayed.
+    pub(crate) fn slow_disk(&mut self, node: NodeId, latency: Duration) -> Result<()> {
         ensure!(
             latency <= MAX_LATENCY,
             "a disk latency of {latency:?} is too long; use at most {MAX_LATENCY:?}"
         );
-        self.supervisor.fault_dir(node)?.set_sync_latency(latency)?;
-        self.supervisor.slow_disks.insert(node, latency);
+        self.fault_dir(node)?.set_sync_latency(latency)?;
+        self.slow_disks.insert(node, latency);
         Ok(())
     }
 
-    /// Makes every write that grows one of a node's files fail with ENOSPC, across restarts, until
-    /// [`Cluster::repair_disk`]. As in Kafka, such a write takes its log directory offline, and the
-    /// node exits when it has none left or cannot write its metadata log.
-    ///
-    /// # Errors
-    /// The node does not exist, or the cluster was built without `with_faults(true)`.
-    pub fn full_disk(&mut self, node: NodeId) -> Result<()> {
-        Ok(self.supervisor.fault_dir(node)?.set_full(true)?)
+    /// Makes every write that grows one of a node's files fail with ENOSPC, across restarts.
+    pub(crate) fn full_disk(&mut self, node: NodeId) -> Result<()> {
+        Ok(self.fault_dir(node)?.set_full(true)?)
     }
+}
+
+fn failed_path(dir: &Path) -> PathBuf {
+    dir.with_extension(FAILED_DIR_EXTENSION)
 }
 
 /// The entries of `dir`, except the one that belongs to a mounted file system.

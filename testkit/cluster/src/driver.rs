@@ -1,14 +1,14 @@
 //! Performs the model's actions on a real Highwater or Apache Kafka cluster.
 
+use std::borrow::Borrow;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use parking_lot::Mutex;
 use protocol::{ApiKey, ResponseBody};
 use storage::{DynDisk, RealDisk};
 use testkit_client::Client;
-use testkit_model::action::Plane as ModelPlane;
 use testkit_model::driver::{
     LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
 };
@@ -16,18 +16,13 @@ use testkit_model::{
     Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, Outcome, Snapshot,
 };
 
-use crate::plan::FIRST_CONTROLLER_ID;
-use crate::remote::{self, RemoteNodes};
 use crate::{
-    Cluster, FaultId, FaultKind, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Plane,
-    RealCluster, RunMode, Supervisor,
+    Cluster, FaultId, FaultKind, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Supervisor,
 };
 
 /// A sleep checks this often whether the cluster is shutting down.
 const SLEEP_SLICE: Duration = Duration::from_millis(50);
 const CONNECT_BACKOFF: Duration = Duration::from_millis(10);
-/// JVMs start slowly on a busy machine.
-const KAFKA_TIMEOUT: Duration = Duration::from_secs(120);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
@@ -37,22 +32,21 @@ impl Cluster {
     ///
     /// ```
     /// use testkit_cluster::Cluster;
-    /// use testkit_model::action::CreateTopic;
     /// use testkit_model::{Action, Condition, Preset, Target};
     ///
     /// let builder = Cluster::builder().in_one_process().preset(Preset::Fast);
     /// let mut cluster = builder.with_faults(true).start()?;
-    /// cluster.perform(&CreateTopic::new("orders").replicas(&[&[1, 2, 3]]).into())?;
+    /// cluster.perform(&Action::create_topic("orders", &[&[1, 2, 3]], &[]))?;
     /// cluster.perform(&Action::produce("orders", &["a"]))?;
     /// cluster.perform(&Action::isolate(Target::leader("orders", 0)))?;
-    /// cluster.perform(&Action::Wait(Condition::on("orders", 0).not_leader(1).values(&["a"])))?;
+    /// cluster.wait(Condition::on("orders", 0).not_leader(1).values(&["a"]))?;
     /// # anyhow::Ok(())
     /// ```
     ///
     /// # Errors
     /// See [`ErrorKind`].
     pub fn perform(&mut self, action: &Action) -> Result<Outcome, Error> {
-        self.engine.clone().perform(&mut ClusterDriver::exclusive(self), action)
+        self.engine.clone().perform(&mut ClusterDriver::from(self), action)
     }
 
     /// The engine that [`Cluster::perform`] uses.
@@ -61,29 +55,53 @@ impl Cluster {
     }
 }
 
+impl KafkaCluster {
+    /// Performs an action. Of the faults, Apache Kafka supports only those on processes.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub fn perform(&mut self, action: &Action) -> Result<Outcome, Error> {
+        self.engine.perform(&mut KafkaDriver(&*self), action)
+    }
+}
+
+#[derive(Debug)]
 enum Access<'a> {
+    Owned(Box<Cluster>),
     Exclusive(&'a mut Cluster),
     /// The lock is held for one primitive at a time, and never while waiting for a node.
     Shared(&'a Mutex<Cluster>),
 }
 
-/// The primitives of a Highwater cluster.
-pub(crate) struct ClusterDriver<'a> {
+/// The primitives of a Highwater cluster, which it owns or borrows.
+#[derive(Debug)]
+pub struct ClusterDriver<'a> {
     access: Access<'a>,
     timeout: Duration,
     /// The time that a node gets to shut down cleanly.
     stop_timeout: Duration,
+    fails_on_exit: bool,
+}
+
+impl From<Cluster> for ClusterDriver<'static> {
+    fn from(cluster: Cluster) -> Self {
+        Self::new(cluster.plan.spec.timeout, Access::Owned(Box::new(cluster)))
+    }
+}
+
+impl<'a> From<&'a mut Cluster> for ClusterDriver<'a> {
+    fn from(cluster: &'a mut Cluster) -> Self {
+        Self::new(cluster.plan.spec.timeout, Access::Exclusive(cluster))
+    }
 }
 
 impl<'a> ClusterDriver<'a> {
-    pub(crate) fn exclusive(cluster: &'a mut Cluster) -> Self {
-        let timeout = cluster.plan.spec.timeout;
-        Self { access: Access::Exclusive(cluster), timeout, stop_timeout: timeout }
+    fn new(timeout: Duration, access: Access<'a>) -> Self {
+        Self { access, timeout, stop_timeout: timeout, fails_on_exit: false }
     }
 
     pub(crate) fn shared(cluster: &'a Mutex<Cluster>) -> Self {
-        let timeout = cluster.lock().plan.spec.timeout;
-        Self { access: Access::Shared(cluster), timeout, stop_timeout: timeout }
+        Self::new(cluster.lock().plan.spec.timeout, Access::Shared(cluster))
     }
 
     /// Replaces the cluster's timeout for stopping a node.
@@ -91,8 +109,15 @@ impl<'a> ClusterDriver<'a> {
         Self { stop_timeout, ..self }
     }
 
-    fn with<T>(&mut self, call: impl FnOnce(&mut Cluster) -> T) -> T {
+    /// Makes a wait fail as soon as a node exits that no injected fault explains.
+    pub(crate) fn failing_on_exit(self) -> Self {
+        Self { fails_on_exit: true, ..self }
+    }
+
+    /// Calls `call` with the cluster.
+    pub fn with<T>(&mut self, call: impl FnOnce(&mut Cluster) -> T) -> T {
         match &mut self.access {
+            Access::Owned(cluster) => call(cluster),
             Access::Exclusive(cluster) => call(cluster),
             Access::Shared(cluster) => call(&mut cluster.lock()),
         }
@@ -100,14 +125,10 @@ impl<'a> ClusterDriver<'a> {
 
     /// Notices nodes that have exited. The owner of a shared cluster does that, and reports them.
     fn refresh(&mut self) -> Result<()> {
-        if let Access::Exclusive(cluster) = &mut self.access {
-            cluster.supervisor.reap_exited()?;
+        if !matches!(self.access, Access::Shared(_)) {
+            self.with(|cluster| cluster.supervisor.reap_exited())?;
         }
         self.with(|cluster| check_open(cluster))
-    }
-
-    fn remote(&mut self) -> Option<RemoteNodes> {
-        self.with(|cluster| cluster.remote.as_ref().map(|server| server.nodes.clone()))
     }
 
     fn faults(&mut self) -> Result<Faults> {
@@ -145,7 +166,7 @@ fn check_operation(cluster: &Cluster, node: NodeId, operation: NodeOperation) ->
     let has_failed = |dir: &std::path::PathBuf| Supervisor::is_disk_failed(dir);
     match operation {
         PowerLoss | SlowDisk(_) | FullDisk => require_faults(cluster),
-        Kill | Freeze | Wipe if cluster.plan.spec.mode == RunMode::SharedRuntime => {
+        Kill | Freeze | Wipe if cluster.supervisor.shares_runtime() => {
             let message = format!("node {node} shares its runtime; use another RunMode");
             Err(rejected(ErrorKind::Unsupported, message))
         }
@@ -170,7 +191,7 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn check(&mut self, action: &Action) -> Result<(), Error> {
-        self.remote().map_or(Ok(()), |_| remote::check_supported(action))
+        self.with(|cluster| cluster.supervisor.check_supported(action))
     }
 
     fn now(&self) -> Duration {
@@ -190,6 +211,9 @@ impl Driver for ClusterDriver<'_> {
         while let Some(left) = end.checked_duration_since(Instant::now()) {
             std::thread::sleep(left.min(SLEEP_SLICE));
             self.refresh()?;
+            if self.fails_on_exit {
+                self.with(|cluster| cluster.supervisor.report_exits())?;
+            }
         }
         Ok(())
     }
@@ -226,38 +250,21 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
-        let dirs = self.with(|cluster| cluster.supervisor.log_dirs(node))?;
-        if self.remote().is_some() {
-            remote::check_mounted(node, &dirs)?;
-        }
-        let log_dirs = dirs.iter().map(|dir| Supervisor::files_of(dir)).collect();
+        let log_dirs = self.with(|cluster| cluster.supervisor.files(node))?;
         Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs })
     }
 
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
-        if let Some(remote) = self.remote() {
-            self.refresh()?;
-            return remote.operate(node, operation);
-        }
-        let stopping = self.with(|cluster| {
+        let complete = self.with(|cluster| {
             check_operation(cluster, node, operation)?;
-            match operation {
-                NodeOperation::Stop => return cluster.supervisor.begin_stop(node).map(Some),
-                NodeOperation::Kill => cluster.kill(node)?,
-                NodeOperation::Start => cluster.start(node)?,
-                NodeOperation::Freeze => cluster.freeze(node)?,
-                NodeOperation::Thaw => cluster.thaw(node)?,
-                NodeOperation::PowerLoss => cluster.power_loss(node)?,
-                NodeOperation::Wipe => cluster.wipe(node)?,
-                NodeOperation::FailDisk(index) => cluster.fail_disk(node, index)?,
-                NodeOperation::SlowDisk(latency) => cluster.slow_disk(node, latency)?,
-                NodeOperation::FullDisk => cluster.full_disk(node)?,
-                NodeOperation::RepairDisk => cluster.repair_disk(node)?,
-            }
-            Ok(None)
+            cluster.supervisor.begin(node, operation)
         })?;
-        let stopped = stopping.map_or(Ok(()), |stopping| stopping.finish(self.stop_timeout));
-        stopped.with_context(|| format!("cannot stop node {node}"))
+        match complete(self.stop_timeout) {
+            Err(error) if operation == NodeOperation::Stop && !error.is::<Error>() => {
+                Err(error.context(format!("cannot stop node {node}")))
+            }
+            result => result,
+        }
     }
 
     fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
@@ -269,14 +276,12 @@ impl Driver for ClusterDriver<'_> {
             LinkEffect::Hold(message) => FaultKind::Hold(message.into()),
             LinkEffect::Drop(message) => FaultKind::Drop(message.into()),
         };
-        let plane = fault.plane.map(Plane::from);
-        Ok(self.faults()?.add(LinkFilter { from: fault.from, to: fault.to, plane }, kind)?.0)
+        let LinkFault { from, to, plane, .. } = fault;
+        Ok(self.faults()?.add(LinkFilter { from, to, plane }, kind)?.0)
     }
 
     fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {
-        self.with(|cluster| {
-            require_faults(cluster).and_then(|()| cluster.inject_client_fault(fault))
-        })
+        self.with(|cluster| require_faults(cluster).and_then(|()| cluster.add_client_fault(fault)))
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
@@ -293,20 +298,16 @@ impl Driver for ClusterDriver<'_> {
     }
 }
 
-impl From<ModelPlane> for Plane {
-    fn from(plane: ModelPlane) -> Self {
-        if plane == ModelPlane::Data { Plane::Data } else { Plane::Control }
-    }
-}
+/// The primitives of a [`KafkaCluster`], which it owns or borrows: process control and the Kafka
+/// protocol.
+#[derive(Debug)]
+pub struct KafkaDriver<C>(pub C);
 
-/// The primitives of Apache Kafka: process control and the Kafka protocol.
-pub(crate) struct KafkaDriver<'a>(pub(crate) &'a mut KafkaCluster);
-
-fn unsupported_on_kafka<T>() -> Result<T> {
+pub(crate) fn unsupported_on_kafka<T>() -> Result<T> {
     Err(rejected(ErrorKind::Unsupported, "the kafka backend does not support this fault"))
 }
 
-impl Driver for KafkaDriver<'_> {
+impl<C: Borrow<KafkaCluster>> Driver for KafkaDriver<C> {
     fn kind(&self) -> BackendKind {
         BackendKind::Kafka
     }
@@ -320,7 +321,7 @@ impl Driver for KafkaDriver<'_> {
     }
 
     fn timeout(&self) -> Duration {
-        KAFKA_TIMEOUT
+        KafkaCluster::TIMEOUT
     }
 
     fn sleep(&mut self, duration: Duration) -> Result<()> {
@@ -329,27 +330,16 @@ impl Driver for KafkaDriver<'_> {
     }
 
     fn processes(&mut self) -> Vec<Process> {
-        let ids = self.0.nodes();
-        let is_combined = ids.iter().all(|id| *id < FIRST_CONTROLLER_ID);
-        let processes = ids.into_iter().map(|id| {
-            let broker = id < FIRST_CONTROLLER_ID;
-            Process {
-                id,
-                state: self.0.state(id).into(),
-                broker,
-                controller: is_combined || !broker,
-            }
-        });
-        processes.collect()
+        self.0.borrow().processes()
     }
 
     fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
-        Ok(self.0.snapshot(internal))
+        Ok(self.0.borrow().snapshot(internal))
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
-        let is_running = self.0.state(request.node) == NodeState::Runs;
-        send(&self.0.address(request.node), request, &mut || is_running)
+        let is_running = self.0.borrow().state(request.node) == NodeState::Runs;
+        send(&self.0.borrow().address(request.node), request, &mut || is_running)
     }
 
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
@@ -357,18 +347,14 @@ impl Driver for KafkaDriver<'_> {
     }
 
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
-        Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs: vec![self.0.log_dir(node)] })
+        Ok(NodeFiles {
+            disk: DynDisk::new(RealDisk),
+            log_dirs: vec![self.0.borrow().log_dir(node)],
+        })
     }
 
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
-        match operation {
-            NodeOperation::Kill => self.0.kill(node),
-            NodeOperation::Stop => self.0.stop(node),
-            NodeOperation::Start => self.0.start(node),
-            NodeOperation::Freeze => self.0.freeze(node),
-            NodeOperation::Thaw => self.0.thaw(node),
-            _ => unsupported_on_kafka(),
-        }
+        self.0.borrow().operate(node, operation)
     }
 
     fn add_link_fault(&mut self, _fault: LinkFault) -> Result<u64> {

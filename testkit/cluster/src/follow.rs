@@ -8,13 +8,12 @@ use std::time::Duration;
 use anyhow::Result;
 use broker::host::agent::{PARTITION, PartitionReport, PartitionRequest, TRACE, TraceBatch};
 use parking_lot::Mutex;
-use testkit_model::action::Plane as ModelPlane;
 use testkit_model::driver::{LinkEffect, LinkFault};
-use testkit_model::{Action, Engine, Error, MessageType, Outcome, Snapshot};
+use testkit_model::{Action, Engine, Error, Outcome, Snapshot};
 
 use crate::agent::Agents;
 use crate::driver::ClusterDriver;
-use crate::{Cluster, FaultKind, Faults, Message, NodeId, Plane};
+use crate::{Cluster, FaultKind, Faults, LinkFilter, NodeId};
 
 /// Time after which a node's report is left out.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,14 +78,11 @@ impl SharedCluster {
                 FaultKind::Slow { latency, bytes_per_second } => {
                     LinkEffect::Slow { latency, bytes_per_second }
                 }
-                FaultKind::Hold(message) => LinkEffect::Hold(message_type(message)),
-                FaultKind::Drop(message) => LinkEffect::Drop(message_type(message)),
+                FaultKind::Hold(message) => LinkEffect::Hold(message.message_type()),
+                FaultKind::Drop(message) => LinkEffect::Drop(message.message_type()),
             };
-            let plane = fault.way.plane.map(|plane| match plane {
-                Plane::Data => ModelPlane::Data,
-                Plane::Control => ModelPlane::Control,
-            });
-            (fault.id.0, LinkFault { effect, from: fault.way.from, to: fault.way.to, plane })
+            let LinkFilter { from, to, plane } = fault.way;
+            (fault.id.0, LinkFault { effect, from, to, plane })
         });
         faults.collect()
     }
@@ -104,14 +100,5 @@ impl SharedCluster {
     /// See [`testkit_model::ErrorKind`].
     pub fn perform(&self, action: &Action) -> Result<Outcome, Error> {
         self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)
-    }
-}
-
-fn message_type(message: Message) -> MessageType {
-    match message {
-        Message::Request(key) => MessageType::Request(key),
-        Message::Answer(key) => MessageType::Response(key),
-        Message::MetadataStream => MessageType::MetadataStream,
-        Message::Raft => MessageType::Raft,
     }
 }

@@ -16,6 +16,7 @@ use broker::config::{BrokerConfig, merge};
 use broker::http_server::AllowedHosts;
 use parking_lot::Mutex;
 use testkit_client::Client;
+use testkit_model::driver::NodeOperation;
 
 use crate::control::{ControlServer, Site};
 use crate::follow::SharedCluster;
@@ -204,7 +205,7 @@ fn wait_until_ready(
         }
         std::thread::sleep(PROBE_INTERVAL);
     }
-    while let Some(remote) = &cluster.remote {
+    while let Some(remote) = &cluster.supervisor.remote {
         let missing = remote.nodes.locate(&mut cluster.plan.nodes);
         if missing.is_empty() {
             break;
@@ -318,17 +319,13 @@ fn is_viable(plan: &Plan, failed: &[NodeId]) -> bool {
 /// Stops all nodes and undoes injected faults, leaving the data directory ready for another run.
 fn shut_down(cluster: &mut Cluster) -> Result<()> {
     cluster.is_closing = true;
-    cluster.heal()?;
-    if let Some(remote) = &cluster.remote {
-        remote.nodes.stop_all();
-        return Ok(());
-    }
+    cluster.remove_all_faults()?;
     // Nodes on a shared runtime cannot be killed, so they get as long as flushing their logs takes.
-    let is_shared = cluster.plan.spec.mode == RunMode::SharedRuntime;
+    let is_shared = cluster.supervisor.shares_runtime();
     let stopped = cluster.supervisor.stop_all(if is_shared { Duration::MAX } else { STOP_TIMEOUT });
     if cluster.mesh.is_some() {
         for node in cluster.nodes() {
-            cluster.repair_disk(node)?;
+            cluster.supervisor.begin(node, NodeOperation::RepairDisk)?(STOP_TIMEOUT)?;
         }
     }
     stopped

@@ -1,32 +1,31 @@
 //! An Apache Kafka cluster for comparison, managed by `tools/reference-kafka/refkafka`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use parking_lot::Mutex;
 use protocol::messages::MetadataResponse;
-use protocol::messages::metadata_response::MetadataResponsePartition;
 use rustix::process::{Pid, test_kill_process};
 use tempfile::TempDir;
+use testkit_client::Client;
+use testkit_model::Engine;
+use testkit_model::driver::{NodeOperation, Process};
 
-use super::exit_guard::ExitGuard;
-use super::plan::FIRST_CONTROLLER_ID;
-use super::ports::PortLease;
-use super::topics::{create_topic_request, partitions_of, read_log_files};
-use super::view::live_nodes;
-use super::{NodeId, NodeState, RealCluster};
-use testkit_client::{Client, ReadRecord};
+use crate::driver::unsupported_on_kafka;
+use crate::exit_guard::ExitGuard;
+use crate::observe::first_metadata;
+use crate::plan::FIRST_CONTROLLER_ID;
+use crate::ports::PortLease;
+use crate::{NodeId, NodeState};
 
 /// The environment variable that overrides the script's path.
 const SCRIPT: &str = "REFKAFKA";
 /// Startup is retried, because an unrelated process may take a port while the JVM starts.
 const ATTEMPTS: usize = 3;
-/// Generous, because JVMs start slowly on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// JVM options for fast startup on few cores.
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xshare:auto -Djava.awt.headless=true";
 const HEAP: &str = "256m";
@@ -37,14 +36,17 @@ pub struct KafkaCluster {
     script: PathBuf,
     directory: TempDir,
     ports: BTreeMap<NodeId, u16>,
-    running: BTreeSet<NodeId>,
-    frozen: BTreeSet<NodeId>,
+    states: Mutex<BTreeMap<NodeId, NodeState>>,
+    pub(crate) engine: Engine,
     /// Runs `refkafka down` if this process dies, because the JVMs would outlive it.
     _guard: ExitGuard,
     _lease: PortLease,
 }
 
 impl KafkaCluster {
+    /// Generous, because JVMs start slowly on a busy machine.
+    pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
     /// Locates `refkafka`: the `REFKAFKA` environment variable, or else the source checkout.
     ///
     /// # Errors
@@ -107,20 +109,16 @@ impl KafkaCluster {
         let lease = PortLease::acquire(2 * usize::try_from(brokers + controllers)?)?;
         let first = lease.first;
         // Each node has a client port followed by a controller port.
-        let (mut ports, mut running) = (BTreeMap::new(), BTreeSet::new());
         let nodes = (1..=brokers).chain(FIRST_CONTROLLER_ID..FIRST_CONTROLLER_ID + controllers);
-        for (node, port) in nodes.zip((first..).step_by(2)) {
-            ports.insert(node, port);
-            running.insert(node);
-        }
+        let ports: BTreeMap<NodeId, u16> = nodes.zip((first..).step_by(2)).collect();
         let arguments = [script.as_os_str(), directory.path().as_os_str()];
         let guard = ExitGuard::new(r#""$1" down --dir "$2" --wipe"#, &arguments);
         let cluster = Self {
             script: script.to_owned(),
             directory,
+            states: Mutex::new(ports.keys().map(|node| (*node, NodeState::Runs)).collect()),
             ports,
-            running,
-            frozen: BTreeSet::new(),
+            engine: Engine::default(),
             _guard: guard,
             _lease: lease,
         };
@@ -149,8 +147,55 @@ impl KafkaCluster {
         Ok(())
     }
 
-    fn node_command(&self, node: NodeId, node_command: &str) -> Result<()> {
-        self.run("node", &[&node.to_string(), node_command])
+    pub(crate) fn operate(&self, node: NodeId, operation: NodeOperation) -> Result<()> {
+        let (command, state) = match operation {
+            NodeOperation::Start => ("start", NodeState::Runs),
+            NodeOperation::Kill => ("kill", NodeState::IsDown),
+            NodeOperation::Stop => ("stop", NodeState::IsDown),
+            NodeOperation::Freeze => ("pause", NodeState::IsFrozen),
+            NodeOperation::Thaw => ("resume", NodeState::Runs),
+            _ => return unsupported_on_kafka(),
+        };
+        let (is_start, is_down) = (command == "start", self.state(node) == NodeState::IsDown);
+        ensure!(is_down || !is_start, "node {node} is already running");
+        let result = self.run("node", &[&node.to_string(), command]);
+        // A node that is down stays down until it is started.
+        if state == NodeState::IsDown || result.is_ok() && is_start == is_down {
+            self.states.lock().entry(node).and_modify(|current| *current = state);
+        }
+        result
+    }
+
+    /// The ids of all nodes, running or not.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.ports.keys().copied().collect()
+    }
+
+    /// The node's lifecycle state.
+    pub fn state(&self, node: NodeId) -> NodeState {
+        self.states.lock().get(&node).copied().unwrap_or(NodeState::IsDown)
+    }
+
+    pub(crate) fn processes(&self) -> Vec<Process> {
+        let is_combined = self.ports.keys().all(|id| *id < FIRST_CONTROLLER_ID);
+        let processes = self.nodes().into_iter().map(|id| {
+            let broker = id < FIRST_CONTROLLER_ID;
+            Process { id, state: self.state(id).into(), broker, controller: is_combined || !broker }
+        });
+        processes.collect()
+    }
+
+    /// The node's client address, as `host:port`.
+    pub fn address(&self, node: NodeId) -> String {
+        format!("127.0.0.1:{}", self.ports[&node])
+    }
+
+    /// Connects a test client to a broker.
+    ///
+    /// # Errors
+    /// The connection fails.
+    pub fn client(&self, node: NodeId) -> Result<Client> {
+        Client::connect(&self.address(node), Self::TIMEOUT)
     }
 
     fn node_dir(&self, node: NodeId) -> PathBuf {
@@ -168,8 +213,13 @@ impl KafkaCluster {
 
     /// The brokers that run and are not frozen.
     pub fn responsive(&self) -> Vec<NodeId> {
-        let nodes = self.running.difference(&self.frozen).copied();
-        nodes.filter(|node| *node < FIRST_CONTROLLER_ID).collect()
+        let mut nodes = self.nodes();
+        nodes.retain(|node| *node < FIRST_CONTROLLER_ID && self.state(*node) == NodeState::Runs);
+        nodes
+    }
+
+    pub(crate) fn responsive_brokers(&self) -> BTreeMap<NodeId, String> {
+        self.responsive().into_iter().map(|node| (node, self.address(node))).collect()
     }
 
     /// Fetches metadata from the first broker that responds.
@@ -177,55 +227,12 @@ impl KafkaCluster {
     /// # Errors
     /// No broker responds.
     pub fn metadata(&self) -> Result<MetadataResponse> {
-        let mut last = None;
-        for node in self.responsive() {
-            match self.client(node).and_then(|mut client| client.metadata()) {
-                Ok(metadata) => return Ok(metadata),
-                Err(error) => last = Some(error),
-            }
-        }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no broker is running")))
+        first_metadata(&self.responsive_brokers(), Self::TIMEOUT)
     }
 
-    /// Waits until `condition` accepts the metadata of every responsive node.
-    ///
-    /// # Errors
-    /// A node exits or the wait times out.
-    pub fn wait_for_all(
-        &self,
-        what: &str,
-        condition: impl Fn(&MetadataResponse) -> std::result::Result<(), String>,
-    ) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        for node in self.responsive() {
-            loop {
-                let seen = self.client(node).and_then(|mut client| client.metadata());
-                let seen = match seen.map(|metadata| condition(&metadata)) {
-                    Ok(Ok(())) => break,
-                    Ok(Err(seen)) => seen,
-                    Err(error) => format!("{error:#}"),
-                };
-                ensure!(self.has_process(node), "node {node} exited:\n{}", self.output(node));
-                ensure!(
-                    Instant::now() < deadline,
-                    "timed out waiting for {what} on node {node}: {seen}"
-                );
-                std::thread::sleep(POLL_INTERVAL);
-            }
-        }
+    pub(crate) fn check_alive(&self, node: NodeId) -> Result<()> {
+        ensure!(self.has_process(node), "node {node} exited:\n{}", self.output(node));
         Ok(())
-    }
-
-    /// Waits until every responsive node reports exactly the responsive nodes as live.
-    ///
-    /// # Errors
-    /// A node exits or the wait times out.
-    pub fn wait_until_all_live(&self) -> Result<()> {
-        let nodes = self.responsive();
-        self.wait_for_all("all brokers to be live", |metadata| {
-            let live = live_nodes(metadata);
-            if live == nodes { Ok(()) } else { Err(format!("live brokers: {live:?}")) }
-        })
     }
 
     fn has_process(&self, node: NodeId) -> bool {
@@ -245,92 +252,5 @@ impl Drop for KafkaCluster {
     fn drop(&mut self) {
         // Fails only if nothing is running.
         let _ = self.run("down", &[]);
-    }
-}
-
-impl RealCluster for KafkaCluster {
-    fn kind(&self) -> &'static str {
-        "kafka"
-    }
-
-    fn nodes(&self) -> Vec<NodeId> {
-        self.ports.keys().copied().collect()
-    }
-
-    fn state(&self, node: NodeId) -> NodeState {
-        match self.running.contains(&node) {
-            false => NodeState::IsDown,
-            true if self.frozen.contains(&node) => NodeState::IsFrozen,
-            true => NodeState::Runs,
-        }
-    }
-
-    fn start(&mut self, node: NodeId) -> Result<()> {
-        ensure!(!self.running.contains(&node), "node {node} is already running");
-        self.node_command(node, "start")?;
-        self.running.insert(node);
-        Ok(())
-    }
-
-    fn kill(&mut self, node: NodeId) -> Result<()> {
-        self.frozen.remove(&node);
-        self.running.remove(&node);
-        self.node_command(node, "kill")
-    }
-
-    fn stop(&mut self, node: NodeId) -> Result<()> {
-        self.running.remove(&node);
-        self.node_command(node, "stop")
-    }
-
-    fn freeze(&mut self, node: NodeId) -> Result<()> {
-        self.frozen.insert(node);
-        self.node_command(node, "pause")
-    }
-
-    fn thaw(&mut self, node: NodeId) -> Result<()> {
-        self.frozen.remove(&node);
-        self.node_command(node, "resume")
-    }
-
-    fn address(&self, node: NodeId) -> String {
-        format!("127.0.0.1:{}", self.ports[&node])
-    }
-
-    fn client(&self, node: NodeId) -> Result<Client> {
-        Client::connect(&self.address(node), TIMEOUT)
-    }
-
-    fn create_topic(
-        &mut self,
-        topic: &str,
-        partitions: &[&[NodeId]],
-        configs: &[(&str, &str)],
-    ) -> Result<()> {
-        let node = *self.responsive().first().context("no broker is running")?;
-        let request = create_topic_request(topic, partitions, configs);
-        let response = self.client(node)?.call(5, request)?;
-        let result = response.topics.first().context("CreateTopics response has no topic")?;
-        let (code, message) = (result.error_code, &result.error_message);
-        ensure!(code == 0, "topic {topic}: error {code}: {message:?}");
-        self.wait_for_all("the topic", |metadata| {
-            let known = partitions_of(metadata, topic);
-            let led = known.iter().filter(|partition| partition.leader_id >= 0).count();
-            if led == partitions.len() { Ok(()) } else { Err(format!("{known:?}")) }
-        })
-    }
-
-    fn partition(&self, topic: &str, partition: i32) -> Result<MetadataResponsePartition> {
-        let known = partitions_of(&self.metadata()?, topic);
-        let found = known.into_iter().find(|candidate| candidate.partition_index == partition);
-        found.with_context(|| format!("no partition {topic}-{partition}"))
-    }
-
-    fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>> {
-        read_log_files(&self.log_dir(node).join(format!("{topic}-{partition}")))
-    }
-
-    fn driver(&mut self) -> Option<Box<dyn testkit_model::Driver + '_>> {
-        Some(Box::new(crate::driver::KafkaDriver(self)))
     }
 }

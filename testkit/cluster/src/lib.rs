@@ -1,21 +1,25 @@
 //! Real Highwater clusters, with sockets, files and fault injection.
 //!
-//! Tests start with [`Cluster::builder`]. The parts underneath are shared with `highwater up`:
+//! Tests start with [`Cluster::builder`], and continue with [`Cluster::perform`] and
+//! [`Cluster::wait`]. The parts underneath are shared with `highwater up`:
 //!
 //! - [`ClusterSpec`] describes a cluster and resolves to one [`NodeSpec`] per node.
-//! - [`Supervisor`] runs the nodes, in child processes or in this one, and injects node and disk
-//!   faults.
+//! - [`Supervisor`] runs the nodes, in child processes, in this one or on other hosts, and injects
+//!   node and disk faults.
 //! - [`Proxy`] sits between the nodes and injects network faults. [`Mesh`] routes them through it.
 //! - [`Cluster::snapshot`] and [`metrics`] observe a cluster.
 //! - [`foreground`] runs a cluster until it is stopped, optionally with the HTTP API in [`control`].
-//! - [`remote`] supervises nodes that run on other hosts.
+//! - [`remote`] connects nodes on other hosts to their supervisor.
 //!
-//! [`KafkaCluster`] runs Apache Kafka for comparison. Both clusters implement [`RealCluster`].
+//! [`KafkaCluster`] runs Apache Kafka for comparison. [`ClusterDriver`] and [`KafkaDriver`] provide
+//! the primitives with which the engine performs actions on each.
 
 mod agent;
 mod builder;
 mod client_faults;
 mod cluster;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use actions and snapshots")]
 mod compat;
 pub mod control;
 mod disk_faults;
@@ -36,23 +40,23 @@ mod plan;
 mod ports;
 mod process;
 mod proxy;
-mod real_cluster;
 mod recorded;
 pub mod remote;
+mod replica_files;
 mod sessions;
 mod spec;
 mod stored_topology;
 mod supervisor;
 mod task;
 mod thread;
-mod topics;
-mod view;
 mod waits;
 
 pub use builder::ClusterBuilder;
 pub use cluster::{Cluster, NodeId};
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::root::*;
+pub use driver::{ClusterDriver, KafkaDriver};
 pub use encryption::Encryption;
 pub use kafka::KafkaCluster;
 pub use mesh::Mesh;
@@ -60,16 +64,16 @@ pub use namespaces::NetworkNamespaces;
 pub use ports::{free_port_range, free_ports};
 pub use process::{NodeProcess, find_binary};
 pub use proxy::{
-    Fault, FaultId, FaultKind, Faults, LinkFilter, LinkTls, MAX_LATENCY, Message, Plane, Proxy,
+    Fault, FaultId, FaultKind, Faults, LinkFilter, LinkTls, MAX_LATENCY, Message, Proxy,
 };
-pub use real_cluster::RealCluster;
 pub use recorded::RecordedClient;
+pub use replica_files::EpochStart;
 pub use sessions::{FetchSessions, FollowerSession};
 pub use spec::{ClusterSpec, Quorum, RunMode};
 pub use supervisor::{Hosting, NodeSpec, NodeState, Supervisor};
+pub use testkit_model::action::Plane;
 pub use thread::NodeThread;
-pub use view::{ClusterView, EpochStart, PartitionView, ReplicaView, snapshot};
 
 // Shared with other crates of this workspace; not part of the API.
 #[doc(hidden)]
-pub use {exit_guard::ExitGuard, task::error_chain, topics::partitions_of};
+pub use {exit_guard::ExitGuard, observe::partitions_of, task::error_chain};

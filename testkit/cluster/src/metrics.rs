@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::metrics::*;
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -271,14 +271,13 @@ impl Plan {
             supervisor.enable_agents(Ipv4Addr::LOCALHOST.into())?;
         }
         let (engine, is_closing) = Default::default();
-        let mut cluster =
-            Cluster { remote: None, supervisor, mesh, engine, is_closing, plan: self };
+        let mut cluster = Cluster { supervisor, mesh, engine, is_closing, plan: self };
         for node in cluster.nodes() {
             if cluster.mesh.is_some() {
                 // A fault injection run that was killed leaves its disk failures behind.
-                cluster.repair_disk(node)?;
+                cluster.supervisor.repair_disk(node)?;
             }
-            cluster.start(node)?;
+            cluster.supervisor.start(node)?;
         }
         Ok(cluster)
     }

@@ -1,27 +1,27 @@
-//! Node lifecycle and disk faults for real clusters, whether in child processes or in this one.
+//! The lifecycle of real nodes, whether in child processes, in this one or on other hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::host::cluster_id_of;
+use testkit_model::driver::NodeOperation;
 use tokio::runtime::Runtime;
 
 use crate::agent::{AgentServer, Agents};
 use crate::process::CLUSTER_ID;
+use crate::remote::RemoteServer;
 use crate::spec::Settings;
 use crate::task::{NodeTask, Phase};
 use crate::{NodeId, NodeProcess, NodeThread};
 
 /// Time allowed for a clean shutdown of `highwater up`.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Extension of a log directory during an injected failure. It persists in data directories.
-const FAILED_DIR_EXTENSION: &str = "taken-away";
 /// The file that collects a child process's standard output and standard error.
 pub(crate) const OUTPUT_FILE: &str = "output";
 
@@ -113,33 +113,23 @@ impl Running {
     }
 }
 
-/// A node that is about to be shut down; see [`Supervisor::begin_stop`].
-pub(crate) struct Stopping {
-    node: NodeId,
-    running: Running,
-    output: PathBuf,
-    alive: Arc<()>,
-}
-
-impl Stopping {
-    pub(crate) fn finish(self, timeout: Duration) -> Result<()> {
-        let Running::Process(process) = self.running else { return self.running.stop(timeout) };
-        let status = process.stop(timeout)?;
-        let output = || std::fs::read_to_string(&self.output).unwrap_or_default();
-        ensure!(status.success(), "node {} exited with {status}:\n{}", self.node, output());
-        Ok(())
-    }
-}
+/// The part of an operation that waits for the node, at most for the given time. It does not borrow
+/// the supervisor, so that others can use the cluster meanwhile.
+pub(crate) type Completion = Box<dyn FnOnce(Duration) -> Result<()>>;
 
 /// Starts, stops, kills and freezes a set of nodes. Dropping it kills them all.
 #[derive(Debug)]
 pub struct Supervisor {
+    /// Set if the nodes run on other hosts, which then perform the operations.
+    pub(crate) remote: Option<RemoteServer>,
     hosting: Hosting,
     cluster_id: Option<String>,
     specs: BTreeMap<NodeId, NodeSpec>,
     running: BTreeMap<NodeId, Running>,
     /// Nodes that exited unexpectedly, with the error if they ran in this process.
     failed: BTreeMap<NodeId, Option<String>>,
+    /// The failed nodes that no injected fault explains, and that no wait has reported yet.
+    unreported: BTreeSet<NodeId>,
     /// Failed nodes on the shared runtime that may still be closing their logs.
     draining: Vec<NodeTask>,
     stopping: BTreeMap<NodeId, Weak<()>>,
@@ -159,19 +149,19 @@ impl Supervisor {
         cluster_id: Option<String>,
         specs: BTreeMap<NodeId, NodeSpec>,
     ) -> Self {
-        let (running, failed, draining, stopping, shared_runtime, agent_server, slow_disks) =
-            Default::default();
         Self {
+            remote: None,
             hosting,
             cluster_id,
             specs,
-            running,
-            failed,
-            draining,
-            stopping,
-            shared_runtime,
-            agent_server,
-            slow_disks,
+            running: BTreeMap::new(),
+            failed: BTreeMap::new(),
+            unreported: BTreeSet::new(),
+            draining: Vec::new(),
+            stopping: BTreeMap::new(),
+            shared_runtime: None,
+            agent_server: None,
+            slow_disks: BTreeMap::new(),
         }
     }
 
@@ -234,12 +224,20 @@ impl Supervisor {
 
     /// A node's state. Unexpected exits show after the next [`Supervisor::reap_exited`].
     pub fn state(&self, node: NodeId) -> NodeState {
+        if let Some(remote) = &self.remote {
+            return remote.nodes.state(node);
+        }
         match self.running.get(&node) {
             Some(running) if running.is_frozen() => NodeState::IsFrozen,
             Some(_) => NodeState::Runs,
             None if self.failed.contains_key(&node) => NodeState::HasFailed,
             None => NodeState::IsDown,
         }
+    }
+
+    /// Whether the nodes are tasks on one runtime, which cannot be killed or frozen.
+    pub(crate) fn shares_runtime(&self) -> bool {
+        self.shared_runtime.is_some()
     }
 
     /// Whether a node on the shared runtime is still starting.
@@ -267,6 +265,28 @@ impl Supervisor {
         }
         let file = self.specs.get(&node).map(|spec| spec.folder.join(OUTPUT_FILE));
         file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default()
+    }
+
+    /// Begins an operation on a node, wherever that runs.
+    pub(crate) fn begin(&mut self, node: NodeId, operation: NodeOperation) -> Result<Completion> {
+        if let Some(remote) = &self.remote {
+            let nodes = remote.nodes.clone();
+            return Ok(Box::new(move |_| nodes.operate(node, operation)));
+        }
+        match operation {
+            NodeOperation::Stop => return self.begin_stop(node),
+            NodeOperation::Kill => self.kill(node)?,
+            NodeOperation::Start => self.start(node)?,
+            NodeOperation::Freeze => self.freeze(node)?,
+            NodeOperation::Thaw => self.thaw(node)?,
+            NodeOperation::PowerLoss => self.power_loss(node)?,
+            NodeOperation::Wipe => self.wipe(node)?,
+            NodeOperation::FailDisk(index) => self.fail_disk(node, &self.log_dir(node, index)?)?,
+            NodeOperation::SlowDisk(latency) => self.slow_disk(node, latency)?,
+            NodeOperation::FullDisk => self.full_disk(node)?,
+            NodeOperation::RepairDisk => drop(self.repair_disk(node)?),
+        }
+        Ok(Box::new(|_| Ok(())))
     }
 
     /// Starts a node without waiting for it to become ready.
@@ -297,6 +317,7 @@ impl Supervisor {
             }
         };
         self.failed.remove(&node);
+        self.unreported.remove(&node);
         self.running.insert(node, running);
         Ok(())
     }
@@ -326,15 +347,21 @@ impl Supervisor {
     /// # Errors
     /// The node is not running, fails, or does not stop within `timeout`.
     pub fn stop(&mut self, node: NodeId, timeout: Duration) -> Result<()> {
-        self.begin_stop(node)?.finish(timeout)
+        self.begin_stop(node)?(timeout)
     }
 
-    /// Hands over a node for a controlled shutdown that does not borrow the supervisor.
-    pub(crate) fn begin_stop(&mut self, node: NodeId) -> Result<Stopping> {
+    fn begin_stop(&mut self, node: NodeId) -> Result<Completion> {
         let output = self.spec(node)?.folder.join(OUTPUT_FILE);
-        let stopping = Stopping { node, running: self.take(node)?, output, alive: Arc::new(()) };
-        self.stopping.insert(node, Arc::downgrade(&stopping.alive));
-        Ok(stopping)
+        let (running, alive) = (self.take(node)?, Arc::new(()));
+        self.stopping.insert(node, Arc::downgrade(&alive));
+        Ok(Box::new(move |timeout| {
+            let _alive = alive;
+            let Running::Process(process) = running else { return running.stop(timeout) };
+            let status = process.stop(timeout)?;
+            let output = || std::fs::read_to_string(&output).unwrap_or_default();
+            ensure!(status.success(), "node {node} exited with {status}:\n{}", output());
+            Ok(())
+        }))
     }
 
     /// Whether a node is shown as down, but has not exited yet.
@@ -347,6 +374,10 @@ impl Supervisor {
     /// # Errors
     /// The error of the first node that did not stop cleanly.
     pub fn stop_all(&mut self, timeout: Duration) -> Result<()> {
+        if let Some(remote) = &self.remote {
+            remote.nodes.stop_all();
+            return Ok(());
+        }
         for node in self.nodes() {
             // A slow or full disk would prevent a clean shutdown. Stopping matters more than that.
             let _ = self.end_io_faults(node);
@@ -440,8 +471,19 @@ impl Supervisor {
                 Running::Thread(thread) => thread.kill()?,
                 Running::Task(task) => self.draining.push(task),
             }
+            if !self.has_fatal_disk_fault(*node)? {
+                self.unreported.insert(*node);
+            }
         }
         Ok(exited)
+    }
+
+    /// Fails, once for each exit, if a node has been reaped that no injected fault explains.
+    pub(crate) fn report_exits(&mut self) -> Result<()> {
+        match self.unreported.pop_first() {
+            Some(node) => bail!("node {node} exited unexpectedly:\n{}", self.output(node)),
+            None => Ok(()),
+        }
     }
 
     fn tasks(&self) -> impl Iterator<Item = &NodeTask> {
@@ -472,58 +514,15 @@ impl Supervisor {
         Ok(dirs.split(',').map(|dir| PathBuf::from(dir.trim())).collect())
     }
 
-    /// Fails a log directory by renaming it and putting a regular file at its path.
-    ///
-    /// As with an unmounted volume, open files keep working but nothing can be opened, created or
-    /// renamed. A running node notices at its next checkpoint or segment roll.
-    ///
-    /// # Errors
-    /// The directory does not belong to the node or has already failed.
-    pub fn fail_disk(&mut self, node: NodeId, dir: &Path) -> Result<()> {
+    /// The directory at `index` in a node's `log.dirs`.
+    pub(crate) fn log_dir(&self, node: NodeId, index: usize) -> Result<PathBuf> {
         let dirs = self.log_dirs(node)?;
-        ensure!(
-            dirs.iter().any(|candidate| candidate == dir),
-            "{} is not a log directory of node {node}; expected one of {dirs:?}",
-            dir.display()
-        );
-        ensure!(dir.is_dir(), "{} has already failed", dir.display());
-        std::fs::rename(dir, failed_path(dir))?;
-        std::fs::write(dir, "placeholder for a log directory with an injected failure\n")?;
-        Ok(())
+        dirs.get(index).cloned().with_context(|| {
+            format!(
+                "index {index} is out of range: the log directories of node {node} are {dirs:?}"
+            )
+        })
     }
-
-    /// Ends a node's disk faults, and returns their number: one for each failed log directory, a slow
-    /// disk and a full disk. The node uses offline directories again after its next start.
-    ///
-    /// # Errors
-    /// A directory cannot be moved back.
-    pub fn repair_disk(&mut self, node: NodeId) -> Result<usize> {
-        let mut repaired = self.end_io_faults(node)?;
-        for dir in self.log_dirs(node)? {
-            if Self::is_disk_failed(&dir) {
-                if dir.is_file() {
-                    std::fs::remove_file(&dir)?;
-                }
-                std::fs::rename(failed_path(&dir), &dir)?;
-                repaired += 1;
-            }
-        }
-        Ok(repaired)
-    }
-
-    /// Whether a log directory has a failure injected by [`Supervisor::fail_disk`].
-    pub fn is_disk_failed(dir: &Path) -> bool {
-        failed_path(dir).is_dir()
-    }
-
-    /// The current location of a log directory's files, which differs during an injected failure.
-    pub fn files_of(dir: &Path) -> PathBuf {
-        if Self::is_disk_failed(dir) { failed_path(dir) } else { dir.to_path_buf() }
-    }
-}
-
-fn failed_path(dir: &Path) -> PathBuf {
-    dir.with_extension(FAILED_DIR_EXTENSION)
 }
 
 /// A child's variables. The settings of its agent link go here to keep the token off the disk.

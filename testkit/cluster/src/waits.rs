@@ -1,278 +1,93 @@
-//! Polls a [`Cluster`] until leaders, ISRs, epochs, offsets or fetch sessions reach a given state.
+//! Waits on a running cluster. All of them fail as soon as a node exits unexpectedly.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
+use protocol::messages::MetadataResponse;
+use testkit_model::wait::until;
+use testkit_model::{Action, Condition, Error, Outcome};
 
-use super::NodeId;
-use super::cluster::Cluster;
-use super::sessions::{FetchSessions, FollowerSession};
-use super::view::{self, EpochStart, PartitionView};
-use testkit_client::ReadRecord;
+use crate::observe::{fetch_metadata, live_nodes};
+use crate::{Cluster, ClusterDriver, KafkaCluster, KafkaDriver, NodeId};
 
-/// Polling backs off between these, so that parallel tests do not starve each other.
-const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
-const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const ALL_LIVE: &str = "all brokers to be live on all nodes";
 
 impl Cluster {
-    /// Polls `condition` until it returns `Ok(Ok(value))`. It returns `Ok(Err(state))` to describe
-    /// an unmet condition. Its errors are retried too.
+    /// Performs [`Action::Wait`], and fails early with a node's output if it exits unexpectedly.
+    ///
+    /// # Errors
+    /// A node exits, or see [`Cluster::perform`].
+    pub fn wait(&mut self, condition: Condition) -> Result<Outcome, Error> {
+        let engine = self.engine.clone();
+        engine.perform(&mut ClusterDriver::from(self).failing_on_exit(), &Action::Wait(condition))
+    }
+
+    /// Waits for what a [`Condition`] cannot express: until `probe` returns `Ok(Ok(value))`. It
+    /// returns `Ok(Err(state))` to describe what it observed instead. Its errors are retried too.
     ///
     /// # Errors
     /// A node exits unexpectedly, or the timeout expires. The message then includes the last state.
     pub fn wait_for<T>(
         &mut self,
         what: &str,
-        mut condition: impl FnMut(&Cluster) -> Result<std::result::Result<T, String>>,
+        mut probe: impl FnMut(&Cluster) -> Result<Result<T, String>>,
     ) -> Result<T> {
-        let deadline = Instant::now() + self.plan.spec.timeout;
-        let mut interval = MIN_POLL_INTERVAL;
-        loop {
-            let seen = match condition(self) {
-                Ok(Ok(value)) => return Ok(value),
-                Ok(Err(seen)) => seen,
-                Err(error) => format!("{error:#}"),
-            };
-            self.check_alive()?;
-            if Instant::now() > deadline {
-                bail!(
-                    "timed out after {:?} waiting for {what}; last state: {seen}",
-                    self.plan.spec.timeout
-                );
-            }
-            std::thread::sleep(interval);
-            interval = (2 * interval).min(MAX_POLL_INTERVAL);
-        }
+        Ok(until(&mut ClusterDriver::from(self).failing_on_exit(), what, |driver| {
+            let observed = driver.with(|cluster| probe(cluster));
+            Ok(observed.unwrap_or_else(|error| Err(format!("{error:#}"))))
+        })?)
     }
 
-    /// Fails if a node has exited, unless an injected disk failure explains it.
-    fn check_alive(&mut self) -> Result<()> {
-        for node in self.supervisor.reap_exited()? {
-            if !self.supervisor.has_fatal_disk_fault(node)? {
-                bail!("node {node} exited unexpectedly:\n{}", self.output(node));
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until every running broker reports exactly the running brokers as live.
+    /// Waits until every running broker reports exactly the running brokers as live. Unlike
+    /// [`Condition::live`], this does not accept a restarted broker's previous registration.
+    ///
+    /// # Errors
+    /// See [`Cluster::wait_for`].
     pub fn wait_until_all_live(&mut self) -> Result<()> {
-        let nodes = self.running_brokers();
-        self.wait_for("all brokers to be live on all nodes", move |cluster| {
-            for node in &nodes {
-                let live = view::live_nodes(&cluster.internal_client(*node)?.metadata()?);
-                if live != nodes {
-                    return Ok(Err(format!("node {node} sees {live:?}")));
-                }
-            }
-            Ok(Ok(()))
-        })
+        let (brokers, timeout) = (self.responsive_brokers(), self.plan.spec.timeout);
+        self.wait_for(ALL_LIVE, |_| Ok(check_each(&brokers, timeout, &all_live(&brokers))))
     }
+}
 
-    /// Waits until the partition is led by a node other than `old`; returns the new leader.
-    pub fn wait_for_other_leader(
-        &mut self,
-        topic: &str,
-        partition: i32,
-        old: NodeId,
-    ) -> Result<NodeId> {
-        self.wait_for("another leader", |cluster| {
-            let seen = cluster.partition(topic, partition)?;
-            if seen.leader_id >= 0 && seen.leader_id != old {
-                return Ok(Ok(seen.leader_id));
-            }
-            Ok(Err(format!("{seen:?}")))
-        })
-    }
-
-    /// Waits until the ISR is exactly `isr`, in any order.
-    pub fn wait_for_isr(&mut self, topic: &str, partition: i32, isr: &[NodeId]) -> Result<()> {
-        let mut wanted = isr.to_vec();
-        wanted.sort_unstable();
-        self.wait_for("the ISR", |cluster| {
-            let seen = cluster.partition(topic, partition)?;
-            let mut isr = seen.isr_nodes.clone();
-            isr.sort_unstable();
-            if isr == wanted {
-                Ok(Ok(()))
-            } else {
-                Ok(Err(format!("{seen:?}, expected {wanted:?}")))
-            }
-        })
-    }
-
-    /// Waits until `leader` leads the partition, and returns the leader epoch.
+impl KafkaCluster {
+    /// See [`Cluster::wait_until_all_live`].
     ///
     /// # Errors
-    /// See [`Cluster::wait_for`].
-    pub fn wait_for_leader(&mut self, topic: &str, partition: i32, leader: NodeId) -> Result<i32> {
-        let what = format!("node {leader} to lead");
-        let seen =
-            self.wait_for_partition(&what, topic, partition, |seen| seen.leader == leader)?;
-        Ok(seen.leader_epoch)
+    /// A node exits or the wait times out.
+    pub fn wait_until_all_live(&self) -> Result<()> {
+        self.wait_for_metadata(ALL_LIVE, &all_live(&self.responsive_brokers()))
     }
 
-    /// Waits until a partition satisfies `predicate`, and returns its state.
-    ///
-    /// # Errors
-    /// See [`Cluster::wait_for`].
-    pub fn wait_for_partition(
-        &mut self,
-        what: &str,
-        topic: &str,
-        partition: i32,
-        predicate: impl Fn(&PartitionView) -> bool,
-    ) -> Result<PartitionView> {
-        self.wait_for(what, |cluster| {
-            let seen = cluster.view();
-            let found = seen.partition(topic, partition);
-            let found = found.with_context(|| format!("unknown partition {topic}-{partition}"))?;
-            Ok(if predicate(found) { Ok(found.clone()) } else { Err(format!("{found:?}")) })
-        })
+    pub(crate) fn wait_for_metadata(&self, what: &str, check: MetadataCheck<'_>) -> Result<()> {
+        let brokers = self.responsive_brokers();
+        Ok(until(&mut KafkaDriver(self), what, |_| {
+            brokers.keys().try_for_each(|node| self.check_alive(*node))?;
+            Ok(check_each(&brokers, Self::TIMEOUT, check))
+        })?)
     }
+}
 
-    /// Waits until a replica's high watermark is at `offset` or past it.
-    ///
-    /// # Errors
-    /// See [`Cluster::wait_for_partition`].
-    pub fn wait_for_high_watermark(
-        &mut self,
-        node: NodeId,
-        topic: &str,
-        partition: i32,
-        offset: i64,
-    ) -> Result<()> {
-        let what = format!("the high watermark of node {node} to reach {offset}");
-        self.wait_for_partition(&what, topic, partition, |seen| {
-            seen.replica(node).and_then(|replica| replica.high_watermark) >= Some(offset)
-        })
-        .map(|_| ())
-    }
+/// Accepts a broker's metadata, or describes what is wrong with it.
+type MetadataCheck<'a> = &'a dyn Fn(&MetadataResponse) -> Result<(), String>;
 
-    /// Waits until a replica's log ends exactly at `offset`.
-    ///
-    /// # Errors
-    /// See [`Cluster::wait_for_partition`].
-    pub fn wait_for_log_end(
-        &mut self,
-        node: NodeId,
-        topic: &str,
-        partition: i32,
-        offset: i64,
-    ) -> Result<()> {
-        let what = format!("the log of node {node} to end at {offset}");
-        self.wait_for_partition(&what, topic, partition, |seen| {
-            seen.replica(node).and_then(|replica| replica.log_end) == Some(offset)
-        })
-        .map(|_| ())
-    }
+pub(crate) fn check_each(
+    brokers: &BTreeMap<NodeId, String>,
+    timeout: Duration,
+    check: MetadataCheck<'_>,
+) -> Result<(), String> {
+    brokers.iter().try_for_each(|(node, address)| {
+        let response = fetch_metadata(address, timeout).map_err(|error| format!("{error:#}"));
+        let checked = response.and_then(|(_, metadata)| check(&metadata));
+        checked.map_err(|state| format!("node {node}: {state}"))
+    })
+}
 
-    /// Waits for a leader with at least this epoch, and returns its id.
-    ///
-    /// # Errors
-    /// See [`Cluster::wait_for`].
-    pub fn wait_for_leader_epoch(
-        &mut self,
-        topic: &str,
-        partition: i32,
-        epoch: i32,
-    ) -> Result<NodeId> {
-        let what = format!("a leader of epoch {epoch}");
-        let seen = self.wait_for_partition(&what, topic, partition, |seen| {
-            seen.leader >= 0 && seen.leader_epoch >= epoch
-        })?;
-        Ok(seen.leader)
-    }
-
-    /// Waits until all running replicas hold the same records; returns them.
-    pub fn wait_for_equal_replicas(
-        &mut self,
-        topic: &str,
-        partition: i32,
-    ) -> Result<Vec<ReadRecord>> {
-        let nodes = self.running_brokers();
-        self.wait_for("equal replicas", |cluster| {
-            let logs: Vec<Vec<ReadRecord>> = nodes
-                .iter()
-                .map(|node| cluster.read_replica(*node, topic, partition))
-                .collect::<Result<_>>()?;
-            if logs.windows(2).all(|pair| pair[0] == pair[1]) {
-                return Ok(Ok(logs.into_iter().next().unwrap_or_default()));
-            }
-            let ends: Vec<_> = logs.iter().map(|log| log.last().map(|last| last.offset)).collect();
-            Ok(Err(format!("last offsets {ends:?}")))
-        })
-    }
-
-    /// Waits until a replica's log begins exactly at `offset`.
-    ///
-    /// # Errors
-    /// See [`Cluster::wait_for_partition`].
-    pub fn wait_for_log_start(
-        &mut self,
-        node: NodeId,
-        topic: &str,
-        partition: i32,
-        offset: i64,
-    ) -> Result<()> {
-        let what = format!("the log of node {node} to begin at {offset}");
-        self.wait_for_partition(&what, topic, partition, |seen| {
-            seen.replica(node).and_then(|replica| replica.log_start) == Some(offset)
-        })
-        .map(|_| ())
-    }
-
-    /// Waits until a replica's [`Cluster::epochs`] equal `epochs`.
-    ///
-    /// # Errors
-    /// See [`Cluster::wait_for`].
-    pub fn wait_for_epochs(
-        &mut self,
-        node: NodeId,
-        topic: &str,
-        partition: i32,
-        epochs: &[EpochStart],
-    ) -> Result<()> {
-        self.wait_for(&format!("the epochs of node {node} to be {epochs:?}"), |cluster| {
-            let seen = cluster.epochs(node, topic, partition)?;
-            Ok(if seen == epochs { Ok(()) } else { Err(format!("{seen:?}")) })
-        })
-    }
-
-    /// Waits until a broker's fetch session statistics satisfy `predicate`, and returns them.
-    ///
-    /// # Errors
-    /// See [`Cluster::fetch_sessions`] and [`Cluster::wait_for`].
-    pub fn wait_for_fetch_sessions(
-        &mut self,
-        node: NodeId,
-        what: &str,
-        predicate: impl Fn(FetchSessions) -> bool,
-    ) -> Result<FetchSessions> {
-        self.fetch_sessions(node)?;
-        self.wait_for(&format!("the fetch sessions of node {node}: {what}"), |cluster| {
-            let seen = cluster.fetch_sessions(node)?;
-            Ok(if predicate(seen) { Ok(seen) } else { Err(format!("{seen:?}")) })
-        })
-    }
-
-    /// Waits until a follower's fetch session satisfies `predicate`, and returns it.
-    ///
-    /// # Errors
-    /// See [`Cluster::follower_session`] and [`Cluster::wait_for`].
-    pub fn wait_for_follower_session(
-        &mut self,
-        follower: NodeId,
-        leader: NodeId,
-        what: &str,
-        predicate: impl Fn(FollowerSession) -> bool,
-    ) -> Result<FollowerSession> {
-        self.follower_session(follower, leader)?;
-        let what = format!("the session of node {follower} at node {leader}: {what}");
-        self.wait_for(&what, |cluster| {
-            let seen = cluster.follower_session(follower, leader)?;
-            let seen = seen.context("the follower has not fetched yet")?;
-            Ok(if predicate(seen) { Ok(seen) } else { Err(format!("{seen:?}")) })
-        })
+fn all_live(
+    brokers: &BTreeMap<NodeId, String>,
+) -> impl Fn(&MetadataResponse) -> Result<(), String> {
+    move |metadata| match live_nodes(metadata) {
+        live if live.iter().eq(brokers.keys()) => Ok(()),
+        live => Err(format!("the live brokers are {live:?}")),
     }
 }

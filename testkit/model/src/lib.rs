@@ -19,6 +19,7 @@ mod ledger;
 pub mod log_files;
 mod message;
 mod outcome;
+mod placement;
 mod preset;
 mod setup;
 pub mod snapshot;
@@ -26,6 +27,7 @@ mod suggest;
 mod target;
 mod text;
 mod topology;
+pub mod wait;
 
 pub use action::Action;
 pub use backend_kind::BackendKind;

@@ -1,5 +1,6 @@
 //! The types of message between nodes that can be held or dropped.
 
+use std::fmt;
 use std::str::FromStr;
 
 use protocol::ApiKey;
@@ -67,6 +68,27 @@ impl FromStr for MessageType {
                 Some(name) => api(name).map(Self::Response),
                 None => api(lower).map(Self::Request),
             },
+        }
+    }
+}
+
+impl fmt::Display for Plane {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Data => "data",
+            Self::Control => "control",
+        })
+    }
+}
+
+impl FromStr for Plane {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        match text {
+            "data" => Ok(Self::Data),
+            "control" => Ok(Self::Control),
+            _ => anyhow::bail!("unknown plane {text:?}; expected data or control"),
         }
     }
 }

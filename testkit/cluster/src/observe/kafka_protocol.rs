@@ -5,103 +5,186 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
+use std::time::Duration;
 
-use anyhow::Result;
-use protocol::messages::DescribeTopicPartitionsRequest;
+use anyhow::{Result, anyhow};
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use protocol::messages::metadata_response::MetadataResponsePartition;
+use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use protocol::messages::{DescribeTopicPartitionsRequest, MetadataResponse};
 use testkit_client::{Client, describe_quorum_request};
 use testkit_model::snapshot::{HighWatermarkWait, Node, Partition, Replica, State, Topic};
 use testkit_model::{Role, Snapshot};
 
-use super::TIMEOUT;
-use crate::view::{BrokerReport, query_brokers};
-use crate::{NodeId, PartitionView, ReplicaView};
+use super::offsets::{Offsets, PartitionKey};
+use super::{TIMEOUT, fetch_metadata, live_nodes};
+use crate::NodeId;
 
 const PARTITIONS_PER_PAGE: i32 = 2000;
 
-/// The partitions in the brokers' metadata, by broker, topic and index.
-type OwnMetadata<'a> = BTreeMap<(NodeId, &'a str, i32), &'a MetadataResponsePartition>;
+/// What the brokers report about their topics and about each other.
+#[derive(Default)]
+pub(crate) struct BrokerReports {
+    pub(crate) topics: Vec<Topic>,
+    /// The live brokers according to each broker that responded.
+    pub(crate) live: BTreeMap<NodeId, Vec<NodeId>>,
+    pub(crate) unresponsive: BTreeMap<NodeId, String>,
+    clients: BTreeMap<NodeId, Client>,
+}
 
 pub(super) fn snapshot(nodes: Vec<Node>, internal: bool) -> Snapshot {
     let running = nodes.iter().filter(|node| node.state == State::Running);
     let addresses = running.filter_map(|node| Some((node.id, node.address.clone()?))).collect();
-    let (view, mut brokers) =
-        query_brokers(&addresses, TIMEOUT, &|topic| internal || !topic.is_internal);
-    let mut snapshot = Snapshot::default();
-    snapshot.topics = topics(&view.partitions, &brokers);
-    for broker in &mut brokers {
+    let BrokerReports { mut topics, live, unresponsive, mut clients } =
+        BrokerReports::query(&addresses, TIMEOUT, &|topic| internal || !topic.is_internal);
+    for client in clients.values_mut() {
         // If the broker stops responding, another one may have the same metadata.
-        let _ = query_elr(&mut broker.client, &mut snapshot.topics);
+        let _ = query_elr(client, &mut topics);
     }
-    let quorum = query_quorum(&nodes, brokers);
-    snapshot.active_controller = quorum.map(|(controller, _)| controller);
-    snapshot.stale = quorum.is_none();
+    let quorum = query_quorum(&nodes, clients);
     // A broker that can reach the controller is the most likely to have current metadata.
     let sources = quorum.into_iter().flat_map(|(controller, broker)| [controller, broker]);
-    let live = sources.filter_map(|node| view.live.get(&node)).chain(view.live.values()).next();
-    snapshot.nodes = nodes;
+    let live = sources.filter_map(|node| live.get(&node)).chain(live.values()).next();
+    let mut snapshot = Snapshot::default();
+    snapshot.active_controller = quorum.map(|(controller, _)| controller);
+    snapshot.stale = quorum.is_none();
+    (snapshot.nodes, snapshot.topics, snapshot.unresponsive) = (nodes, topics, unresponsive);
     for node in &mut snapshot.nodes {
         node.live = live.is_some_and(|live| live.contains(&node.id));
     }
-    snapshot.unresponsive = view.silent;
     snapshot
 }
 
-fn topics(partitions: &[PartitionView], brokers: &[BrokerReport]) -> Vec<Topic> {
-    let mut own = OwnMetadata::new();
-    for broker in brokers {
-        for topic in &broker.metadata.topics {
-            let name = topic.name.as_deref().unwrap_or_default();
-            let partitions = topic.partitions.iter();
-            own.extend(partitions.map(|known| ((broker.node, name, known.partition_index), known)));
+impl BrokerReports {
+    /// Queries the brokers about the topics that `include` accepts. `timeout` is per request.
+    pub(crate) fn query(
+        addresses: &BTreeMap<NodeId, String>,
+        timeout: Duration,
+        include: &dyn Fn(&MetadataResponseTopic) -> bool,
+    ) -> Self {
+        let (mut reports, mut views) = (Self::default(), BTreeMap::new());
+        for (node, response) in fetch_all_metadata(addresses, timeout) {
+            match response {
+                Ok((client, metadata)) => {
+                    reports.clients.insert(node, client);
+                    reports.live.insert(node, live_nodes(&metadata));
+                    views.insert(node, by_partition(metadata, include));
+                }
+                Err(error) => drop(reports.unresponsive.insert(node, format!("{error:#}"))),
+            }
+        }
+        let mut partitions = newest(&views);
+        for (node, client) in &mut reports.clients {
+            let keys = partitions.iter().filter(|(_, it)| it.replica(*node).is_some());
+            let keys: Vec<PartitionKey> = keys.map(|(key, _)| key.clone()).collect();
+            // If the broker stops responding, its replicas' offsets stay unknown.
+            let offsets = Offsets::query(client, &keys).unwrap_or_default();
+            for (key, partition) in &mut partitions {
+                if let Some(replica) = partition.replicas.iter_mut().find(|it| it.node == *node) {
+                    describe_replica(replica, key, views[node].get(key), &offsets);
+                }
+            }
+        }
+        for ((name, _), mut partition) in partitions {
+            for index in 0..partition.replicas.len() {
+                let wait = waiting_for(&partition.replicas[index], &partition);
+                partition.replicas[index].waiting_for = wait;
+            }
+            match reports.topics.last_mut().filter(|topic| topic.name == name) {
+                Some(topic) => topic.partitions.push(partition),
+                None => {
+                    let mut topic = Topic::default();
+                    (topic.name, topic.partitions) = (name, vec![partition]);
+                    reports.topics.push(topic);
+                }
+            }
+        }
+        reports
+    }
+}
+
+/// Queries all brokers concurrently, with one thread each.
+fn fetch_all_metadata(
+    addresses: &BTreeMap<NodeId, String>,
+    timeout: Duration,
+) -> Vec<(NodeId, Result<(Client, MetadataResponse)>)> {
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(
+            addresses.values().map(|address| scope.spawn(move || fetch_metadata(address, timeout))),
+        );
+        let results = threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("the query panicked"))));
+        addresses.keys().copied().zip(results).collect()
+    })
+}
+
+/// The partitions in one broker's metadata.
+type View = BTreeMap<PartitionKey, MetadataResponsePartition>;
+
+fn by_partition(
+    metadata: MetadataResponse,
+    include: &dyn Fn(&MetadataResponseTopic) -> bool,
+) -> View {
+    let mut view = View::new();
+    for topic in metadata.topics.into_iter().filter(include) {
+        let (name, partitions) = (topic.name.unwrap_or_default(), topic.partitions.into_iter());
+        view.extend(partitions.map(|it| ((name.clone(), it.partition_index), it)));
+    }
+    view
+}
+
+/// Merges the brokers' metadata. The higher leader epoch wins, and on a tie the leader's version.
+fn newest(views: &BTreeMap<NodeId, View>) -> BTreeMap<PartitionKey, Partition> {
+    let mut partitions = BTreeMap::<PartitionKey, Partition>::new();
+    for (source, view) in views {
+        for (key, reported) in view {
+            let version = (reported.leader_epoch, reported.leader_id == *source);
+            if partitions.get(key).is_some_and(|known| version <= (known.leader_epoch, false)) {
+                continue;
+            }
+            let mut partition = Partition::default();
+            (partition.partition, partition.isr) = (key.1, sorted(&reported.isr_nodes));
+            (partition.leader, partition.leader_epoch) =
+                (reported.leader_id, reported.leader_epoch);
+            for node in &reported.replica_nodes {
+                let mut replica = Replica::default();
+                replica.node = *node;
+                partition.replicas.push(replica);
+            }
+            partitions.insert(key.clone(), partition);
         }
     }
-    let topics = partitions.chunk_by(|one, next| one.topic == next.topic).map(|partitions| {
-        let mut topic = Topic::default();
-        topic.name.clone_from(&partitions[0].topic);
-        topic.partitions = partitions.iter().map(|view| partition(view, &own, brokers)).collect();
-        topic
-    });
-    topics.collect()
+    partitions
 }
 
-fn partition(view: &PartitionView, own: &OwnMetadata<'_>, brokers: &[BrokerReport]) -> Partition {
-    let mut partition = Partition::default();
-    partition.partition = view.partition;
-    (partition.leader, partition.leader_epoch) = (view.leader, view.leader_epoch);
-    partition.isr.clone_from(&view.isr);
-    for offsets in &view.replicas {
-        let node = offsets.node;
-        let mut replica = replica(offsets, own.get(&(node, &*view.topic, view.partition)).copied());
-        let broker = brokers.iter().find(|broker| broker.node == node);
-        let key = (view.topic.clone(), view.partition);
-        replica.last_stable_offset = broker.and_then(|own| own.last_stable.get(&key)).copied();
-        replica.waiting_for = waiting_for(&replica, view);
-        partition.replicas.push(replica);
-    }
-    partition
-}
-
-fn replica(offsets: &ReplicaView, own: Option<&MetadataResponsePartition>) -> Replica {
-    let mut replica = Replica::default();
-    replica.node = offsets.node;
-    (replica.log_start, replica.log_end) = (offsets.log_start, offsets.log_end);
-    replica.high_watermark = offsets.high_watermark;
-    let Some(own) = own else { return replica };
+fn describe_replica(
+    replica: &mut Replica,
+    key: &PartitionKey,
+    own: Option<&MetadataResponsePartition>,
+    offsets: &Offsets,
+) {
+    replica.log_start = offsets.starts.get(key).copied();
+    replica.log_end = offsets.ends.get(key).copied();
+    (replica.high_watermark, replica.last_stable_offset) =
+        offsets.committed.get(key).copied().unzip();
+    let Some(own) = own else { return };
     // A fenced broker is also listed as offline, but it still reports its offsets.
-    if own.offline_replicas.contains(&offsets.node) && offsets.log_end.is_none() {
+    if own.offline_replicas.contains(&replica.node) && replica.log_end.is_none() {
         replica.role = Some(Role::Offline);
-        return replica;
+        return;
     }
-    replica.role = Some(if own.leader_id == offsets.node { Role::Leader } else { Role::Follower });
+    replica.role = if own.leader_id == replica.node {
+        // Metadata names a leader before that broker has opened the log and assumed the role.
+        offsets.led.contains_key(key).then_some(Role::Leader)
+    } else {
+        Some(Role::Follower)
+    };
     (replica.leader, replica.leader_epoch) = (Some(own.leader_id), Some(own.leader_epoch));
     replica.isr = Some(sorted(&own.isr_nodes));
-    replica
 }
 
 /// Infers the members of a leader's ISR that lack its next uncommitted record, or did not respond.
-fn waiting_for(leader: &Replica, partition: &PartitionView) -> Option<HighWatermarkWait> {
+fn waiting_for(leader: &Replica, partition: &Partition) -> Option<HighWatermarkWait> {
     let high_watermark = leader.high_watermark?;
     if leader.role != Some(Role::Leader) || high_watermark >= leader.log_end? {
         return None;
@@ -151,7 +234,7 @@ fn query_elr(client: &mut Client, topics: &mut [Topic]) -> Result<()> {
 }
 
 /// Returns the active controller, and the broker that reached it first.
-fn query_quorum(nodes: &[Node], brokers: Vec<BrokerReport>) -> Option<(NodeId, NodeId)> {
+fn query_quorum(nodes: &[Node], clients: BTreeMap<NodeId, Client>) -> Option<(NodeId, NodeId)> {
     let is_running =
         |id: NodeId| nodes.iter().any(|node| node.id == id && node.state == State::Running);
     if !nodes.iter().any(|node| node.controller && is_running(node.id)) {
@@ -159,7 +242,7 @@ fn query_quorum(nodes: &[Node], brokers: Vec<BrokerReport>) -> Option<(NodeId, N
     }
     let (sender, responses) = mpsc::channel();
     // The threads are detached, because an isolated broker does not respond until the timeout.
-    for BrokerReport { node, mut client, .. } in brokers {
+    for (node, mut client) in clients {
         let sender = sender.clone();
         std::thread::spawn(move || {
             let _ = sender.send((node, client.call(0, describe_quorum_request())));

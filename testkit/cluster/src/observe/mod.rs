@@ -2,6 +2,8 @@
 //! through the Kafka protocol.
 
 mod kafka_protocol;
+mod metadata;
+mod offsets;
 
 use std::time::Duration;
 
@@ -11,8 +13,11 @@ use testkit_model::Snapshot;
 use testkit_model::snapshot::{LogDir, Node, State};
 
 use crate::agent::Agents;
-use crate::plan::FIRST_CONTROLLER_ID;
-use crate::{Cluster, KafkaCluster, NodeId, NodeState, RealCluster, Supervisor};
+use crate::{Cluster, KafkaCluster, NodeId, NodeState, Supervisor};
+
+pub(crate) use kafka_protocol::BrokerReports;
+pub use metadata::partitions_of;
+pub(crate) use metadata::{fetch_metadata, first_metadata, live_nodes};
 
 /// Time after which a node is reported as unresponsive.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,9 +64,10 @@ impl Cluster {
     ///
     /// ```
     /// use testkit_cluster::Cluster;
+    /// use testkit_model::Action;
     ///
     /// let mut cluster = Cluster::builder().brokers(1).in_one_process().with_faults(true).start()?;
-    /// cluster.create_topic("orders", &[&[1]], &[])?;
+    /// cluster.perform(&Action::create_topic("orders", &[&[1]], &[]))?;
     /// let snapshot = cluster.snapshot(false);
     /// assert_eq!(snapshot.active_controller, Some(1));
     /// assert_eq!(snapshot.partition("orders", 0).map(|partition| partition.leader), Some(1));
@@ -94,14 +100,11 @@ impl Cluster {
 impl KafkaCluster {
     /// Like [`Cluster::snapshot`], with only what the Kafka protocol reveals.
     pub fn snapshot(&self, internal: bool) -> Snapshot {
-        let ids = self.nodes();
-        let is_combined = ids.iter().all(|id| *id < FIRST_CONTROLLER_ID);
-        let nodes = ids.into_iter().map(|id| {
+        let nodes = self.processes().into_iter().map(|process| {
             let mut node = Node::default();
-            (node.id, node.state) = (id, self.state(id).into());
-            node.broker = id < FIRST_CONTROLLER_ID;
-            node.controller = is_combined || !node.broker;
-            node.address = node.broker.then(|| self.address(id));
+            (node.id, node.state) = (process.id, process.state);
+            (node.broker, node.controller) = (process.broker, process.controller);
+            node.address = node.broker.then(|| self.address(process.id));
             node
         });
         kafka_protocol::snapshot(nodes.collect(), internal)

@@ -22,12 +22,12 @@ use tokio::time::Instant;
 use super::faults::{HeldVerdict, Verdict};
 use super::http2::{self, Streams};
 use super::kafka::{self, InFlight};
-use super::message::{Message, Plane};
+use super::message::Message;
 use super::queue::{FrameQueue, Item, Next};
 use super::registry::FaultRegistry;
 use super::tls::{LinkTls, Reader, Stream, Writer};
-use crate::NodeId;
 use crate::sessions::FollowerSession;
+use crate::{NodeId, Plane};
 
 /// Maximum size of one write on a bandwidth-limited link.
 const MAX_CHUNK_BYTES: u64 = 16 << 10;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::message::{Message, Plane};
-use crate::NodeId;
+use super::message::Message;
+use crate::{NodeId, Plane};
 
 /// Selects traffic by sender, receiver and plane. A field that is `None` matches everything.
 ///
@@ -145,9 +145,9 @@ impl FaultTable {
         FaultId(self.last_id)
     }
 
-    pub(super) fn add(&mut self, way: LinkFilter, harm: FaultKind) -> FaultId {
+    pub(super) fn add(&mut self, filter: LinkFilter, kind: FaultKind) -> FaultId {
         let id = self.next_id();
-        self.faults.insert(id, Fault { id, way, harm, held: 0, met: 0 });
+        self.faults.insert(id, Fault { id, way: filter, harm: kind, held: 0, met: 0 });
         id
     }
 

@@ -1,23 +1,11 @@
-//! The message types and planes that faults can match, and their textual names.
+//! The message types that faults can match, and their textual names.
 
 use std::fmt;
 use std::str::FromStr;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use protocol::ApiKey;
-use serde::Serialize;
 use testkit_model::MessageType;
-use utoipa::ToSchema;
-
-/// The kind of traffic between nodes: `data` between brokers, `control` to and between controllers.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Plane {
-    /// Between brokers, such as follower fetches.
-    Data,
-    /// To and between controllers.
-    Control,
-}
 
 /// A type of message that can be held or dropped.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,15 +26,13 @@ const RAFT: &str = "raft";
 const RELEASED_RESPONSE: &str = "answer:";
 
 impl Message {
-    /// The plane on which nodes exchange this message, or `None` if only clients use it.
-    pub(super) fn plane(self) -> Option<Plane> {
-        let message = match self {
+    pub(crate) fn message_type(self) -> MessageType {
+        match self {
             Message::Request(key) => MessageType::Request(key),
             Message::Answer(key) => MessageType::Response(key),
             Message::MetadataStream => MessageType::MetadataStream,
             Message::Raft => MessageType::Raft,
-        };
-        message.plane().map(Plane::from)
+        }
     }
 }
 
@@ -57,27 +43,6 @@ impl From<MessageType> for Message {
             MessageType::Response(key) => Message::Answer(key),
             MessageType::MetadataStream => Message::MetadataStream,
             MessageType::Raft => Message::Raft,
-        }
-    }
-}
-
-impl fmt::Display for Plane {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Plane::Data => "data",
-            Plane::Control => "control",
-        })
-    }
-}
-
-impl FromStr for Plane {
-    type Err = anyhow::Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        match text {
-            "data" => Ok(Plane::Data),
-            "control" => Ok(Plane::Control),
-            _ => bail!("unknown plane {text:?}; expected data or control"),
         }
     }
 }

@@ -41,7 +41,8 @@ use super::sessions::FollowerSession;
 use super::thread::listen_on;
 
 pub use faults::{Fault, FaultId, FaultKind, LinkFilter};
-pub use message::{Message, Plane};
+pub use message::Message;
+use testkit_model::action::Plane;
 pub use tls::LinkTls;
 
 /// Limit per listener. Further connections are closed immediately.
@@ -222,7 +223,7 @@ impl Faults {
                 ensure!(bytes_per_second != Some(0), "bandwidth cannot be 0; cut the link instead");
             }
             FaultKind::Hold(message) | FaultKind::Drop(message) => {
-                let Some(plane) = message.plane() else {
+                let Some(plane) = message.message_type().plane() else {
                     bail!(
                         "nodes never send {message} to each other, and clients bypass the proxy; \
                          use a client fault to affect a client's requests"

@@ -7,9 +7,8 @@ use tokio::sync::watch;
 
 use super::connection::Endpoints;
 use super::faults::FaultTable;
-use super::message::Plane;
-use crate::NodeId;
 use crate::sessions::FollowerSession;
+use crate::{NodeId, Plane};
 
 type Link = (Option<NodeId>, NodeId, Plane);
 

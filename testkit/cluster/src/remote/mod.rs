@@ -19,10 +19,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use testkit_model::{Action, Error, ErrorKind};
 
-use crate::NodeId;
+use crate::{NodeId, Supervisor};
 
 pub use host::serve;
-pub(crate) use nodes::{RemoteNodes, RemoteServer};
+pub(crate) use nodes::RemoteServer;
 
 /// The request with which a host reports its node's state.
 const STATE: &str = "state";
@@ -81,14 +81,28 @@ enum Command {
     Thaw,
 }
 
-/// Rejects the actions that write to a node's files, before they change anything.
-pub(crate) fn check_supported(action: &Action) -> Result<(), Error> {
-    use Action::{FailDisk, FullDisk, LoseRecords, PowerLoss, SlowDisk, Wipe};
-    match action {
-        FailDisk(_) | FullDisk(_) | SlowDisk(_) | PowerLoss(_) | Wipe(_) | LoseRecords(_) => {
+impl Supervisor {
+    /// Rejects an action that would write to a remote node's files, before it changes anything.
+    pub(crate) fn check_supported(&self, action: &Action) -> Result<(), Error> {
+        if action.spec().changes_files && self.remote.is_some() {
             Err(no_disk_access(action.name()))
+        } else {
+            Ok(())
         }
-        _ => Ok(()),
+    }
+
+    /// The current location of each log directory's files, which must be visible on this host.
+    pub(crate) fn files(&self, node: NodeId) -> anyhow::Result<Vec<PathBuf>> {
+        let dirs = self.log_dirs(node)?;
+        if let Some(dir) = dirs.iter().find(|dir| self.remote.is_some() && !dir.is_dir()) {
+            let message = format!(
+                "cannot read the log of node {node}, which is on another host; mount its log \
+                 directory at {}, under --data",
+                dir.display()
+            );
+            return Err(Error::new(ErrorKind::Unsupported, message).into());
+        }
+        Ok(dirs.iter().map(|dir| Self::files_of(dir)).collect())
     }
 }
 
@@ -98,19 +112,4 @@ fn no_disk_access(action: &str) -> Error {
          `highwater up` starts itself"
     );
     Error::new(ErrorKind::Unsupported, message)
-}
-
-/// Fails unless a remote node's log directories are visible on this host.
-pub(crate) fn check_mounted(node: NodeId, dirs: &[PathBuf]) -> Result<(), Error> {
-    match dirs.iter().find(|dir| !dir.is_dir()) {
-        None => Ok(()),
-        Some(dir) => Err(Error::new(
-            ErrorKind::Unsupported,
-            format!(
-                "cannot read the log of node {node}, which is on another host; mount its log \
-                 directory at {}, under --data",
-                dir.display()
-            ),
-        )),
-    }
 }

@@ -104,16 +104,9 @@ impl Plan {
         }));
         let runtime = single_worker_runtime("remote-nodes")?;
         runtime.spawn(nodes.clone().accept(listen_on(&runtime, listener)?));
-        let remote = Some(RemoteServer { nodes, address, _runtime: runtime });
+        supervisor.remote = Some(RemoteServer { nodes, address, _runtime: runtime });
         let (engine, is_closing) = Default::default();
-        Ok(Cluster {
-            remote,
-            supervisor,
-            mesh: Some(Mesh { proxy }),
-            engine,
-            is_closing,
-            plan: self,
-        })
+        Ok(Cluster { supervisor, mesh: Some(Mesh { proxy }), engine, is_closing, plan: self })
     }
 }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Acks, Action, CreateTopic, FailDisk, LoseRecords, MoveLeader, Produce, ReadReplica, Release,
-    SetConfig, SlowDisk, Text,
+    Acks, Action, CreateTopic, FailDisk, Intercept, LoseRecords, MoveLeader, Produce, ReadReplica,
+    Release, SetConfig, SlowDisk, Text,
 };
 use crate::{Condition, NodeId, Target, Who};
 
@@ -45,6 +45,16 @@ impl Action {
         Self::SlowDisk(SlowDisk { node: node.into(), latency_ms: millis(latency) })
     }
 
+    /// [`Action::Hold`] on messages such as `Fetch` or `response:Fetch`. `None` is any node.
+    pub fn hold(message: &str, from: Option<NodeId>, to: Option<NodeId>) -> Self {
+        Self::Hold(intercept(message, from, to))
+    }
+
+    /// [`Action::Drop`], with the arguments of [`Action::hold`].
+    pub fn drop_messages(message: &str, from: Option<NodeId>, to: Option<NodeId>) -> Self {
+        Self::Drop(intercept(message, from, to))
+    }
+
     /// [`Action::Release`], which delivers held messages.
     pub fn release(id: u64) -> Self {
         Self::Release(Release { id: Some(id), ..Release::default() })
@@ -58,6 +68,12 @@ impl Action {
     /// [`Action::LoseRecords`].
     pub fn lose_records(topic: &str, partition: i32, count: u64) -> Self {
         Self::LoseRecords(LoseRecords { topic: topic.into(), partition, count })
+    }
+
+    /// [`Action::CreateTopic`] with the replicas of each partition, preferred leader first.
+    pub fn create_topic(topic: &str, replicas: &[&[NodeId]], config: &[(&str, &str)]) -> Self {
+        let create = CreateTopic::new(topic).replicas(replicas);
+        config.iter().fold(create, |create, (key, value)| create.config(key, value)).into()
     }
 
     /// [`Action::SetConfig`] for one key.
@@ -173,6 +189,11 @@ impl Condition {
         Self { topic: Some(topic.into()), partition, ..Self::default() }
     }
 
+    /// Requires the fault with this id to have affected `hits` messages. A wait accepts more.
+    pub fn fault_hits(id: u64, hits: u64) -> Self {
+        Self { fault: Some(id.to_string()), hits: Some(hits), ..Self::default() }
+    }
+
     /// Selects the replica that the offsets and values refer to.
     #[must_use]
     pub fn node(self, node: impl Into<Target>) -> Self {
@@ -195,6 +216,12 @@ impl Condition {
     #[must_use]
     pub fn isr(self, isr: &[NodeId]) -> Self {
         Self { isr: Some(isr.to_vec()), ..self }
+    }
+
+    /// Requires this log start offset.
+    #[must_use]
+    pub fn log_start(self, offset: i64) -> Self {
+        Self { log_start: Some(offset), ..self }
     }
 
     /// Requires this log end offset.
@@ -226,6 +253,11 @@ impl Condition {
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout_ms: Some(millis(timeout)), ..self }
     }
+}
+
+fn intercept(message: &str, from: Option<NodeId>, to: Option<NodeId>) -> Intercept {
+    let (from, to) = (from.map(Target::Node), to.map(Target::Node));
+    Intercept { message: message.into(), from, to, ..Intercept::default() }
 }
 
 fn texts(values: &[&str]) -> Vec<Text> {

@@ -11,9 +11,8 @@ use crate::Target;
 use crate::target::NumberOrText;
 
 /// A kind of traffic between nodes.
-#[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Eq, PartialEq, Ord, PartialOrd, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Plane {
     /// Between brokers.
     Data,

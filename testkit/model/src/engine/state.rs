@@ -12,6 +12,8 @@ use crate::driver::{Process, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::{Partition, State};
 use crate::text::{list, quote, suggestion};
+pub(super) use crate::wait::timed_out;
+use crate::wait::{self, Clock};
 use crate::{BackendKind, NodeId, Role, Snapshot, Target};
 
 /// Longer than the timeout within an administrative request, so that the broker responds first.
@@ -23,6 +25,16 @@ pub(super) type Observed<T> = Result<T, String>;
 
 /// Extracts the error code and message from the response to an administrative request.
 pub(super) type ReadResult<'a> = &'a dyn Fn(&ResponseBody) -> Option<(i16, Option<String>)>;
+
+impl Clock for Run<'_> {
+    fn elapsed(&self) -> Duration {
+        self.driver.now()
+    }
+
+    fn tick(&mut self, waited: Duration) -> anyhow::Result<()> {
+        self.driver.advance(waited)
+    }
+}
 
 impl Run<'_> {
     /// How long one node's view may trail a change that has already happened.
@@ -38,18 +50,9 @@ impl Run<'_> {
     pub(super) fn poll<T>(
         &mut self,
         timeout: Duration,
-        mut probe: impl FnMut(&mut Self) -> Result<Observed<T>>,
+        probe: impl FnMut(&mut Self) -> Result<Observed<T>>,
     ) -> Result<Observed<T>> {
-        let start = self.driver.now();
-        loop {
-            // Read the time first, so that the last probe starts after the deadline.
-            let waited = self.driver.now().saturating_sub(start);
-            let observed = probe(self)?;
-            if observed.is_ok() || waited >= timeout {
-                return Ok(observed);
-            }
-            self.driver.advance(waited)?;
-        }
+        wait::poll(self, timeout, probe)
     }
 
     /// Polls snapshots, with internal topics, until `probe` accepts one. Returns that snapshot.
@@ -273,11 +276,6 @@ fn is_transient(error: ErrorCode) -> bool {
             | ErrorCode::CoordinatorNotAvailable
             | ErrorCode::CoordinatorLoadInProgress
     )
-}
-
-pub(super) fn timed_out(timeout: Duration, what: &str, state: &str) -> Error {
-    let message = format!("timed out after {timeout:?} waiting for {what}; last state: {state}");
-    Error::new(ErrorKind::Timeout, message)
 }
 
 pub(super) fn partition<'a>(

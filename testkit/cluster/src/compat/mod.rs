@@ -1,4 +1,9 @@
-//! Hidden aliases that keep released names working.
+//! Hidden aliases and adapters that keep released names working.
+
+mod faults;
+mod real_cluster;
+mod views;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,6 +18,10 @@ use crate::{
 };
 
 pub(crate) mod root {
+    #[doc(hidden)]
+    pub use super::real_cluster::RealCluster;
+    #[doc(hidden)]
+    pub use super::views::{ClusterView, PartitionView, ReplicaView, snapshot};
     #[doc(hidden)]
     pub use crate::{
         FaultKind as Harm, LinkFilter as Way, MAX_LATENCY as LONGEST_LATENCY,

@@ -1,15 +1,16 @@
-//! The operations that scenario backends need from both Highwater and Apache Kafka clusters.
+//! The trait that Highwater and Apache Kafka clusters shared before [`Driver`].
 
 use std::fmt::Debug;
 
 use anyhow::Result;
 use protocol::messages::metadata_response::MetadataResponsePartition;
-
-use super::cluster::{Cluster, NodeId};
-use super::driver::ClusterDriver;
-use super::supervisor::NodeState;
 use testkit_client::{Client, ReadRecord};
-use testkit_model::Driver;
+use testkit_model::driver::NodeOperation;
+use testkit_model::{Action, Driver};
+
+use super::views::{find_partition, read_log_files};
+use super::waits::has_leaders;
+use crate::{Cluster, ClusterDriver, KafkaCluster, KafkaDriver, NodeId, NodeState};
 
 /// A cluster with real sockets and files: Highwater or Apache Kafka.
 pub trait RealCluster: Debug {
@@ -168,6 +169,70 @@ impl RealCluster for Cluster {
     }
 
     fn driver(&mut self) -> Option<Box<dyn Driver + '_>> {
-        Some(Box::new(ClusterDriver::exclusive(self)))
+        Some(Box::new(ClusterDriver::from(self)))
+    }
+}
+
+impl RealCluster for KafkaCluster {
+    fn kind(&self) -> &'static str {
+        "kafka"
+    }
+
+    fn nodes(&self) -> Vec<NodeId> {
+        KafkaCluster::nodes(self)
+    }
+
+    fn state(&self, node: NodeId) -> NodeState {
+        KafkaCluster::state(self, node)
+    }
+
+    fn start(&mut self, node: NodeId) -> Result<()> {
+        self.operate(node, NodeOperation::Start)
+    }
+
+    fn kill(&mut self, node: NodeId) -> Result<()> {
+        self.operate(node, NodeOperation::Kill)
+    }
+
+    fn stop(&mut self, node: NodeId) -> Result<()> {
+        self.operate(node, NodeOperation::Stop)
+    }
+
+    fn freeze(&mut self, node: NodeId) -> Result<()> {
+        self.operate(node, NodeOperation::Freeze)
+    }
+
+    fn thaw(&mut self, node: NodeId) -> Result<()> {
+        self.operate(node, NodeOperation::Thaw)
+    }
+
+    fn address(&self, node: NodeId) -> String {
+        KafkaCluster::address(self, node)
+    }
+
+    fn client(&self, node: NodeId) -> Result<Client> {
+        KafkaCluster::client(self, node)
+    }
+
+    fn create_topic(
+        &mut self,
+        topic: &str,
+        partitions: &[&[NodeId]],
+        configs: &[(&str, &str)],
+    ) -> Result<()> {
+        self.perform(&Action::create_topic(topic, partitions, configs))?;
+        self.wait_for_all("the topic", |metadata| has_leaders(metadata, topic, partitions.len()))
+    }
+
+    fn partition(&self, topic: &str, partition: i32) -> Result<MetadataResponsePartition> {
+        find_partition(&self.metadata()?, topic, partition)
+    }
+
+    fn read_replica(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<ReadRecord>> {
+        read_log_files(&self.log_dir(node).join(format!("{topic}-{partition}")))
+    }
+
+    fn driver(&mut self) -> Option<Box<dyn Driver + '_>> {
+        Some(Box::new(KafkaDriver(&*self)))
     }
 }
