@@ -15,6 +15,8 @@ use serde_json::Value;
 use testkit::model::{NodeId, Snapshot};
 use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 
+pub use self::notes::disk_faults;
+
 /// Options of `describe`.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
@@ -77,7 +79,7 @@ fn render(cluster: &Value) -> Result<String> {
 }
 
 /// Escapes control characters, so that a path or a client id cannot drive the terminal.
-fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let mut escaped = String::new();
     for char in text.chars() {
         if char.is_control() {
@@ -116,7 +118,7 @@ fn cell(value: &Value) -> String {
 
 /// Formats a fault on one line.
 pub fn fault_line(fault: &Value) -> String {
-    if fault["kind"] == "client" {
+    if fault["summary"].is_string() {
         return cell(&fault["summary"]);
     }
     let endpoint = |value: &Value| if value.is_null() { "any".to_owned() } else { cell(value) };

@@ -11,10 +11,10 @@ mod action;
 mod advertise_file;
 mod bugs;
 mod check;
+mod compat;
 mod completions;
 mod connection;
 mod describe;
-mod fault;
 mod health;
 mod history_file;
 mod lab;
@@ -60,10 +60,10 @@ enum Command {
     Check(check::CheckArguments),
     /// Show the nodes, replicas and faults of a cluster started with `up --control`.
     Describe(describe::DescribeArguments),
-    /// Inject or remove faults in a cluster started with `up --control`.
-    Fault(fault::FaultArguments),
-    /// Create topics, produce, read replicas, wait or reset in a cluster started with `up --control`.
+    /// Inject a fault, produce, consume or wait in a cluster started with `up --control`.
     Action(action::ActionArguments),
+    /// An alias of `action`.
+    Fault(action::ActionArguments),
     /// Convert a trace to an HTML page, a sequence diagram or a client history.
     Trace(trace::TraceArguments),
     /// List, create and run failure scenarios.
@@ -106,7 +106,7 @@ fn run() -> anyhow::Result<()> {
         Some(Command::Health(arguments)) => health::run(&arguments),
         Some(Command::Check(arguments)) => check::run(&arguments),
         Some(Command::Describe(arguments)) => describe::run(&arguments),
-        Some(Command::Fault(arguments)) => fault::run(&arguments),
+        Some(Command::Fault(arguments)) => compat::fault(&arguments),
         Some(Command::Action(arguments)) => action::run(&arguments),
         Some(Command::Trace(arguments)) => trace::run(&arguments),
         Some(Command::Scenario(command)) => scenario::run(&command),

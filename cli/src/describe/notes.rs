@@ -1,6 +1,6 @@
 //! The sentences around the tables: the quorum, failures, disagreements and waits.
 
-use testkit::model::snapshot::{Partition, QuorumRole, Replica, State};
+use testkit::model::snapshot::{Node, Partition, QuorumRole, Replica, State};
 use testkit::model::{NodeId, Role, Snapshot};
 
 use super::ids;
@@ -23,23 +23,28 @@ pub(super) fn controller(snapshot: &Snapshot) -> Vec<String> {
     ]
 }
 
+/// The action that injected each of a node's disk faults, and the fault's description.
+pub fn disk_faults(node: &Node) -> Vec<(&'static str, String)> {
+    let (id, latency_ms) = (node.id, node.disk_latency_ms);
+    let mut faults = Vec::new();
+    for dir in node.log_dirs.iter().filter(|dir| dir.failed) {
+        faults.push(("fail-disk", format!("node {id}: log directory {} has failed", dir.path)));
+    }
+    if node.disk_full {
+        faults.push(("full-disk", format!("node {id}: the disk is full")));
+    }
+    if latency_ms > 0 {
+        faults.push(("slow-disk", format!("node {id}: each sync is delayed by {latency_ms} ms")));
+    }
+    faults
+}
+
 pub(super) fn node_failures(snapshot: &Snapshot) -> Vec<String> {
     let mut lines = Vec::new();
     for node in &snapshot.nodes {
-        for dir in node.log_dirs.iter().filter(|dir| dir.failed) {
-            lines.push(format!("node {}: log directory {} has failed", node.id, dir.path));
-        }
+        lines.extend(disk_faults(node).into_iter().map(|(_, line)| line));
         if node.live && matches!(node.state, State::Down | State::Failed) {
             lines.push(format!("node {} is not running, but has not been fenced yet", node.id));
-        }
-        if node.disk_full {
-            lines.push(format!("node {}: the disk is full", node.id));
-        }
-        if node.disk_latency_ms > 0 {
-            lines.push(format!(
-                "node {}: each sync is delayed by {} ms",
-                node.id, node.disk_latency_ms
-            ));
         }
     }
     for (node, error) in &snapshot.unresponsive {

@@ -1,5 +1,6 @@
 //! Actions on real nodes, through Rust, HTTP and the command line.
 
+use std::process::Command;
 use std::time::Duration;
 
 use protocol::messages::offset_commit_request::{
@@ -14,7 +15,8 @@ use testkit::model::action::{Acks, CreateTopic, Produce};
 use testkit::model::{Action, Condition, ErrorKind, Preset, Target};
 
 use super::control_api::{JSON, Up, http, up_with};
-use crate::support::{TIMEOUT, cluster, permit, retry};
+use crate::support::process::Process;
+use crate::support::{BINARY, TIMEOUT, cluster, permit, retry};
 
 /// A compressed batch of an idempotent producer.
 fn idempotent_batch(base_sequence: i32, values: &[&str]) -> bytes::Bytes {
@@ -158,5 +160,34 @@ fn every_action_works_over_http_and_on_the_command_line() {
         assert!(actual == status && error.contains(expected), "{path}: {actual} {response}");
     }
     assert_eq!(up.run(&["action", "expect", "t", "--leader", "none"]).status.code(), Some(1));
+    up.process.interrupt();
+}
+
+#[test]
+fn action_takes_faults_lists_them_and_says_what_it_waits_for() {
+    let _permit = permit::shared();
+    let up = up_with(&["--preset", "fast"]);
+    let run = |line: &str| up.stdout(&line.split(' ').collect::<Vec<_>>());
+    let json = |line: &str| serde_json::from_str::<Value>(&run(line)).expect("JSON");
+    assert_eq!((run("fault list"), json("fault list --json")), ("no faults\n".into(), json!([])));
+    assert_eq!(json("fault cut 1 2 --name x --both-ways --json")["fault_ids"], json!([1, 2]));
+    assert_eq!(run("action release x"), "removed faults 1 and 2\n");
+    let slow = "3: slow, 1 to 2, 1 ms latency\n";
+    assert_eq!(run("fault slow 1 2 --one-way --latency-ms 1"), slow);
+    run("action slow-disk 3 --latency-ms 1");
+    assert_eq!(run("action list"), format!("{slow}node 3: each sync is delayed by 1 ms\n"));
+    assert_eq!(json("action list --json")[1]["kind"], "slow-disk");
+    assert_eq!(post(&up, "/actions/heal", json!({})).1["summary"], "removed 1 fault");
+
+    run("fault create-topic t");
+    let body = br#"{"topic": "t", "values": [1.10, 1e3]}"#;
+    assert_eq!(http(&up.control, "POST", "/actions/produce", JSON, body).0, 200);
+    run("action consume t --values 1.10 1e3");
+
+    assert_eq!(run("action kill controller"), "node 3000 is down\n");
+    assert!(run("action list").contains("node 3000 is down"));
+    let arguments = ["action", "create-topic", "x", "--control", &up.control];
+    let mut creating = Process::spawn(Command::new(BINARY).args(arguments));
+    creating.wait_for_output("waiting for a broker to create topic x; last state: ");
     up.process.interrupt();
 }

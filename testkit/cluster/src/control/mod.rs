@@ -5,8 +5,8 @@
 //! host name, and any POST that is not `application/json`. `GET /openapi.json` describes the
 //! operations.
 
-mod actions;
 mod client;
+mod compat;
 mod error;
 mod openapi;
 mod operations;

@@ -1,46 +1,16 @@
 //! Request bodies and parameters of the control API.
-//!
-//! Unknown fields are rejected, because a typo would otherwise inject a different fault. Doc comments
-//! and schema names appear in the OpenAPI document, and generated clients depend on the names.
+
+use std::collections::BTreeMap;
 
 use axum::http::Uri;
 use bytes::Bytes;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use testkit_model::action::{FailDisk, Intercept};
-use testkit_model::{Action, Target, did_you_mean};
-use utoipa::ToSchema;
+use serde_json::value::RawValue;
+use serde_json::{Value, from_str};
+use testkit_model::action::{ActionSpec, Shape};
+use testkit_model::{Action, did_you_mean};
 
 use super::error::ApiError;
 use crate::FaultId;
-
-/// Selects a node.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = OneNode)]
-pub(super) struct NodeRequest {
-    /// A node id or role.
-    pub node: Target,
-}
-
-/// Selects one log directory of a node.
-#[derive(ToSchema)]
-#[schema(as = OneDirectory)]
-#[allow(dead_code, reason = "keeps the released schema name")]
-pub(super) struct LogDirRequest(FailDisk);
-
-/// Selects the messages to hold or drop.
-#[derive(ToSchema)]
-#[schema(as = Named)]
-#[allow(dead_code, reason = "keeps the released schema name")]
-pub(super) struct MessageRequest(Intercept);
-
-/// An empty object.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = Nothing)]
-pub(super) struct EmptyRequest {}
 
 /// A fully received request.
 pub(super) struct ApiRequest {
@@ -52,20 +22,22 @@ impl ApiRequest {
     /// Parses the body. An empty body counts as `{}`.
     pub fn value(&self) -> Result<Value, ApiError> {
         let body = if self.body.is_empty() { b"{}" } else { &self.body[..] };
-        serde_json::from_slice(body).map_err(invalid_body)
-    }
-
-    /// Parses the body, which must be a JSON object.
-    pub fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        match self.value()? {
-            object @ Value::Object(_) => serde_json::from_value(object).map_err(invalid_body),
-            _ => Err(invalid_body("expected a JSON object")),
-        }
+        // Unlike a raw value, this limits the depth.
+        serde_json::from_slice::<Value>(body).map_err(invalid_body)?;
+        serde_json::from_slice(body).and_then(keep_text).map_err(invalid_body)
     }
 
     /// Parses the body as the arguments of the action `name`.
     pub fn action(&self, name: &str) -> Result<Action, ApiError> {
-        Ok(Action::from_parts(name, self.json()?)?)
+        match self.value()? {
+            arguments @ Value::Object(_) => Ok(Action::from_parts(name, arguments)?),
+            _ => Err(invalid_body("expected a JSON object")),
+        }
+    }
+
+    /// Like [`ApiRequest::action`], for the action that the last segment of the path names.
+    pub fn named_action(&self) -> Result<Action, ApiError> {
+        self.action(last_segment(self.uri.path()))
     }
 
     /// Parses a query that may contain only the boolean `name`. A bare name means true.
@@ -84,6 +56,28 @@ impl ApiRequest {
     }
 }
 
+/// Parses JSON. A number that only a float can hold becomes a string, because the float would turn
+/// the record value `1.10` into `1.1`. Arguments that take a fraction are the exception.
+fn keep_text(json: &RawValue) -> serde_json::Result<Value> {
+    let text = json.get();
+    if text.starts_with('[') {
+        return from_str::<Vec<&RawValue>>(text)?.into_iter().map(keep_text).collect();
+    }
+    if !text.starts_with('{') {
+        return from_str(text).map(|value: Value| if value.is_f64() { text.into() } else { value });
+    }
+    let fields = from_str::<BTreeMap<String, &RawValue>>(text)?.into_iter().map(|(key, value)| {
+        let mut arguments = ActionSpec::all().iter().filter_map(|spec| spec.argument(&key));
+        let is_fraction = arguments.any(|argument| argument.shape == Shape::Number);
+        Ok((key, if is_fraction { from_str(value.get())? } else { keep_text(value)? }))
+    });
+    fields.collect()
+}
+
+fn last_segment(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
 /// Parses the id in `/faults/{id}`. Anything but a number is an unknown path.
 pub(super) fn fault_id(uri: &Uri) -> Result<FaultId, ApiError> {
     let id = uri.path().strip_prefix("/faults/").and_then(|id| id.parse().ok());
@@ -95,19 +89,36 @@ fn invalid_body(error: impl std::fmt::Display) -> ApiError {
 }
 
 pub(super) fn unknown_path(uri: &Uri) -> ApiError {
-    fn name(path: &str) -> &str {
-        path.rsplit('/').next().unwrap_or_default()
-    }
     let (path, operations) = (uri.path(), super::operations::all());
-    let near = did_you_mean(name(path), operations.iter().map(|operation| name(&operation.path)));
-    let near = operations.iter().find(|operation| near == Some(name(&operation.path)));
-    let hint = near.map_or(String::new(), |near| format!(" (did you mean {}?)", near.path));
+    let paths = operations.iter().map(|operation| operation.path.as_str());
+    let name = did_you_mean(last_segment(path), paths.clone().map(last_segment));
+    // An action can be under both `/actions` and `/faults`.
+    let near = paths.filter(|near| name == Some(last_segment(near)));
+    let near = near.min_by_key(|near| near.split('/').nth(1) != path.split('/').nth(1));
+    let hint = near.map_or(String::new(), |near| format!(" (did you mean {near}?)"));
     ApiError::not_found(format!("unknown path {path}{hint}; see GET /openapi.json"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn numbers_in_record_and_configuration_values_keep_their_text() {
+        let action = |name, body: &str| {
+            ApiRequest { uri: Uri::default(), body: body.to_owned().into() }.action(name)
+        };
+        let body = r#"{"topic": "t", "values": [1.10, 1e3, 12345678901234567890123, -0, 7, true]}"#;
+        let values = ["1.10", "1e3", "12345678901234567890123", "-0", "7", "true"];
+        assert_eq!(action("produce", body), Ok(Action::produce("t", &values)));
+        let body = r#" {"topic": "t", "config": {"min.cleanable.dirty.ratio": 0.50 }}"#;
+        let expected = Action::set_config("t", "min.cleanable.dirty.ratio", "0.50");
+        assert_eq!(action("set-config", body), Ok(expected));
+        let fault = action("client-fault", r#"{"action": "disconnect", "probability": 0.50}"#);
+        assert_eq!(fault.unwrap().arguments()["probability"], 0.5);
+        let nested = "[".repeat(100_000) + &"]".repeat(100_000);
+        assert_eq!(action("produce", &nested).unwrap_err().status, 400);
+    }
 
     #[test]
     fn query_flags_are_strict_booleans() {

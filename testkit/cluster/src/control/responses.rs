@@ -5,26 +5,14 @@
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use testkit_model::snapshot::State;
-use testkit_model::{ActiveClientFault, ClientFault, Snapshot};
+use testkit_model::{ActiveClientFault, ClientFault, Progress, Snapshot};
 use utoipa::ToSchema;
 
 use crate::{Cluster, Fault, FaultKind, Faults, Hosting, Plane};
 
-/// A node's state after an operation.
+/// The actions in progress, oldest first.
 #[derive(Serialize, ToSchema)]
-#[schema(as = NodeState)]
-pub(super) struct NodeResponse {
-    pub node: i32,
-    pub state: State,
-}
-
-/// The faults that were injected, one per direction.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Made)]
-pub(super) struct InjectResponse {
-    pub faults: FaultList,
-}
+pub(super) struct ProgressList(pub Vec<Progress>);
 
 /// The fault that was removed.
 #[derive(Serialize, ToSchema)]
@@ -40,44 +28,20 @@ pub(super) struct HealResponse {
     pub ended: usize,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = TakenAway)]
-pub(super) struct FailDiskResponse {
-    pub node: i32,
-    /// Path of the failed log directory.
-    #[serde(rename = "taken_away")]
-    pub failed: String,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = GivenBack)]
-pub(super) struct RepairDiskResponse {
-    pub node: i32,
-    /// Number of log directories repaired.
-    #[serde(rename = "given_back")]
-    pub repaired: usize,
-}
-
 /// Faults, oldest first.
 #[derive(Serialize, ToSchema)]
-pub(super) struct FaultList(Vec<AnyFault>);
+pub(super) struct FaultList(pub Vec<AnyFault>);
 
 impl FaultList {
     /// The active network and client faults.
     pub fn all(faults: &Faults) -> Self {
-        let mut all = Self::from(faults.list());
+        let mut all = Self(faults.list().into_iter().map(AnyFault::from).collect());
         all.0.extend(faults.client.table.list().into_iter().map(AnyFault::from));
         all.0.sort_by_key(|fault| match fault {
             AnyFault::Network(fault) => fault.id,
             AnyFault::Client(fault) => fault.id,
         });
         all
-    }
-}
-
-impl From<Vec<Fault>> for FaultList {
-    fn from(faults: Vec<Fault>) -> Self {
-        Self(faults.into_iter().map(AnyFault::from).collect())
     }
 }
 
@@ -246,7 +210,7 @@ impl ClusterResponse {
     pub fn collect(cluster: &Mutex<Cluster>, faults: &Faults, internal: bool) -> Self {
         let cluster = cluster.lock();
         let mode = match cluster.supervisor.hosting() {
-            _ if cluster.remote.is_some() => Mode::Remote,
+            _ if cluster.supervisor.remote.is_some() => Mode::Remote,
             Hosting::Processes(_) => Mode::Processes,
             Hosting::OneProcess => Mode::OneProcess,
         };
