@@ -22,6 +22,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::file::RunOptions;
+use testkit::model::BackendKind;
 use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, RunPlan, Shrunk};
 
 use crate::output;
@@ -131,7 +132,7 @@ fn run_scenario(
         for run in scenario.runs() {
             let mut backend = run.start_simulated(Some(seed), bugs)?;
             let result = run.run(&mut backend, &RunOptions::default(), &mut |_| {});
-            let coverage = backend.simulation().coverage();
+            let coverage = backend.host().coverage();
             total.simulated += coverage.simulated;
             total.steps += coverage.steps;
             total.records += coverage.records;
@@ -186,7 +187,13 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
                 plan == RunPlan::default(),
                 "--scenario defines its own faults and clients; remove those options (--bug is allowed)"
             );
-            Workload::Scenario { scenario: select_one(name)?, bugs }
+            let scenario = select_one(name)?;
+            let notices = scenario.runs().into_iter().filter_map(|run| match run {
+                Runnable::File(file) => file.cluster.ignored_notice(BackendKind::Simulated),
+                Runnable::BuiltIn(_) => None,
+            });
+            BTreeSet::from_iter(notices).iter().for_each(|notice| eprintln!("{notice}"));
+            Workload::Scenario { scenario, bugs }
         }
         None => Workload::Run {
             plan,

@@ -1,7 +1,7 @@
 //! Scripted failure scenarios that demonstrate and test Kafka's replication rules.
 //!
 //! A [`Scenario`] is a script of [`Runner`] steps and assertions. The same script runs on any
-//! [`Backend`]: the simulator, Highwater processes or Apache Kafka. A run produces a [`Transcript`]
+//! [`Harness`](testkit::harness::Harness): the simulator, Highwater processes or Apache Kafka. A run produces a [`Transcript`]
 //! and stops at the first failed assertion.
 //!
 //! ```
@@ -20,7 +20,6 @@
 
 #[cfg(feature = "host")]
 mod catalog;
-#[cfg(feature = "host")]
 mod compat;
 #[cfg(feature = "host")]
 mod embedded;
@@ -45,9 +44,7 @@ pub use runner::{Failure, Runner, Transcript};
 #[cfg(feature = "host")]
 use scenario::DEFAULTS;
 #[cfg(feature = "host")]
-pub use scenario::{
-    Scenario, run, run_kafka, run_portable, run_real, run_simulated, unsupported_on_real,
-};
+pub use scenario::{Scenario, run_kafka, run_real, run_simulated, unsupported_on_real};
 
 /// The seed of the transcripts in `transcripts/`.
 pub const TRANSCRIPT_SEED: u64 = 1;

@@ -1,16 +1,13 @@
 //! Runs a scenario's script, checks its assertions and writes the transcript.
 
 use std::fmt;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
-use testkit::backend::{
-    Backend, BackendEvent, Capability, ErrorCode, Node, PendingRequest, Process, ReplicaView,
-};
-use testkit::model::{Ledger, Role, Snapshot};
+use testkit::harness::{ErrorCode, EventSummary, Harness, Host, PendingRequest};
+use testkit::model::snapshot::{Replica, State};
+use testkit::model::{BackendKind, Ledger, NodeId, Role, Snapshot};
 
 use crate::Scenario;
-
 use crate::steps::error_name;
 
 /// The topic that every scenario uses.
@@ -34,7 +31,7 @@ pub(crate) struct Heading<'h> {
     pub(crate) title: &'h str,
     pub(crate) rules: &'h [&'h str],
     /// The brokers that get a column.
-    pub(crate) columns: &'h [Node],
+    pub(crate) columns: &'h [NodeId],
 }
 
 /// The output of a scenario that passed.
@@ -43,7 +40,7 @@ pub struct Transcript {
     /// The full transcript.
     pub text: String,
     /// The broker and controller events of the run.
-    pub events: Vec<BackendEvent>,
+    pub events: Vec<EventSummary>,
 }
 
 /// Error context that carries the transcript of a failed scenario.
@@ -66,18 +63,18 @@ impl fmt::Display for Failure {
 /// or an invariant is violated. The `until_*` steps also fail on timeout. Steps that return a Kafka
 /// error code leave it to the script to check.
 pub struct Runner<'a> {
-    pub(crate) backend: &'a mut dyn Backend,
+    pub(crate) cluster: &'a mut Harness<dyn Host + 'a>,
     listener: &'a mut dyn FnMut(&str),
-    /// Whether the script may use optional backend capabilities.
-    uses_capabilities: bool,
-    columns: Vec<Node>,
+    /// Whether the run must take the same path as on Apache Kafka.
+    is_portable: bool,
+    columns: Vec<NodeId>,
     watched: Vec<Watched>,
     /// The value of each Produce request whose response the script has not read.
-    pub(crate) unanswered: Vec<(PendingRequest, String)>,
+    pub(crate) pending_writes: Vec<(PendingRequest, String)>,
     /// Whether compaction removes acknowledged records, so that they cannot be counted.
     pub(crate) is_compacted: bool,
     text: String,
-    events: Vec<BackendEvent>,
+    pub(crate) events: Vec<EventSummary>,
 }
 
 /// A partition whose replica states the transcript shows.
@@ -85,7 +82,7 @@ struct Watched {
     topic: String,
     partition: i32,
     /// The states that were printed last.
-    states: Vec<(Node, String)>,
+    states: Vec<(NodeId, String)>,
 }
 
 impl fmt::Debug for Runner<'_> {
@@ -98,21 +95,20 @@ impl<'a> Runner<'a> {
     /// Runs `scenario` from topic creation to the result line.
     pub(crate) fn run(
         scenario: &Scenario,
-        backend: &'a mut dyn Backend,
-        uses_capabilities: bool,
+        cluster: &'a mut Harness<dyn Host + 'a>,
+        is_portable: bool,
         listener: &'a mut dyn FnMut(&str),
     ) -> Result<Transcript> {
         let Scenario { name, title, rules, replicas, .. } = *scenario;
         let columns = [replicas, scenario.also_shown].concat();
         let full_name = Some(scenario.full_name()).filter(|full_name| *full_name != name);
         let heading = Heading { name, full_name, title, rules, columns: &columns };
-        Self::run_with(&heading, backend, uses_capabilities, listener, &mut |runner| {
+        Self::run_with(&heading, cluster, is_portable, listener, &mut |runner| {
             // A Kafka cluster is reused for several scenarios.
             runner.with_ledger(|ledger| *ledger = Ledger::default());
-            runner.watch(TOPIC, 0);
-            runner.is_compacted = scenario.configs.contains(&("cleanup.policy", "compact"));
-            runner.backend.create_topic(TOPIC, replicas, scenario.configs)?;
-            runner.step(&format!("create a topic with replicas {replicas:?}"))?;
+            if !replicas.is_empty() {
+                runner.create_topic_of(scenario)?;
+            }
             (scenario.script)(runner)
         })
     }
@@ -120,8 +116,8 @@ impl<'a> Runner<'a> {
     /// Runs `script` between the heading and the result line.
     pub(crate) fn run_with(
         heading: &Heading<'_>,
-        backend: &'a mut dyn Backend,
-        uses_capabilities: bool,
+        cluster: &'a mut Harness<dyn Host + 'a>,
+        is_portable: bool,
         listener: &'a mut dyn FnMut(&str),
         script: &mut dyn FnMut(&mut Runner<'_>) -> Result<()>,
     ) -> Result<Transcript> {
@@ -129,12 +125,12 @@ impl<'a> Runner<'a> {
         columns.sort_unstable();
         columns.dedup();
         let mut runner = Runner {
-            backend,
+            cluster,
             listener,
-            uses_capabilities,
+            is_portable,
             columns,
             watched: Vec::new(),
-            unanswered: Vec::new(),
+            pending_writes: Vec::new(),
             is_compacted: false,
             text: String::new(),
             events: Vec::new(),
@@ -153,7 +149,7 @@ impl<'a> Runner<'a> {
     }
 
     fn final_check(&mut self) -> Result<()> {
-        self.backend.check()?;
+        self.cluster.check()?;
         self.flush()
     }
 
@@ -164,7 +160,7 @@ impl<'a> Runner<'a> {
         self.text.push('\n');
     }
 
-    fn row(&mut self, time: &str, controller: &str, cells: &[(Node, &str)]) {
+    fn row(&mut self, time: &str, controller: &str, cells: &[(NodeId, &str)]) {
         let mut line = format!("{time:>8} | {controller:<WIDTH$}");
         for column in self.columns.clone() {
             let cell = cells.iter().find(|(node, _)| *node == column).map_or("", |(_, text)| *text);
@@ -175,7 +171,8 @@ impl<'a> Runner<'a> {
     }
 
     fn heading(&mut self, heading: &Heading<'_>) {
-        self.line(&format!("{} ({}): {}", heading.name, self.backend.name(), heading.title));
+        let backend = self.cluster.name();
+        self.line(&format!("{} ({backend}): {}", heading.name, heading.title));
         if let Some(name) = heading.full_name {
             self.line(&format!("name: {name}"));
         }
@@ -185,16 +182,16 @@ impl<'a> Runner<'a> {
         for line in LEGEND {
             self.line(line);
         }
-        let names: Vec<(Node, String)> =
+        let names: Vec<(NodeId, String)> =
             self.columns.iter().map(|node| (*node, format!("b{node}"))).collect();
-        let cells: Vec<(Node, &str)> =
+        let cells: Vec<(NodeId, &str)> =
             names.iter().map(|(node, name)| (*node, name.as_str())).collect();
         self.row("time", "controller", &cells);
     }
 
     /// Prints the events since the last call, then the replica states if they changed.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        for event in self.backend.events() {
+        for event in self.cluster.events() {
             let time = format!("{:.3}", event.at.as_secs_f64());
             if event.node == 0 {
                 self.row(&time, &event.text, &[]);
@@ -203,67 +200,40 @@ impl<'a> Runner<'a> {
             }
             self.events.push(event);
         }
-        let (mut responsive, mut has_changed) = (Vec::new(), false);
-        // `Backend::replica` covers only partition 0.
-        let needs_snapshot = self.watched.iter().any(|watched| watched.partition != 0);
-        let snapshot =
-            if needs_snapshot { self.backend.snapshot(false)? } else { Snapshot::default() };
+        let (snapshot, mut has_changed) = (self.cluster.snapshot(false)?, false);
         for at in 0..self.watched.len() {
             let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);
-            let states = self.replica_states(&topic, partition, &snapshot, &mut responsive);
+            let state = |node: &NodeId| (*node, replica_state(&snapshot, &topic, partition, *node));
+            let states: Vec<_> = self.columns.iter().map(state).collect();
             if states != self.watched[at].states {
                 let is_alone = self.watched.len() == 1;
                 let label = if is_alone { String::new() } else { format!("{topic}-{partition}") };
-                let cells: Vec<(Node, &str)> =
+                let cells: Vec<(NodeId, &str)> =
                     states.iter().map(|(node, state)| (*node, state.as_str())).collect();
                 self.row("=", &label, &cells);
                 self.watched[at].states = states;
                 has_changed = true;
             }
         }
-        responsive.sort_unstable();
-        responsive.dedup();
-        if has_changed { self.backend.check_snapshot(&responsive) } else { Ok(()) }
-    }
-
-    /// Describes the replica of each column, and adds the nodes that responded to `responsive`.
-    fn replica_states(
-        &mut self,
-        topic: &str,
-        partition: i32,
-        snapshot: &Snapshot,
-        responsive: &mut Vec<Node>,
-    ) -> Vec<(Node, String)> {
-        let mut states = Vec::new();
-        for node in self.columns.clone() {
-            let state = match self.backend.process(node) {
-                Process::Runs if partition != 0 => {
-                    let view = view_in(snapshot, topic, partition, node);
-                    view.map_or("no replica".into(), |view| state_of(&view))
-                }
-                Process::Runs => {
-                    let view = self.backend.replica(node, topic).inspect(|_| responsive.push(node));
-                    view.map_or("no replica".into(), |view| state_of(&view))
-                }
-                Process::IsFrozen => "frozen".into(),
-                Process::IsDown => "down".into(),
-            };
-            states.push((node, state));
-        }
-        states
+        if has_changed { self.cluster.check_replicas(&snapshot) } else { Ok(()) }
     }
 
     /// Adds a partition to the transcript's replica states.
     pub(crate) fn watch(&mut self, topic: &str, partition: i32) {
         if !self.watched.iter().any(|it| it.topic == topic && it.partition == partition) {
-            self.backend.watch(topic, partition);
+            self.cluster.watch(topic, partition);
             self.watched.push(Watched { topic: topic.to_owned(), partition, states: Vec::new() });
         }
     }
 
     /// Whether the run must take the same path as on Apache Kafka.
     pub(crate) fn is_portable(&self) -> bool {
-        !self.uses_capabilities
+        self.is_portable
+    }
+
+    /// The backend whose path the script takes: Apache Kafka's in a portable run.
+    pub fn kind(&self) -> BackendKind {
+        if self.is_portable { BackendKind::Kafka } else { self.cluster.kind() }
     }
 
     /// Prints a step line, after the events caused by the previous step.
@@ -315,38 +285,14 @@ impl<'a> Runner<'a> {
         Ok(value)
     }
 
-    /// Returns whether the script may use a capability. Pipelining needs only a client, so portable
-    /// runs allow it too.
-    pub fn can(&self, capability: Capability) -> bool {
-        (!self.is_portable() || capability == Capability::Connections)
-            && self.backend.can(capability)
-    }
-
-    /// Lets the cluster run for `time`.
-    pub fn run_for(&mut self, time: Duration) -> Result<()> {
-        self.step(&format!("wait {time:?}"))?;
-        self.backend.pass(time)
-    }
-
-    /// Returns the simulated time since the cluster started, or `None` on other backends.
-    pub fn exact_time(&self) -> Option<Duration> {
-        if self.can(Capability::ExactMoments) { self.backend.exact_time() } else { None }
-    }
-
-    /// Waits long enough for every broker to send a heartbeat.
-    pub fn pass_heartbeats(&mut self) -> Result<()> {
-        self.backend.pass_heartbeats()
-    }
-
+    /// Lets the cluster run until `reached` returns true, and prints `what`.
     pub(crate) fn until(
         &mut self,
         what: &str,
-        mut reached: impl FnMut(&mut dyn Backend) -> bool,
+        reached: impl FnMut(&mut Harness<dyn Host + 'a>) -> bool,
     ) -> Result<()> {
-        self.backend.wait(what, &mut reached)?;
-        self.flush()?;
-        self.line(&format!("   now {what}"));
-        Ok(())
+        self.cluster.wait_until(what, reached)?;
+        self.report(&format!("now {what}"), ())
     }
 
     /// Returns the current position in the event stream, for [`Self::events_since`].
@@ -356,40 +302,42 @@ impl<'a> Runner<'a> {
     }
 
     /// Returns the text of `node`'s events of these kinds since `mark`. Node 0 is the controller.
-    /// Complete only with [`Capability::Events`].
-    pub fn events_since(&mut self, mark: usize, node: Node, kinds: &[&str]) -> Result<Vec<String>> {
+    /// Complete only in the simulator.
+    pub fn events_since(
+        &mut self,
+        mark: usize,
+        node: NodeId,
+        kinds: &[&str],
+    ) -> Result<Vec<String>> {
         self.flush()?;
         let since = self.events.iter().skip(mark);
         let of_kind = since.filter(|event| event.node == node && kinds.contains(&event.kind));
         Ok(of_kind.map(|event| event.text.clone()).collect())
     }
-
-    /// Counts `node`'s events of one kind. Complete only with [`Capability::Events`].
-    pub fn count(&mut self, node: Node, kind: &str) -> Result<usize> {
-        self.flush()?;
-        Ok(self.events.iter().filter(|event| event.node == node && event.kind == kind).count())
-    }
 }
 
-fn view_in(snapshot: &Snapshot, topic: &str, partition: i32, node: Node) -> Option<ReplicaView> {
-    let replica = snapshot.partition(topic, partition)?.replica(node)?;
-    Some(ReplicaView {
-        leads: replica.role == Some(Role::Leader),
-        leader_epoch: replica.leader_epoch.unwrap_or(-1),
-        isr: replica.isr.clone().unwrap_or_default(),
-        high_watermark: replica.high_watermark.unwrap_or(-1),
-        log_end: replica.log_end?,
-    })
-}
-
-fn state_of(view: &ReplicaView) -> String {
-    let offsets = format!("e{} HW {} LEO {}", view.leader_epoch, view.high_watermark, view.log_end);
-    let isr: Vec<String> = view.isr.iter().map(ToString::to_string).collect();
-    if view.leads {
-        format!("leader {offsets} {{{}}}", isr.join(","))
-    } else {
-        format!("follower {offsets}")
+/// Describes the replica on `node` as that node sees it.
+fn replica_state(snapshot: &Snapshot, topic: &str, partition: i32, node: NodeId) -> String {
+    match snapshot.node(node).map(|node| node.state) {
+        Some(State::Running) => {}
+        Some(State::Frozen) => return "frozen".into(),
+        _ => return "down".into(),
     }
+    let known = snapshot.partition(topic, partition).into_iter();
+    let mut replicas = known.flat_map(|it| it.replicas.iter().chain(&it.removed_replicas));
+    let Some(replica @ Replica { log_end: Some(log_end), .. }) =
+        replicas.find(|it| it.node == node)
+    else {
+        return "no replica".into();
+    };
+    let (epoch, watermark) =
+        (replica.leader_epoch.unwrap_or(-1), replica.high_watermark.unwrap_or(-1));
+    let offsets = format!("e{epoch} HW {watermark} LEO {log_end}");
+    if replica.role != Some(Role::Leader) {
+        return format!("follower {offsets}");
+    }
+    let isr: Vec<String> = replica.isr.iter().flatten().map(ToString::to_string).collect();
+    format!("leader {offsets} {{{}}}", isr.join(","))
 }
 
 /// Strips the offsets from records.

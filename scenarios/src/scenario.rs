@@ -1,9 +1,11 @@
 //! Defines a scripted scenario, and runs one on each backend.
 
-use anyhow::{Result, bail};
-use testkit::backend::{
-    Backend, Capability, ClusterRequirements, KafkaBackend, RealBackend, SimBackend,
-};
+use anyhow::Result;
+use testkit::backend::{Capability, ClusterRequirements};
+use testkit::harness::{Harness, Host};
+use testkit::model::ClusterSetup;
+use testkit::real::Cluster;
+use testkit::sim::{SimSetup, Simulation};
 
 use crate::{Runner, Transcript, find, source};
 
@@ -68,64 +70,76 @@ pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
     })
 }
 
-/// Runs a scenario on a backend started with its [`Scenario::needs`], passing each transcript line
-/// to `listener` as it is produced.
-///
-/// # Errors
-/// Fails if the backend lacks a required capability. If a step or assertion fails, the error can be
-/// downcast to [`Failure`](crate::Failure).
-pub fn run(
-    scenario: &Scenario,
-    backend: &mut dyn Backend,
-    listener: &mut dyn FnMut(&str),
-) -> Result<Transcript> {
-    if let Some(capability) = scenario.demands.iter().find(|capability| !backend.can(**capability))
-    {
-        let (name, backend) = (scenario.name, backend.name());
-        bail!("{name} requires {capability}, which the {backend} backend does not support");
+impl Scenario {
+    /// The cluster that the scenario runs on.
+    pub fn cluster(&self) -> ClusterSetup {
+        self.needs.into()
     }
-    Runner::run(scenario, backend, true, listener)
-}
 
-/// Runs a scenario with client requests and process control only, so that Highwater and Apache
-/// Kafka take the same path through the script.
-///
-/// # Errors
-/// As [`run`], and if the scenario requires any capability.
-pub fn run_portable(
-    scenario: &Scenario,
-    backend: &mut dyn Backend,
-    listener: &mut dyn FnMut(&str),
-) -> Result<Transcript> {
-    if let Some(capability) = scenario.demands.first() {
-        bail!("{} requires {capability}", scenario.name);
+    /// Starts the scenario's cluster in the simulator, and waits until every broker is live.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not start.
+    pub fn simulation(&self, seed: u64) -> Result<Simulation> {
+        let setup = SimSetup::of(self.cluster(), seed).with_model(self.needs.fault_model());
+        let mut simulation = setup.start()?;
+        simulation.wait_until_all_live()?;
+        Ok(simulation)
     }
-    Runner::run(scenario, backend, false, listener)
+
+    /// Runs the scenario on its [`Scenario::cluster`], passing each transcript line to `listener`
+    /// as it is produced.
+    ///
+    /// # Errors
+    /// Fails if the backend lacks what the scenario demands. If a step or assertion fails, the error
+    /// can be downcast to [`Failure`](crate::Failure).
+    pub fn run_on(
+        &self,
+        cluster: &mut Harness<impl Host>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Result<Transcript> {
+        self.check_demands(cluster, false)?;
+        Runner::run(self, cluster, false, listener)
+    }
+
+    /// Runs the scenario with client requests and process control only, so that Highwater and
+    /// Apache Kafka take the same path through it.
+    ///
+    /// # Errors
+    /// As [`Scenario::run_on`], and if the scenario demands anything else.
+    pub fn run_portable_on(
+        &self,
+        cluster: &mut Harness<impl Host>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Result<Transcript> {
+        self.check_demands(cluster, true)?;
+        Runner::run(self, cluster, true, listener)
+    }
 }
 
 /// Runs the named scenario in the simulator.
 ///
 /// # Errors
-/// As [`find`] and [`run`].
+/// As [`find`] and [`Scenario::run_on`].
 pub fn run_simulated(name: &str, seed: u64, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    run(scenario, &mut SimBackend::start(scenario.needs, seed)?, listener)
+    scenario.run_on(&mut Harness::new(scenario.simulation(seed)?), listener)
 }
 
 /// Runs the named scenario on Highwater child processes.
 ///
 /// # Errors
-/// As [`find`] and [`run`].
+/// As [`find`] and [`Scenario::run_on`].
 pub fn run_real(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    run(scenario, &mut RealBackend::start(scenario.needs)?, listener)
+    scenario.run_on(&mut Harness::real(&scenario.cluster(), Cluster::builder())?, listener)
 }
 
 /// Runs the named scenario on Apache Kafka.
 ///
 /// # Errors
-/// As [`find`] and [`run`], and if Kafka or Java is not installed.
+/// As [`find`] and [`Scenario::run_on`], and if Kafka or Java is not installed.
 pub fn run_kafka(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    run(scenario, &mut KafkaBackend::start_kafka(scenario.needs)?, listener)
+    scenario.run_on(&mut Harness::kafka(&scenario.cluster())?, listener)
 }

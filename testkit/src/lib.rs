@@ -35,7 +35,7 @@
 //! | [`client`], [`group`], [`producer`] | Low-level Kafka clients | `testkit-client` |
 //! | [`invariants`], [`history`], [`online`], [`trace`] | Checkers and traces | `testkit-checker` |
 //!
-//! [`backend`] lets one scenario run on the simulator, a real cluster or Apache Kafka.
+//! [`harness`] lets one test run on the simulator, a real cluster or Apache Kafka.
 //!
 //! Without the default `host` feature, the crate has no real clusters or networked clients, and
 //! compiles for WebAssembly.
@@ -45,10 +45,11 @@
 //! `SimSetup::with_bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
 //! checkers detect them. Real nodes never have them. The `historical-bugs` feature is not needed.
 
-pub mod backend;
-#[cfg(feature = "host")]
 mod compat;
+pub mod harness;
 
+#[doc(hidden)]
+pub use compat::backend;
 #[cfg(feature = "host")]
 #[doc(hidden)]
 pub use compat::stage;

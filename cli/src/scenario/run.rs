@@ -12,9 +12,10 @@ use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::Failure;
 use scenarios::file::{RunOptions, UserCommand};
+use testkit::harness::Harness;
 use testkit::history::Recorder;
 use testkit::model::BackendKind;
-use testkit::real::RealCluster;
+use testkit::real::Cluster;
 
 use super::junit::{self, Case, Verdict, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
@@ -265,9 +266,10 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
     };
     match plan.backend {
         BackendKind::Real => {
-            let mut backend = runnable.start_real()?;
+            let builder = Cluster::builder().binary(std::env::current_exe()?);
+            let mut backend = Harness::real(&runnable.cluster(), builder)?;
             backend.record_history(history.clone());
-            let options = options(backend.cluster().bootstrap());
+            let options = options(backend.host().bootstrap());
             let result = runnable.run(&mut backend, &options, listener);
             plan.files.write(&history, |file| {
                 let text = backend.trace_file().map(std::fs::read_to_string).transpose()?;
@@ -277,9 +279,9 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
             result
         }
         BackendKind::Kafka => {
-            let mut backend = runnable.start_kafka()?;
+            let mut backend = Harness::kafka(&runnable.cluster())?;
             backend.record_history(history.clone());
-            let cluster = backend.cluster();
+            let cluster = backend.host();
             let brokers = cluster.responsive().into_iter().map(|node| cluster.address(node));
             let options = options(brokers.collect::<Vec<_>>().join(","));
             let result = runnable.run(&mut backend, &options, listener);
@@ -290,7 +292,7 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
             let mut backend = runnable.start_simulated(plan.seed, &plan.bugs)?;
             backend.record_history(history.clone());
             let result = runnable.run(&mut backend, &RunOptions::default(), listener);
-            let simulation = backend.simulation();
+            let simulation = backend.host();
             plan.files.write(&history, |file| simulation.trace().write_lines(file))?;
             result
         }

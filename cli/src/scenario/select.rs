@@ -8,9 +8,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
 use scenarios::{Scenario, TRANSCRIPT_SEED, unsupported_on_real};
 use testkit::HistoricalBug;
-use testkit::backend::{Backend, KafkaBackend, RealBackend, SimBackend};
-use testkit::model::BackendKind;
-use testkit::real::Cluster;
+use testkit::harness::{Harness, Host};
+use testkit::model::{BackendKind, ClusterSetup};
+use testkit::sim::Simulation;
 use testkit::sim::bugs::enable;
 
 /// A built-in scenario or a file.
@@ -54,45 +54,41 @@ impl Runnable {
     }
 
     /// The nodes have `bugs` in addition to those of a file. The default seed is the file's.
-    pub fn start_simulated(&self, seed: Option<u64>, bugs: &[HistoricalBug]) -> Result<SimBackend> {
-        let (backend, own) = match self {
+    pub fn start_simulated(
+        &self,
+        seed: Option<u64>,
+        bugs: &[HistoricalBug],
+    ) -> Result<Harness<Simulation>> {
+        let (simulation, own) = match self {
             Self::BuiltIn(scenario) => {
-                (SimBackend::start(scenario.needs, seed.unwrap_or(TRANSCRIPT_SEED))?, Vec::new())
+                (scenario.simulation(seed.unwrap_or(TRANSCRIPT_SEED))?, Vec::new())
             }
             Self::File(file) => {
                 let seed = seed.or(file.seed).unwrap_or(TRANSCRIPT_SEED);
-                (file.start_simulated(seed)?, file.historical_bugs())
+                (file.simulation(seed)?, file.historical_bugs())
             }
         };
         enable(&[&own, bugs].concat());
-        Ok(backend)
+        Ok(Harness::new(simulation))
     }
 
-    pub(super) fn start_real(&self) -> Result<RealBackend> {
-        let builder = Cluster::builder().binary(std::env::current_exe()?);
+    pub(super) fn cluster(&self) -> ClusterSetup {
         match self {
-            Self::BuiltIn(scenario) => RealBackend::start_with(scenario.needs, builder),
-            Self::File(file) => file.start_real(builder),
-        }
-    }
-
-    pub(super) fn start_kafka(&self) -> Result<KafkaBackend> {
-        match self {
-            Self::BuiltIn(scenario) => KafkaBackend::start_kafka(scenario.needs),
-            Self::File(file) => file.start_kafka(),
+            Self::BuiltIn(scenario) => scenario.cluster(),
+            Self::File(file) => file.cluster.clone(),
         }
     }
 
     /// Runs the scenario. Only files use `options`.
     pub fn run(
         &self,
-        backend: &mut dyn Backend,
+        cluster: &mut Harness<impl Host>,
         options: &RunOptions<'_>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<()> {
         match self {
-            Self::BuiltIn(scenario) => scenarios::run(scenario, backend, listener).map(drop),
-            Self::File(file) => file.run_with(backend, options, listener).map(drop),
+            Self::BuiltIn(scenario) => scenario.run_on(cluster, listener).map(drop),
+            Self::File(file) => file.run_on(cluster, options, listener).map(drop),
         }
     }
 }

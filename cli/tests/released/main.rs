@@ -8,6 +8,7 @@ mod files;
 mod heal;
 mod interface;
 mod kafka_formatted;
+mod own_impls;
 mod secured;
 mod stored_data;
 mod test_api;

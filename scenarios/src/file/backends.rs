@@ -1,13 +1,9 @@
-//! Checks that a backend can run a file, and starts that backend.
+//! Checks that a backend can run a file, and starts its simulation.
 
 use anyhow::Result;
-use testkit::backend::{ClusterRequirements, SimBackend};
-#[cfg(feature = "host")]
-use testkit::backend::{KafkaBackend, RealBackend};
+use testkit::backend::ClusterRequirements;
 use testkit::invariants::FaultModel;
 use testkit::model::{Action, BackendKind};
-#[cfg(feature = "host")]
-use testkit::real::ClusterBuilder;
 use testkit::sim::{SimSetup, Simulation};
 
 use super::mistake::{Mistakes, Report};
@@ -118,16 +114,7 @@ impl ScenarioFile {
         setup.with_model(self.fault_model()).with_bugs(&self.historical_bugs())
     }
 
-    /// Starts the file's cluster in the simulator.
-    ///
-    /// # Errors
-    /// Fails if the cluster does not start.
-    pub fn start_simulated(&self, seed: u64) -> Result<SimBackend> {
-        SimBackend::on(self.simulation(seed)?)
-    }
-
-    /// Like [`ScenarioFile::start_simulated`], for a [`super::Playback`]. The cluster has the file's
-    /// bugs, and no topics yet.
+    /// Starts the file's cluster in the simulator, with the file's bugs and no topics yet.
     ///
     /// # Errors
     /// Fails if the cluster does not start.
@@ -138,23 +125,5 @@ impl ScenarioFile {
         }
         simulation.wait_until_all_live()?;
         Ok(simulation)
-    }
-
-    /// Starts the file's cluster on Highwater nodes. `builder` selects how they are run.
-    ///
-    /// # Errors
-    /// Fails if the cluster does not start.
-    #[cfg(feature = "host")]
-    pub fn start_real(&self, builder: ClusterBuilder) -> Result<RealBackend> {
-        RealBackend::from_setup(&self.cluster, builder)
-    }
-
-    /// Starts the file's cluster on Apache Kafka.
-    ///
-    /// # Errors
-    /// Fails if Kafka or Java is not installed, or the cluster does not start.
-    #[cfg(feature = "host")]
-    pub fn start_kafka(&self) -> Result<KafkaBackend> {
-        KafkaBackend::kafka_from_setup(&self.cluster)
     }
 }

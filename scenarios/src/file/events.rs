@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
-use testkit::backend::Node;
+use testkit::model::NodeId;
 use utoipa::ToSchema;
 
 /// A step that refers to the transcript's events.
@@ -25,7 +25,7 @@ pub enum EventStep {
 pub struct ExpectEvents {
     /// The broker. The default is the controller's column.
     #[serde(default)]
-    pub node: Option<Node>,
+    pub node: Option<NodeId>,
     /// The kinds of event to compare.
     #[schema(min_items = 1)]
     pub kinds: Vec<EventKind>,

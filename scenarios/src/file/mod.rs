@@ -14,7 +14,8 @@
 //!   - wait: {topic: orders, leader: 2, values: [a]}
 //! ";
 //! let file = ScenarioFile::parse("crash.yaml", text.as_bytes())?;
-//! let transcript = file.run(&mut file.start_simulated(1)?, &mut |line| println!("{line}"))?;
+//! let mut cluster = testkit::harness::Harness::new(file.simulation(1)?);
+//! let transcript = file.run_on(&mut cluster, &Default::default(), &mut |line| println!("{line}"))?;
 //! assert!(transcript.text.ends_with("result: PASSED\n"));
 //! # Ok::<(), anyhow::Error>(())
 //! ```

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use testkit::backend::Node;
+use testkit::model::NodeId;
 use testkit::model::action::Text;
 use utoipa::ToSchema;
 
@@ -54,7 +54,7 @@ pub struct Question {
     /// The broker whose own view is observed. The default is the controller's view of the leader,
     /// the epoch and the ISR, and the leader's view of everything else.
     #[serde(default)]
-    pub node: Option<Node>,
+    pub node: Option<NodeId>,
     /// The possible answers. Exactly one is `correct`.
     #[schema(min_items = 2, max_items = 6)]
     pub choices: Vec<Choice>,

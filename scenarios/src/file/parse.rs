@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
-use testkit::backend::real_settings;
 use testkit::model::action::CreateTopic;
 use testkit::model::config::conflicts;
 use testkit::model::{Action, BackendKind, ClusterSetup};
@@ -140,8 +139,11 @@ fn cluster(root: &Node, report: &mut Report) -> Option<ClusterSetup> {
     }
     let invalid = |error: serde_json::Error| report.add(node.position, error.to_string(), SEE_DOCS);
     let cluster: ClusterSetup = serde_json::from_value(value?).map_err(invalid).ok()?;
+    if let Err(conflict) = cluster.check() {
+        report.add(node.position, conflict, SEE_DOCS);
+    }
     if let Some(config) = config.filter(|_| report.count() == before && !report.is_full()) {
-        for conflict in conflicts(&real_settings(&cluster)) {
+        for conflict in conflicts(&cluster.properties(BackendKind::Real)) {
             let mut keys = config.entries().iter().map(|(key, _)| key);
             let key = keys.find(|key| conflict.contains(key.name())).unwrap_or(config);
             report.add(key.position, conflict, "set both keys; the default timeouts are short");

@@ -1,7 +1,7 @@
 //! Runs a file in the simulator one step at a time, without a transcript.
 
 use anyhow::{Context, Result, bail, ensure};
-use testkit::backend::{BackendEvent, EventFormatter};
+use testkit::harness::{EventFormatter, EventSummary};
 use testkit::model::action::CreateTopic;
 use testkit::model::{self, Action, BackendKind, Outcome};
 use testkit::sim::Simulation;
@@ -89,7 +89,7 @@ struct Events {
     /// The number of trace entries that were read, from the first step on.
     read: Option<usize>,
     watched: usize,
-    since_mark: Vec<BackendEvent>,
+    since_mark: Vec<EventSummary>,
 }
 
 impl Events {

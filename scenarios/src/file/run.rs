@@ -4,10 +4,10 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use testkit::backend::{Backend, Capability, Node};
+use anyhow::{Context, Result, bail, ensure};
+use testkit::harness::{Harness, Host};
 use testkit::model::action::CreateTopic;
-use testkit::model::{Action, BackendKind, Condition, ErrorKind};
+use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId};
 
 use super::answer::{Checker, Evidence};
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
@@ -37,31 +37,19 @@ pub struct RunOptions<'a> {
 }
 
 impl ScenarioFile {
-    /// Creates the topics and runs the steps on a backend that was started for this file, passing
+    /// Creates the topics and runs the steps on a cluster that was started for this file, passing
     /// each transcript line to `listener`.
     ///
     /// # Errors
     /// Fails with [`super::Mistakes`] if the backend cannot run the file. If a step fails, the error
     /// can be downcast to [`crate::Failure`].
-    pub fn run(
+    pub fn run_on(
         &self,
-        backend: &mut dyn Backend,
-        listener: &mut dyn FnMut(&str),
-    ) -> Result<Transcript> {
-        self.run_with(backend, &RunOptions::default(), listener)
-    }
-
-    /// Like [`ScenarioFile::run`], with a user's command or a way to interrupt the run.
-    ///
-    /// # Errors
-    /// As [`ScenarioFile::run`], and if the command fails.
-    pub fn run_with(
-        &self,
-        backend: &mut dyn Backend,
+        cluster: &mut Harness<impl Host>,
         options: &RunOptions<'_>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
-        let kind = kind_of(backend)?;
+        let kind = cluster.kind();
         ensure!(
             options.command.is_none() || kind != BackendKind::Simulated,
             "a command cannot connect to a simulated cluster; use a real backend"
@@ -79,10 +67,13 @@ impl ScenarioFile {
             rules: &rules.iter().map(String::as_str).collect::<Vec<_>>(),
             columns: &self.columns(),
         };
-        Runner::run_with(&heading, backend, true, listener, &mut |runner| {
+        Runner::run_with(&heading, cluster, false, listener, &mut |runner| {
+            if let Some(notice) = self.cluster.ignored_notice(kind) {
+                runner.line(&notice);
+            }
             self.create_topics(runner)?;
             self.run_steps(runner, options)?;
-            let Some(simulation) = runner.backend.as_simulation() else { return Ok(()) };
+            let Some(simulation) = runner.cluster.host().simulation() else { return Ok(()) };
             self.check_violations(simulation)?;
             match simulation.violations().first().map(|it| format!("ok: violated {it}")) {
                 Some(line) => runner.report(&printable(&line), ()),
@@ -93,7 +84,7 @@ impl ScenarioFile {
 
     /// The brokers that get a transcript column: those with a replica, or all if any replicas are
     /// assigned automatically.
-    pub(crate) fn columns(&self) -> Vec<Node> {
+    pub(crate) fn columns(&self) -> Vec<NodeId> {
         let created = self.actions().filter_map(|action| match action {
             Action::CreateTopic(topic) => Some(topic),
             _ => None,
@@ -126,8 +117,7 @@ impl ScenarioFile {
         runner: &mut Runner<'_>,
         options: &RunOptions<'_>,
     ) -> Result<()> {
-        let backend =
-            if runner.is_portable() { BackendKind::Kafka } else { kind_of(runner.backend)? };
+        let backend = runner.kind();
         let steps: Vec<&Step> = self.steps.iter().filter(|step| step.runs_on(backend)).collect();
         let mut session = Session {
             runner,
@@ -159,10 +149,6 @@ impl ScenarioFile {
         }
         Ok(())
     }
-}
-
-fn kind_of(backend: &dyn Backend) -> Result<BackendKind> {
-    backend.name().parse().map_err(|message: String| anyhow!(message))
 }
 
 /// The state of a run between steps.
@@ -218,7 +204,8 @@ impl Session<'_, '_> {
         let kinds: Vec<&str> = names.iter().map(String::as_str).collect();
         let (subject, events) = expected.describe();
         let what = note.map_or_else(|| printable(&format!("{subject}: {events}")), String::from);
-        let mut attempts = if runner.can(Capability::Events) { 1 } else { EVENT_ATTEMPTS_ON_REAL };
+        let is_simulated = runner.kind() == BackendKind::Simulated;
+        let mut attempts = if is_simulated { 1 } else { EVENT_ATTEMPTS_ON_REAL };
         loop {
             let actual = runner.events_since(self.mark, expected.node.unwrap_or(0), &kinds)?;
             let Err(error) = expected.compare(&actual) else { return runner.assert(&what, true) };
@@ -227,7 +214,7 @@ impl Session<'_, '_> {
                 runner.line(&format!("   FAILED: {what}"));
                 return Err(error);
             }
-            runner.backend.pass(EVENT_POLL_INTERVAL)?;
+            runner.cluster.drive(|driver| driver.sleep(EVENT_POLL_INTERVAL))?;
         }
     }
 
@@ -240,10 +227,9 @@ impl Session<'_, '_> {
                 &question.question
             }
             LessonStep::Reveal(text) => {
-                let backend = &mut *self.runner.backend;
-                let engine = backend.engine().context("the backend has no actions")?.clone();
-                let snapshot = backend.snapshot(true)?;
-                let read = &mut |action: &Action| backend.perform(action);
+                let cluster = &mut *self.runner.cluster;
+                let (snapshot, engine) = (cluster.snapshot(true)?, cluster.engine().clone());
+                let read = &mut |action: &Action| cluster.perform(action);
                 let answer = self.checker.reveal(&mut Evidence { snapshot, engine, read })?;
                 self.runner.assert(&answer.observed, true)?;
                 text
@@ -288,7 +274,7 @@ impl Session<'_, '_> {
     fn sleep(&mut self, time: Duration) -> Result<()> {
         let end = Instant::now() + time;
         while let Some(left) = end.checked_duration_since(Instant::now()) {
-            self.runner.backend.pass(left.min(POLL_INTERVAL))?;
+            self.runner.cluster.drive(|driver| driver.sleep(left.min(POLL_INTERVAL)))?;
             self.check_health()?;
         }
         Ok(())
@@ -302,7 +288,7 @@ impl Session<'_, '_> {
         shortened.timeout_ms = Some(slice.as_millis() as u64);
         let action = Action::Wait(shortened);
         loop {
-            match self.runner.backend.perform(&action) {
+            match self.runner.cluster.perform(&action) {
                 Ok(_) => {
                     let what = note.map_or_else(|| condition.to_string(), String::from);
                     return self.runner.report(&format!("now {what}"), ());

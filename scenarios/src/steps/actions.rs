@@ -25,7 +25,7 @@ impl Runner<'_> {
         let note = note.map(printable);
         let assertion = match action {
             Action::Wait(condition) => {
-                let outcome = self.backend.perform(action)?;
+                let outcome = self.cluster.perform(action)?;
                 let what = note.unwrap_or_else(|| condition.to_string());
                 return self.report(&format!("now {what}"), outcome);
             }
@@ -33,7 +33,7 @@ impl Runner<'_> {
             _ if checks_response(action) => self.step(&action.to_string()).map(|()| note)?,
             _ => self.step(&note.unwrap_or_else(|| action.to_string())).map(|()| None)?,
         };
-        let outcome = self.backend.perform(action).inspect_err(|error| {
+        let outcome = self.cluster.perform(action).inspect_err(|error| {
             if let (Some(what), ErrorKind::ExpectationFailed) = (&assertion, error.kind) {
                 // The expectation's own error is the more useful one.
                 let _ = self.report(&format!("FAILED: {what}"), ());

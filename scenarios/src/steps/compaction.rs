@@ -41,7 +41,7 @@ impl Runner<'_> {
             value.map_or(format!("a tombstone for {key}"), |value| format!("{key}={value}"));
         match within {
             Some((producer, _)) => {
-                self.backend.join_transaction(producer, TOPIC)?;
+                self.backend().join_transaction(producer, TOPIC)?;
                 self.step(&format!("producer '{}' sends {record} in a transaction", producer.id))?;
             }
             None => self.step(&format!("produce {record}"))?,
@@ -56,8 +56,8 @@ impl Runner<'_> {
         within: Option<(&TransactionalProducer, i32)>,
     ) -> Result<i64> {
         let leader = self.partition()?.leader;
-        let sent = self.backend.send_record(leader, TOPIC, (Some(key), value), within)?;
-        let written = self.backend.written(sent)?;
+        let sent = self.backend().send_record(leader, TOPIC, (Some(key), value), within)?;
+        let written = self.backend().written(sent)?;
         ensure!(
             written.error_code == 0,
             "cannot produce {key}: {}",
@@ -71,11 +71,11 @@ impl Runner<'_> {
         self.step(&format!("write filler until the leader has removed {what} at offset {offset}"))?;
         let leader = self.partition()?.leader;
         for _ in 0..MAX_FILLER_RECORDS {
-            self.backend.pass(FILLER_INTERVAL)?;
+            self.backend().pass(FILLER_INTERVAL)?;
             self.put_silently(FILLER, Some(FILLER), None)?;
-            if !self.backend.has_record(leader, TOPIC, offset)? {
+            if !self.backend().has_record(leader, TOPIC, offset)? {
                 // The replication of the filler would bury the rest of the transcript.
-                self.backend.events();
+                self.backend().events();
                 return self.flush();
             }
         }
@@ -100,7 +100,7 @@ impl Runner<'_> {
             let mut request = one_fetch(TOPIC, Uuid::ZERO, params, Duration::ZERO);
             request.isolation_level = 1;
             let data =
-                fetch_partition(self.backend.call(node, params.version, request)?.try_into()?)?;
+                fetch_partition(self.backend().call(node, params.version, request)?.try_into()?)?;
             let (records, next) = read_records(&data, offset)?;
             values.extend(records.into_iter().map(|record| (record.key, record.value)));
             table

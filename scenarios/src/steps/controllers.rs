@@ -1,210 +1,93 @@
-//! Steps for the controller quorum and cluster metadata.
+//! Steps that craft requests to the controller: voter changes (KIP-853) and AlterPartition.
 
-use anyhow::{Context, Result, anyhow, bail};
-use testkit::backend::{Between, Hold, Node, PendingRequest, Process, Proposal, QuorumView, Uuid};
+use anyhow::{Context, Result};
+use testkit::client::describe_quorum_request;
+use testkit::harness::{
+    PendingRequest, Proposal, QuorumMembers, Uuid, add_voter_request, remove_voter_request,
+    voter_change_error,
+};
+use testkit::model::NodeId;
 
-use super::{error_name, success_or_error};
+use super::success_or_error;
 use crate::runner::{Runner, TOPIC};
 
-/// Maximum number of elections forced to move the active controller.
-const ATTEMPTS: usize = 20;
-
 impl Runner<'_> {
-    /// Returns the quorum leader and epoch from the first running node that knows them.
-    pub fn quorum(&mut self) -> Result<QuorumView> {
-        for node in self.backend.nodes() {
-            if self.backend.process(node) == Process::Runs
-                && let Ok(Ok(view)) = self.backend.quorum(node)
-            {
-                return Ok(view);
-            }
-        }
-        bail!("no node knows the active controller")
-    }
-
-    /// Returns the quorum leader and epoch according to `node`, or its error code.
-    pub fn quorum_of(&mut self, node: Node) -> Result<std::result::Result<QuorumView, i16>> {
-        self.step(&format!("send DescribeQuorum to b{node}"))?;
-        let response = self.backend.quorum(node)?;
-        let outcome = match response {
-            Ok(view) => format!("controller {} is active", view.leader),
-            Err(code) => format!("error {}", error_name(code)),
-        };
-        self.report(&outcome, response)
-    }
-
     /// Waits until the metadata log lists exactly these voters.
-    pub fn until_voters(&mut self, witness: Node, expected: &[Node]) -> Result<()> {
-        self.until(&format!("the voters are {expected:?}"), |backend| {
-            let members = backend.quorum_members(witness);
-            members.is_ok_and(|reported| {
-                reported.is_ok_and(|reported| {
-                    // Voters without directory ids still come from the static configuration.
-                    let named =
-                        reported.voters.iter().all(|(_, directory)| *directory != Uuid::ZERO);
-                    let ids: Vec<Node> = reported.voters.iter().map(|(id, _)| *id).collect();
-                    named && ids == expected
-                })
-            })
+    pub fn until_voters(&mut self, witness: NodeId, expected: &[NodeId]) -> Result<()> {
+        self.until_members(&format!("the voters are {expected:?}"), witness, |members| {
+            // Voters without directory ids still come from the static configuration.
+            members.voters.iter().all(|(_, directory)| *directory != Uuid::ZERO)
+                && members.voters.iter().map(|(id, _)| id).eq(expected)
         })
     }
 
     /// Waits until a new controller is listed as an observer.
-    pub fn until_catching_up(&mut self, witness: Node, learner: Node) -> Result<()> {
-        self.until(&format!("controller {learner} is an observer"), |backend| {
+    pub fn until_catching_up(&mut self, witness: NodeId, learner: NodeId) -> Result<()> {
+        self.until_members(&format!("controller {learner} is an observer"), witness, |members| {
             // Brokers are observers too, but have no directory id.
-            let is_learner =
-                |(id, directory): &(Node, Uuid)| *id == learner && *directory != Uuid::ZERO;
-            let reported = backend
-                .quorum_members(witness)
-                .and_then(|reported| reported.map_err(|code| anyhow!(code)));
-            reported.is_ok_and(|reported| reported.observers.iter().any(is_learner))
+            members
+                .observers
+                .iter()
+                .any(|(id, directory)| *id == learner && *directory != Uuid::ZERO)
+        })
+    }
+
+    fn until_members(
+        &mut self,
+        what: &str,
+        witness: NodeId,
+        reached: impl Fn(&QuorumMembers) -> bool,
+    ) -> Result<()> {
+        self.until(what, |cluster| {
+            let response = cluster.call(witness, 2, describe_quorum_request());
+            matches!(response.and_then(QuorumMembers::of), Ok(Ok(members)) if reached(&members))
         })
     }
 
     /// Sends AddRaftVoter to `node` without waiting for the response.
-    pub fn send_add_voter(&mut self, node: Node, voter: Node) -> Result<PendingRequest> {
+    pub fn send_add_voter(&mut self, node: NodeId, voter: NodeId) -> Result<PendingRequest> {
         self.step(&format!("send AddRaftVoter to b{node} for controller {voter}"))?;
-        let directory = self
-            .backend
-            .directory_id(voter)
-            .context("the voter's directory id is not available")?;
-        self.backend.send_add_voter(node, (voter, directory))
+        let request = add_voter_request(self.voter_key(voter)?);
+        self.cluster.send(node, 1, request)
     }
 
     /// Sends RemoveRaftVoter to `node` without waiting for the response.
-    pub fn send_remove_voter(&mut self, node: Node, voter: Node) -> Result<PendingRequest> {
+    pub fn send_remove_voter(&mut self, node: NodeId, voter: NodeId) -> Result<PendingRequest> {
         self.step(&format!("send RemoveRaftVoter to b{node} for controller {voter}"))?;
-        let directory = self
-            .backend
-            .directory_id(voter)
-            .context("the voter's directory id is not available")?;
-        self.backend.send_remove_voter(node, (voter, directory))
+        let request = remove_voter_request(self.voter_key(voter)?);
+        self.cluster.send(node, 0, request)
+    }
+
+    fn voter_key(&mut self, voter: NodeId) -> Result<(NodeId, Uuid)> {
+        let directory = self.cluster.drive(|driver| driver.directory_id(voter));
+        Ok((voter, directory.context("the voter's directory id is not available")?))
     }
 
     /// Waits for the response to a voter change and returns its error code.
     pub fn voters_changed(&mut self, sent: PendingRequest) -> Result<i16> {
-        let code = self.backend.voters_changed(sent)?;
-        let outcome = success_or_error(code);
-        self.report(&outcome, code)
-    }
-
-    /// Waits until one of the two holds has caught a vote. Returns the node that cast it.
-    pub fn until_voted(&mut self, votes: [(Node, Hold); 2]) -> Result<Node> {
-        let [(_, one), (_, other)] = votes;
-        self.backend.wait("a vote is held", &mut |backend| {
-            backend.held(one) > 0 || backend.held(other) > 0
-        })?;
-        let given = votes.into_iter().find(|(_, hold)| self.backend.held(*hold) > 0);
-        let (voter, _) = given.context("no vote is held")?;
-        self.flush()?;
-        self.line(&format!("   now b{voter} has voted for the other surviving controller"));
-        Ok(voter)
-    }
-
-    /// Waits until `witness` reports an active controller other than `old`.
-    pub fn until_other_controller(&mut self, old: QuorumView, witness: Node) -> Result<QuorumView> {
-        self.until(
-            "another controller is active",
-            |backend| matches!(backend.quorum(witness), Ok(Ok(view)) if view.leader != old.leader),
-        )?;
-        let view = self.backend.quorum(witness)?;
-        view.ok().context("the new active controller is no longer known")
-    }
-
-    /// Waits until one of `nodes` reports itself as the active controller.
-    pub fn until_any_controller(&mut self, nodes: &[Node]) -> Result<QuorumView> {
-        let mut response = None;
-        self.until(&format!("one of {nodes:?} is the active controller"), |backend| {
-            response = nodes.iter().find_map(|node| {
-                let view = backend.quorum(*node).ok()?.ok()?;
-                (view.leader == *node).then_some(view)
-            });
-            response.is_some()
-        })?;
-        response.context("no active controller")
-    }
-
-    /// Forces elections until the active controller is not among `nodes`, then restores the
-    /// partition's ISR and preferred leader.
-    pub fn move_controller_off(&mut self, nodes: &[Node]) -> Result<QuorumView> {
-        let isr = self.partition()?.isr;
-        for _ in 0..ATTEMPTS {
-            let view = self.quorum()?;
-            if !nodes.contains(&view.leader) {
-                if self.elect(false)? == 0 {
-                    self.until("the preferred replica is the leader", |backend| {
-                        let response = backend.partition(TOPIC).map(|view| view.leader);
-                        response.is_ok_and(|leader| {
-                            backend.replica(leader, TOPIC).is_ok_and(|r| r.leads)
-                        })
-                    })?;
-                }
-                return Ok(view);
-            }
-            let witness = self.backend.nodes().into_iter().find(|node| *node != view.leader);
-            self.isolate(view.leader, Between::Controllers)?;
-            self.until_other_controller(view, witness.context("the cluster has only one node")?)?;
-            // Wait for the fencing here; later it would move partition leadership mid-scenario.
-            let rest: Vec<Node> = isr.iter().copied().filter(|node| *node != view.leader).collect();
-            self.until_isr(&rest)?;
-            self.heal()?;
-            self.until_isr(&isr)?;
-        }
-        bail!("cannot move the active controller off {nodes:?}")
-    }
-
-    /// Sends CreateTopics to `node` and returns the error code.
-    pub fn try_create_topic(&mut self, node: Node, topic: &str) -> Result<i16> {
-        self.step(&format!("send CreateTopics to b{node} for topic '{topic}'"))?;
-        let sent = self.backend.send_create_topic(node, topic, &[node])?;
-        let code = self.backend.topic_created(sent)?;
-        let outcome = success_or_error(code);
-        self.report(&outcome, code)
-    }
-
-    /// Waits until `node`'s metadata includes `topic`.
-    pub fn until_topic(&mut self, node: Node, topic: &str) -> Result<()> {
-        self.until(&format!("b{node}'s metadata includes topic '{topic}'"), |backend| {
-            backend.topic_id(node, topic).is_ok()
-        })
-    }
-
-    /// Returns whether `node`'s metadata includes `topic`.
-    pub fn topic_known(&mut self, node: Node, topic: &str) -> Result<bool> {
-        self.flush()?;
-        Ok(self.backend.topic_id(node, topic).is_ok())
+        let code = voter_change_error(&self.cluster.receive(sent)?)?;
+        self.report(&success_or_error(code), code)
     }
 
     /// Sends the AlterPartition request that `what` describes. Returns the error code and partition
-    /// epoch.
+    /// epoch. Simulator only.
     pub fn propose(&mut self, what: &str, proposal: &Proposal) -> Result<(i16, i32)> {
         self.step(&format!("propose {what}"))?;
-        let response = self.backend.propose_isr(proposal)?;
-        let outcome = success_or_error(response.0);
-        self.report(&outcome, response)
+        let response = self
+            .cluster
+            .drive(|driver| proposal.send(|version, body| driver.call_controller(version, body)))?;
+        self.report(&success_or_error(response.0), response)
     }
 
     /// Returns the controller's partition epoch. Simulator only.
     pub fn partition_epoch(&mut self) -> Result<i32> {
-        self.backend.partition_epoch(TOPIC).context("the partition epoch is not available")
+        let epoch = self.cluster.drive(|driver| driver.partition_epoch(TOPIC, 0));
+        epoch.context("the partition epoch is not available")
     }
 
-    /// Returns the ids of all nodes.
-    pub fn nodes(&self) -> Vec<Node> {
-        self.backend.nodes()
-    }
-
-    /// Returns the brokers in `node`'s Metadata response.
-    pub fn live_brokers(&mut self, node: Node) -> Result<Vec<Node>> {
-        self.flush()?;
-        self.backend.live_brokers(node)
-    }
-
-    /// Waits until `node`'s Metadata response lists exactly these brokers.
-    pub fn until_live(&mut self, node: Node, brokers: &[Node]) -> Result<()> {
-        self.until(&format!("b{node}'s metadata lists brokers {brokers:?}"), |backend| {
-            backend.live_brokers(node).is_ok_and(|live| live == brokers)
-        })
+    /// Returns `node`'s broker epoch. Simulator only.
+    pub fn broker_epoch(&mut self, node: NodeId) -> Result<i64> {
+        let epoch = self.cluster.drive(|driver| driver.broker_epoch(node));
+        epoch.with_context(|| format!("the broker epoch of b{node} is not available"))
     }
 }

@@ -3,15 +3,11 @@
 mod actions;
 mod compaction;
 mod controllers;
-mod faults;
+mod fetch;
 mod ledger;
-mod producers;
-mod requests;
-mod sessions;
-mod state;
-mod transactions;
 
-use testkit::backend::{ErrorCode, Node};
+use testkit::harness::ErrorCode;
+use testkit::model::NodeId;
 
 /// Kafka's name for an error code. Only a code without a name is shown as a number.
 pub(crate) fn error_name(code: i16) -> String {
@@ -29,19 +25,11 @@ impl std::fmt::Debug for Code {
     }
 }
 
-fn success_or_error(code: i16) -> String {
+pub(crate) fn success_or_error(code: i16) -> String {
     if code == 0 { "success".into() } else { format!("error {}", error_name(code)) }
 }
 
-fn produce_outcome(code: i16, base_offset: i64) -> String {
-    if code == 0 {
-        format!("acknowledged at offset {base_offset}")
-    } else {
-        format!("error {}", error_name(code))
-    }
-}
-
 /// Formats the current leader that accompanies a leadership error (KIP-951).
-fn leader_hint(leader: Option<(Node, i32)>) -> String {
+pub(crate) fn leader_hint(leader: Option<(NodeId, i32)>) -> String {
     leader.map_or(String::new(), |(node, epoch)| format!(", current leader b{node} e{epoch}"))
 }

@@ -1,10 +1,10 @@
 //! Performs the model's actions on a real Highwater or Apache Kafka cluster.
 
 use std::borrow::Borrow;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use protocol::{ApiKey, ResponseBody};
 use storage::{DynDisk, RealDisk};
@@ -62,6 +62,11 @@ impl KafkaCluster {
     /// See [`ErrorKind`].
     pub fn perform(&mut self, action: &Action) -> Result<Outcome, Error> {
         self.engine.perform(&mut KafkaDriver(&*self), action)
+    }
+
+    /// The engine that [`KafkaCluster::perform`] uses.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
     }
 }
 
@@ -249,6 +254,10 @@ impl Driver for ClusterDriver<'_> {
         receive(pending)
     }
 
+    fn send_behind(&mut self, first: &Pending, request: Request) -> Result<Pending> {
+        send_behind(first, request)
+    }
+
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
         let log_dirs = self.with(|cluster| cluster.supervisor.files(node))?;
         Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs })
@@ -265,6 +274,10 @@ impl Driver for ClusterDriver<'_> {
             }
             result => result,
         }
+    }
+
+    fn delayed_fetches(&mut self, node: NodeId) -> Option<usize> {
+        self.with(|cluster| cluster.metrics(node)).ok()?.delayed_fetches()
     }
 
     fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
@@ -346,6 +359,10 @@ impl<C: Borrow<KafkaCluster>> Driver for KafkaDriver<C> {
         receive(pending)
     }
 
+    fn send_behind(&mut self, first: &Pending, request: Request) -> Result<Pending> {
+        send_behind(first, request)
+    }
+
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
         Ok(NodeFiles {
             disk: DynDisk::new(RealDisk),
@@ -356,26 +373,6 @@ impl<C: Borrow<KafkaCluster>> Driver for KafkaDriver<C> {
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
         self.0.borrow().operate(node, operation)
     }
-
-    fn add_link_fault(&mut self, _fault: LinkFault) -> Result<u64> {
-        unsupported_on_kafka()
-    }
-
-    fn add_client_fault(&mut self, _fault: &ClientFault) -> Result<u64> {
-        unsupported_on_kafka()
-    }
-
-    fn hits(&mut self, _id: u64) -> Option<u64> {
-        None
-    }
-
-    fn remove_fault(&mut self, _id: u64, _lost: bool) -> Result<()> {
-        unsupported_on_kafka()
-    }
-
-    fn heal(&mut self) -> Result<usize> {
-        Ok(0)
-    }
 }
 
 fn wall_clock_ms() -> i64 {
@@ -384,7 +381,8 @@ fn wall_clock_ms() -> i64 {
 
 /// The state of a request in a [`Pending`].
 struct InFlight {
-    client: Client,
+    /// Shared with the requests that are pipelined on the same connection.
+    client: Arc<Mutex<Client>>,
     key: ApiKey,
     version: i16,
     correlation_id: i32,
@@ -401,21 +399,33 @@ fn send(address: &str, request: Request, is_running: &mut dyn FnMut() -> bool) -
             Err(_) => std::thread::sleep(CONNECT_BACKOFF),
         }
     };
-    let mut client = if request.is_client { client } else { client.internal() };
+    let client = if request.is_client { client } else { client.internal() };
+    send_on(Arc::new(Mutex::new(client)), request)
+}
+
+fn send_behind(first: &Pending, request: Request) -> Result<Pending> {
+    let first: &InFlight = first.downcast_ref().context("not a request on a socket")?;
+    send_on(Arc::clone(&first.client), request)
+}
+
+fn send_on(client: Arc<Mutex<Client>>, request: Request) -> Result<Pending> {
     let (key, version, has_response) =
         (request.body.api_key(), request.version, request.has_response());
-    let correlation_id = client.send(version, request.body)?;
+    let correlation_id = client.lock().send(version, request.body)?;
     Ok(Box::new(InFlight { client, key, version, correlation_id, has_response }))
 }
 
 fn receive(pending: Pending) -> Result<Option<ResponseBody>> {
     let Ok(request) = pending.downcast::<InFlight>() else { bail!("not a request on a socket") };
-    let InFlight { mut client, key, version, correlation_id, has_response } = *request;
+    let InFlight { client, key, version, correlation_id, has_response } = *request;
     if has_response {
-        return client.receive_body(key, version, correlation_id).map(Some);
+        return client.lock().receive_body(key, version, correlation_id).map(Some);
     }
     // A broker handles a connection's requests in order, so this returns after the append. If the
     // append failed, the broker closes the connection, which a producer with acks=0 ignores.
-    let _ = client.internal().call(12, testkit_client::metadata_request(Some(&[])));
+    if let Some(client) = Arc::into_inner(client) {
+        let _ =
+            client.into_inner().internal().call(12, testkit_client::metadata_request(Some(&[])));
+    }
     Ok(None)
 }

@@ -115,6 +115,12 @@ impl MetricsPage {
         found.first().map(|(_, value)| *value)
     }
 
+    /// The number of fetches in the broker's purgatory.
+    pub fn delayed_fetches(&self) -> Option<usize> {
+        let name = "kafka_server_delayedoperationpurgatory_numdelayedoperations";
+        self.get(name, &[("delayedOperation", "Fetch")]).map(|count| count as usize)
+    }
+
     /// The value of the sample without labels.
     ///
     /// # Errors

@@ -8,14 +8,14 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::records::BatchBuilder;
 use protocol::{NodeId, Offset, ResponseBody, Uuid};
 use replication::trace::Event;
-use testkit::backend::one_fetch;
 use testkit::client::{
     elect_leaders_request, epoch_end_request, list_offsets_request, produce_request,
     reassignment_request, responses,
 };
+use testkit::harness::one_fetch;
 use testkit::sim::{SimSetup, Simulation};
 
-pub use testkit::backend::FetchParams;
+pub use testkit::harness::FetchParams;
 
 pub const TOPIC: &str = "t";
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use broker::core::details::{PartitionDetails, RecordKind, read_records};
 use protocol::{NodeId, TopicPartition, Uuid};
 use replication::trace::{FetchCompletion, RequestInfo};
-use testkit::backend::{CONSUMER, one_fetch};
+use testkit::harness::{CONSUMER, one_fetch};
 use testkit::sim::{SimSetup, Simulation};
 
 use crate::support::{self, FetchParams, TOPIC, cluster_of, fetch, produce, send, until};

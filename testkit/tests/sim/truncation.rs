@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::{ApiKey, NodeId, ResponseBody};
-use replication::trace::Event;
-use testkit::backend::CONSUMER;
+use replication::trace::{Event, Why};
 use testkit::client::delete_records_request;
+use testkit::harness::CONSUMER;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{ConsumerSettings, Kind, Simulation};
@@ -79,6 +79,12 @@ fn t04_divergent_epochs_are_truncated_one_by_one() -> Result<()> {
         "{}",
         simulation.shape(NodeId(4), TOPIC, 0)
     );
+    let reasons = events(&simulation, from, 5, |event| match event {
+        Event::Truncated { why, complete, .. } => Some((*why, *complete)),
+        _ => None,
+    });
+    let partial = (Why::FloorOfUnknownEpoch, false);
+    assert_eq!(reasons, [partial, partial, (Why::CommonEpochEnd, true)]);
     let progressed = events(&simulation, from, 4, |event| match event {
         Event::FollowerProgressed { replica: NodeId(5), to, .. } => Some(to.get()),
         _ => None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use protocol::{ApiKey, NodeId};
 use replication::trace::Event;
-use testkit::backend::CONSUMER;
+use testkit::harness::CONSUMER;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{Kind, Simulation};

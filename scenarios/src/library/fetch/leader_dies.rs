@@ -36,7 +36,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
     }
 
     runner.kill(1)?;
-    let is_closed = runner.backend.answer(on_leader).is_err_and(|error| !is_timeout(&error));
+    let is_closed = runner.cluster.receive(on_leader).is_err_and(|error| !is_timeout(&error));
     runner.assert("the connection to b1 closes without a response", is_closed)?;
     runner.until_leader(2)?;
     if let Some(on_follower) = on_follower {
@@ -70,13 +70,13 @@ fn until_parked(runner: &mut Runner<'_>, node: Node, followers: usize) -> Result
     if follows_kafka_path(runner) {
         return runner.pass_heartbeats();
     }
-    runner.until(&format!("the consumer's fetch is parked on b{node}"), |backend| {
-        backend.waiting_fetches(node) > Some(followers)
+    runner.until(&format!("the consumer's fetch is parked on b{node}"), |cluster| {
+        cluster.drive(|driver| driver.delayed_fetches(node)) > Some(followers)
     })
 }
 
 fn follows_kafka_path(runner: &Runner<'_>) -> bool {
-    runner.is_portable() || runner.backend.name() == "kafka"
+    runner.kind() == testkit::model::BackendKind::Kafka
 }
 
 fn is_timeout(error: &anyhow::Error) -> bool {

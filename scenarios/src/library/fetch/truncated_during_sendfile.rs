@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use testkit::backend::{
-    Backend, Between, CONSUMER, Capability, FetchParams, Node, PendingRequest, Uuid, one_fetch,
+    Between, CONSUMER, Capability, FetchParams, FetchResult, Node, PendingRequest, Uuid, one_fetch,
 };
+use testkit::harness::{Harness, Host};
 
 use crate::runner::{Runner, TOPIC};
 use crate::{DEFAULTS, Scenario};
@@ -84,7 +85,8 @@ fn write_large(runner: &mut Runner<'_>, node: Node, fill: char) -> Result<Vec<(i
     let mut records = Vec::new();
     for offset in REWRITTEN {
         let value = [format!("{offset}{}", fill.to_string().repeat(padding))];
-        let written = runner.backend.produce_to(node, TOPIC, 1, &value, Duration::from_secs(10))?;
+        let written =
+            runner.backend().produce_to(node, TOPIC, 1, &value, Duration::from_secs(10))?;
         ensure!((written.error_code, written.base_offset) == (0, offset), "{written:?}");
         records.extend(value.map(|value| (offset, value)));
     }
@@ -97,7 +99,7 @@ fn start_stalled_fetch(runner: &mut Runner<'_>) -> Result<PendingRequest> {
     let mut request = one_fetch(TOPIC, Uuid::ZERO, params, Duration::ZERO);
     request.max_bytes = i32::MAX;
     request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
-    runner.backend.send(OLD_LEADER, params.version, request.into())
+    runner.cluster.send(OLD_LEADER, params.version, request)
 }
 
 /// Reads the response. On real sockets, also asserts that b3 only now finishes sending it.
@@ -107,12 +109,15 @@ fn finish_stalled_fetch(
 ) -> Result<Vec<(i64, String)>> {
     runner.step("the consumer reads its response")?;
     if !runner.can(Capability::Connections) {
-        return Ok(runner.backend.fetched(stalled, REWRITTEN.start)?.records);
+        return Ok(
+            FetchResult::of(runner.cluster.receive(stalled)?.try_into()?, REWRITTEN.start)?.records
+        );
     }
     // A platform without `sendfile` has not used it for the earlier responses either.
-    let way = if sent_bytes(runner.backend, "sendfile")? > 0.0 { "sendfile" } else { "write" };
-    let before = sent_bytes(runner.backend, way)?;
-    let records = runner.backend.fetched(stalled, REWRITTEN.start)?.records;
+    let way = if sent_bytes(runner.cluster, "sendfile")? > 0.0 { "sendfile" } else { "write" };
+    let before = sent_bytes(runner.cluster, way)?;
+    let records =
+        FetchResult::of(runner.cluster.receive(stalled)?.try_into()?, REWRITTEN.start)?.records;
     // The transcript's own fetches would add to the count, so nothing is printed until here.
     let half = (REWRITTEN.count() * RECORD_BYTES / 2) as f64;
     runner.until(&format!("b3 has finished the {way} calls that were in progress"), |backend| {
@@ -121,7 +126,7 @@ fn finish_stalled_fetch(
     Ok(records)
 }
 
-fn sent_bytes(backend: &dyn Backend, way: &str) -> Result<f64> {
-    let metrics = backend.metrics(OLD_LEADER).context("b3 serves no metrics")?;
+fn sent_bytes(backend: &Harness<dyn Host + '_>, way: &str) -> Result<f64> {
+    let metrics = backend.host().scrape(OLD_LEADER).context("b3 serves no metrics")?;
     Ok(metrics.sum("highwater_network_sent_bytes_total", &[("way", way)]))
 }

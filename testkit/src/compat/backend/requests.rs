@@ -2,57 +2,23 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use bytes::Bytes;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::BatchBuilder;
 use protocol::{Offset, Request, RequestBody, ResponseBody, Uuid};
 
-use super::{Backend, Node, PendingRequest, rack_of, responses};
+use super::{Backend, Node, PendingRequest, responses};
 use crate::client::{
-    ReadRecord, delete_records_request, delete_topics_request, elect_leaders_request,
-    epoch_end_request, error_name, fetch_partition, list_offsets_request, metadata_request,
-    produce_request, read_batches, reassignment_request,
+    delete_records_request, delete_topics_request, elect_leaders_request, epoch_end_request,
+    list_offsets_request, metadata_request, produce_request, reassignment_request,
+};
+use crate::harness::{
+    FetchParams, FetchResult, SessionFetchParams, SessionFetchResult, leader_hint, one_fetch,
+    topic_id_in,
 };
 
-/// First Fetch version that identifies topics by id (KIP-516).
-pub(super) const FETCH_BY_ID: i16 = 13;
-/// First Fetch version that carries the follower's broker epoch (KIP-903).
-const FETCH_WITH_STATE: i16 = 15;
 /// The fixed timestamp of records produced by the request helpers.
 pub const TIMESTAMP_MS: i64 = 1_700_000_000_000;
-
-/// The parameters of a single-partition Fetch request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FetchParams {
-    /// API version. From 16, leadership errors include the current leader (KIP-951).
-    pub version: i16,
-    /// The follower's id, or -1 for a consumer.
-    pub replica: Node,
-    /// The follower's broker epoch (version 15 and later), or -1.
-    pub replica_epoch: i64,
-    /// Fetch offset.
-    pub offset: i64,
-    /// Current leader epoch, or -1.
-    pub current_epoch: i32,
-    /// Last fetched epoch, or -1.
-    pub last_epoch: i32,
-    /// The node whose rack the consumer is in, or 0 for no rack.
-    pub near: Node,
-}
-
-/// A consumer fetch from offset 0, without epochs.
-pub const CONSUMER: FetchParams = FetchParams {
-    version: 12,
-    replica: -1,
-    replica_epoch: -1,
-    offset: 0,
-    current_epoch: -1,
-    last_epoch: -1,
-    near: 0,
-};
 
 /// A partition's result in a Produce response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,27 +29,6 @@ pub struct ProduceResult {
     pub base_offset: i64,
     /// Current leader and epoch, if the response includes them (KIP-951).
     pub leader: Option<(Node, i32)>,
-}
-
-/// A partition's result in a Fetch response.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct FetchResult {
-    /// Kafka's error code; 0 for success.
-    pub error_code: i16,
-    /// The high watermark.
-    pub high_watermark: i64,
-    /// The log start offset.
-    pub log_start: i64,
-    /// The diverging epoch and its end offset.
-    pub diverging: Option<(i32, i64)>,
-    /// Current leader and epoch, if the response includes them (KIP-951).
-    pub leader: Option<(Node, i32)>,
-    /// The preferred read replica (KIP-392).
-    pub preferred: Option<Node>,
-    /// The nodes whose endpoints the response includes.
-    pub endpoints: Vec<Node>,
-    /// Offsets and values.
-    pub records: Vec<(i64, String)>,
 }
 
 impl dyn Backend + '_ {
@@ -133,8 +78,7 @@ impl dyn Backend + '_ {
 
     /// Fetches without waiting for new data. Fails on a top-level error.
     pub fn fetch(&mut self, node: Node, topic: &str, params: FetchParams) -> Result<FetchResult> {
-        let topic_id =
-            if params.version < FETCH_BY_ID { Uuid::ZERO } else { self.topic_id(node, topic)? };
+        let topic_id = self.id_for(node, topic, params)?;
         self.fetch_by_id(node, topic, topic_id, params)
     }
 
@@ -148,7 +92,7 @@ impl dyn Backend + '_ {
     ) -> Result<FetchResult> {
         let request = one_fetch(topic, topic_id, params, Duration::ZERO);
         let response = self.request(node, params.version, request)?;
-        fetched(response, params.offset)
+        FetchResult::of(response, params.offset)
     }
 
     /// Starts a long-poll fetch without waiting for the response.
@@ -159,28 +103,34 @@ impl dyn Backend + '_ {
         params: FetchParams,
         max_wait: Duration,
     ) -> Result<PendingRequest> {
-        let topic_id =
-            if params.version < FETCH_BY_ID { Uuid::ZERO } else { self.topic_id(node, topic)? };
+        let topic_id = self.id_for(node, topic, params)?;
         self.send(node, params.version, one_fetch(topic, topic_id, params, max_wait).into())
     }
 
     /// Waits for the response to a pending fetch at `offset`. Fails on a top-level error.
     pub fn fetched(&mut self, sent: PendingRequest, offset: i64) -> Result<FetchResult> {
-        let response: FetchResponse = self.answer(sent)?.try_into()?;
-        fetched(response, offset)
+        let response = self.answer(sent)?.try_into()?;
+        FetchResult::of(response, offset)
     }
 
     /// Returns the topic id in `node`'s metadata. Fails if the topic is unknown.
     pub fn topic_id(&mut self, node: Node, topic: &str) -> Result<Uuid> {
-        let request = metadata_request(Some(&[topic]));
-        let response = self.request(node, 12, request)?;
-        let known = response.topics.first().context("the response has no topic")?;
-        ensure!(
-            known.error_code == 0,
-            "no metadata for topic {topic}: error {}",
-            error_name(known.error_code)
-        );
-        Ok(known.topic_id)
+        topic_id_in(&self.request(node, 12, metadata_request(Some(&[topic])))?)
+    }
+
+    fn id_for(&mut self, node: Node, topic: &str, params: FetchParams) -> Result<Uuid> {
+        if params.is_by_id() { self.topic_id(node, topic) } else { Ok(Uuid::ZERO) }
+    }
+
+    /// Sends a session fetch that does not wait for new data.
+    pub fn fetch_in_session(
+        &mut self,
+        node: Node,
+        topic: &str,
+        params: SessionFetchParams,
+    ) -> Result<SessionFetchResult> {
+        let request = params.request(topic, self.id_for(node, topic, params.wanted())?);
+        SessionFetchResult::of(self.request(node, params.version, request)?, params.wanted().offset)
     }
 
     /// Sends ListOffsets. Returns the error code and offset.
@@ -245,78 +195,4 @@ pub(super) fn build_batch(mut builder: BatchBuilder, values: &[impl AsRef<[u8]>]
         builder.append(TIMESTAMP_MS, None, Some(value.as_ref()), [])?;
     }
     Ok(builder.build()?)
-}
-
-/// Converts records to the offset and value pairs that scenarios compare.
-pub(super) fn as_text(records: Vec<ReadRecord>) -> Vec<(i64, String)> {
-    let text = |value: Vec<u8>| String::from_utf8_lossy(&value).into_owned();
-    records
-        .into_iter()
-        .map(|record| (record.offset, text(record.value.unwrap_or_default())))
-        .collect()
-}
-
-fn leader_hint(leader: Node, epoch: i32) -> Option<(Node, i32)> {
-    (leader >= 0 || epoch >= 0).then_some((leader, epoch))
-}
-
-/// Builds a sessionless Fetch request for partition 0.
-pub fn one_fetch(
-    topic: &str,
-    topic_id: Uuid,
-    params: FetchParams,
-    max_wait: Duration,
-) -> FetchRequest {
-    let has_state = params.version >= FETCH_WITH_STATE;
-    FetchRequest {
-        replica_id: if has_state { -1 } else { params.replica },
-        replica_state: ReplicaState {
-            replica_id: if has_state { params.replica } else { -1 },
-            replica_epoch: if has_state { params.replica_epoch } else { -1 },
-            ..ReplicaState::default()
-        },
-        max_wait_ms: max_wait.as_millis() as i32,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        rack_id: if params.near == 0 { String::new() } else { rack_of(params.near) },
-        session_epoch: -1,
-        topics: vec![FetchTopic {
-            topic: if params.version < FETCH_BY_ID { topic.into() } else { String::new() },
-            topic_id,
-            partitions: vec![FetchPartition {
-                partition: 0,
-                current_leader_epoch: params.current_epoch,
-                fetch_offset: params.offset,
-                last_fetched_epoch: params.last_epoch,
-                partition_max_bytes: 1 << 20,
-                ..FetchPartition::default()
-            }],
-            ..FetchTopic::default()
-        }],
-        ..FetchRequest::default()
-    }
-}
-
-fn fetched(response: FetchResponse, offset: i64) -> Result<FetchResult> {
-    let endpoints = response.node_endpoints.iter().map(|endpoint| endpoint.node_id).collect();
-    let data = fetch_partition(response)?;
-    Ok(FetchResult { endpoints, ..fetched_partition(data, offset)? })
-}
-
-/// Decodes a partition's data, skipping records below `offset`.
-pub(super) fn fetched_partition(data: PartitionData, offset: i64) -> Result<FetchResult> {
-    let mut records = Vec::new();
-    read_batches(data.records.unwrap_or_default().read()?, offset, &mut records)?;
-    let diverging = &data.diverging_epoch;
-    let leader = &data.current_leader;
-    Ok(FetchResult {
-        error_code: data.error_code,
-        high_watermark: data.high_watermark,
-        log_start: data.log_start_offset,
-        diverging: (diverging.epoch >= 0).then_some((diverging.epoch, diverging.end_offset)),
-        leader: leader_hint(leader.leader_id, leader.leader_epoch),
-        preferred: Some(data.preferred_read_replica).filter(|node| *node >= 0),
-        endpoints: Vec::new(),
-        records: as_text(records),
-    })
 }

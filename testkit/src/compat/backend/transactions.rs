@@ -8,12 +8,13 @@ use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceR
 use protocol::records::{BatchBuilder, BatchViews, ProducerStamp};
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, RequestBody, ResponseBody, Uuid};
 
-use super::requests::{TIMESTAMP_MS, as_text};
+use super::requests::TIMESTAMP_MS;
 use super::{Backend, CONSUMER, FetchParams, Node, PendingRequest, one_fetch};
 use crate::client::{
     CoordinatorType, add_partitions_to_txn_request, end_txn_request, fetch_partition,
     find_coordinator_request, init_producer_id_request, produce_request, read_records,
 };
+use crate::harness::as_text;
 
 /// Maximum attempts while the coordinator is not ready.
 const ATTEMPTS: usize = 200;

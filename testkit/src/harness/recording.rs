@@ -1,6 +1,5 @@
-//! Records a scenario's client operations as a [`crate::history`]: `produce_to`, `read_all`, and
-//! individual Produce, EndTxn and `read_committed` Fetch requests. Other requests only inspect or
-//! administer the cluster and are omitted.
+//! Records client operations as a [`crate::history`]: reads of a whole partition, and Produce, EndTxn
+//! and `read_committed` Fetch requests. Other requests only inspect or administer the cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,55 +9,55 @@ use protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
 use protocol::records::Batches;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use super::Written;
 use crate::client::{read_batches, read_records};
 use crate::history::{Action, Phase, Recorder, name_of, phase_of};
+use crate::model::{Observer, Record};
 
-const WRITER: &str = "writer";
+/// The number of an action's request. A harness's own requests count from 1.
+const ACTION_REQUEST: u64 = 0;
+/// The number of the first pending request of an action. Later ones count down.
+const PENDING_REQUEST: u64 = u64::MAX;
 const READER: &str = "reader";
 
 /// Translates requests and responses into history entries. Does nothing until a recorder is
 /// attached.
 #[derive(Debug, Default)]
-pub(super) struct HistoryWriter {
+pub(crate) struct HistoryWriter {
     history: Option<Recorder>,
     /// For each producer id and epoch: the current transaction number, and whether EndTxn was sent.
     transactions: BTreeMap<(i64, i16), (u32, bool)>,
+    /// Whether the history uses the driver's time instead of its own clock.
+    is_simulated: bool,
+    /// Whether an action has given up committed records.
+    #[cfg(feature = "host")]
+    pub(super) loses_data: bool,
 }
 
 impl HistoryWriter {
+    pub(super) fn new(is_simulated: bool) -> Self {
+        Self { is_simulated, ..Self::default() }
+    }
+
+    /// The recorder, and its time for the driver's time `at`.
+    fn recorder(&self, at: Duration) -> Option<(&Recorder, Duration)> {
+        let history = self.history.as_ref()?;
+        Some((history, if self.is_simulated { at } else { history.elapsed() }))
+    }
+
     pub(super) fn attach(&mut self, recorder: Recorder) {
         self.history = Some(recorder);
     }
 
-    /// Returns the wall-clock time since the history began.
-    pub(super) fn elapsed(&self) -> Duration {
-        self.history.as_ref().map_or(Duration::ZERO, Recorder::elapsed)
-    }
-
-    pub(super) fn begin_produce(&self, at: Duration, topic: &str, acks: i16, values: &[String]) {
-        if let Some(history) = &self.history {
-            history.begin(at, WRITER, &format!("{topic}-0"), Action::send(acks, values));
-        }
-    }
-
-    pub(super) fn end_produce(&self, at: Duration, written: &Result<Written>) {
-        match written {
-            Ok(written) => self.end_write(at, WRITER, written.error_code, written.base_offset),
-            Err(error) => self.end_unknown(at, WRITER, &error.to_string()),
-        }
-    }
-
-    pub(super) fn begin_read(&self, at: Duration, topic: &str, index: i32) {
-        if let Some(history) = &self.history {
+    pub(crate) fn begin_read(&self, at: Duration, topic: &str, index: i32) {
+        if let Some((history, at)) = self.recorder(at) {
             let partition = format!("{topic}-{index}");
             history.assign(at, READER, &partition, 0);
             history.begin(at, READER, &partition, Action::poll(0));
         }
     }
 
-    pub(super) fn end_read(&self, at: Duration, read: &Result<Vec<(i64, String)>>) {
-        let Some(history) = &self.history else {
+    pub(crate) fn end_read(&self, at: Duration, read: &Result<Vec<(i64, String)>>) {
+        let Some((history, at)) = self.recorder(at) else {
             return;
         };
         match read {
@@ -71,10 +70,10 @@ impl HistoryWriter {
         }
     }
 
-    pub(super) fn begin_request(&mut self, at: Duration, sent: u64, request: &RequestBody) {
-        let Some(history) = self.history.clone() else {
+    pub(super) fn begin_request(&mut self, at: Duration, client: &str, request: &RequestBody) {
+        if self.history.is_none() {
             return;
-        };
+        }
         let started = match request {
             RequestBody::Produce(request) => self.send_of(request),
             RequestBody::Fetch(request) => committed_poll_of(request),
@@ -84,8 +83,8 @@ impl HistoryWriter {
             }
             _ => None,
         };
-        if let Some((partition, act)) = started {
-            history.begin(at, &requester(sent), &partition, act);
+        if let (Some((partition, act)), Some((history, at))) = (started, self.recorder(at)) {
+            history.begin(at, client, &partition, act);
         }
     }
 
@@ -117,27 +116,25 @@ impl HistoryWriter {
         Some((format!("{}-{}", topic.name, data.index), act))
     }
 
-    pub(super) fn end_request(&self, at: Duration, sent: u64, response: &Result<ResponseBody>) {
+    pub(super) fn end_request(&self, at: Duration, client: &str, response: &Result<ResponseBody>) {
         match response {
             Ok(ResponseBody::Produce(response)) => {
                 let topic = response.responses.first();
                 let result = topic.and_then(|topic| topic.partition_responses.first());
                 if let Some(result) = result {
                     let (code, base) = (result.error_code, result.base_offset);
-                    self.end_write(at, &requester(sent), code, base);
+                    self.end_write(at, client, code, base);
                 }
             }
-            Ok(ResponseBody::EndTxn(end)) => {
-                self.end_write(at, &requester(sent), end.error_code, -1)
-            }
-            Ok(ResponseBody::Fetch(response)) => self.end_poll(at, &requester(sent), response),
+            Ok(ResponseBody::EndTxn(end)) => self.end_write(at, client, end.error_code, -1),
+            Ok(ResponseBody::Fetch(response)) => self.end_poll(at, client, response),
             Ok(_) => {}
-            Err(error) => self.end_unknown(at, &requester(sent), &error.to_string()),
+            Err(error) => self.end_unknown(at, client, error),
         }
     }
 
     fn end_write(&self, at: Duration, client: &str, error_code: i16, base: i64) {
-        let Some(history) = &self.history else {
+        let Some((history, at)) = self.recorder(at) else {
             return;
         };
         match (ErrorCode::from_code(error_code), history.open(client)) {
@@ -149,7 +146,7 @@ impl HistoryWriter {
     }
 
     fn end_poll(&self, at: Duration, client: &str, response: &FetchResponse) {
-        if let Some(history) = &self.history
+        if let Some((history, at)) = self.recorder(at)
             && let Some(act @ Action::Poll { from, .. }) = history.open(client)
         {
             let data = response.responses.first().and_then(|topic| topic.partitions.first());
@@ -170,15 +167,44 @@ impl HistoryWriter {
         }
     }
 
-    fn end_unknown(&self, at: Duration, client: &str, error: &str) {
-        if let Some(history) = &self.history {
+    pub(super) fn end_unknown(&self, at: Duration, client: &str, error: &anyhow::Error) {
+        if let Some((history, at)) = self.recorder(at) {
             history.end_with_error(at, client, Phase::Info, error);
         }
     }
 }
 
+impl Observer for HistoryWriter {
+    fn on_request(&mut self, at: Duration, request: &RequestBody) {
+        self.begin_request(at, &requester(ACTION_REQUEST), request);
+    }
+
+    fn on_response(&mut self, at: Duration, response: &Result<ResponseBody>) {
+        self.end_request(at, &requester(ACTION_REQUEST), response);
+    }
+
+    fn on_pending_request(&mut self, at: Duration, number: u64, request: &RequestBody) {
+        self.begin_request(at, &requester(PENDING_REQUEST - number), request);
+    }
+
+    fn on_pending_response(&mut self, at: Duration, number: u64, response: &Result<ResponseBody>) {
+        self.end_request(at, &requester(PENDING_REQUEST - number), response);
+    }
+
+    fn on_read(&mut self, at: Duration, topic: &str, partition: i32, records: &[Record]) {
+        let pair = |record: &Record| (record.offset, record.value.clone().unwrap_or_default());
+        self.begin_read(at, topic, partition);
+        self.end_read(at, &Ok(records.iter().map(pair).collect()));
+    }
+
+    #[cfg(feature = "host")]
+    fn on_data_loss(&mut self) {
+        self.loses_data = true;
+    }
+}
+
 /// Each individual request counts as a separate client in the history.
-fn requester(sent: u64) -> String {
+pub(super) fn requester(sent: u64) -> String {
     format!("request {sent}")
 }
 

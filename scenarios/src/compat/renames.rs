@@ -5,11 +5,6 @@ use std::time::Duration;
 use anyhow::Result;
 use testkit::backend::{Between, ErrorCode, Hold, Node, PendingRequest, TransactionalProducer};
 
-pub use crate::{
-    Failure as Broken, Runner as Story, run as tell, run_portable as tell_plainly,
-    unsupported_on_real as keeps_from_reality,
-};
-
 impl crate::Runner<'_> {
     /// Scenarios compare these strings, so they keep the released wording.
     #[doc(hidden)]

@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tempfile::NamedTempFile;
 
+use crate::model::driver::TraceEvent;
 use crate::trace::TraceLine;
 
 /// A temporary trace file and its read position.
@@ -29,7 +30,7 @@ impl TraceTail {
     }
 
     /// Returns the events written since the last call, with times relative to the file's creation.
-    pub(super) fn new_events(&mut self) -> Vec<(Duration, TraceLine)> {
+    pub(super) fn new_events(&mut self) -> Vec<TraceEvent> {
         // After a read error, the next call picks up the remaining bytes.
         let _ = self.file.read_to_end(&mut self.rest);
         let whole = self.rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
@@ -37,10 +38,13 @@ impl TraceTail {
             .split(|byte| *byte == b'\n')
             // A node may be killed in the middle of a line.
             .filter_map(|line| serde_json::from_slice::<TraceLine>(line).ok())
-            .map(|line| (Duration::from_micros(line.at_us).saturating_sub(self.started), line))
+            .map(|line| {
+                let at = Duration::from_micros(line.at_us).saturating_sub(self.started);
+                TraceEvent::new(at, line.node, line.event)
+            })
             .collect();
         self.rest.drain(..whole);
-        new_events.sort_by_key(|(at, _)| *at);
+        new_events.sort_by_key(|event| event.at);
         new_events
     }
 }

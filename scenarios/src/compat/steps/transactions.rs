@@ -9,13 +9,13 @@ impl Runner<'_> {
     /// Initializes a producer with this transactional id.
     pub fn init_transactions(&mut self, id: &str) -> Result<TransactionalProducer> {
         self.step(&format!("initialize transactional producer '{id}'"))?;
-        self.backend.init_transactions(id)
+        self.backend().init_transactions(id)
     }
 
     /// Adds the partition to the producer's transaction. Fails if the coordinator rejects it.
     pub fn join_transaction(&mut self, producer: &TransactionalProducer) -> Result<()> {
         self.step(&format!("producer '{}' adds the partition to its transaction", producer.id))?;
-        self.backend.join_transaction(producer, TOPIC)
+        self.backend().join_transaction(producer, TOPIC)
     }
 
     /// Produces one record in the producer's transaction.
@@ -30,7 +30,7 @@ impl Runner<'_> {
             "producer '{}' sends {value} to b{node} in its transaction",
             producer.id
         ))?;
-        let sent = self.backend.send_in_transaction(node, TOPIC, producer, sequence, value)?;
+        let sent = self.requests().send_in_transaction(node, TOPIC, producer, sequence, value)?;
         self.note_sent(sent, value);
         self.written(sent)
     }
@@ -43,12 +43,12 @@ impl Runner<'_> {
     ) -> Result<()> {
         let what = if commit { "commits" } else { "aborts" };
         self.step(&format!("producer '{}' {what}", producer.id))?;
-        self.backend.end_transaction(producer, commit)
+        self.backend().end_transaction(producer, commit)
     }
 
     /// Waits until `node`'s last stable offset equals `offset`.
     pub fn until_last_stable(&mut self, node: Node, offset: i64) -> Result<()> {
-        self.until(&format!("b{node}'s last stable offset is {offset}"), |backend| {
+        self.until_backend(&format!("b{node}'s last stable offset is {offset}"), |backend| {
             backend.read_committed(node, TOPIC, 0).is_ok_and(|read| read.last_stable == offset)
         })
     }
@@ -56,7 +56,7 @@ impl Runner<'_> {
     /// Fetches from offset 0 with `read_committed` isolation.
     pub fn read_committed(&mut self, node: Node) -> Result<CommittedRead> {
         self.step(&format!("a read_committed consumer fetches from b{node}"))?;
-        let read = self.backend.read_committed(node, TOPIC, 0)?;
+        let read = self.backend().read_committed(node, TOPIC, 0)?;
         let (stable, aborted) = (read.last_stable, read.aborted.len());
         let records = read.records.len();
         let reported = format!(

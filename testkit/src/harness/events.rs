@@ -6,7 +6,18 @@ use std::time::Duration;
 use protocol::{ErrorCode, NodeId, PartitionEpoch, TopicPartition};
 use replication::trace::{Event, Nodes};
 
-use super::{BackendEvent, Node};
+/// A trace event, summarized for a transcript.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EventSummary {
+    /// Time since the cluster started.
+    pub at: Duration,
+    /// The broker's id, or 0 for the controller.
+    pub node: i32,
+    /// Short description.
+    pub text: String,
+    /// The name of the event's type.
+    pub kind: &'static str,
+}
 
 /// Selects and formats the events that a transcript shows.
 #[derive(Debug, Default)]
@@ -29,7 +40,7 @@ impl EventFormatter {
     }
 
     /// Returns the event's summary, or `None` if transcripts omit it.
-    pub fn format(&mut self, at: Duration, node: Node, event: &Event) -> Option<BackendEvent> {
+    pub fn format(&mut self, at: Duration, node: i32, event: &Event) -> Option<EventSummary> {
         let other =
             event.partition().filter(|its| self.partition.as_ref().is_some_and(|own| *its != own));
         if other.is_some_and(|its| !self.others.contains(its)) {
@@ -41,7 +52,7 @@ impl EventFormatter {
             None => summarize(event)?,
         };
         let label = other.map_or(String::new(), |partition| format!("{partition}: "));
-        Some(BackendEvent {
+        Some(EventSummary {
             at,
             node: if from_controller { 0 } else { node },
             text: label + &text,

@@ -1,54 +1,48 @@
-//! One interface to a simulated, real or Apache Kafka cluster, so that a scenario runs on all
-//! three.
-//!
-//! [`SimBackend`] controls every message and can pause between events. [`RealBackend`] injects
-//! network faults through a proxy in real time; its events arrive with a delay, so assertions
-//! cannot rely on them. [`KafkaBackend`] offers only client requests and process control. Check
-//! [`Backend::can`] before using an optional [`Capability`].
+//! The released [`Backend`] trait and its types, as an adapter over [`crate::harness`].
 //!
 //! `dyn Backend` also has helpers for individual requests. They fail if no response arrives, and
 //! return Kafka error codes as data unless documented otherwise.
 
-mod actions;
+mod adapter;
 mod control;
 mod describe;
-mod events;
 mod idempotence;
 #[cfg(feature = "host")]
-mod kafka;
+mod own;
 #[cfg(feature = "host")]
 mod real;
-mod recording;
 mod requests;
-mod sessions;
-mod setup;
 mod sim;
-#[cfg(feature = "host")]
-mod trace_tail;
 mod transactions;
+#[cfg(feature = "host")]
+mod without_actions;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use protocol::{RequestBody, ResponseBody};
 
-use crate::model::{self, Action, BackendKind, Engine, ErrorKind, Outcome, Snapshot, Tally};
+use crate::invariants::FaultModel;
+use crate::model::{
+    self, Action, BackendKind, ClusterSetup, Engine, ErrorKind, Outcome, Snapshot, Tally,
+};
 
-pub use control::{Proposal, QuorumMembers, QuorumView};
+pub use crate::harness::{
+    CONSUMER, ErrorCode, EventFormatter, EventSummary as BackendEvent, FetchParams, FetchResult,
+    PendingRequest, Proposal, QuorumMembers, SessionFetchParams, SessionFetchResult, Uuid,
+    one_fetch,
+};
+pub use control::QuorumView;
 pub use describe::PartitionDescription;
-#[doc(hidden)]
-pub use events::EventFormatter;
 pub use idempotence::Stamp;
 #[cfg(feature = "host")]
-pub use kafka::KafkaBackend;
-pub use protocol::{ErrorCode, Uuid};
-#[cfg(feature = "host")]
-pub use real::RealBackend;
-pub use requests::{CONSUMER, FetchParams, FetchResult, ProduceResult, TIMESTAMP_MS, one_fetch};
-pub use sessions::{SessionFetchParams, SessionFetchResult};
 #[doc(hidden)]
-pub use setup::real_settings;
+pub use own::{backend_of, backend_ref, harness_over};
+#[cfg(feature = "host")]
+pub use real::{KafkaBackend, RealBackend};
+pub use requests::{ProduceResult, TIMESTAMP_MS};
 pub use sim::SimBackend;
 pub use testkit_client::{rack_of, responses};
 pub use transactions::{CommittedRead, TransactionalProducer};
@@ -124,11 +118,7 @@ impl fmt::Display for Message {
 
 /// A handle returned by [`Backend::hold`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Hold(usize);
-
-/// A handle to a request whose response has not been read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PendingRequest(u64);
+pub struct Hold(u64);
 
 /// The cluster that a scenario runs on.
 #[derive(Clone, Copy, Debug)]
@@ -161,6 +151,27 @@ impl ClusterRequirements {
             first_voters: 0,
         }
     }
+
+    /// The faults that the simulator's invariant checker allows for.
+    #[doc(hidden)]
+    pub fn fault_model(&self) -> FaultModel {
+        let unclean_elections = self.settings.contains(&("unclean.leader.election.enable", "true"));
+        FaultModel { unclean_elections, lossy_crashes: self.power_fails }
+    }
+}
+
+impl From<ClusterRequirements> for ClusterSetup {
+    fn from(needs: ClusterRequirements) -> Self {
+        let mut setup = ClusterSetup::with_brokers(needs.nodes);
+        (setup.log_dirs, setup.racks) = (needs.log_dirs, needs.racks);
+        setup.initial_voters = Some(needs.first_voters).filter(|voters| *voters > 0);
+        needs.settings.iter().fold(setup, |setup, (key, value)| setup.set(key, value))
+    }
+}
+
+/// The configuration of every node of a Highwater or Kafka cluster.
+pub fn real_settings(setup: &ClusterSetup) -> BTreeMap<&str, &str> {
+    setup.properties(BackendKind::Real)
 }
 
 /// The state of a node's process.
@@ -216,19 +227,6 @@ pub struct Written {
     pub error_code: i16,
     /// Offset of the batch's first record.
     pub base_offset: i64,
-}
-
-/// A trace event, summarized for a transcript.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BackendEvent {
-    /// Time since the cluster started.
-    pub at: Duration,
-    /// The broker's id, or 0 for the controller.
-    pub node: Node,
-    /// Short description.
-    pub text: String,
-    /// The name of the event's type.
-    pub kind: &'static str,
 }
 
 /// A cluster that scenarios run on. Every topic has one partition.

@@ -1,43 +1,12 @@
 //! Steps that send a single client or admin request and print the response.
 
-use anyhow::{Context, Result, bail};
-use testkit::backend::{CONSUMER, FetchParams, FetchResult, Node, Process, Uuid};
+use anyhow::{Result, bail};
+use testkit::backend::{FetchParams, FetchResult, Node, Process, Uuid};
 
-use super::{error_name, leader_hint, success_or_error};
 use crate::runner::{Runner, TOPIC};
+use crate::steps::{error_name, success_or_error};
 
 impl Runner<'_> {
-    /// Sends one Fetch request to `node`.
-    pub fn fetch(&mut self, node: Node, params: FetchParams) -> Result<FetchResult> {
-        let who = match params.replica {
-            -1 => "a consumer".to_owned(),
-            replica => format!("b{replica}"),
-        };
-        let mut description = format!("{who} fetches offset {} from b{node}", params.offset);
-        if params.version != CONSUMER.version {
-            description += &format!(" (v{})", params.version);
-        }
-        if params.near != 0 {
-            description = description.replacen(
-                "consumer",
-                &format!("consumer in b{}'s rack", params.near),
-                1,
-            );
-        }
-        if params.replica_epoch >= 0 {
-            description += &format!(", broker epoch {}", params.replica_epoch);
-        }
-        if params.last_epoch >= 0 {
-            description += &format!(", last fetched epoch {}", params.last_epoch);
-        }
-        if params.current_epoch >= 0 {
-            description += &format!(", current leader epoch {}", params.current_epoch);
-        }
-        self.step(&description)?;
-        let response = self.backend.fetch(node, TOPIC, params)?;
-        self.report_fetch(response)
-    }
-
     /// Fetches by the id of a deleted topic.
     pub fn fetch_by_id(
         &mut self,
@@ -49,26 +18,8 @@ impl Runner<'_> {
             "a consumer fetches offset {} from b{node} by the old topic id",
             params.offset
         ))?;
-        let response = self.backend.fetch_by_id(node, TOPIC, topic_id, params)?;
+        let response = self.backend().fetch_by_id(node, TOPIC, topic_id, params)?;
         self.report_fetch(response)
-    }
-
-    pub(crate) fn report_fetch(&mut self, response: FetchResult) -> Result<FetchResult> {
-        let outcome = match (response.error_code, response.diverging) {
-            (0, Some((epoch, end))) => format!("diverging epoch: e{epoch} ends at offset {end}"),
-            (0, None) if response.preferred.is_some() => {
-                format!(
-                    "records: {}, preferred read replica b{}",
-                    response.records.len(),
-                    response.preferred.unwrap_or(0)
-                )
-            }
-            (0, None) => {
-                format!("records: {}, HW {}", response.records.len(), response.high_watermark)
-            }
-            (code, _) => format!("error {}{}", error_name(code), leader_hint(response.leader)),
-        };
-        self.report(&outcome, response)
     }
 
     /// Sends ListOffsets for an ordinary or special timestamp. Returns the error code and offset.
@@ -88,7 +39,7 @@ impl Runner<'_> {
         let since =
             if epoch >= 0 { format!(", current leader epoch {epoch}") } else { String::new() };
         self.step(&format!("send ListOffsets to b{node} for {what} (v{version}){since}"))?;
-        let (code, offset) = self.backend.list_offset(node, TOPIC, version, epoch, time)?;
+        let (code, offset) = self.backend().list_offset(node, TOPIC, version, epoch, time)?;
         self.report(&offset_or_error(code, offset), (code, offset))
     }
 
@@ -97,7 +48,7 @@ impl Runner<'_> {
         let since =
             if current >= 0 { format!(", current leader epoch {current}") } else { String::new() };
         self.step(&format!("send OffsetForLeaderEpoch to b{node} for epoch {epoch}{since}"))?;
-        let response = self.backend.epoch_end(node, TOPIC, current, epoch)?;
+        let response = self.backend().epoch_end(node, TOPIC, current, epoch)?;
         let outcome = match response {
             (0, epoch, end) => format!("epoch {epoch}, end offset {end}"),
             (code, ..) => format!("error {}", error_name(code)),
@@ -110,7 +61,7 @@ impl Runner<'_> {
     pub fn delete_records(&mut self, node: Node, offset: i64) -> Result<(i16, i64)> {
         let to = if offset == -1 { "the high watermark".into() } else { offset.to_string() };
         self.step(&format!("send DeleteRecords to b{node} for offsets below {to}"))?;
-        let (code, low) = self.backend.delete_records(node, TOPIC, offset)?;
+        let (code, low) = self.backend().delete_records(node, TOPIC, offset)?;
         self.report(&offset_or_error(code, low), (code, low))
     }
 
@@ -119,7 +70,7 @@ impl Runner<'_> {
         let kind = if unclean { "an unclean election" } else { "a preferred leader election" };
         self.step(&format!("request {kind}"))?;
         let node = self.any_running()?;
-        let code = self.backend.elect(node, TOPIC, unclean)?;
+        let code = self.backend().elect(node, TOPIC, unclean)?;
         self.report(&success_or_error(code), code)
     }
 
@@ -127,22 +78,17 @@ impl Runner<'_> {
     pub fn reassign(&mut self, replicas: &[Node]) -> Result<()> {
         self.step(&format!("reassign the partition to {replicas:?}"))?;
         let node = self.any_running()?;
-        match self.backend.reassign(node, TOPIC, replicas)? {
+        match self.backend().reassign(node, TOPIC, replicas)? {
             0 => Ok(()),
             code => bail!("reassignment to {replicas:?} failed: error {}", error_name(code)),
         }
-    }
-
-    /// Returns the topic id in `node`'s metadata. Fails if the topic is unknown.
-    pub fn topic_id(&mut self, node: Node) -> Result<Uuid> {
-        self.backend.topic_id(node, TOPIC)
     }
 
     /// Deletes the topic. Fails if the request is rejected.
     pub fn delete_topic(&mut self) -> Result<()> {
         self.step("delete the topic")?;
         let node = self.any_running()?;
-        match self.backend.delete_topic(node, TOPIC)? {
+        match self.backend().delete_topic(node, TOPIC)? {
             0 => {
                 self.with_ledger(|ledger| ledger.forget(TOPIC));
                 Ok(())
@@ -154,25 +100,18 @@ impl Runner<'_> {
     /// Recreates the deleted topic under the same name.
     pub fn create_topic_again(&mut self, replicas: &[Node]) -> Result<()> {
         self.step("recreate the topic under the same name")?;
-        self.backend.create_topic(TOPIC, replicas, &[])
-    }
-
-    /// Returns `node`'s broker epoch. Simulator only.
-    pub fn broker_epoch(&mut self, node: Node) -> Result<i64> {
-        self.backend
-            .broker_epoch(node)
-            .with_context(|| format!("the broker epoch of b{node} is not available"))
+        self.backend().create_topic(TOPIC, replicas, &[])
     }
 
     /// Creates an additional topic, whose events are not shown in the transcript.
     pub fn create_another_topic(&mut self, name: &str, replicas: &[Node]) -> Result<()> {
         self.step(&format!("create topic '{name}' with replicas {replicas:?}"))?;
-        self.backend.create_topic(name, replicas, &[])
+        self.backend().create_topic(name, replicas, &[])
     }
 
     fn any_running(&mut self) -> Result<Node> {
-        let running = |node: &Node| self.backend.process(*node) == Process::Runs;
-        match self.backend.nodes().into_iter().find(running) {
+        let running = |node: &Node| self.backend_ref().process(*node) == Process::Runs;
+        match self.nodes().into_iter().find(running) {
             Some(node) => Ok(node),
             None => bail!("no node is running"),
         }

@@ -1,10 +1,17 @@
-//! Released names of renamed items, kept for source compatibility.
+//! Released interfaces and names, kept for source compatibility.
+
+#![allow(deprecated)]
+
+pub mod backend;
+mod released;
 
 use anyhow::Result;
 
-use crate::backend::{Backend, Node, PartitionDescription, PendingRequest, TransactionalProducer};
+use backend::{Backend, Node, PartitionDescription, PendingRequest, TransactionalProducer};
+pub(crate) use released::Released;
 
 /// The released name of [`crate::backend`].
+#[cfg(feature = "host")]
 pub mod stage {
     pub use crate::backend::*;
     pub use crate::backend::{

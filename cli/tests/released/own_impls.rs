@@ -1,0 +1,168 @@
+//! A user's own `Backend`, `RealCluster` and script, written against the first release, still run.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use protocol::messages::metadata_response::MetadataResponsePartition;
+use protocol::{RequestBody, ResponseBody};
+use scenarios::{Runner, Scenario, find, run, run_simulated};
+use testkit::backend::{
+    Backend, BackendEvent, Between, CONSUMER, Capability, FetchParams, Hold, Message, Node,
+    PartitionView, PendingRequest, Process, RealBackend, ReplicaView, SimBackend, Written,
+};
+use testkit::client::{Client, ReadRecord};
+use testkit::real::{Cluster, NodeState, RealCluster};
+
+/// Implements a trait's `&self` and `&mut self` methods by calling those of the first field.
+macro_rules! forward {
+    ($to:ident $kind:tt: $($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
+        $(forward!(@$kind $to $name($($argument: $type),*) -> $result);)*
+    };
+    (@ref $to:ident $name:ident($($argument:ident: $type:ty),*) -> $result:ty) => {
+        fn $name(&self, $($argument: $type),*) -> $result {
+            $to::$name(&self.0, $($argument),*)
+        }
+    };
+    (@mut $to:ident $name:ident($($argument:ident: $type:ty),*) -> $result:ty) => {
+        fn $name(&mut self, $($argument: $type),*) -> $result {
+            $to::$name(&mut self.0, $($argument),*)
+        }
+    };
+}
+
+/// Has only the required methods, so no actions and no snapshots. Lists the nodes that it killed.
+struct OwnBackend(SimBackend, Vec<Node>);
+
+impl Backend for OwnBackend {
+    fn name(&self) -> &'static str {
+        "own"
+    }
+
+    fn kill(&mut self, node: Node) -> Result<()> {
+        self.1.push(node);
+        self.0.kill(node)
+    }
+
+    forward! { Backend ref:
+        can(capability: Capability) -> bool;
+        nodes() -> Vec<Node>;
+        process(node: Node) -> Process;
+        held(hold: Hold) -> usize;
+        broker_epoch(node: Node) -> Option<i64>;
+    }
+    forward! { Backend mut:
+        create_topic(topic: &str, replicas: &[Node], configs: &[(&str, &str)]) -> Result<()>;
+        produce_to(node: Node, topic: &str, acks: i16, values: &[String], timeout: Duration)
+            -> Result<Written>;
+        read_all(topic: &str) -> Result<Vec<(i64, String)>>;
+        read_replica(node: Node, topic: &str) -> Result<Vec<(i64, String)>>;
+        start(node: Node) -> Result<()>;
+        stop(node: Node) -> Result<()>;
+        freeze(node: Node) -> Result<()>;
+        thaw(node: Node) -> Result<()>;
+        cut(node: Node, others: &[Node], between: Between) -> Result<()>;
+        heal() -> Result<()>;
+        hold(what: Message, from: Option<Node>, to: Option<Node>) -> Result<Hold>;
+        release(hold: Hold, lost: bool) -> Result<()>;
+        fail_directory(node: Node, topic: &str) -> Result<()>;
+        mend_disk(node: Node) -> Result<()>;
+        send(node: Node, version: i16, request: RequestBody) -> Result<PendingRequest>;
+        hang_up(sent: PendingRequest) -> Result<()>;
+        answer(sent: PendingRequest) -> Result<ResponseBody>;
+        pass(time: Duration) -> Result<()>;
+        pass_heartbeats() -> Result<()>;
+        partition(topic: &str) -> Result<PartitionView>;
+        replica(node: Node, topic: &str) -> Result<ReplicaView>;
+        wait(what: &str, reached: &mut dyn FnMut(&mut dyn Backend) -> bool) -> Result<()>;
+        events() -> Vec<BackendEvent>;
+        check() -> Result<()>;
+    }
+}
+
+/// Has only the required methods, so no driver.
+#[derive(Debug)]
+struct OwnCluster(Cluster);
+
+impl RealCluster for OwnCluster {
+    fn kind(&self) -> &'static str {
+        "own"
+    }
+
+    forward! { RealCluster ref:
+        nodes() -> Vec<Node>;
+        state(node: Node) -> NodeState;
+        address(node: Node) -> String;
+        client(node: Node) -> Result<Client>;
+        partition(topic: &str, partition: i32) -> Result<MetadataResponsePartition>;
+        read_replica(node: Node, topic: &str, partition: i32) -> Result<Vec<ReadRecord>>;
+    }
+    forward! { RealCluster mut:
+        start(node: Node) -> Result<()>;
+        kill(node: Node) -> Result<()>;
+        stop(node: Node) -> Result<()>;
+        freeze(node: Node) -> Result<()>;
+        thaw(node: Node) -> Result<()>;
+        create_topic(topic: &str, partitions: &[&[Node]], configs: &[(&str, &str)]) -> Result<()>;
+    }
+}
+
+/// Mixes steps that are adapters with steps that the built-in scripts still use.
+fn script(runner: &mut Runner<'_>) -> Result<()> {
+    runner.until_leader(1)?;
+    runner.produce(-1, &["a"])?;
+    let params = FetchParams { offset: 1, ..CONSUMER };
+    let fetch = runner.send_fetch(1, params)?;
+    let write = runner.send_write(1, -1, "b")?;
+    let written = runner.written(write)?.base_offset;
+    let fetched = runner.fetched(fetch, params)?.records;
+    runner.assert_eq(
+        "the write completes the fetch",
+        &fetched,
+        &vec![(written, "b".to_owned())],
+    )?;
+    runner.until_high_watermark(2, 2)?;
+    runner.kill(2)?;
+    let all = runner.read_all()?.len();
+    runner.assert_eq("both records are committed", &all, &2)
+}
+
+fn scenario() -> Result<Scenario> {
+    let (replicas, also_shown, configs) = (&[1, 2][..], &[][..], &[][..]);
+    Ok(Scenario { script, replicas, also_shown, configs, ..*find("H11")? })
+}
+
+#[test]
+fn own_backend_gets_every_step_and_writes_the_same_transcript() -> Result<()> {
+    let scenario = scenario()?;
+    let mut own = OwnBackend(SimBackend::start(scenario.needs, 1)?, Vec::new());
+    let actual = run(&scenario, &mut own, &mut |_| {})?.text;
+    assert_eq!(own.1, [2]);
+    let expected = run(&scenario, &mut SimBackend::start(scenario.needs, 1)?, &mut |_| {})?.text;
+    let expected = expected.replace("(simulated)", "(own)").replace(
+        "2 acknowledged, 0 lost, 0 duplicated",
+        "cannot be counted: the own backend does not support actions",
+    );
+    assert_eq!(actual, expected);
+    Ok(())
+}
+
+#[test]
+fn own_cluster_without_a_driver_runs_a_script() -> Result<()> {
+    let builder = Cluster::builder().brokers(2).controllers(1).in_one_process();
+    let cluster = builder.set("broker.session.timeout.ms", 60_000).start()?;
+    let scenario = Scenario { demands: &[], ..scenario()? };
+    let text = run(&scenario, &mut RealBackend::on(OwnCluster(cluster)), &mut |_| {})?.text;
+    assert!(text.contains("(own)") && text.contains("leader e0 HW 2 LEO 2 {1,2}"), "{text}");
+    assert!(text.contains("| down\n") && text.ends_with("result: PASSED\n"), "{text}");
+    Ok(())
+}
+
+#[test]
+fn built_in_scenarios_have_the_same_transcript_on_the_released_backend() -> Result<()> {
+    for name in ["T01", "H11", "H13", "P05", "Q01", "Q06"] {
+        let scenario = find(name)?;
+        let released = run(scenario, &mut SimBackend::start(scenario.needs, 1)?, &mut |_| {})?;
+        assert_eq!(released.text, run_simulated(name, 1, &mut |_| {})?.text, "{name}");
+    }
+    Ok(())
+}
