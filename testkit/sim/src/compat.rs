@@ -42,7 +42,9 @@ pub(crate) mod bugs {
 }
 
 pub(crate) mod disk {
-    pub use crate::disk::{IoFault as CallFault, IoFaultKind as Flaw, IoOperation as DiskCall};
+    pub use storage::memory::{IoFault, IoFault as CallFault};
+
+    pub use crate::disk::{IoFaultKind as Flaw, IoOperation as DiskCall};
 }
 
 #[doc(hidden)]

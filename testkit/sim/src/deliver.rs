@@ -157,7 +157,7 @@ impl Simulation {
                 };
                 let outbox = process.outbox.clone();
                 let reply = Box::new(move |outcome| outbox.push(Action::Respond(rpc, outcome)));
-                broker::handlers::handle(&process.broker, context, body, reply);
+                broker::handlers::handle_request(&process.broker, context, body, reply);
             }
             RpcRequest::Call { client, version, body } => {
                 let broker_id = match from {

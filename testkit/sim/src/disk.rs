@@ -1,7 +1,7 @@
 //! The simulated disk and its faults, re-exported from [`storage::memory`].
 
 pub(crate) use storage::memory::crc_protected_positions;
-pub use storage::memory::{CrashKind, IoFault, IoFaultKind, IoOperation, SimDisk, SimFile};
+pub use storage::memory::{CrashKind, IoFaultKind, IoOperation, OneShotFault, SimDisk, SimFile};
 
 #[doc(hidden)]
 pub use crate::compat::disk::*;

@@ -9,11 +9,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use broker::config::BrokerConfig;
+use broker::core::ClientGone;
 use broker::core::host::{
     ClientIdentity, ControllerLink, ControllerReply, FetcherLink, FollowedPartition, PeerLink,
 };
 use broker::core::replica_manager::ReplicaManager;
-use broker::core::{ClientGone, Outcome};
+use broker::core::reply::Outcome;
 use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow, Plan};
 use parking_lot::Mutex;
 use protocol::{NodeId, RequestBody, TopicIdPartition};

@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use broker::core::Outcome;
 use broker::core::host::CallError;
+use broker::core::reply::Outcome;
 use controller::node::MetadataRead;
 use fetcher::FetcherRequest;
 use fetcher::request::{FETCH_VERSION, LIST_OFFSETS_VERSION};
@@ -216,7 +216,7 @@ impl Simulation {
                     }
                 }
                 Action::Respond(rpc, outcome) => {
-                    if let Outcome::HeldBack(_, throttle) = &outcome {
+                    if let Outcome::Throttled(_, throttle) = &outcome {
                         self.mute(rpc, *throttle);
                     }
                     let Some(process) = self.process(id) else {
@@ -224,10 +224,12 @@ impl Simulation {
                     };
                     process.connections.completed(rpc);
                     let response = match outcome {
-                        Outcome::Answer(body) => as_sent(body, &process.broker.replicas),
-                        Outcome::HeldBack(Some(body), _) => as_sent(body, &process.broker.replicas),
-                        Outcome::HeldBack(None, _) | Outcome::NoResponse => RpcResponse::Silent,
-                        Outcome::Close => RpcResponse::Broken,
+                        Outcome::Response(body) => as_sent(body, &process.broker.replicas),
+                        Outcome::Throttled(Some(body), _) => {
+                            as_sent(body, &process.broker.replicas)
+                        }
+                        Outcome::Throttled(None, _) | Outcome::NoResponse => RpcResponse::Silent,
+                        _ => RpcResponse::Broken,
                     };
                     self.respond(rpc, response);
                 }

@@ -3,21 +3,20 @@
 use std::time::Duration;
 
 use protocol::NodeId;
-use testkit::sim::disk::{IoFault, IoFaultKind, IoOperation};
+use testkit::sim::disk::{IoFaultKind, IoOperation, OneShotFault};
 use testkit::sim::log_dir;
 
 use crate::support::{TOPIC, cluster, healthy, write};
 
 /// A fault on the next operation of this kind.
-fn one(call: IoOperation, flaw: IoFaultKind) -> IoFault {
-    let folders = format!("{}/{TOPIC}-", log_dir(0).display()).into();
-    IoFault { call, flaw, after: 0, place: 7, folders }
+fn one(call: IoOperation, kind: IoFaultKind) -> OneShotFault {
+    OneShotFault::new(call, kind, 0, 7, format!("{}/{TOPIC}-", log_dir(0).display()))
 }
 
 #[test]
 fn follower_rejects_a_corrupt_read_and_fetches_again() {
     let mut simulation = cluster(2, &[1, 2], &[], &[]).expect("a cluster");
-    simulation.node(NodeId(1)).disk.fail_call(one(IoOperation::Read, IoFaultKind::FlipsABit));
+    simulation.node(NodeId(1)).disk.inject_fault(one(IoOperation::Read, IoFaultKind::FlipsABit));
     write(&mut simulation, 1, -1, 3).expect("acknowledged by both");
     let triggered = simulation.node(NodeId(1)).disk.end_call_fault();
     assert_eq!(triggered, Some(IoFaultKind::FlipsABit));
@@ -29,7 +28,7 @@ fn torn_write_stops_the_broker_and_restart_recovers_earlier_records_c08() {
     let settings = [("min.insync.replicas", "1")];
     let mut simulation = cluster(2, &[1, 2], &[], &settings).expect("a cluster");
     write(&mut simulation, 1, -1, 3).expect("acknowledged by both");
-    simulation.node(NodeId(2)).disk.fail_call(one(IoOperation::Write, IoFaultKind::IsTorn));
+    simulation.node(NodeId(2)).disk.inject_fault(one(IoOperation::Write, IoFaultKind::IsTorn));
     write(&mut simulation, 1, 1, 1).expect("acknowledged by the leader");
     simulation
         .run_until("the broker to exit", Duration::from_secs(20), |simulation| {

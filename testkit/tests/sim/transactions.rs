@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use protocol::{ApiKey, NodeId};
-use testkit::sim::disk::{CrashKind, IoFault, IoFaultKind, IoOperation};
+use testkit::sim::disk::{CrashKind, IoFaultKind, IoOperation, OneShotFault};
 use testkit::sim::{
     ConsumerSettings, Kind, SimSetup, SimTransactionalProducer, Simulation,
     TransactionalProducerSettings, log_dir,
@@ -127,14 +127,8 @@ fn coordinator_that_cannot_load_its_partition_loses_leadership_c08() -> Result<(
         simulation.run_for(Duration::from_secs(2))?;
         let image = simulation.partition_image("__transaction_state", 0).context("no topic")?;
         let (first, next) = (image.replicas[0], image.replicas[1]);
-        let fault = IoFault {
-            call: IoOperation::Read,
-            flaw: IoFaultKind::Fails,
-            after,
-            place: 0,
-            folders: log_dir(0),
-        };
-        simulation.node(next).disk.fail_call(fault);
+        let fault = OneShotFault::new(IoOperation::Read, IoFaultKind::Fails, after, 0, log_dir(0));
+        simulation.node(next).disk.inject_fault(fault);
         simulation.stop_and_wait(first)?;
         simulation.run_for(Duration::from_secs(1))?;
         let has_failed = simulation.node(next).disk.end_call_fault().is_some();

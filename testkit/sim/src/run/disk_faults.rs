@@ -54,7 +54,7 @@ impl Run<'_> {
                 ));
                 self.schedule_undo(*lasts, Undo::RepairDisk(node));
             }
-            Action::FailIo { fault, lasts, .. } => self.fail_call(node, fault, *lasts),
+            Action::FailIo { fault, lasts, .. } => self.arm_io_fault(node, fault, *lasts),
             Action::FlipBit { selector, lasts, .. }
                 if self.may_lose(node) && !self.could_commit_alone(node) =>
             {

@@ -10,7 +10,7 @@ use testkit_model::action::Plane;
 use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
 use crate::clients::{ConsumerSettings, ProducerSettings, TransactionalProducerSettings};
-use crate::disk::{IoFault, IoFaultKind, IoOperation};
+use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
 use crate::network::{Kind, MessageClass};
 
 /// A scheduled action in a [`Script`](crate::Script).
@@ -152,7 +152,7 @@ pub(crate) enum Action {
     /// Fill the disk or fail the log directory. The node restarts after the repair.
     BreakDisk { target: Target, full: bool, lasts: Duration },
     /// Inject a one-shot I/O fault, and restart the node if it exits as a result.
-    FailIo { target: Target, fault: IoFault, lasts: Duration },
+    FailIo { target: Target, fault: OneShotFault, lasts: Duration },
     /// Flip a CRC-protected bit in a stored batch, and later replace the disk with an empty one.
     FlipBit { target: Target, selector: u64, lasts: Duration },
     /// Change or reorder a partition's replicas.
@@ -190,7 +190,7 @@ impl Action {
     /// Whether this can cause an unclean process exit.
     pub(super) fn ends_a_process(&self) -> bool {
         if let Action::FailIo { fault, .. } = self {
-            return fault.flaw != IoFaultKind::FlipsABit || fault.call != IoOperation::Read;
+            return fault.kind != IoFaultKind::FlipsABit || fault.operation != IoOperation::Read;
         }
         matches!(
             self,
@@ -275,9 +275,16 @@ impl fmt::Display for Action {
                 let what = if *full { "is full" } else { "fails" };
                 write!(f, "the disk of {target} {what} for {lasts:?}")
             }
-            Action::FailIo { target, fault: IoFault { call, flaw, after, .. }, lasts } => {
-                let what = describe(*flaw);
-                write!(f, "arm {what} on {target} after {after} {call:?} operations, for {lasts:?}")
+            Action::FailIo {
+                target,
+                fault: OneShotFault { operation, kind, after, .. },
+                lasts,
+            } => {
+                let what = describe(*kind);
+                write!(
+                    f,
+                    "arm {what} on {target} after {after} {operation:?} operations, for {lasts:?}"
+                )
             }
             Action::FlipBit { target, lasts, .. } => {
                 write!(f, "flip a bit in a batch on {target}, replace the disk after {lasts:?}")

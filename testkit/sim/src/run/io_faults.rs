@@ -12,7 +12,6 @@
 //!   leaders are exempt with `min.insync.replicas=1`: they would commit alone and lose those
 //!   records with the disk.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -22,7 +21,7 @@ use super::event::{Action, Event, Target};
 use super::perform::Undo;
 use super::plan::RunPlan;
 use super::{Run, TOPIC};
-use crate::disk::{IoFault, IoFaultKind, IoOperation};
+use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
 use crate::node::log_dir;
 use crate::random::SimRandom;
 
@@ -63,33 +62,33 @@ impl RunPlan {
         };
         let call = *random.choose(&CALLS).unwrap_or(&IoOperation::Write);
         let may_corrupt_disk = self.faults.bit_flips && self.faults.lossy_crashes;
-        let mut flaws = vec![IoFaultKind::Fails];
+        let mut kinds = vec![IoFaultKind::Fails];
         if call == IoOperation::Write {
-            flaws.push(IoFaultKind::IsTorn);
+            kinds.push(IoFaultKind::IsTorn);
         }
         if call == IoOperation::Read || call == IoOperation::Write && may_corrupt_disk {
-            flaws.push(IoFaultKind::FlipsABit);
+            kinds.push(IoFaultKind::FlipsABit);
         }
-        let flaw = *random.choose(&flaws).unwrap_or(&IoFaultKind::Fails);
+        let kind = *random.choose(&kinds).unwrap_or(&IoFaultKind::Fails);
         let after = if random.one_in(2) { random.below(3) } else { random.below(40) };
-        let folders = PathBuf::from(format!("{}/{TOPIC}-", log_dir(0).display()));
-        let fault = IoFault { call, flaw, after, place: random.next_u64(), folders };
+        let logs = format!("{}/{TOPIC}-", log_dir(0).display());
+        let fault = OneShotFault::new(call, kind, after, random.next_u64(), logs);
         Action::FailIo { target, fault, lasts: Duration::from_millis(random.between(100, 3000)) }
     }
 }
 
 impl Run<'_> {
     /// Arms an I/O fault on a running node, if the fault model allows it.
-    pub(super) fn fail_call(&mut self, node: NodeId, fault: &IoFault, lasts: Duration) {
-        let IoFault { call, flaw, after, .. } = fault;
-        let flips_bit = *flaw == IoFaultKind::FlipsABit;
+    pub(super) fn arm_io_fault(&mut self, node: NodeId, fault: &OneShotFault, lasts: Duration) {
+        let OneShotFault { operation: call, kind, after, .. } = fault;
+        let flips_bit = *kind == IoFaultKind::FlipsABit;
         let corrupts_disk = flips_bit && *call == IoOperation::Write;
         let runs = self.simulation.node(node).running().is_some();
         if !runs || corrupts_disk && !self.may_corrupt_disk(node) {
             return;
         }
-        self.simulation.node(node).disk.fail_call(fault.clone());
-        self.log(format!("arm {} on {node} after {after} {call:?} operations", describe(*flaw)));
+        self.simulation.node(node).disk.inject_fault(fault.clone());
+        self.log(format!("arm {} on {node} after {after} {call:?} operations", describe(*kind)));
         if corrupts_disk {
             self.recovering = Some(node);
             self.corrupted = Some(node);
@@ -109,16 +108,16 @@ impl Run<'_> {
     /// must satisfy the invariants like any other.
     pub(super) fn end_call_fault(&mut self, node: NodeId) -> Result<()> {
         let triggered = self.simulation.node(node).disk.end_call_fault();
-        if let Some(flaw) = triggered {
-            self.log(format!("node {node} hit {}", describe(flaw)));
+        if let Some(kind) = triggered {
+            self.log(format!("node {node} hit {}", describe(kind)));
         }
         self.undo(Undo::Start(node))
     }
 }
 
 /// Describes an I/O fault for the event log.
-pub(super) fn describe(flaw: IoFaultKind) -> &'static str {
-    match flaw {
+pub(super) fn describe(kind: IoFaultKind) -> &'static str {
+    match kind {
         IoFaultKind::Fails => "an I/O error",
         IoFaultKind::IsTorn => "a torn write",
         IoFaultKind::FlipsABit => "silent corruption",

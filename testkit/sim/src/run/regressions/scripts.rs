@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::{ApiKey, NodeId};
 use testkit_model::action::Plane::Data;
 
-use crate::disk::{IoFault, IoFaultKind, IoFaultKind::*, IoOperation, IoOperation::*};
+use crate::disk::{IoFaultKind, IoFaultKind::*, IoOperation, IoOperation::*, OneShotFault};
 use crate::network::{Kind::*, MessageClass, MessageClass::*};
 use crate::run::event::{Action, Action::*, MessageFilter, Target, Target::*};
 use crate::{ConsumerSettings, Event, ProducerSettings, Script, TransactionalProducerSettings};
@@ -27,8 +27,8 @@ fn filter(class: MessageClass, from: Option<Target>, to: Option<Target>) -> Mess
     MessageFilter { class, from, to }
 }
 
-fn io(call: IoOperation, flaw: IoFaultKind, after: u64, selector: u64) -> IoFault {
-    IoFault { call, flaw, after, place: selector, folders: "/data/t-".into() }
+fn io(call: IoOperation, kind: IoFaultKind, after: u64, selector: u64) -> OneShotFault {
+    OneShotFault::new(call, kind, after, selector, "/data/t-")
 }
 
 fn owned(properties: &[(&str, &str)]) -> Vec<(String, String)> {
