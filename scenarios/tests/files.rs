@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use scenarios::Failure;
-use scenarios::file::{SCHEMA_FILE_NAME, ScenarioFile, TEMPLATE, json_schema};
+use scenarios::file::{RunOptions, SCHEMA_FILE_NAME, ScenarioFile, TEMPLATE, json_schema};
+use testkit::harness::Harness;
 
 fn path(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
@@ -22,7 +23,9 @@ fn sample(name: &str) -> Result<String> {
 
 fn run(text: &str, seed: u64) -> Result<String> {
     let file = ScenarioFile::parse("test.yaml", text.as_bytes())?;
-    Ok(file.run(&mut file.start_simulated(seed)?, &mut |_| {})?.text)
+    Ok(file
+        .run_on(&mut Harness::new(file.simulation(seed)?), &RunOptions::default(), &mut |_| {})?
+        .text)
 }
 
 fn run_seeds(text: &str, seeds: u64) -> Result<()> {
@@ -116,9 +119,9 @@ steps:
 fn invariants_are_checked_while_a_file_runs() -> Result<()> {
     let text = sample("acks-one-loss.yaml")?;
     let file = ScenarioFile::parse("test.yaml", text.as_bytes())?;
-    let mut backend = file.start_simulated(1)?;
-    file.run(&mut backend, &mut |_| {})?;
-    let simulation = backend.simulation();
+    let mut backend = Harness::new(file.simulation(1)?);
+    file.run_on(&mut backend, &RunOptions::default(), &mut |_| {})?;
+    let simulation = backend.host();
     let partition = simulation.partition_id("orders", 0)?;
     assert_eq!(simulation.checker().true_high_watermark(&partition).get(), 3);
     Ok(())

@@ -8,11 +8,11 @@ use std::path::Path;
 
 use scenarios::file::ScenarioFile;
 use scenarios::{
-    Failure, Scenario, TRANSCRIPT_SEED, find, list, run, run_simulated, select, source,
+    Failure, Scenario, TRANSCRIPT_SEED, find, list, run_simulated, select, source,
     unsupported_on_real,
 };
 use testkit::HistoricalBug;
-use testkit::backend::SimBackend;
+use testkit::harness::Harness;
 use testkit::model::BackendKind;
 use testkit::sim::bugs::enable;
 
@@ -95,9 +95,9 @@ fn failed_assertion_ends_the_transcript() {
         },
         ..*find("H01").expect("H01 exists")
     };
-    let mut backend = SimBackend::start(scenario.needs, 1).expect("start the simulator");
+    let mut backend = Harness::new(scenario.simulation(1).expect("start the simulator"));
     let mut printed = String::new();
-    let result = run(&scenario, &mut backend, &mut |line| printed.push_str(&format!("{line}\n")));
+    let result = scenario.run_on(&mut backend, &mut |line| printed.push_str(&format!("{line}\n")));
     let error = result.expect_err("the assertion is false");
     let end = "   FAILED: the log is empty: got 1, expected 0\n\
                records: 1 acknowledged, 0 lost, 0 duplicated\n\
@@ -170,9 +170,9 @@ fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
         (HistoricalBug::UncoordinatedCompaction, "compaction/later-abort"),
     ] {
         let scenario = find(name).unwrap();
-        let mut backend = SimBackend::start(scenario.needs, TRANSCRIPT_SEED).unwrap();
+        let mut backend = Harness::new(scenario.simulation(TRANSCRIPT_SEED).unwrap());
         enable(&[bug]);
-        let result = run(scenario, &mut backend, &mut |_| {});
+        let result = scenario.run_on(&mut backend, &mut |_| {});
         assert!(result.is_err_and(|error| error.is::<Failure>()), "{name} misses {bug:?}");
     }
 }
@@ -192,7 +192,7 @@ fn the_closing_count_follows_a_script() {
         },
         ..*find("H01").unwrap()
     };
-    let mut backend = SimBackend::start(scenario.needs, 1).unwrap();
-    let text = run(&scenario, &mut backend, &mut |_| {}).unwrap().text;
+    let mut backend = Harness::new(scenario.simulation(1).unwrap());
+    let text = scenario.run_on(&mut backend, &mut |_| {}).unwrap().text;
     assert!(text.contains("\nrecords: 4 acknowledged, 2 lost, 1 duplicated\n"), "{text}");
 }

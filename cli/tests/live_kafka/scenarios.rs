@@ -13,9 +13,11 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use scenarios::{Failure, Scenario, find, run_portable};
-use testkit::backend::{Backend, ClusterRequirements, KafkaBackend, RealBackend};
+use scenarios::{Failure, Scenario, find};
+use testkit::harness::{Harness, Host};
 use testkit::history::{Recorder, check};
+use testkit::model::{Action, ClusterSetup, Condition, Target};
+use testkit::real::KafkaCluster;
 
 use crate::support::{cluster, env_var, kafka, permit};
 
@@ -44,12 +46,13 @@ const SLOW: &[&str] = &[
     "cut",
     "X03",
 ];
+
 /// Five nodes in five racks. Unclean election is left to each topic's config.
-const KAFKA: ClusterRequirements = ClusterRequirements {
-    settings: &[("auto.create.topics.enable", "false")],
-    racks: true,
-    ..ClusterRequirements::nodes(5)
-};
+fn kafka_setup() -> ClusterSetup {
+    let mut setup = ClusterSetup::with_brokers(5).set("auto.create.topics.enable", "false");
+    setup.racks = true;
+    setup
+}
 
 /// One line of `scenario_differences.txt`.
 struct Known {
@@ -76,8 +79,8 @@ fn table() -> Result<Vec<Known>> {
 }
 
 /// Runs a scenario and returns its timing-independent transcript lines and final partition state.
-fn transcript(scenario: &Scenario, backend: &mut dyn Backend) -> Result<Vec<String>> {
-    let text = match run_portable(scenario, backend, &mut |_| {}) {
+fn transcript(scenario: &Scenario, backend: &mut Harness<impl Host>) -> Result<Vec<String>> {
+    let text = match scenario.run_portable_on(backend, &mut |_| {}) {
         Ok(transcript) => transcript.text,
         Err(error) => match error.downcast_ref::<Failure>() {
             Some(broken) => broken.text.clone(),
@@ -86,23 +89,32 @@ fn transcript(scenario: &Scenario, backend: &mut dyn Backend) -> Result<Vec<Stri
     };
     let lines = text.lines().skip(1).filter(|line| !line.contains(" | ") && !line.ends_with('='));
     let mut lines: Vec<String> = lines.map(str::to_owned).collect();
-    lines.push(match backend.partition("t") {
-        Ok(seen) => format!("{seen:?}"),
-        Err(error) => format!("no partition: {error:#}"),
-    });
-    lines.push(match backend.read_all("t") {
-        Ok(records) => format!("{records:?}"),
-        Err(error) => format!("not read: {error:#}"),
-    });
+    lines.push(final_state(backend).unwrap_or_else(|error| format!("not read: {error:#}")));
     Ok(lines)
+}
+
+/// Describes the partition and its committed records, and enters that read in the history.
+fn final_state(backend: &mut Harness<impl Host>) -> Result<String> {
+    let read = backend.perform(&Action::read_replica(Target::leader("t", 0), "t", 0))?;
+    let snapshot = backend.snapshot(false)?;
+    let it = snapshot.partition("t", 0).context("no partition")?;
+    let committed = it.replica(it.leader).and_then(|leader| leader.high_watermark);
+    let records = read.records.iter().flatten().filter(|record| Some(record.offset) < committed);
+    let (offsets, values): (Vec<i64>, Vec<&str>) =
+        records.map(|record| (record.offset, record.value.as_deref().unwrap_or_default())).unzip();
+    backend.perform(&Action::Expect(Condition::on("t", 0).values(&values)))?;
+    Ok(format!(
+        "leader {} e{} ISR {:?}: {values:?} at {offsets:?}",
+        it.leader, it.leader_epoch, it.isr
+    ))
 }
 
 /// Resets the Kafka cluster, runs a scenario on it, and also returns the client history.
 fn kafka_transcript(
     scenario: &Scenario,
-    kafka: &mut KafkaBackend,
+    kafka: &mut Harness<KafkaCluster>,
 ) -> Result<(Vec<String>, Recorder)> {
-    kafka.clear().with_context(|| format!("before {}", scenario.name))?;
+    kafka.perform(&Action::Reset).with_context(|| format!("before {}", scenario.name))?;
     let history = Recorder::new();
     kafka.record_history(history.clone());
     Ok((transcript(scenario, kafka).with_context(|| format!("{}, Kafka", scenario.name))?, history))
@@ -150,10 +162,10 @@ fn a_scenario_on_kafka_writes_a_valid_history() {
 fn kafka_fails_the_compaction_scenarios() -> Result<()> {
     let _permit = permit::exclusive();
     kafka::launcher();
-    let mut kafka = KafkaBackend::start_kafka(find("T13")?.needs)?;
+    let mut kafka = Harness::kafka(&find("T13")?.cluster())?;
     for scenario in scenarios::select("compaction")? {
-        kafka.clear()?;
-        let result = run_portable(scenario, &mut kafka, &mut |line| println!("{line}"));
+        kafka.perform(&Action::Reset)?;
+        let result = scenario.run_portable_on(&mut kafka, &mut |line| println!("{line}"));
         let error = format!("{:#}", result.err().context("Kafka passes")?);
         ensure!(error.contains("assertion failed"), "{}: {error}", scenario.name);
     }
@@ -196,14 +208,14 @@ fn compare(selected: &[&str]) -> Result<()> {
     let begin = Instant::now();
 
     let mut known = table()?;
-    let mut kafka = KafkaBackend::start_kafka(KAFKA)?;
+    let mut kafka = Harness::kafka(&kafka_setup())?;
     println!("Kafka is ready after {:.1} s", begin.elapsed().as_secs_f32());
     let mut failures = Vec::new();
     for name in selected {
         let before = Instant::now();
         let scenario = find(name)?;
         let our_history = Recorder::new();
-        let mut backend = RealBackend::start_with(scenario.needs, cluster())?;
+        let mut backend = Harness::real(&scenario.cluster(), cluster())?;
         backend.record_history(our_history.clone());
         let ours = transcript(scenario, &mut backend).with_context(|| format!("{name}, ours"))?;
         drop(backend);

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use scenarios::Scenario;
-use testkit::backend::RealBackend;
+use testkit::harness::Harness;
 use testkit::history::{Recorder, check};
 
 use crate::support::{cluster, permit};
@@ -102,10 +102,10 @@ fn run(name: &str) -> Result<()> {
     let scenario = scenarios::list().iter().find(|scenario| test_name(scenario) == name);
     let scenario = scenario.with_context(|| format!("no scenario matches the test {name}"))?;
     let _permit = permit::shared();
-    let mut backend = RealBackend::start_with(scenario.needs, cluster())?;
+    let mut backend = Harness::real(&scenario.cluster(), cluster())?;
     let history = Recorder::new();
     backend.record_history(history.clone());
-    scenarios::run(scenario, &mut backend, &mut |line| println!("{line}"))?;
+    scenario.run_on(&mut backend, &mut |line| println!("{line}"))?;
     if scenario.configs.contains(&("cleanup.policy", "compact")) {
         // The history checker would take the records that compaction removed for lost.
         return Ok(());

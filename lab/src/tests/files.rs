@@ -1,7 +1,8 @@
 //! Links, exports, scenario files, lessons and bad input.
 
-use scenarios::file::ScenarioFile;
+use scenarios::file::{RunOptions, ScenarioFile};
 use serde_json::{Value, json};
+use testkit::harness::Harness;
 
 use super::{Page, column, items, lose_a_write};
 use crate::{Lab, MAX_REQUEST_BYTES};
@@ -46,9 +47,10 @@ fn an_export_passes_and_ends_in_the_same_state() {
         assert_eq!(exported["file_name"], "a-cluster-to-break.yaml");
         assert!(text.contains("lost: [x]") && text.contains("after_us"), "{text}");
         let file = ScenarioFile::parse("export.yaml", text.as_bytes()).unwrap();
-        let mut backend = file.start_simulated(file.seed.unwrap()).unwrap();
-        file.run(&mut backend, &mut |_| {}).unwrap_or_else(|error| panic!("{error:#}\n{text}"));
-        assert_eq!(backend.simulation().now().0.as_micros(), u128::from(page.at_us()));
+        let mut backend = Harness::new(file.simulation(file.seed.unwrap()).unwrap());
+        file.run_on(&mut backend, &RunOptions::default(), &mut |_| {})
+            .unwrap_or_else(|error| panic!("{error:#}\n{text}"));
+        assert_eq!(backend.host().now().0.as_micros(), u128::from(page.at_us()));
         assert_eq!(state(Page::open(json!({ "text": text })).seek(page.at_us())), state(&page));
     }
 }
@@ -65,7 +67,8 @@ fn an_export_expects_the_errors_and_violations_of_its_run() {
         "{text}"
     );
     let file = ScenarioFile::parse("export.yaml", text.as_bytes()).unwrap();
-    file.run(&mut file.start_simulated(1).unwrap(), &mut |_| {}).unwrap();
+    let mut backend = Harness::new(file.simulation(1).unwrap());
+    file.run_on(&mut backend, &RunOptions::default(), &mut |_| {}).unwrap();
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use scenarios::file::{Draft, Panel, Playback, ScenarioFile};
+use scenarios::file::{Draft, Panel, Playback, RunOptions, ScenarioFile};
 use scenarios::lesson::{self, Lesson, Page, PageKind};
 use testkit::Bug;
+use testkit::harness::Harness;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 
 use super::{path, run, run_seeds, sample};
@@ -53,7 +54,9 @@ fn the_old_truncation_rule_loses_an_acknowledged_record_and_the_new_one_keeps_it
     assert!(runs[0].actions().take(10).eq(runs[1].actions().take(10)));
     let mut ends = Vec::new();
     for file in &runs {
-        let text = file.run(&mut file.start_simulated(1)?, &mut |_| {})?.text;
+        let text = file
+            .run_on(&mut Harness::new(file.simulation(1)?), &RunOptions::default(), &mut |_| {})?
+            .text;
         let count = text.lines().find(|line| line.starts_with("records:")).context("no count")?;
         ends.push((count.to_owned(), text.contains("ok: violated INV-I3")));
     }
