@@ -22,6 +22,7 @@ use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
 use crate::bugs::BugArgument;
 use crate::run_files::RunFiles;
 use crate::signals;
+use crate::sim::DURABILITY_UNCHECKED;
 
 /// After a signal, a run gets this long to stop its command and remove its cluster. If the process
 /// then exits, they end by themselves.
@@ -240,12 +241,16 @@ fn first_line(text: &str) -> &str {
 
 fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
     let (start, mut transcript) = (Instant::now(), String::new());
-    let result = run_one(plan, runnable, &mut |line| {
+    let mut omissions = Vec::from_iter(skipped_steps(runnable, plan.backend));
+    let result = run_one(plan, runnable, &mut omissions, &mut |line| {
         listener(line);
         transcript.extend([line, "\n"]);
     });
     let (verdict, reason) = match result {
-        Ok(()) => (Verdict::Passed, String::new()),
+        Ok(()) => {
+            omissions.iter().for_each(|omission| eprintln!("highwater: {label}: {omission}"));
+            (Verdict::Passed, String::new())
+        }
         // The outermost context is the transcript.
         Err(error) if error.is::<Failure>() => {
             let causes: Vec<String> = error.chain().skip(1).map(ToString::to_string).collect();
@@ -256,7 +261,22 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
     Case { label: label.to_owned(), verdict, reason, transcript, time: start.elapsed() }
 }
 
-fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Result<()> {
+/// Describes the steps of a user's file whose `only` excludes `backend`.
+fn skipped_steps(runnable: &Runnable, backend: BackendKind) -> Option<String> {
+    let Runnable::File(file) = runnable else { return None };
+    let mut skipped = file.steps.iter().filter(|step| !step.runs_on(backend));
+    let (line, others) = (skipped.next()?.line(), skipped.count());
+    let others = if others > 0 { format!(" and {others} more") } else { String::new() };
+    Some(format!("not run: the step on line {line}{others}, because of `only`"))
+}
+
+/// Adds what the run did not check to `omissions`.
+fn run_one(
+    plan: &Plan,
+    runnable: &Runnable,
+    omissions: &mut Vec<String>,
+    listener: &mut dyn FnMut(&str),
+) -> Result<()> {
     let history = Recorder::new();
     let options = |bootstrap: String| {
         let mut options = RunOptions::default();
@@ -293,6 +313,9 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
             backend.record_history(history.clone());
             let result = runnable.run(&mut backend, &RunOptions::default(), listener);
             let simulation = backend.host();
+            if simulation.coverage().allows_data_loss {
+                omissions.push(format!("{DURABILITY_UNCHECKED}, because the run allows data loss"));
+            }
             plan.files.write(&history, |file| simulation.trace().write_lines(file))?;
             result
         }
