@@ -1,7 +1,7 @@
 //! Client histories of random runs pass the history checker, and recording does not affect a run.
 
 use testkit::history::{Action, Phase, Recorder, Report, Rule, check, read_history, write_history};
-use testkit::sim::{FaultPattern, Faults, RandomRun, Recording, RunPlan, Simulation};
+use testkit::sim::{FaultPattern, Faults, RandomRun, Recording, RunFailure, RunPlan, RunReport};
 
 fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
     let recording = Recording::default();
@@ -47,9 +47,8 @@ fn recording_does_not_change_the_run() {
     assert_eq!(first.operations(), second.operations());
     let recording = Recording::default();
     let written = RandomRun::new(plan.script(7), &plan).play(Some(&recording));
-    let other = Simulation::random(7, &plan);
-    let fingerprint =
-        |report: anyhow::Result<testkit::sim::RunReport>| report.expect("a run").fingerprint;
+    let other = RandomRun::new(plan.script(7), &plan).play(None);
+    let fingerprint = |report: Result<RunReport, RunFailure>| report.expect("a run").fingerprint;
     assert_eq!(fingerprint(written), fingerprint(other));
 }
 

@@ -6,6 +6,7 @@ mod bugs;
 mod client_faults;
 mod clocks;
 mod compaction;
+mod configuration;
 mod controllers;
 mod dedicated_controllers;
 mod disk_actions;
