@@ -129,7 +129,7 @@ impl RpcRequest {
     }
 
     /// The message type of this request's response.
-    pub fn answer_kind(&self) -> Kind {
+    pub fn response_kind(&self) -> Kind {
         match self {
             RpcRequest::Kafka { body, .. } => Kind::Response(body.api_key()),
             RpcRequest::Call { body, .. } => Kind::CallAnswer(body.api_key()),

@@ -156,7 +156,7 @@ impl std::fmt::Debug for SimNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SimNode")
             .field("id", &self.id)
-            .field("lives", &self.incarnation)
+            .field("incarnation", &self.incarnation)
             .finish_non_exhaustive()
     }
 }

@@ -77,9 +77,9 @@ impl Simulation {
             .collect();
         for partition in &partitions {
             let name = &partition.id().topic_partition;
-            let cut_to = truncations.iter().filter_map(|event| truncation_of(event, name)).min();
+            let truncated = truncations.iter().filter_map(|event| truncation_of(event, name)).min();
             let sources = fetchers.sources(partition.id());
-            self.observe_replica(id, life, partition, cut_to, |facts| {
+            self.observe_replica(id, life, partition, truncated, |facts| {
                 facts.sources = sources;
                 facts.broker_epoch = broker_epoch;
             })?;
@@ -134,7 +134,7 @@ impl Simulation {
         id: NodeId,
         life: u32,
         partition: &Arc<Partition>,
-        cut_to: Option<Truncation>,
+        truncated: Option<Truncation>,
         complete: impl FnOnce(&mut ReplicaFacts),
     ) -> Result<()> {
         let replica = partition.lock();
@@ -156,11 +156,11 @@ impl Simulation {
             Some(seen) if !reopened && !cleaned => seen.log_end,
             _ => facts.log_start,
         };
-        let cut_to = cut_to.filter(|_| !reopened);
-        if let Some(truncation) = cut_to {
+        let truncated = truncated.filter(|_| !reopened);
+        if let Some(truncation) = truncated {
             known_end = truncation.resumes_at().min(known_end).max(facts.log_start);
         }
-        if cut_to.is_none()
+        if truncated.is_none()
             && !cleaned
             && known_end == facts.log_end
             && seen.is_some_and(|seen| !reopened && seen.facts == facts)
@@ -179,7 +179,7 @@ impl Simulation {
         self.observer.cleaned += new_swaps;
         let change = LogChange {
             reopened,
-            cut_to: cut_to.map(Truncation::keeps_below),
+            cut_to: truncated.map(Truncation::keeps_below),
             cleaned,
             appended,
             wall_clock_ms: self.observer.clocks.get(&id).copied().unwrap_or(i64::MAX),

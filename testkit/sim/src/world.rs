@@ -70,7 +70,7 @@ pub(super) struct Rpc {
     pub(super) from: Address,
     pub(super) from_incarnation: u32,
     pub(super) to: NodeId,
-    pub(super) answer_kind: Kind,
+    pub(super) response_kind: Kind,
     pub(super) purpose: Purpose,
 }
 
@@ -457,7 +457,7 @@ impl Simulation {
             from,
             from_incarnation: incarnation_of(from),
             to,
-            answer_kind: request.answer_kind(),
+            response_kind: request.response_kind(),
             purpose,
         };
         self.rpcs.insert(id, rpc);
@@ -474,7 +474,7 @@ impl Simulation {
             return;
         };
         let kind =
-            if matches!(response, RpcResponse::Broken) { Kind::Close } else { rpc.answer_kind };
+            if matches!(response, RpcResponse::Broken) { Kind::Close } else { rpc.response_kind };
         self.transmit(Envelope {
             from: Address::Node(rpc.to),
             to: rpc.from,

@@ -72,3 +72,10 @@ impl Network {
         self.watch_for(pattern.convert())
     }
 }
+
+#[doc(hidden)]
+impl network::RpcRequest {
+    pub fn answer_kind(&self) -> Kind {
+        self.response_kind()
+    }
+}
