@@ -140,7 +140,7 @@ fn cluster(root: &Node, report: &mut Report) -> Option<ClusterSetup> {
     let invalid = |error: serde_json::Error| report.add(node.position, error.to_string(), SEE_DOCS);
     let cluster: ClusterSetup = serde_json::from_value(value?).map_err(invalid).ok()?;
     if let Err(conflict) = cluster.check() {
-        report.add(node.position, conflict, SEE_DOCS);
+        report.add(node.position, conflict, "see `cluster` in docs/testing/scenarios.md");
     }
     if let Some(config) = config.filter(|_| report.count() == before && !report.is_full()) {
         for conflict in conflicts(&cluster.properties(BackendKind::Real)) {
