@@ -123,9 +123,9 @@ pub fn file_in_jvm_options(options: &str) -> Option<&str> {
 struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
-    /// The first quote or comment without an end, and what it lacks. Java accepts those, but they
-    /// are the likely cause of a later error.
-    unclosed: Option<(&'a str, &'static str)>,
+    /// The first non-breaking space, or quote or comment without an end, and what was expected. Java
+    /// accepts those, but they are the likely cause of a later error.
+    suspect: Option<(&'a str, &'static str)>,
 }
 
 /// Java's white space: the control characters and the space, but nothing beyond ASCII.
@@ -139,11 +139,11 @@ fn is_line_break(char: char) -> bool {
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Self {
-        Parser { text, rest: text.trim_start_matches('\u{feff}'), unclosed: None }
+        Parser { text, rest: text.trim_start_matches('\u{feff}'), suspect: None }
     }
 
     fn error(&self, expected: &'static str) -> JaasError {
-        let (rest, expected) = self.unclosed.unwrap_or((self.rest, expected));
+        let (rest, expected) = self.suspect.unwrap_or((self.rest, expected));
         let read = &self.text[..self.text.len() - rest.len()];
         JaasError { line: 1 + read.matches('\n').count(), expected }
     }
@@ -157,7 +157,7 @@ impl<'a> Parser<'a> {
             self.rest = if let Some(comment) = self.rest.strip_prefix("/*") {
                 let after = comment.split_once("*/").map(|(_, after)| after);
                 if after.is_none() {
-                    self.unclosed.get_or_insert((comment, "*/ to end the comment"));
+                    self.suspect.get_or_insert((comment, "*/ to end the comment"));
                 }
                 after.unwrap_or_default()
             } else if let Some(comment) = self.rest.strip_prefix('/') {
@@ -192,6 +192,9 @@ impl<'a> Parser<'a> {
         let ends_word = |char: char| is_blank(char) || "=;/\"'{}\\".contains(char);
         let (word, after) = rest.split_at(rest.find(ends_word).unwrap_or(rest.len()));
         self.rest = after;
+        if word.contains(char::is_whitespace) {
+            self.suspect.get_or_insert((rest, "a plain space instead of the non-breaking one"));
+        }
         if word.is_empty() { Err(self.error(expected)) } else { Ok(word.to_owned()) }
     }
 
@@ -206,7 +209,7 @@ impl<'a> Parser<'a> {
             }
             let mut chars = self.rest.chars();
             let Some(char) = chars.next().filter(|char| !is_line_break(*char)) else {
-                self.unclosed.get_or_insert((self.rest, "a closing quote"));
+                self.suspect.get_or_insert((self.rest, "a closing quote"));
                 return value;
             };
             self.rest = chars.as_str();
@@ -312,6 +315,8 @@ mod tests {
             assert!(JaasFile::parse(&FILE[..end]).is_err(), "truncated at {end}");
         }
         assert!(JaasFile::parse("A {}; A {};").is_err());
+        let error = LoginModule::parse("M\u{a0}required a=b;").unwrap_err().to_string();
+        assert!(error.contains("non-breaking"), "{error}");
     }
 
     #[test]

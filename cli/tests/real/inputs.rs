@@ -216,6 +216,7 @@ fn a_lost_acks_all_write_fails_a_scenario() {
     assert_prints(run_on(&file("acks: all"), "scenario run FILE"), 1, violation);
     assert_prints(run_on(&file("acks: all, pending: true"), "scenario run FILE"), 1, violation);
     assert_prints(run_on(&file("acks: all"), "sim --seeds 1 --scenario FILE"), 1, violation);
+    assert_prints(run_on(&file("acks: all"), "scenario run FILE"), 1, "records: not counted, bec");
     assert_prints(run_on(&file("acks: 1"), "scenario run FILE"), 0, "1 acknowledged, 1 lost");
 }
 

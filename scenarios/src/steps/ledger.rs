@@ -14,6 +14,16 @@ impl Runner<'_> {
         let count = match self.cluster.tally() {
             _ if self.is_compacted => "not counted, because the topic is compacted".to_owned(),
             Ok(tally) => tally.to_string(),
+            // The result line reports the violation, with its trace.
+            Err(_)
+                if self
+                    .cluster
+                    .host()
+                    .simulation()
+                    .is_some_and(|it| !it.violations().is_empty()) =>
+            {
+                "not counted, because an invariant was violated".to_owned()
+            }
             Err(error) => format!("cannot be counted: {error}"),
         };
         self.line(&format!("records: {count}"));
