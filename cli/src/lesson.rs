@@ -72,6 +72,8 @@ fn take(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let (stdin, nothing) = (&mut io::stdin().lock(), &mut io::empty());
     let is_interactive = !arguments.no_input && stdin.is_terminal() && io::stdout().is_terminal();
     let input: &mut dyn io::BufRead = if arguments.no_input { nothing } else { stdin };
+    // Without questions to wait for, the lesson runs to its verdict even if the reader has exited.
+    let out: &mut dyn Write = if arguments.no_input { &mut crate::output::Stdout } else { out };
     Reader { input, out, is_interactive }.take(file, seed)
 }
 

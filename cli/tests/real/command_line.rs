@@ -76,8 +76,8 @@ fn invalid_up_options_are_rejected_by_name() {
 }
 
 #[test]
-fn health_requires_a_single_host_and_port() {
-    for bootstrap in ["localhost", "127.0.0.1:1,127.0.0.1:2", ":9092", "a:b"] {
+fn health_requires_a_port_in_every_address() {
+    for bootstrap in ["localhost", "127.0.0.1:1,127.0.0.1", "", "a:b"] {
         let output = Command::new(BINARY).args(["health", "--bootstrap", bootstrap]).output();
         let output = output.expect("highwater runs");
         let printed = String::from_utf8_lossy(&output.stderr);

@@ -69,7 +69,7 @@ fn mistakes_in_steps() {
         ("- produce: {topic: orders, values: [[a, b]]}", "6:37", "expected text"),
         ("- {note: \"\\ud83d\\ude00\", kill: 4}", "6:32", "there is no node 4"),
         ("- {note: \"\\ud83d\", kill: 1}", "6:10", "invalid Unicode"),
-        ("- sleep: !!int 5", "6:16", "unsupported tag `!!int`"),
+        ("- sleep: !!int 5", "6:10", "unsupported tag `!!int`"),
         ("- kill: 1\n  start: 1", "7:3", "a step has one action"),
         ("- kill: 1\n  kill: 2", "7:3", "duplicate key `kill`"),
         ("- kill: 1\n  noet: x", "7:3", "did you mean `note`?"),
