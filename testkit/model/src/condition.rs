@@ -77,7 +77,8 @@ pub struct Condition {
     #[serde(default)]
     pub partition: i32,
     /// The replica that `role`, `has_log`, `leader_epoch`, the offsets and `values` refer to. The
-    /// default is the leader.
+    /// default is the leader. Without `topic`, the node whose own view `controller`, its epochs and
+    /// the metadata conditions refer to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Target>,
     /// The leader according to the controller: a node id, `any` or `none`. A wait also requires it
@@ -134,12 +135,24 @@ pub struct Condition {
     /// The active controller: a node id, `any` or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<Who>,
+    /// The epoch in which the active controller was elected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub controller_epoch: Option<i32>,
+    /// A controller is active in this epoch or a later one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_controller_epoch: Option<i32>,
     /// The unfenced brokers, in any order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<Vec<NodeId>>,
     /// The brokers in a Metadata response, in any order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata_brokers: Option<Vec<NodeId>>,
+    /// The topics in a Metadata response, in any order and without the internal ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata_topics: Option<Vec<Text>>,
+    /// Number of fetches that are waiting on `node`, including its followers'. A wait accepts more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delayed_fetches: Option<usize>,
     /// The name or id of the fault that `hits` refers to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,

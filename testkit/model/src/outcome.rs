@@ -46,6 +46,15 @@ pub struct Outcome {
     /// The offset of the first record that was produced or lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<i64>,
+    /// The partition's leader epoch when a condition on it held.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<i32>,
+    /// The active controller's epoch after `campaign`, or when a condition on it held.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub controller_epoch: Option<i32>,
+    /// The topic id that a `consume` sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic_id: Option<String>,
     /// The expected Kafka error that the broker returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

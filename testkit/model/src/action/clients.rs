@@ -20,11 +20,13 @@ arguments! {
         /// The consumer's `fetch.min.bytes`. The default is 1.
         #[schema(minimum = 0)]
         pub min_bytes: Option<i32>,
+        /// The current leader epoch that the client knows, for the broker to validate.
+        pub leader_epoch: Option<i32>,
         /// Whether to stop at the last stable offset and drop aborted records.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub read_committed: bool,
-        /// Whether to create or continue a fetch session (KIP-227). After an error, the next poll
-        /// creates a new one.
+        /// Whether to create or continue a fetch session (KIP-227). It outlasts a partition's
+        /// error. After any other failure, the next poll creates a new one.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub session: bool,
         /// Whether to continue without the response. `await-poll` reads and checks it.
@@ -34,6 +36,10 @@ arguments! {
         pub error: Option<String>,
         /// The expected values, ordered by partition.
         pub values: Option<Vec<Text>>,
+        /// The expected number of partitions in the request.
+        pub requested_partitions: Option<usize>,
+        /// The expected number of partitions in the response.
+        pub returned_partitions: Option<usize>,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use protocol::Uuid;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,9 +12,10 @@ use crate::error::{Error, Result};
 use crate::target::{NumberOrText, number_or_text_schema};
 use crate::{NodeId, Target};
 
-/// The Fetch versions that identify a topic by name.
-pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 4..=12;
-pub(crate) const LIST_OFFSETS_VERSIONS: RangeInclusive<i16> = 1..=7;
+/// The last Fetch version that identifies a topic by name.
+pub(crate) const FETCH_BY_NAME: i16 = 12;
+const FETCH_VERSIONS: RangeInclusive<i16> = 4..=17;
+const LIST_OFFSETS_VERSIONS: RangeInclusive<i16> = 1..=9;
 
 /// A leader epoch and the offset at which it ends. Both are -1 for an unknown epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
@@ -35,7 +37,7 @@ pub enum OffsetSpec {
     /// The high watermark.
     #[default]
     Latest,
-    /// The first record at or after this Unix time in milliseconds.
+    /// The first record at or after this Unix time in milliseconds, or a special timestamp.
     #[serde(untagged)]
     Timestamp(i64),
 }
@@ -49,7 +51,7 @@ impl FromStr for OffsetSpec {
         match (text, text.parse::<i64>()) {
             ("earliest", _) => Ok(Self::Earliest),
             ("latest", _) => Ok(Self::Latest),
-            (_, Ok(timestamp @ 0..)) => Ok(Self::Timestamp(timestamp)),
+            (_, Ok(timestamp)) => Ok(Self::Timestamp(timestamp)),
             _ => Err(format!("invalid position {text:?}; expected {OFFSET_SPECS}")),
         }
     }
@@ -63,7 +65,7 @@ impl<'de> Deserialize<'de> for OffsetSpec {
 
 impl utoipa::PartialSchema for OffsetSpec {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
-        number_or_text_schema("^([0-9]+|earliest|latest)$", OFFSET_SPECS)
+        number_or_text_schema("^(-?[0-9]+|earliest|latest)$", OFFSET_SPECS)
     }
 }
 
@@ -88,14 +90,31 @@ arguments! {
         pub last_epoch: Option<i32>,
         /// The consumer's `client.rack`.
         pub rack: Option<String>,
-        /// The Fetch version, from 4 to 12. The default is 12.
+        /// The Fetch version, from 4 to 17. The default is 12.
         pub version: Option<i16>,
+        /// The topic id to send from version 13 on. The default is the one that the broker knows.
+        pub topic_id: Option<String>,
+        /// The broker to pose as. The leader takes the request for that follower's progress.
+        pub replica: Option<NodeId>,
+        /// Whether to stop at the last stable offset and drop aborted records.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub read_committed: bool,
+        /// Keeps only the records with this key.
+        pub key: Option<Text>,
+        /// Whether to long-poll, and continue without the response. `await-consume` reads and
+        /// checks it. Up to 500 can be pending.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub pending: bool,
         /// The Kafka error that is expected. By default, the request must succeed.
         pub error: Option<String>,
         /// The expected values.
         pub values: Option<Vec<Text>>,
         /// The expected high watermark.
         pub high_watermark: Option<i64>,
+        /// The expected last stable offset.
+        pub last_stable_offset: Option<i64>,
+        /// With `read_committed`, the expected first offset of each aborted transaction, in order.
+        pub aborted: Option<Vec<i64>>,
         /// The expected log start offset.
         pub log_start: Option<i64>,
         /// The expected diverging `epoch` and its `end_offset`. By default, the response must have
@@ -103,6 +122,30 @@ arguments! {
         pub diverging: Option<EpochOffset>,
         /// The expected preferred read replica. By default, the response must have none.
         pub redirect: Option<NodeId>,
+        /// The `node` and `epoch` of the leader that the response is expected to name, with its
+        /// endpoint (KIP-951). Both are -1 for none.
+        pub current_leader: Option<CurrentLeader>,
+    }
+
+    /// The leader that accompanies a leadership error.
+    #[derive(Copy, Default)]
+    pub struct CurrentLeader {
+        /// The leader's id, or -1.
+        pub node: NodeId,
+        /// Its leader epoch, or -1.
+        pub epoch: i32,
+    }
+
+    /// Waits for the log cleaner.
+    #[derive(Default)]
+    pub struct Compact {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The offset of the record or marker that must disappear.
+        pub offset: i64,
     }
 
     /// Looks up an offset.
@@ -113,13 +156,14 @@ arguments! {
         /// Partition index. The default is 0.
         #[serde(default)]
         pub partition: i32,
-        /// `earliest`, `latest` or a Unix time in milliseconds.
+        /// `earliest`, `latest`, a Unix time in milliseconds, or one of Kafka's special timestamps,
+        /// such as -3 for the record with the largest timestamp.
         pub at: OffsetSpec,
         /// The broker to send to. The default is the leader.
         pub node: Option<Target>,
         /// The current leader epoch that the client knows, for the broker to validate.
         pub leader_epoch: Option<i32>,
-        /// The ListOffsets version, from 1 to 7. The default is 7.
+        /// The ListOffsets version, from 1 to 9. The default is 7.
         pub version: Option<i16>,
         /// The Kafka error that is expected. By default, the request must succeed.
         pub error: Option<String>,
@@ -220,8 +264,20 @@ pub(super) fn error_alone(error: &Option<String>, expects_result: bool) -> Resul
 impl Consume {
     pub(super) fn validate(&self) -> Result<()> {
         version(self.version, &FETCH_VERSIONS)?;
-        let expects_offset = self.high_watermark.or(self.log_start).is_some();
-        let expects_hint = self.diverging.is_some() || self.redirect.is_some();
+        if let Some(id) = &self.topic_id
+            && (self.version <= Some(FETCH_BY_NAME) || Uuid::from_base64(id).is_none())
+        {
+            let message = "`topic_id` takes 22 characters of base64; set `version` to 13 or more";
+            return Err(Error::invalid("topic_id", message));
+        }
+        if self.aborted.is_some() && !self.read_committed {
+            let message = "only a read_committed consumer gets `aborted`; set `read_committed`";
+            return Err(Error::invalid("aborted", message));
+        }
+        let expects_offset =
+            self.high_watermark.or(self.log_start).or(self.last_stable_offset).is_some();
+        let expects_hint =
+            self.diverging.is_some() || self.redirect.is_some() || self.aborted.is_some();
         error_alone(&self.error, self.values.is_some() || expects_offset || expects_hint)
     }
 }
@@ -265,7 +321,13 @@ mod tests {
     fn mistakes_name_their_field() {
         let unchecked = json!({ "topic": "t", "error": "OFFSET_OUT_OF_RANGE", "values": [] });
         for (name, arguments, field) in [
-            ("consume", json!({ "topic": "t", "version": 13 }), "version"),
+            ("consume", json!({ "topic": "t", "version": 18 }), "version"),
+            ("consume", json!({ "topic": "t", "version": 13, "topic_id": "x" }), "topic_id"),
+            ("consume", json!({ "topic": "t", "aborted": [] }), "aborted"),
+            ("produce", json!({ "topic": "t", "values": ["a"], "sequence": 0 }), "producer"),
+            ("produce", json!({ "topic": "t", "tombstone": true }), "tombstone"),
+            ("create-topic", json!({ "topic": "t", "error": "REQUEST_TIMED_OUT" }), "error"),
+            ("wait", json!({ "delayed_fetches": 1 }), "node"),
             ("consume", unchecked, "error"),
             ("list-offsets", json!({ "topic": "t", "at": 5, "version": 0 }), "version"),
             ("epoch-end", json!({ "topic": "t", "epoch": 0, "partition": -1 }), "partition"),
@@ -276,6 +338,8 @@ mod tests {
             let error = Action::from_parts(name, arguments).unwrap().validate().unwrap_err();
             assert_eq!(error.field, Some(field), "{error}");
         }
-        assert!(Action::from_parts("list-offsets", json!({ "topic": "t", "at": -3 })).is_err());
+        assert!(
+            Action::from_parts("list-offsets", json!({ "topic": "t", "at": "first" })).is_err()
+        );
     }
 }

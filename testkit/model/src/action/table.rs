@@ -38,6 +38,11 @@ actions! {
         ///
         /// Each rejoins its ISRs before the next one stops. All brokers must be running.
         RollingRestart = "rolling-restart";
+        /// Makes a controller the active one.
+        ///
+        /// Holds the other controllers' Raft messages to force elections until it wins, so the
+        /// controller epoch can rise by more than one. Does nothing if it is active already.
+        Campaign(Target) = "campaign", not_on(Kafka);
     }
     "Disks" {
         /// Crashes a node and discards every write that it has not synced.
@@ -159,6 +164,12 @@ actions! {
         /// Advances a partition's log start offset.
         DeleteRecords(DeleteRecords) = "delete-records" where DeleteRecords::validate,
             positional(&["topic"]);
+        /// Waits until the leader's log cleaner has removed a record or transaction marker.
+        ///
+        /// The cleaner skips the active segment, so this produces a record with the key `filler`
+        /// four times a second. The topic needs `cleanup.policy=compact` and a short `segment.ms`.
+        /// The outcome's `offset` is that of the last filler record.
+        Compact(Compact) = "compact", positional(&["topic", "offset"]);
         /// Requests a preferred or unclean leader election.
         Elect(Elect) = "elect", positional(&["topic"]);
         /// Starts to move a partition to other brokers.
@@ -215,8 +226,13 @@ actions! {
         AwaitPoll = "await-poll";
         /// Fetches a partition up to its high watermark, and checks the response.
         ///
-        /// Reads at most 100,000 records.
+        /// Reads at most 100,000 records. As for `produce`, `error` can be `NETWORK_EXCEPTION` or
+        /// `REQUEST_TIMED_OUT`.
         Consume(Consume) = "consume" where Consume::validate, positional(&["topic"]);
+        /// Waits for the response to the oldest pending `consume`, and checks it.
+        ///
+        /// Fails after 12 seconds, so a fetch passes only if something has completed it.
+        AwaitConsume = "await-consume";
         /// Looks up an offset, and checks the response.
         ListOffsets(ListOffsets) = "list-offsets" where ListOffsets::validate,
             positional(&["topic"]);
@@ -237,7 +253,8 @@ actions! {
         /// the last state that it observed. `values`, `lost` and `duplicated` read logs as
         /// `read-replica` does.
         Wait(Condition) = "wait" where Condition::validate,
-            positional(&["topic"]), argument_not_on("fault", Kafka);
+            positional(&["topic"]), argument_not_on("fault", Kafka),
+            argument_not_on("delayed_fetches", Kafka);
         /// Fails unless a condition holds.
         ///
         /// A replica learns of a change a moment after the controller or its leader. Replica state
@@ -245,7 +262,8 @@ actions! {
         /// the simulator these times are 1 s and zero, and on Apache Kafka both are 3 s.
         /// `timeout_ms` overrides them.
         Expect(Condition) = "expect" where Condition::validate,
-            positional(&["topic"]), argument_not_on("fault", Kafka);
+            positional(&["topic"]), argument_not_on("fault", Kafka),
+            argument_not_on("delayed_fetches", Kafka);
     }
     "The whole cluster" {
         /// Lets the cluster run for this many milliseconds.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::arguments;
+use super::{CurrentLeader, arguments};
 use crate::target::{NumberOrText, number_or_text_schema};
 use crate::{NodeId, Target};
 
@@ -92,6 +92,10 @@ arguments! {
         /// Topic configuration.
         #[serde(default)]
         pub config: BTreeMap<String, Text>,
+        /// The broker to send one request to. By default, any broker is tried until one succeeds.
+        pub node: Option<Target>,
+        /// With `node`, the Kafka error that is expected.
+        pub error: Option<String>,
     }
 
     /// Changes a topic's configuration.
@@ -113,7 +117,15 @@ arguments! {
         pub partition: i32,
         /// One value per record: up to 100,000 values and 8 MiB, or 1 MiB over HTTP and on the
         /// command line.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub values: Vec<Text>,
+        /// The key of every record. By default, records have none.
+        pub key: Option<Text>,
+        /// Whether to send one record with `key` and a null value, instead of `values`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub tombstone: bool,
+        /// The Unix time of every record, in milliseconds. The default is now.
+        pub timestamp: Option<i64>,
         /// `0`, `1` or `all`. The default is `all`.
         #[serde(default)]
         pub acks: Acks,
@@ -121,10 +133,19 @@ arguments! {
         pub node: Option<Target>,
         /// A `transactional.id`. The batch joins that producer's open transaction, or starts one.
         pub transaction: Option<String>,
+        /// The name of an idempotent producer, which gets a producer id when it is first used.
+        pub producer: Option<String>,
+        /// The epoch of the `producer` or `transaction`. The default is the one that it was given.
+        pub producer_epoch: Option<i16>,
+        /// The first record's sequence number. The default follows that producer's last batch.
+        pub sequence: Option<i32>,
         /// The Kafka error that is expected instead of an acknowledgement.
         pub error: Option<String>,
         /// The offset that the first record is expected to get.
         pub offset: Option<i64>,
+        /// The `node` and `epoch` of the leader that the response is expected to name, with its
+        /// endpoint (KIP-951). Both are -1 for none.
+        pub current_leader: Option<CurrentLeader>,
         /// Whether to continue without the response. `await-produce` reads and checks it. Up to 500
         /// can be pending.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -62,7 +62,7 @@ fn shared_argument(argument: &'static Argument, value: &Value) -> Result<()> {
         "partition" => partition(value.as_i64().unwrap_or(0)),
         "error" => error_code(text).map(drop),
         "timeout_ms" | "max_wait_ms" => within(field, value.as_u64().unwrap_or(0), 0, MAX_WAIT_MS),
-        "transaction" | "consumer" => {
+        "transaction" | "consumer" | "producer" => {
             let length = text.len();
             let is_valid = (1..=MAX_NAME_BYTES).contains(&length);
             require!(is_valid, field, "`{field}` has {length} bytes; use 1 to {MAX_NAME_BYTES}");
@@ -249,6 +249,8 @@ impl Intercept {
 
 impl CreateTopic {
     pub(super) fn validate(&self) -> Result<()> {
+        let is_sent_once = self.node.is_some() || self.error.is_none();
+        require!(is_sent_once, "error", "`error` applies to a single request; set `node`");
         let Some(replicas) = &self.replicas else {
             let (partitions, factor) = (self.partitions.unwrap_or(1), self.replication_factor);
             require!(
@@ -291,11 +293,29 @@ impl CreateTopic {
 }
 
 impl Produce {
+    pub(crate) fn record_count(&self) -> usize {
+        self.values.len() + usize::from(self.tombstone)
+    }
+
     pub(super) fn validate(&self) -> Result<()> {
         let is_durable = self.transaction.is_none() || self.acks == Acks::All;
         require!(is_durable, "acks", "a transaction needs acks=all; omit `acks`");
-        let (count, bytes) =
-            (self.values.len(), self.values.iter().map(|value| value.0.len()).sum::<usize>());
+        let producers = self.producer.iter().chain(&self.transaction).count();
+        require!(producers < 2, "producer", "a transaction has its own producer; omit `producer`");
+        require!(
+            producers == 1 || (self.sequence.is_none() && self.producer_epoch.is_none()),
+            "producer",
+            "`sequence` and `producer_epoch` belong to a producer; set `producer` or `transaction`"
+        );
+        require!(
+            !self.tombstone || (self.key.is_some() && self.values.is_empty()),
+            "tombstone",
+            "a tombstone has a key and no value; set `key`, and omit `values`"
+        );
+        let (count, key_bytes) =
+            (self.record_count(), self.key.as_ref().map_or(0, |it| it.0.len()));
+        let bytes = self.values.iter().map(|value| value.0.len()).sum::<usize>();
+        let bytes = bytes.saturating_add(key_bytes.saturating_mul(count));
         require!(
             (1..=MAX_VALUES).contains(&count),
             "values",
@@ -320,6 +340,22 @@ impl Produce {
 }
 
 impl Condition {
+    pub(crate) fn is_on_controller(&self) -> bool {
+        self.controller.is_some() || self.controller_epoch.or(self.min_controller_epoch).is_some()
+    }
+
+    fn is_on_node(&self) -> bool {
+        self.metadata_brokers.is_some()
+            || self.metadata_topics.is_some()
+            || self.delayed_fetches.is_some()
+    }
+
+    /// The node whose own view of the cluster is checked.
+    pub(crate) fn own_view(&self) -> Option<&Target> {
+        let has_view = self.topic.is_none() && (self.is_on_node() || self.is_on_controller());
+        self.node.as_ref().filter(|_| has_view)
+    }
+
     /// Whether a field needs the state of one replica.
     pub(crate) fn is_on_replica(&self) -> bool {
         let offsets = [self.log_start, self.log_end, self.high_watermark, self.last_stable_offset];
@@ -343,9 +379,9 @@ impl Condition {
         let has_both = self.fault.is_some() == self.hits.is_some();
         require!(has_both, "fault", "`fault` and `hits` must be used together");
         if !is_on_partition
-            && self.controller.is_none()
+            && !self.is_on_node()
+            && !self.is_on_controller()
             && self.live.is_none()
-            && self.metadata_brokers.is_none()
             && self.hits.is_none()
             && self.after_us.is_none()
         {
@@ -356,10 +392,15 @@ impl Condition {
         let has_topic = self.topic.is_some() || !is_on_partition;
         require!(has_topic, "topic", "a condition on a partition needs `topic`");
         require!(
-            self.node.is_none() || self.is_on_replica(),
+            self.node.is_none() || self.is_on_replica() || self.own_view().is_some(),
             "node",
             "`node` has no effect here; it selects the replica for role, leader_epoch, the offsets \
              and values"
+        );
+        require!(
+            self.delayed_fetches.is_none() || self.own_view().is_some(),
+            "node",
+            "`delayed_fetches` is about one broker; set `node`, and omit `topic`"
         );
         within("after_us", self.after_us.unwrap_or(0), 0, 999)
     }

@@ -22,6 +22,8 @@ struct Evaluation {
     state: Option<String>,
     /// The replica or leader that the condition is about.
     node: Option<NodeId>,
+    leader_epoch: Option<i32>,
+    controller_epoch: Option<i32>,
     /// The committed records, if they were read.
     consumed: Option<Vec<Record>>,
 }
@@ -94,9 +96,9 @@ impl Run<'_> {
         let timeout = condition.timeout_ms.map_or(self.driver.timeout(), Duration::from_millis);
         let start = self.driver.now();
         let reached = self.poll_condition(condition, timeout, true)?;
-        let node = reached.map_err(|state| timed_out(timeout, &condition.to_string(), &state))?;
+        let seen = reached.map_err(|state| timed_out(timeout, &condition.to_string(), &state))?;
         let waited = self.driver.now().saturating_sub(start).as_millis();
-        Ok(Outcome { node, ..outcome(format!("reached after {waited} ms")) })
+        Ok(Outcome { summary: format!("reached after {waited} ms"), ..seen })
     }
 
     /// An expectation is about the present, but a replica learns of a change a moment after the
@@ -111,8 +113,7 @@ impl Run<'_> {
         };
         let grace = condition.timeout_ms.map_or(grace, Duration::from_millis);
         let holds = self.poll_condition(condition, grace, false)?;
-        let node = holds.map_err(|state| Error::new(ErrorKind::ExpectationFailed, state))?;
-        Ok(Outcome { node, ..outcome("as expected".to_owned()) })
+        holds.map_err(|state| Error::new(ErrorKind::ExpectationFailed, state))
     }
 
     fn poll_condition(
@@ -120,7 +121,7 @@ impl Run<'_> {
         condition: &Condition,
         timeout: Duration,
         is_wait: bool,
-    ) -> Result<Result<Option<NodeId>, String>> {
+    ) -> Result<Result<Outcome, String>> {
         // A node that does not exist would never satisfy the condition.
         let lists = [
             &condition.isr,
@@ -153,7 +154,8 @@ impl Run<'_> {
             if let Some((topic, records)) = condition.topic.as_ref().zip(evaluation.consumed) {
                 self.observer.on_read(self.driver.now(), topic, condition.partition, &records);
             }
-            evaluation.node
+            let Evaluation { node, leader_epoch, controller_epoch, .. } = evaluation;
+            Outcome { node, leader_epoch, controller_epoch, ..outcome("as expected".to_owned()) }
         }))
     }
 
@@ -165,20 +167,15 @@ impl Run<'_> {
                 result.mismatch(&format!("hits of fault {}", quote(fault)), expected, hits);
             }
         }
-        if condition.metadata_brokers.is_some() {
-            match self.metadata_brokers()? {
-                Ok(listed) => {
-                    result.nodes("metadata_brokers", &condition.metadata_brokers, &listed)
-                }
-                Err(state) => result.mismatches.push(state),
-            }
-        }
-        if condition.topic.is_none() && condition.controller.is_none() && condition.live.is_none() {
+        let own = condition.own_view().map(|target| self.resolve(target)).transpose()?;
+        self.check_broker(condition, own, is_wait, &mut result)?;
+        if condition.topic.is_none() && !condition.is_on_controller() && condition.live.is_none() {
             return Ok(result);
         }
         let snapshot = self.driver.snapshot(true)?;
-        result.who("controller", condition.controller, snapshot.active_controller);
-        result.node = condition.controller.and(snapshot.active_controller);
+        if condition.is_on_controller() {
+            self.check_controller(condition, own, &snapshot, &mut result)?;
+        }
         let live: Vec<NodeId> =
             snapshot.nodes.iter().filter(|it| it.live).map(|it| it.id).collect();
         result.nodes("live", &condition.live, &live);
@@ -208,6 +205,63 @@ impl Run<'_> {
             }
         }
         Ok(result)
+    }
+
+    /// Checks what the broker `own`, or else any broker, reports.
+    fn check_broker(
+        &mut self,
+        condition: &Condition,
+        own: Option<NodeId>,
+        is_wait: bool,
+        result: &mut Evaluation,
+    ) -> Result<()> {
+        if let Some((node, expected)) = own.zip(condition.delayed_fetches) {
+            let actual = self.driver.delayed_fetches(node).map(|count| count as i64);
+            let actual = actual.map(|it| if is_wait { it.min(expected as i64) } else { it });
+            result.number("delayed_fetches", Some(expected as i64), actual);
+        }
+        if condition.metadata_brokers.is_none() && condition.metadata_topics.is_none() {
+            return Ok(());
+        }
+        match self.metadata(own, condition.metadata_topics.is_some())? {
+            Ok((brokers, topics)) => {
+                result.nodes("metadata_brokers", &condition.metadata_brokers, &brokers);
+                if let Some(expected) = &condition.metadata_topics {
+                    result.values("metadata_topics", expected, topics, true);
+                }
+            }
+            Err(state) => result.mismatches.push(state),
+        }
+        Ok(())
+    }
+
+    /// Checks the active controller, or the one that the controller `own` follows.
+    fn check_controller(
+        &mut self,
+        condition: &Condition,
+        own: Option<NodeId>,
+        snapshot: &Snapshot,
+        result: &mut Evaluation,
+    ) -> Result<()> {
+        let (active, epoch) =
+            match own.map(|node| (node, snapshot.node(node).and_then(|it| it.quorum))) {
+                None => (snapshot.active_controller, self.controller_epoch(snapshot)?),
+                Some((_, Some(view))) => (view.leader, view.leader.map(|_| view.epoch)),
+                Some((node, None)) => {
+                    result.mismatches.push(format!("node {node} reports no view of the quorum"));
+                    return Ok(());
+                }
+            };
+        result.who("controller", condition.controller, active);
+        let (exact, least) = (condition.controller_epoch, condition.min_controller_epoch);
+        result.number("controller_epoch", exact.map(i64::from), epoch.map(i64::from));
+        result.number(
+            "min_controller_epoch",
+            least.map(i64::from),
+            epoch.min(least).map(i64::from),
+        );
+        (result.node, result.controller_epoch) = (active, epoch);
+        Ok(())
     }
 
     fn check_replica(
@@ -322,6 +376,7 @@ fn check_partition(
     result.nodes("isr", &condition.isr, &seen.isr);
     result.nodes("elr", &condition.elr, &seen.elr);
     result.node = Some(seen.leader).filter(|leader| *leader >= 0);
+    result.leader_epoch = Some(seen.leader_epoch);
 }
 
 /// The controller keeps a crashed broker in the ISR until its session expires or it registers again.

@@ -1,14 +1,16 @@
-//! Reads the cluster metadata that a broker reports to clients, for conditions.
+//! Reads the cluster metadata that a broker reports to clients, for conditions and placement.
 
-use protocol::messages::DescribeTopicPartitionsRequest;
+use std::collections::BTreeMap;
+
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+use protocol::messages::{DescribeTopicPartitionsRequest, MetadataResponse};
 use protocol::{RequestBody, ResponseBody};
-use testkit_client::metadata_request;
+use testkit_client::{describe_quorum_request, metadata_request};
 
 use super::Run;
 use super::state::Observed;
-use crate::NodeId;
 use crate::error::Result;
+use crate::{NodeId, Snapshot, placement};
 
 /// A partition's candidates for leadership outside the ISR (KIP-966). Both lists are sorted.
 pub(super) struct Candidates {
@@ -22,22 +24,60 @@ fn sorted(mut nodes: Vec<NodeId>) -> Vec<NodeId> {
 }
 
 impl Run<'_> {
-    fn call_any(&mut self, version: i16, body: RequestBody) -> Result<Observed<ResponseBody>> {
-        let Some(node) = self.reachable_brokers()?.first().copied() else {
-            return Ok(Err("no broker is running and live".to_owned()));
-        };
+    /// Sends a request to `node`, or else to any broker.
+    pub(super) fn call_any(
+        &mut self,
+        node: Option<NodeId>,
+        version: i16,
+        body: RequestBody,
+    ) -> Result<Observed<ResponseBody>> {
+        let node = if node.is_some() { node } else { self.reachable_brokers()?.first().copied() };
+        let Some(node) = node else { return Ok(Err("no broker is running and live".to_owned())) };
         Ok(self.call(node, version, body).map_err(|error| format!("node {node}: {error:#}")))
     }
 
-    /// The brokers in a Metadata response, sorted.
-    pub(super) fn metadata_brokers(&mut self) -> Result<Observed<Vec<NodeId>>> {
-        let response = self.call_any(12, metadata_request(Some(&[])).into())?;
-        Ok(response.and_then(|body| match body {
-            ResponseBody::Metadata(it) => {
-                Ok(sorted(it.brokers.iter().map(|b| b.node_id).collect()))
-            }
-            _ => Err("the response has the wrong type".to_owned()),
+    /// See [`placement::assign`].
+    pub(super) fn assign_replicas(
+        &mut self,
+        partitions: i32,
+        factor: i16,
+    ) -> Result<Option<Vec<Vec<NodeId>>>> {
+        let mut racks = BTreeMap::new();
+        let response = self.call_any(None, 12, metadata_request(Some(&[])).into())?;
+        if let Ok(ResponseBody::Metadata(it)) = response {
+            racks.extend(it.brokers.into_iter().filter_map(|it| Some((it.node_id, it.rack?))));
+        }
+        let snapshot = self.driver.snapshot(false)?;
+        let sizes = usize::try_from(partitions).ok().zip(usize::try_from(factor).ok());
+        Ok(sizes.and_then(|(count, factor)| placement::assign(&snapshot, &racks, count, factor)))
+    }
+
+    /// The brokers in a Metadata response, sorted, and the topics if they are wanted.
+    pub(super) fn metadata(
+        &mut self,
+        node: Option<NodeId>,
+        has_topics: bool,
+    ) -> Result<Observed<(Vec<NodeId>, Vec<String>)>> {
+        let request = metadata_request((!has_topics).then_some(&[]));
+        Ok(self.call_any(node, 12, request.into())?.and_then(|body| {
+            let response = MetadataResponse::try_from(body).map_err(|error| error.to_string())?;
+            let topics = response.topics.into_iter().filter(|topic| !topic.is_internal);
+            let brokers = sorted(response.brokers.iter().map(|broker| broker.node_id).collect());
+            Ok((brokers, topics.filter_map(|topic| topic.name).collect()))
         }))
+    }
+
+    /// The active controller's epoch. A snapshot of Apache Kafka does not have it.
+    pub(super) fn controller_epoch(&mut self, snapshot: &Snapshot) -> Result<Option<i32>> {
+        let Some(active) = snapshot.active_controller else { return Ok(None) };
+        if let Some(quorum) = snapshot.node(active).and_then(|node| node.quorum) {
+            return Ok(Some(quorum.epoch));
+        }
+        let response = self.call_any(None, 2, describe_quorum_request().into())?;
+        let Ok(ResponseBody::DescribeQuorum(response)) = response else { return Ok(None) };
+        let mut described = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let current = described.find(|it| it.error_code == 0 && it.leader_id == active);
+        Ok(current.map(|it| it.leader_epoch))
     }
 
     /// Only DescribeTopicPartitions reports the last known leader.
@@ -50,7 +90,7 @@ impl Run<'_> {
             cursor: Some(cursor),
             ..DescribeTopicPartitionsRequest::default()
         };
-        Ok(self.call_any(0, request.into())?.and_then(|body| {
+        Ok(self.call_any(None, 0, request.into())?.and_then(|body| {
             let ResponseBody::DescribeTopicPartitions(response) = body else {
                 return Err("the response has the wrong type".to_owned());
             };

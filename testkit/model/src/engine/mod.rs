@@ -6,20 +6,25 @@
 //! | `nodes` | process and disk actions, `rolling-restart` and `reset` |
 //! | `faults` | network and client faults, and their names |
 //! | `topics` | `create-topic`, `set-config`, `produce` and `read-replica` |
-//! | `requests` | `consume`, offset lookups, `elect`, `reassign` and deletions |
+//! | `requests` | offset lookups, `elect`, `reassign` and deletions |
+//! | `consume` | fetches without a session |
 //! | `poll`, `transactions` | consumers and transactional producers that keep state |
 //! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
+//! | `quorum`, `compaction` | `campaign` and `compact` |
 //! | `conditions` | `wait` and `expect` |
 //! | `progress` | what each action in progress is waiting for |
 
+mod compaction;
 mod conditions;
+mod consume;
 mod faults;
 mod leaders;
 mod metadata;
 mod nodes;
 mod poll;
 mod progress;
+mod quorum;
 mod requests;
 mod state;
 mod topics;
@@ -81,7 +86,11 @@ struct Injected {
     wiped: BTreeSet<NodeId>,
     /// The `produce` actions that `await-produce` completes, oldest first.
     pending: VecDeque<topics::InFlight>,
+    /// The `consume` actions that `await-consume` completes, oldest first.
+    pending_consumes: VecDeque<consume::InFlight>,
     consumers: poll::Consumers,
+    /// The idempotent producers, by name.
+    idempotent: BTreeMap<String, transactions::Producer>,
     /// The transactional producers, by transactional id.
     producers: BTreeMap<String, transactions::Producer>,
 }
@@ -201,6 +210,9 @@ impl Run<'_> {
             Action::Poll(poll) => self.send_poll(poll),
             Action::AwaitPoll => self.await_poll(),
             Action::Consume(request) => self.consume(request),
+            Action::AwaitConsume => self.await_consume(),
+            Action::Campaign(node) => self.campaign(node),
+            Action::Compact(compact) => self.compact(compact),
             Action::ListOffsets(request) => self.list_offsets(request),
             Action::EpochEnd(request) => self.epoch_end(request),
             Action::Elect(request) => self.elect(request),

@@ -53,8 +53,13 @@ impl Run<'_> {
             let (state, required) = (state_name(state), required.join(" or "));
             let mut message =
                 format!("cannot {name}: node {node} is {state}, but must be {required}");
-            if matches!(target, Target::Leader { .. } | Target::Coordinator(_)) {
-                let role = quote(&target.to_string());
+            let role = quote(&target.to_string());
+            if operation == NodeOperation::Start && !matches!(target, Target::Node(_)) {
+                message += &format!(
+                    "; {role} is the role's current holder. Use the node's id, or in a scenario \
+                     file add `as: NAME` to the step that stopped it and write `start: $NAME`"
+                );
+            } else if matches!(target, Target::Leader { .. } | Target::Coordinator(_)) {
                 message += &format!("; it is {role} until the controller elects another broker");
             }
             return Err(Error::wrong_state(message));

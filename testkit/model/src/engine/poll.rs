@@ -9,13 +9,14 @@ use protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
 use testkit_client::fetch_request;
 
-use super::requests::{REQUEST_TIMEOUT, decode, expect_error, mismatch};
+use super::consume::{decode, expect_values};
+use super::requests::{REQUEST_TIMEOUT, expect, expect_error};
 use super::topics::log_start;
 use super::{Run, outcome};
-use crate::action::{FETCH_VERSIONS, Poll};
+use crate::action::{FETCH_BY_NAME, Poll};
 use crate::driver::{Pending, Request};
 use crate::error::{Error, Result};
-use crate::text::{count, list};
+use crate::text::count;
 use crate::{FetchSummary, NodeId, Outcome, Record};
 
 /// Kafka's default `fetch.max.wait.ms`.
@@ -46,6 +47,8 @@ struct Session {
     epoch: i32,
     /// The positions that the broker has cached.
     cached: Positions,
+    /// The leader epoch that the broker has cached with them.
+    leader_epoch: Option<i32>,
 }
 
 /// A Fetch request whose response has not been read.
@@ -82,9 +85,11 @@ fn request_for(poll: &Poll, positions: &Positions, session: Option<&Session>) ->
         None => (0, if poll.session { 0 } else { -1 }),
     };
     let listed = &mut request.topics[0].partitions;
-    let template = listed.remove(0);
+    let current_leader_epoch = poll.leader_epoch.unwrap_or(-1);
+    let template = FetchPartition { current_leader_epoch, ..listed.remove(0) };
+    let current = session.filter(|session| session.leader_epoch == poll.leader_epoch);
     for (&partition, &fetch_offset) in positions {
-        if session.is_none_or(|session| session.cached.get(&partition) != Some(&fetch_offset)) {
+        if current.is_none_or(|session| session.cached.get(&partition) != Some(&fetch_offset)) {
             listed.push(FetchPartition { partition, fetch_offset, ..template.clone() });
         }
     }
@@ -132,7 +137,7 @@ impl Run<'_> {
             pending: self.driver.send(Request {
                 node,
                 is_client: true,
-                version: *FETCH_VERSIONS.end(),
+                version: FETCH_BY_NAME,
                 timeout: Duration::from_millis(request.max_wait_ms as u64) + REQUEST_TIMEOUT,
                 body: request.into(),
             })?,
@@ -170,7 +175,18 @@ impl Run<'_> {
         {
             consumer.positions.remove(&data.partition_index);
         }
-        if let Some(failed) = expect_error(&poll.error, code)? {
+        let has_session = response.error_code == 0 && response.session_id != 0;
+        consumer.session = has_session.then(|| Session {
+            node,
+            id: response.session_id,
+            epoch: sent.session_epoch.checked_add(1).unwrap_or(1),
+            cached: positions.clone(),
+            leader_epoch: poll.leader_epoch,
+        });
+        let failed = expect_error(&poll.error, code)?;
+        expect("requested_partitions", poll.requested_partitions, fetch.requested_partitions)?;
+        expect("returned_partitions", poll.returned_partitions, fetch.returned_partitions)?;
+        if let Some(failed) = failed {
             return Ok(Outcome { node: Some(node), fetch: Some(fetch), ..failed });
         }
         let mut records: Vec<Record> = Vec::new();
@@ -178,19 +194,7 @@ impl Run<'_> {
             let Some(from) = positions.get(&data.partition_index) else { continue };
             consumer.positions.insert(data.partition_index, decode(data, *from, &mut records)?);
         }
-        consumer.session = (response.session_id != 0).then(|| Session {
-            node,
-            id: response.session_id,
-            epoch: sent.session_epoch.checked_add(1).unwrap_or(1),
-            cached: positions,
-        });
-        let values: Vec<&str> =
-            records.iter().map(|it| it.value.as_deref().unwrap_or("")).collect();
-        if let Some(expected) = &poll.values
-            && !expected.iter().map(|value| value.0.as_str()).eq(values.iter().copied())
-        {
-            return Err(mismatch("values", &list(expected), &list(&values)));
-        }
+        expect_values(&poll.values, &records)?;
         let summary = format!(
             "{} after {} ms; {} in the request, {} in the response",
             count(records.len(), "record"),

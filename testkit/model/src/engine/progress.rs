@@ -23,6 +23,11 @@ pub struct Progress {
     pub last_state: Option<String>,
 }
 
+impl Progress {
+    /// A front end reports what an action is waiting for once it has taken this long.
+    pub const REPORT_AFTER: Duration = Duration::from_secs(2);
+}
+
 impl Engine {
     /// The actions that this engine and its clones are performing, oldest first.
     pub fn in_progress(&self) -> Vec<Progress> {

@@ -4,33 +4,34 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use anyhow::Context;
-use protocol::messages::fetch_response::PartitionData;
-use protocol::records::BatchViews;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 use testkit_client::{
     delete_records_request, delete_topics_request, elect_leaders_request, epoch_end_request,
-    fetch_partition, fetch_request, list_offsets_request, metadata_request, read_records,
-    reassignment_request, responses,
+    list_offsets_request, metadata_request, reassignment_request, responses,
 };
 
-use super::state::{node_name, state_name};
-use super::topics::log_start;
+use super::state::state_name;
 use super::{Run, outcome};
 use crate::action::{
-    Consume, DeleteRecords, DeleteTopic, Elect, EpochEnd, EpochOffset, FETCH_VERSIONS,
-    LIST_OFFSETS_VERSIONS, ListOffsets, MAX_VALUES, OffsetSpec, Reassign, error_code,
+    DeleteRecords, DeleteTopic, Elect, EpochEnd, EpochOffset, ListOffsets, OffsetSpec, Reassign,
+    error_code,
 };
 use crate::driver::Request;
 use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::State;
-use crate::text::{count, list};
-use crate::{NodeId, Outcome, Record, Target};
+use crate::text::list;
+use crate::{NodeId, Outcome, Target};
 
+const LIST_OFFSETS_VERSION: i16 = 7;
 /// Longer than the timeout within any of these requests, so that the broker responds first.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Fails if there is an expected value and `actual` differs from it.
-fn expect<T: PartialEq + Display>(field: &str, expected: Option<T>, actual: T) -> Result<()> {
+pub(super) fn expect<T: PartialEq + Display>(
+    field: &str,
+    expected: Option<T>,
+    actual: T,
+) -> Result<()> {
     match expected {
         Some(expected) if expected != actual => Err(mismatch(field, &expected, &actual)),
         _ => Ok(()),
@@ -51,32 +52,8 @@ pub(super) fn expect_error(expected: &Option<String>, code: i16) -> Result<Optio
     Ok((!actual.is_none()).then(|| Outcome { error, ..outcome(format!("error {actual}")) }))
 }
 
-fn epoch_text(end: Option<EpochOffset>) -> String {
+pub(super) fn epoch_text(end: Option<EpochOffset>) -> String {
     end.map_or("none".into(), |it| format!("epoch {}, end offset {}", it.epoch, it.end_offset))
-}
-
-/// Appends the data records at or after `from`, and returns the offset after the last batch.
-pub(super) fn decode(
-    data: &PartitionData,
-    from: i64,
-    records: &mut Vec<Record>,
-) -> anyhow::Result<i64> {
-    let (read, next) = read_records(data, from)?;
-    let bytes = data.records.clone().unwrap_or_default().read()?;
-    let batches = BatchViews::new(&bytes).map_while(Result::ok);
-    let epochs: Vec<(i64, i32)> =
-        batches.map(|it| (it.base_offset().get(), it.partition_leader_epoch().get())).collect();
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    for record in read {
-        let started = &epochs[..epochs.partition_point(|(base, _)| *base <= record.offset)];
-        records.push(Record {
-            offset: record.offset,
-            leader_epoch: started.last().map_or(-1, |(_, epoch)| *epoch),
-            key: record.key.map(text),
-            value: record.value.map(text),
-        });
-    }
-    Ok(next)
 }
 
 impl Run<'_> {
@@ -101,87 +78,15 @@ impl Run<'_> {
     }
 
     /// Sends a request once, as a client, so that client faults apply to it.
-    fn request(&mut self, node: NodeId, version: i16, body: RequestBody) -> Result<ResponseBody> {
+    pub(super) fn request(
+        &mut self,
+        node: NodeId,
+        version: i16,
+        body: RequestBody,
+    ) -> Result<ResponseBody> {
         let request = Request { node, is_client: true, version, body, timeout: REQUEST_TIMEOUT };
         let pending = self.driver.send(request)?;
         Ok(self.driver.receive(pending)?.context("the broker sent no response")?)
-    }
-
-    fn fetch(&mut self, consume: &Consume, node: NodeId, at: (i64, i32)) -> Result<PartitionData> {
-        let version = consume.version.unwrap_or(*FETCH_VERSIONS.end());
-        let mut request = fetch_request(&consume.topic, consume.partition, at.0);
-        request.rack_id = consume.rack.clone().unwrap_or_default();
-        let wanted = &mut request.topics[0].partitions[0];
-        wanted.current_leader_epoch = consume.leader_epoch.unwrap_or(-1);
-        wanted.last_fetched_epoch = at.1;
-        let response = self.request(node, version, request.into())?;
-        Ok(fetch_partition(response.try_into().map_err(anyhow::Error::from)?)?)
-    }
-
-    pub(super) fn consume(&mut self, consume: &Consume) -> Result<Outcome> {
-        let (topic, index) = (consume.topic.as_str(), consume.partition);
-        let node = self.recipient(&consume.node, topic, index)?;
-        let from = match consume.offset {
-            Some(offset) => offset,
-            None => {
-                let snapshot = self.driver.snapshot(true)?;
-                snapshot.partition(topic, index).map_or(0, |known| log_start(known, node))
-            }
-        };
-        let first = self.fetch(consume, node, (from, consume.last_epoch.unwrap_or(-1)))?;
-        if let Some(failed) = expect_error(&consume.error, first.error_code)? {
-            return Ok(Outcome { node: Some(node), ..failed });
-        }
-        let (epoch, end_offset) = (first.diverging_epoch.epoch, first.diverging_epoch.end_offset);
-        let diverging = (epoch >= 0).then_some(EpochOffset { epoch, end_offset });
-        expect("diverging", Some(epoch_text(consume.diverging)), epoch_text(diverging))?;
-        let redirect = Some(first.preferred_read_replica).filter(|replica| *replica >= 0);
-        expect("redirect", Some(node_name(consume.redirect)), node_name(redirect))?;
-        let high_watermark = first.high_watermark;
-        expect("high_watermark", consume.high_watermark, high_watermark)?;
-        expect("log_start", consume.log_start, first.log_start_offset)?;
-        let records = self.read_to_high_watermark(consume, node, from, first)?;
-        let values: Vec<&str> =
-            records.iter().map(|it| it.value.as_deref().unwrap_or("")).collect();
-        if let Some(expected) = &consume.values
-            && !expected.iter().map(|value| value.0.as_str()).eq(values.iter().copied())
-        {
-            return Err(mismatch("values", &list(expected), &list(&values)));
-        }
-        let summary = match (diverging, redirect) {
-            (Some(_), _) => format!("diverging {}", epoch_text(diverging)),
-            (None, Some(replica)) => format!("preferred read replica {replica}"),
-            (None, None) => {
-                if consume.node.is_none() && from == 0 {
-                    self.observer.on_read(self.driver.now(), topic, index, &records);
-                }
-                format!("{}, high watermark {high_watermark}", count(records.len(), "record"))
-            }
-        };
-        Ok(Outcome { node: Some(node), records: Some(records), ..outcome(summary) })
-    }
-
-    /// A response ends at a segment boundary or size limit, so more fetches may be needed.
-    fn read_to_high_watermark(
-        &mut self,
-        consume: &Consume,
-        node: NodeId,
-        mut offset: i64,
-        mut data: PartitionData,
-    ) -> Result<Vec<Record>> {
-        let (end, mut records) = (data.high_watermark, Vec::new());
-        loop {
-            let next = decode(&data, offset, &mut records)?;
-            if records.len() > MAX_VALUES {
-                let message = format!("consume reads at most {MAX_VALUES} records; set `offset`");
-                return Err(Error::wrong_state(message));
-            }
-            if next == offset || next >= end {
-                return Ok(records);
-            }
-            offset = next;
-            data = self.fetch(consume, node, (offset, -1))?;
-        }
     }
 
     pub(super) fn list_offsets(&mut self, lookup: &ListOffsets) -> Result<Outcome> {
@@ -193,7 +98,7 @@ impl Run<'_> {
             OffsetSpec::Timestamp(timestamp) => timestamp,
         };
         let body = list_offsets_request(topic, index, lookup.leader_epoch.unwrap_or(-1), timestamp);
-        let version = lookup.version.unwrap_or(*LIST_OFFSETS_VERSIONS.end());
+        let version = lookup.version.unwrap_or(LIST_OFFSETS_VERSION);
         let (code, offset) =
             responses::of_list_offsets(self.request(node, version, body.into())?)?;
         let failed = expect_error(&lookup.error, code)?;

@@ -11,6 +11,8 @@ use testkit_client::{
     create_topic_request, metadata_request, produce_request, responses, set_config_request,
 };
 
+use super::consume::expect_leader;
+use super::requests::expect_error;
 use super::state::{Observed, partition, serving, state_name};
 use super::transactions::TRANSACTIONAL_PRODUCE_VERSION;
 use super::{Run, outcome};
@@ -31,8 +33,8 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 /// The longest log that is read as a whole.
 const MAX_RECORDS: usize = 1_000_000;
-/// Each pending produce holds a connection.
-const MAX_PENDING: usize = 500;
+/// Each pending request holds a connection.
+pub(super) const MAX_PENDING: usize = 500;
 
 /// A Produce request whose response has not been read.
 pub(super) struct InFlight {
@@ -67,28 +69,42 @@ impl Run<'_> {
     pub(super) fn create_topic(&mut self, create: &CreateTopic) -> Result<Outcome> {
         check_keys(&create.config)?;
         let topic = create.topic.as_str();
-        let replicas: Vec<&[NodeId]> =
-            create.replicas.iter().flatten().map(Vec::as_slice).collect();
         let config: Vec<(&str, &str)> =
             create.config.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();
-        let mut request = create_topic_request(topic, &replicas, &config);
-        let partitions = match &create.replicas {
-            Some(replicas) => replicas.len() as i32,
-            None => {
-                let brokers = self.driver.processes().iter().filter(|it| it.broker).count();
-                let default = brokers.min(DEFAULT_REPLICATION_FACTOR) as i16;
-                request.topics[0].replication_factor = create.replication_factor.unwrap_or(default);
-                request.topics[0].num_partitions = create.partitions.unwrap_or(1);
-                request.topics[0].num_partitions
-            }
+        let brokers = self.driver.processes().iter().filter(|it| it.broker).count();
+        let factor =
+            create.replication_factor.unwrap_or(brokers.min(DEFAULT_REPLICATION_FACTOR) as i16);
+        let mut partitions = create.partitions.unwrap_or(1);
+        let assigned = match &create.replicas {
+            Some(replicas) => Some(replicas.clone()),
+            None => self.assign_replicas(partitions, factor)?,
         };
-        let what = format!("create topic {topic}");
-        let result = self.admin_result(&what, 5, request.into(), &|body| {
+        let replicas: Vec<&[NodeId]> = assigned.iter().flatten().map(Vec::as_slice).collect();
+        let mut request = create_topic_request(topic, &replicas, &config);
+        if assigned.is_some() {
+            partitions = replicas.len() as i32;
+        } else {
+            // The controller reports why it cannot assign them either, or waits for a broker.
+            request.topics[0].replication_factor = factor;
+            request.topics[0].num_partitions = partitions;
+        }
+        let read = |body: &ResponseBody| {
             let ResponseBody::CreateTopics(response) = body else { return None };
             response.topics.first().map(|it| (it.error_code, it.error_message.clone()))
-        })?;
-        if !(result.was_retried && result.error == ErrorCode::TopicAlreadyExists) {
-            result.check(&what)?;
+        };
+        if let Some(target) = &create.node {
+            let node = self.resolve(target)?;
+            self.broker(node)?;
+            let code = read(&self.request(node, 5, request.into())?).map_or(-1, |(code, _)| code);
+            if let Some(failed) = expect_error(&create.error, code)? {
+                return Ok(failed);
+            }
+        } else {
+            let what = format!("create topic {topic}");
+            let result = self.admin_result(&what, 5, request.into(), &read)?;
+            if !(result.was_retried && result.error == ErrorCode::TopicAlreadyExists) {
+                result.check(&what)?;
+            }
         }
         self.engine.ledger().forget(topic);
         self.on_config(&create.config);
@@ -194,7 +210,7 @@ impl Run<'_> {
         self.waiting_for(format!("node {node} to respond to a produce to {topic}-{partition}"));
         let response = pending.and_then(|pending| self.driver.receive(pending));
         let end = self.driver.now();
-        let sent = format!("{} to node {node}", count(values.len(), "record"));
+        let sent = format!("{} to node {node}", count(produce.record_count(), "record"));
         let Some(response) = response.transpose() else {
             self.observer.on_response(end, &Err(anyhow::anyhow!("acks=0 has no response")));
             return Ok(Outcome { node: Some(node), ..outcome(format!("sent {sent}")) });
@@ -204,8 +220,18 @@ impl Run<'_> {
         } else {
             self.observer.on_response(end, &response);
         }
+        let endpoints: Vec<NodeId> = match &response {
+            Ok(ResponseBody::Produce(it)) => {
+                it.node_endpoints.iter().map(|it| it.node_id).collect()
+            }
+            _ => Vec::new(),
+        };
+        let response = response.and_then(responses::of_produce);
+        let leader = response
+            .as_ref()
+            .map_or((-1, -1), |it| (it.current_leader.leader_id, it.current_leader.leader_epoch));
         // Like Kafka's producer, report a missing response as an error code.
-        let result = match response.and_then(responses::of_produce) {
+        let result = match response {
             Ok(it) if it.error_code == 0 => Ok(it.base_offset),
             Ok(it) => Err(ErrorCode::from_code(it.error_code)),
             Err(_) if end >= deadline => Err(ErrorCode::RequestTimedOut),
@@ -216,18 +242,23 @@ impl Run<'_> {
         if let Ok(base_offset) = result {
             self.engine.ledger().acknowledged(topic, *partition, base_offset, &values);
         }
-        check_produced(&produce, node, result)
+        let outcome = check_produced(&produce, node, result)?;
+        expect_leader(produce.current_leader, leader, &endpoints).map(|()| outcome)
     }
 
     fn produce_request(&mut self, produce: &Produce, node: NodeId) -> Result<Request> {
-        let (mut builder, now) = (BatchBuilder::new(Offset::ZERO), self.driver.wall_clock_ms());
-        let mut version = 12;
+        let timestamp = produce.timestamp.unwrap_or_else(|| self.driver.wall_clock_ms());
+        let (mut builder, mut version) = (BatchBuilder::new(Offset::ZERO), 12);
         if let Some(id) = &produce.transaction {
             builder = builder.producer(self.join_transaction(id, produce)?).transactional();
             version = TRANSACTIONAL_PRODUCE_VERSION;
+        } else if let Some(name) = &produce.producer {
+            builder = builder.producer(self.stamp_idempotent(name, produce)?);
         }
-        for value in &produce.values {
-            builder.append(now, None, Some(value.0.as_bytes()), []).map_err(anyhow::Error::from)?;
+        let key = produce.key.as_ref().map(|key| key.0.as_bytes());
+        let values = produce.values.iter().map(|value| Some(value.0.as_bytes()));
+        for value in values.chain(produce.tombstone.then_some(None)) {
+            builder.append(timestamp, key, value, []).map_err(anyhow::Error::from)?;
         }
         let acks = match produce.acks {
             Acks::None => 0,

@@ -1,5 +1,5 @@
-//! Transactional producers, for `produce` with a `transaction`, `commit` and `abort`. They add
-//! partitions explicitly, as before KIP-890.
+//! Idempotent and transactional producers, for `produce`, `commit` and `abort`. A transaction adds
+//! its partitions explicitly, as before KIP-890.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub(super) const TRANSACTIONAL_PRODUCE_VERSION: i16 = 11;
 /// it.
 const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
 
-/// The state of one transactional id.
+/// The state of one producer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Producer {
     /// The producer id and epoch.
@@ -33,6 +33,17 @@ pub(super) struct Producer {
     sequences: BTreeMap<(String, i32), i32>,
     /// The partitions of the open transaction.
     added: BTreeSet<(String, i32)>,
+}
+
+impl Producer {
+    /// Reserves a batch's sequence numbers.
+    fn stamp(&mut self, batch: &Produce) -> ProducerStamp {
+        let next = self.sequences.entry((batch.topic.clone(), batch.partition)).or_default();
+        let base_sequence = batch.sequence.unwrap_or(*next);
+        *next = base_sequence.wrapping_add(batch.record_count() as i32) & i32::MAX;
+        let epoch = ProducerEpoch(batch.producer_epoch.unwrap_or(self.identity.1));
+        ProducerStamp { id: ProducerId(self.identity.0), epoch, base_sequence }
+    }
 }
 
 fn error_of(response: &ResponseBody) -> Option<i16> {
@@ -57,19 +68,43 @@ impl Run<'_> {
             None => self.init_producer(id)?,
         };
         let partition = (batch.topic.clone(), batch.partition);
-        if producer.added.insert(partition.clone()) {
-            let request =
-                add_partitions_to_txn_request(id, producer.identity, &batch.topic, &[partition.1]);
+        if producer.added.insert(partition) {
+            let request = add_partitions_to_txn_request(
+                id,
+                producer.identity,
+                &batch.topic,
+                &[batch.partition],
+            );
             self.call_coordinator(id, 3, &request.into())?;
         }
-        let next = producer.sequences.entry(partition).or_default();
-        let stamp = ProducerStamp {
-            id: ProducerId(producer.identity.0),
-            epoch: ProducerEpoch(producer.identity.1),
-            base_sequence: *next,
-        };
-        *next = next.saturating_add(batch.values.len() as i32);
+        let stamp = producer.stamp(batch);
         self.engine.injected().producers.insert(id.to_owned(), producer);
+        Ok(stamp)
+    }
+
+    /// Reserves the sequence numbers of the idempotent producer `name`.
+    pub(super) fn stamp_idempotent(
+        &mut self,
+        name: &str,
+        batch: &Produce,
+    ) -> Result<ProducerStamp> {
+        let known = self.engine.injected().idempotent.get(name).cloned();
+        let mut producer = match known {
+            Some(producer) => producer,
+            // A newly started broker may not have a block of ids yet.
+            None => self.wait_until("a producer id", self.driver.timeout(), |run| {
+                let response = run.call_any(None, 4, init_producer_id_request(None).into())?;
+                Ok(response.and_then(|body| match body {
+                    ResponseBody::InitProducerId(it) if it.error_code == 0 => {
+                        let identity = (it.producer_id, it.producer_epoch);
+                        Ok(Producer { identity, ..Producer::default() })
+                    }
+                    other => Err(ErrorCode::from_code(error_of(&other).unwrap_or(-1)).to_string()),
+                }))
+            })?,
+        };
+        let stamp = producer.stamp(batch);
+        self.engine.injected().idempotent.insert(name.to_owned(), producer);
         Ok(stamp)
     }
 

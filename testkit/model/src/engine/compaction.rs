@@ -1,0 +1,61 @@
+//! `compact`: makes a partition's leader clean its log up to a chosen record.
+
+use std::time::Duration;
+
+use protocol::messages::FetchResponse;
+use protocol::records::BatchViews;
+use testkit_client::{error_name, fetch_partition, fetch_request};
+
+use super::state::timed_out;
+use super::{Run, outcome};
+use crate::action::{Compact, FETCH_BY_NAME, Produce, Text};
+use crate::error::Result;
+use crate::{NodeId, Outcome};
+
+/// The key and value of the records that are written only to roll segments.
+const FILLER: &str = "filler";
+const FILLER_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Run<'_> {
+    /// The cleaner skips the active segment, and only an append rolls it.
+    pub(super) fn compact(&mut self, compact: &Compact) -> Result<Outcome> {
+        let Compact { topic, partition, offset } = compact;
+        let key = Some(Text(FILLER.to_owned()));
+        let filler = Produce { key, ..Produce::new(topic, &[FILLER]).partition(*partition) };
+        let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        let what = format!("the cleaner to remove offset {offset}");
+        while self.driver.now().saturating_sub(start) < timeout {
+            self.waiting_for(&what);
+            self.driver.sleep(FILLER_INTERVAL)?;
+            let written = self.produce(&filler)?;
+            let leader = written.node.unwrap_or(-1);
+            if !self.has_record(leader, compact)? {
+                let summary = format!("node {leader} has removed the record at offset {offset}");
+                return Ok(Outcome {
+                    node: written.node,
+                    offset: written.offset,
+                    ..outcome(summary)
+                });
+            }
+        }
+        let state = "it is still there; check cleanup.policy, segment.ms, delete.retention.ms, \
+                     min.cleanable.dirty.ratio and log.cleaner.backoff.ms";
+        Err(timed_out(timeout, &what, state))
+    }
+
+    /// Unlike a consumer, this also sees transaction markers.
+    fn has_record(&mut self, node: NodeId, at: &Compact) -> anyhow::Result<bool> {
+        let request = fetch_request(&at.topic, at.partition, at.offset);
+        let response = self.call(node, FETCH_BY_NAME, request.into())?;
+        let data = fetch_partition(FetchResponse::try_from(response)?)?;
+        anyhow::ensure!(data.error_code == 0, "cannot fetch: {}", error_name(data.error_code));
+        let mut records = Vec::new();
+        super::consume::decode(&data, at.offset, &mut records)?;
+        let bytes = data.records.unwrap_or_default().read()?;
+        let first = BatchViews::new(&bytes).next().transpose()?;
+        let is_marker = first.is_some_and(|batch| {
+            batch.is_control() && batch.base_offset().get() == at.offset && batch.count() > 0
+        });
+        Ok(is_marker || records.first().is_some_and(|record| record.offset == at.offset))
+    }
+}
