@@ -101,6 +101,17 @@ fn wrong_expectation_exits_with_1_and_sim_prints_a_command() {
 }
 
 #[test]
+fn a_run_names_the_keys_that_its_backend_ignores() {
+    let config = "brokers: 1, config: {socket.send.buffer.bytes: 4096, num.partitions: 2}";
+    let file = PASSING.replace("brokers: 1", config) + "  - heal\n";
+    let project = Project::new(&[("a.yaml", &file)]);
+    for command in ["scenario run a.yaml", "sim --scenario a.yaml --seeds 2"] {
+        let notice = "ignored by the simulated backend: socket.send.buffer.bytes\n";
+        assert_contains(&project.run(command, None, 0), &[notice]);
+    }
+}
+
+#[test]
 fn directories_run_in_order_with_a_summary_and_a_report() {
     let project = Project::new(&[
         ("s/b/deep.yml", &with_steps("- expect: {topic: t, values: ['<&>']}")),
@@ -200,4 +211,13 @@ fn command_does_not_outlive_an_interrupted_or_killed_run() {
         assert_eq!(status.code(), (signal == Signal::INT).then_some(130), "{}", run.output());
         project.wait_for_exit();
     }
+}
+
+#[test]
+fn a_long_wait_on_real_nodes_says_what_it_waits_for() {
+    let _permit = permit::shared();
+    let project = Project::new(&[("a.yaml", &with_steps("- wait: {topic: t, log_end: 5}"))]);
+    let mut run = Process::spawn(&mut project.command("scenario run a.yaml --real", None));
+    run.wait_for_output("   waiting for t: log_end 5; last state: log_end of node 1: expected 5");
+    assert_eq!(run.stop(Signal::INT).code(), Some(130));
 }

@@ -1,7 +1,8 @@
-//! Runs every scenario that a real cluster supports, and validates its client history.
+//! Runs every scenario that a real cluster supports, validates its client history, and compares its
+//! outcome with the simulator's.
 
 use anyhow::{Context, Result, ensure};
-use scenarios::Scenario;
+use scenarios::{Scenario, TRANSCRIPT_SEED};
 use testkit::harness::Harness;
 use testkit::history::{Recorder, check};
 
@@ -105,7 +106,9 @@ fn run(name: &str) -> Result<()> {
     let mut backend = Harness::real(&scenario.cluster(), cluster())?;
     let history = Recorder::new();
     backend.record_history(history.clone());
-    scenario.run_on(&mut backend, &mut |line| println!("{line}"))?;
+    let real = scenario.run_on(&mut backend, &mut |line| println!("{line}"))?;
+    let simulated = scenarios::run_simulated(scenario.name, TRANSCRIPT_SEED, &mut |_| {})?;
+    compare(&simulated.text, &real.text)?;
     if scenario.configs.contains(&("cleanup.policy", "compact")) {
         // The history checker would take the records that compaction removed for lost.
         return Ok(());
@@ -113,5 +116,61 @@ fn run(name: &str) -> Result<()> {
     let report = check(&history.operations());
     let violations: Vec<String> = report.broken.iter().map(ToString::to_string).collect();
     ensure!(violations.is_empty(), "invalid history: {}", violations.join("; "));
+    Ok(())
+}
+
+/// The responses that a transcript's clients received, each with its step, and the closing count.
+fn outcome(transcript: &str) -> (Vec<(&str, &str)>, &str) {
+    // These lines are not responses, and a backend may have its own.
+    const OTHER: [&str; 4] = ["ok: ", "now ", "injected fault", "removed fault"];
+    let (mut responses, mut step, mut count) = (Vec::new(), None, "");
+    for line in transcript.lines() {
+        if let Some(text) = line.strip_prefix("-- ") {
+            step = Some(text);
+        } else if let Some(text) = line.strip_prefix("records: ") {
+            count = text;
+        } else if let Some((step, text)) = step.zip(line.strip_prefix("   "))
+            && !text.contains(" |")
+            && !OTHER.iter().any(|start| text.starts_with(start))
+        {
+            responses.push((step, text));
+        }
+    }
+    (responses, count)
+}
+
+/// Requires the same response to each request, and the same records at the end.
+///
+/// A request that only one backend makes can move offsets. From there on, only the numbers of lost
+/// and duplicated records must agree.
+fn compare(simulated: &str, real: &str) -> Result<()> {
+    let ((simulated, simulated_count), (real, real_count)) = (outcome(simulated), outcome(real));
+    let mut shared = 0;
+    for ((step, expected), (_, actual)) in
+        simulated.iter().zip(&real).take_while(|(one, other)| one.0 == other.0)
+    {
+        ensure!(expected == actual, "{step}: simulated {expected:?}, real {actual:?}");
+        shared += 1;
+    }
+    println!("{shared} of {} responses were compared with the simulator's", real.len());
+    let is_same_path = shared == simulated.len() && shared == real.len();
+    let [expected, actual] = [simulated_count, real_count].map(|count| match is_same_path {
+        true => count,
+        false => count.split_once(" acknowledged, ").map_or(count, |(_, rest)| rest),
+    });
+    ensure!(!actual.is_empty(), "the transcript has no count of records");
+    ensure!(expected == actual, "records: simulated {expected:?}, real {actual:?}");
+    Ok(())
+}
+
+#[test]
+fn the_comparison_detects_other_responses_and_other_losses() -> Result<()> {
+    let text = scenarios::run_simulated("T01", TRANSCRIPT_SEED, &mut |_| {})?.text;
+    compare(&text, &text)?;
+    for (from, to) in
+        [("acknowledged at offset 1", "acknowledged at offset 2"), (" 0 lost", " 1 lost")]
+    {
+        assert!(compare(&text, &text.replace(from, to)).is_err(), "{to}");
+    }
     Ok(())
 }
