@@ -312,7 +312,7 @@ impl<'a> Runner<'a> {
         self.flush()?;
         let since = self.events.iter().skip(mark);
         let of_kind = since.filter(|event| event.node == node && kinds.contains(&event.kind));
-        Ok(of_kind.map(|event| event.text.clone()).collect())
+        Ok(of_kind.map(|event| event.without_remark().to_owned()).collect())
     }
 }
 

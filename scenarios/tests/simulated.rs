@@ -178,6 +178,17 @@ fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
 }
 
 #[test]
+fn a_transcript_names_the_old_truncation_rule_in_a_remark() {
+    let scenario = find("truncation/kip-101-restart").unwrap();
+    let mut backend = Harness::new(scenario.simulation(TRANSCRIPT_SEED).unwrap());
+    enable(&[HistoricalBug::TruncateToHighWatermark]);
+    let error = scenario.run_on(&mut backend, &mut |_| {}).unwrap_err();
+    let text = &error.downcast_ref::<Failure>().unwrap().text;
+    assert!(text.contains("| truncate 2->0; old rule: to HW\n"), "{text}");
+    assert!(text.contains(r#"actual ["truncate 2->0"]"#), "{text}");
+}
+
+#[test]
 fn the_closing_count_follows_a_script() {
     let scenario = Scenario {
         script: |runner| {

@@ -145,6 +145,19 @@ fn each_comparison_loses_a_record_on_the_left_only() {
 }
 
 #[test]
+fn a_truncation_to_the_high_watermark_is_explained_by_the_old_rule() {
+    let mut page = Page::default_run();
+    page.shown = page.call("compare", json!({ "id": "kip-101" }))["left"].clone();
+    page.finish();
+    let events = page.call("events", json!({ "count": 500 }));
+    let truncated = find(&events["events"], "kind", "Truncated");
+    let detail = page.call("event", json!({ "id": truncated["id"] }));
+    assert!(detail.to_string().contains("Truncation to the high watermark"), "{detail}");
+    assert_eq!(detail["rule"]["id"], "T01");
+    assert_eq!(detail["caused_by"]["kind"], "BecameFollower");
+}
+
+#[test]
 fn only_the_most_recently_used_runs_are_kept() {
     let text = "{version: 1, title: t, cluster: {brokers: 1}, steps: [heal]}";
     let mut page = Page::open(json!({ "text": text }));

@@ -137,6 +137,9 @@ fn leads_to((emitter, cause): (i32, &Event), (node, effect): (i32, &Event)) -> b
                 elected == leader_epoch
             }
         }
+        (_, Truncated { why: Why::TruncateByEpochOnly, .. }) => {
+            is_own && matches!(cause, BecameFollower { .. })
+        }
         (FetchDiverged { reader, .. }, Truncated { .. }) => reader.get() == node,
         (
             NodeCrashed { crashed: gone, .. }

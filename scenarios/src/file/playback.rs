@@ -186,7 +186,8 @@ impl Playback {
                 let (node, kinds) = (expected.node.unwrap_or(0), expected.kind_names());
                 let selected = (events.since_mark.iter())
                     .filter(|it| it.node == node && kinds.iter().any(|kind| kind == it.kind));
-                expected.compare(&selected.map(|it| it.text.clone()).collect::<Vec<_>>())?;
+                expected
+                    .compare(&selected.map(|it| it.without_remark().into()).collect::<Vec<_>>())?;
             }
             (StepAction::Lesson(LessonStep::Predict(question)), _) => self.checker.ask(question),
             (StepAction::Lesson(LessonStep::Reveal(_)), _) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::{ErrorCode, NodeId, PartitionEpoch, TopicPartition};
-use replication::trace::{Event, Nodes};
+use replication::trace::{Event, Nodes, Why};
 
 /// A trace event, summarized for a transcript.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -13,10 +13,17 @@ pub struct EventSummary {
     pub at: Duration,
     /// The broker's id, or 0 for the controller.
     pub node: i32,
-    /// Short description.
+    /// Short description, with an optional remark after a semicolon.
     pub text: String,
     /// The name of the event's type.
     pub kind: &'static str,
+}
+
+impl EventSummary {
+    /// The text that assertions compare.
+    pub fn without_remark(&self) -> &str {
+        self.text.split_once("; ").map_or(&self.text, |(event, _)| event)
+    }
 }
 
 /// Selects and formats the events that a transcript shows.
@@ -93,6 +100,9 @@ fn summarize(event: &Event) -> Option<(String, bool)> {
         }
         Event::BecameFollower { leader, leader_epoch, .. } => {
             broker(format!("follow b{leader} e{leader_epoch}"))
+        }
+        Event::Truncated { from, to, why: Why::TruncateByEpochOnly, .. } => {
+            broker(format!("truncate {from}->{to}; old rule: to HW"))
         }
         Event::Truncated { from, to, .. } => broker(format!("truncate {from}->{to}")),
         Event::TruncatedFully { to, .. } => broker(format!("reset log to offset {to}")),
