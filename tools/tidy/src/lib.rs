@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod dependencies;
+mod import_cycles;
 mod links;
 mod text;
 mod trace_events;
