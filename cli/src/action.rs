@@ -17,8 +17,6 @@ use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 const LIST: &str = "list";
 const ROLES: &str = "A node is named by its id or by its current role: controller, \
     leader:TOPIC[:PARTITION] or coordinator:GROUP.";
-/// An action that takes longer than this reports what it is waiting for.
-const SILENT_WAIT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options of `action`. Its subcommands come from the table of actions.
@@ -109,7 +107,7 @@ pub fn with_progress(
     let (running, finished) = mpsc::channel::<()>();
     let (client, line) = (client.clone(), action.to_string());
     std::thread::spawn(move || {
-        let (mut pause, mut reported) = (SILENT_WAIT, String::new());
+        let (mut pause, mut reported) = (Progress::REPORT_AFTER, String::new());
         while finished.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             pause = PROGRESS_INTERVAL;
             let all = client.get("/actions").ok().and_then(|it| serde_json::from_value(it).ok());

@@ -4,10 +4,10 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use testkit::harness::{Harness, Host};
 use testkit::model::action::CreateTopic;
-use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId};
+use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId, Progress};
 
 use super::answer::{Checker, Evidence};
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
@@ -282,7 +282,7 @@ impl Session<'_, '_> {
 
     fn wait(&mut self, condition: &Condition, note: Option<&str>) -> Result<()> {
         let timeout = condition.timeout_ms.map_or(WAIT_TIMEOUT, Duration::from_millis);
-        let deadline = Instant::now() + timeout;
+        let (start, mut is_announced) = (Instant::now(), false);
         let slice = WAIT_SLICE.min(timeout);
         let mut shortened = condition.clone();
         shortened.timeout_ms = Some(slice.as_millis() as u64);
@@ -294,14 +294,17 @@ impl Session<'_, '_> {
                     return self.runner.report(&format!("now {what}"), ());
                 }
                 Err(error) if error.kind != ErrorKind::Timeout => return Err(error.into()),
-                Err(error) if Instant::now() >= deadline => {
+                Err(error) => {
                     let state = error.message.split_once("; last state: ").map(|(_, state)| state);
                     let state = state.unwrap_or(&error.message);
-                    bail!(
-                        "timed out after {timeout:?} waiting for {condition}; last state: {state}"
-                    )
+                    let what = format!("waiting for {condition}; last state: {state}");
+                    ensure!(start.elapsed() < timeout, "timed out after {timeout:?} {what}");
+                    if start.elapsed() >= Progress::REPORT_AFTER && !is_announced {
+                        self.runner.line(&format!("   {what}"));
+                        is_announced = true;
+                    }
+                    self.check_health()?;
                 }
-                Err(_) => self.check_health()?,
             }
         }
     }
