@@ -2,7 +2,7 @@
 //! it had before outcomes. Generated clients depend on the schema names.
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use testkit_model::action::ActionSpec;
 use testkit_model::snapshot::State;
 use testkit_model::{Action, Outcome};
@@ -70,20 +70,29 @@ pub(super) fn operations() -> Vec<Operation> {
     groups.concat()
 }
 
-pub(super) fn request_schemas() -> impl Iterator<Item = (&'static str, &'static Value)> {
-    REQUESTS
-        .into_iter()
-        .filter_map(|(name, action)| Some((name, &ActionSpec::find(action)?.schema)))
+/// Gives the request schemas of the released routes their released names.
+pub(super) fn name_requests(paths: &mut Value, schemas: &mut Map<String, Value>) {
+    for (name, action) in REQUESTS {
+        let Some(spec) = ActionSpec::find(action) else { continue };
+        schemas.insert(name.to_owned(), spec.schema.clone());
+        let paths = paths.as_object_mut().into_iter().flatten();
+        let released =
+            paths.filter(|(it, _)| it.starts_with("/faults/") || *it == "/actions/reset");
+        let pointer = "/post/requestBody/content/application~1json/schema";
+        let bodies = released.filter_map(|(_, methods)| methods.pointer_mut(pointer));
+        bodies.filter(|body| **body == spec.schema).for_each(|body| *body = reference(name));
+    }
 }
 
 fn routes<R: ToSchema>(names: &str, handler: Handler) -> Vec<Operation> {
     let route = |name: &str| {
         let mut specs = ActionSpec::all().iter();
         let spec = specs.find(|spec| spec.name == name || spec.aliases.contains(&name))?;
-        let released = request_schemas().find(|(_, schema)| **schema == spec.schema);
-        let body = released.map_or_else(|| spec.schema.clone(), |(name, _)| reference(name));
         let path = format!("/faults/{name}");
-        Some(Operation::new::<R>("POST", &path, handler, &spec.description).body(body))
+        Some(
+            Operation::new::<R>("POST", &path, handler, &spec.description)
+                .body(spec.schema.clone()),
+        )
     };
     names.split(' ').filter_map(route).collect()
 }

@@ -47,8 +47,7 @@ pub(super) fn document() -> Value {
     let error = define::<ApiError>(&mut named);
     let errors = ERRORS.map(|(_, name, text)| (name, response(text, &error)));
     let mut schemas: Map<_, _> = named.into_iter().map(|(name, it)| (name, json!(it))).collect();
-    schemas
-        .extend(super::compat::request_schemas().map(|(name, it)| (name.to_owned(), it.clone())));
+    super::compat::name_requests(&mut paths, &mut schemas);
     schemas.sort_keys();
     json!({
         "openapi": "3.1.0",
@@ -120,6 +119,17 @@ mod tests {
         assert_eq!(described, operations::all().len());
         for name in Action::NAMES {
             assert!(document["paths"][format!("/actions/{name}")].is_object(), "{name}");
+        }
+    }
+
+    #[test]
+    fn released_routes_keep_their_schema_names() {
+        let document = document();
+        for (path, name) in
+            [("/faults/wipe", "OneNode"), ("/faults/drop", "Named"), ("/actions/reset", "Nothing")]
+        {
+            let body = &document["paths"][path]["post"]["requestBody"]["content"];
+            assert_eq!(body["application/json"]["schema"], reference(name), "{path}");
         }
     }
 
