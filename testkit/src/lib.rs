@@ -7,19 +7,20 @@
 //! use std::time::Duration;
 //!
 //! use testkit::client::batch_of;
+//! use testkit::model::{Action, Condition};
 //! use testkit::real::Cluster;
 //!
 //! let mut cluster = Cluster::builder().brokers(3).in_one_process().start()?;
-//! cluster.create_topic("orders", &[&[1, 2, 3]], &[("min.insync.replicas", "2")])?;
+//! let config = [("min.insync.replicas", "2")];
+//! cluster.perform(&Action::create_topic("orders", &[&[1, 2, 3]], &config))?;
 //!
 //! // Any Kafka client can connect to `cluster.bootstrap()`.
 //! let batch = batch_of(&[b"first order"])?;
 //! let response = cluster.client(1)?.produce("orders", 0, -1, batch, Duration::from_secs(30))?;
 //! assert_eq!(response.error_code, 0);
 //!
-//! cluster.stop(1)?;
-//! let leader = cluster.wait_for_other_leader("orders", 0, 1)?;
-//! assert_eq!(cluster.read_replica(leader, "orders", 0)?.len(), 1);
+//! cluster.perform(&Action::stop(1))?;
+//! cluster.wait(Condition::on("orders", 0).not_leader(1).values(&["first order"]))?;
 //! # anyhow::Ok(())
 //! ```
 //!
