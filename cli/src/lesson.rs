@@ -68,6 +68,9 @@ fn list(out: &mut dyn Write) -> io::Result<()> {
 
 fn take(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let file = load(&arguments.lesson)?;
+    if let Some(notice) = file.cluster.ignored_notice(testkit::model::BackendKind::Simulated) {
+        eprintln!("{notice}");
+    }
     let seed = arguments.seed.or(file.seed).unwrap_or(TRANSCRIPT_SEED);
     let (stdin, nothing) = (&mut io::stdin().lock(), &mut io::empty());
     let is_interactive = !arguments.no_input && stdin.is_terminal() && io::stdout().is_terminal();

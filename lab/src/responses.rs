@@ -45,6 +45,7 @@ pub(crate) struct RunInfo {
     pub(crate) open_ended: bool,
     pub(crate) scripted: bool,
     pub(crate) halted: Option<String>,
+    pub(crate) ignored: Option<String>,
     pub(crate) event_count: u64,
 }
 

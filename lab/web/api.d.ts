@@ -220,6 +220,8 @@ export interface RunInfo {
   scripted: boolean;
   /** Why the run cannot continue, such as a failed step or a limit. It can still be forked. */
   halted: string | null;
+  /** A line that names the file's configuration keys that the simulator ignores. */
+  ignored: string | null;
   /** Grows with every event. Reload `events` and `marks` when it changes. */
   event_count: number;
 }

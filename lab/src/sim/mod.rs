@@ -200,10 +200,9 @@ impl Runs {
         viewed.iter().for_each(|name| run.watch(name));
         let recording = run.recording.lock();
         let mut frame = frame::draw(&recording, at_us, view, true);
-        let ignored = run.file.cluster.ignored_notice(testkit::model::BackendKind::Simulated);
-        let notes = [ignored, run.file.description.clone()];
         let info = RunInfo {
-            description: notes.into_iter().flatten().reduce(|all, next| format!("{all} · {next}")),
+            description: run.file.description.clone(),
+            ignored: run.file.cluster.ignored_notice(testkit::model::BackendKind::Simulated),
             variant: run.variant.clone(),
             seed: Some(run.seed),
             bugs: run.file.historical_bugs().iter().map(|bug| bug.name()).collect(),

@@ -86,6 +86,13 @@ fn a_failed_step_halts_the_run_where_it_can_be_inspected_and_forked() {
 }
 
 #[test]
+fn a_run_names_the_keys_that_the_simulator_ignores() {
+    let text = "{version: 1, title: t, cluster: {config: {max.connections: 5}}, steps: [heal]}";
+    let page = Page::open(json!({ "text": text }));
+    assert_eq!(page.shown["run"]["ignored"], "ignored by the simulated backend: max.connections");
+}
+
+#[test]
 fn a_long_wait_takes_several_requests() {
     let mut page = Page::open(json!({ "text": "{version: 1, title: t, steps: [sleep: 600000]}" }));
     let shown = page.call("frame", json!({ "at_us": 600_000_000 }));
