@@ -26,6 +26,8 @@ mod control;
 mod events;
 mod fetch;
 mod host;
+#[cfg(feature = "host")]
+mod real;
 pub(crate) mod recording;
 #[cfg(feature = "host")]
 mod trace_tail;
@@ -53,10 +55,12 @@ pub use fetch::{
 };
 pub(crate) use fetch::{as_text, leader_hint};
 pub use host::Host;
-#[cfg(feature = "host")]
-pub(crate) use host::start_kafka;
 pub use protocol::{ErrorCode, Uuid};
+#[cfg(feature = "host")]
+pub(crate) use real::start_kafka;
 use recording::HistoryWriter;
+
+const NOT_PENDING: &str = "the request is not pending";
 
 /// A handle to a request whose response has not been read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -367,5 +371,3 @@ impl<H: Host + ?Sized> Harness<H> {
         self.check_replicas(&snapshot)
     }
 }
-
-const NOT_PENDING: &str = "the request is not pending";

@@ -1,0 +1,86 @@
+//! Starts a [`Harness`] on Highwater nodes or on Apache Kafka.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::trace_tail::TraceTail;
+use super::{Harness, Host};
+use crate::metrics::MetricsPage;
+use crate::model::driver::DEFAULT_TIMEOUT;
+use crate::model::{BackendKind, ClusterSetup, Driver, Engine, NodeId};
+use crate::real::{Cluster, ClusterBuilder, ClusterDriver, KafkaCluster, KafkaDriver};
+
+impl Host for Cluster {
+    fn lend(&mut self, call: &mut dyn FnMut(&mut dyn Driver)) {
+        call(&mut ClusterDriver::from(self));
+    }
+
+    fn shared_engine(&self) -> Option<&Engine> {
+        Some(self.engine())
+    }
+
+    fn scrape(&self, node: NodeId) -> Option<MetricsPage> {
+        self.metrics(node).ok()
+    }
+}
+
+impl Host for KafkaCluster {
+    fn lend(&mut self, call: &mut dyn FnMut(&mut dyn Driver)) {
+        call(&mut KafkaDriver(&*self));
+    }
+
+    fn shared_engine(&self) -> Option<&Engine> {
+        Some(self.engine())
+    }
+}
+
+impl Harness<Cluster> {
+    /// Starts Highwater nodes with fault injection, metrics and a trace, and waits until every
+    /// broker is live. `builder` selects how the nodes are run.
+    ///
+    /// # Errors
+    /// The `highwater` binary is missing, or the cluster does not start.
+    pub fn real(setup: &ClusterSetup, builder: ClusterBuilder) -> Result<Self> {
+        Self::traced(builder.setup(setup), |cluster| cluster)
+    }
+}
+
+impl<H: Host> Harness<H> {
+    pub(crate) fn traced(builder: ClusterBuilder, host: fn(Cluster) -> H) -> Result<Self> {
+        let trace = TraceTail::new()?;
+        let builder = builder.set("highwater.trace.file", trace.path().display());
+        let builder = builder.timeout(DEFAULT_TIMEOUT).with_metrics(true).with_faults(true);
+        Ok(Self { trace: Some(trace), ..Self::new(host(builder.start()?)) })
+    }
+
+    /// The JSON Lines trace of the nodes that [`Harness::real`] started. The file is deleted
+    /// when the harness is dropped.
+    pub fn trace_file(&self) -> Option<&Path> {
+        self.trace.as_ref().map(TraceTail::path)
+    }
+}
+
+impl Harness<KafkaCluster> {
+    /// Starts Apache Kafka, with one log directory per broker, and waits until every broker is
+    /// live.
+    ///
+    /// # Errors
+    /// Kafka or Java is not installed, or the cluster does not start.
+    pub fn kafka(setup: &ClusterSetup) -> Result<Self> {
+        start_kafka(setup).map(Self::new)
+    }
+}
+
+pub(crate) fn start_kafka(setup: &ClusterSetup) -> Result<KafkaCluster> {
+    anyhow::ensure!(setup.initial_voters.is_none(), "the kafka backend has a static quorum");
+    let settings = Vec::from_iter(setup.properties(BackendKind::Kafka));
+    let (script, controllers) = (KafkaCluster::script()?, setup.dedicated_controllers());
+    KafkaCluster::start_with_controllers(
+        &script,
+        setup.brokers,
+        controllers,
+        setup.racks,
+        &settings,
+    )
+}
