@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, ensure};
 
-use super::NodeId;
+use crate::{Cluster, NodeId, Plane};
 
 /// Makes namespace names and subnets unique within this process.
 static NEXT_ID: AtomicU32 = AtomicU32::new(0);
@@ -157,6 +157,31 @@ impl NetworkNamespaces {
             ip(&format!("-n {} rule del {rule}", self.router()))?;
         }
         Ok(())
+    }
+}
+
+impl Cluster {
+    /// Whether the cluster supports network partitions.
+    pub fn can_cut(&self) -> bool {
+        self.plan.namespaces.is_some() || self.mesh.is_some()
+    }
+
+    /// Partitions two nodes from each other on one plane, until `Action::Heal`. Unlike
+    /// `Action::Cut`, this also works with network namespaces, whose rules have no fault ids.
+    ///
+    /// # Errors
+    /// The cluster has neither a fault proxy nor network namespaces.
+    pub fn cut(&mut self, one: NodeId, other: NodeId, plane: Plane) -> Result<()> {
+        if self.mesh.is_some() {
+            return self.faults()?.cut_both_ways(one, other, Some(plane)).map(drop);
+        }
+        let endpoint = |node| match plane {
+            Plane::Data => (node, self.port(node)),
+            Plane::Control => (node, self.controller_port(node)),
+        };
+        let (one, other) = (endpoint(one), endpoint(other));
+        let namespaces = self.plan.namespaces.as_mut();
+        namespaces.context("network partitions require `with_faults(true)`")?.cut(one, other)
     }
 }
 

@@ -71,7 +71,7 @@ impl KafkaCluster {
 /// Accepts a broker's metadata, or describes what is wrong with it.
 type MetadataCheck<'a> = &'a dyn Fn(&MetadataResponse) -> Result<(), String>;
 
-pub(crate) fn check_each(
+fn check_each(
     brokers: &BTreeMap<NodeId, String>,
     timeout: Duration,
     check: MetadataCheck<'_>,

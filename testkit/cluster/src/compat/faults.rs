@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use testkit_model::driver::NodeOperation;
 use testkit_model::{ActiveClientFault, ClientFault};
 
-use crate::{Cluster, FaultId, FaultKind, LinkFilter, Message, NodeId, Plane};
+use crate::{Cluster, FaultId, FaultKind, LinkFilter, Message, NodeId};
 
 macro_rules! node_operations {
     ($($method:ident $operation:ident,)*) => {
@@ -43,23 +43,6 @@ impl Cluster {
 
     pub fn slow_disk(&mut self, node: NodeId, latency: Duration) -> Result<()> {
         self.operate(node, NodeOperation::SlowDisk(latency))
-    }
-
-    pub fn can_cut(&self) -> bool {
-        self.plan.namespaces.is_some() || self.mesh.is_some()
-    }
-
-    pub fn cut(&mut self, one: NodeId, other: NodeId, plane: Plane) -> Result<()> {
-        if self.mesh.is_some() {
-            return self.faults()?.cut_both_ways(one, other, Some(plane)).map(drop);
-        }
-        let endpoint = |node| match plane {
-            Plane::Data => (node, self.port(node)),
-            Plane::Control => (node, self.controller_port(node)),
-        };
-        let (one, other) = (endpoint(one), endpoint(other));
-        let namespaces = self.plan.namespaces.as_mut();
-        namespaces.context("network partitions require `with_faults(true)`")?.cut(one, other)
     }
 
     pub fn cut_one_way(&self, from: NodeId, to: NodeId) -> Result<FaultId> {

@@ -5,19 +5,19 @@
 
 use std::fmt::Debug;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use protocol::ErrorCode;
 use protocol::messages::MetadataResponse;
-use testkit_client::ReadRecord;
-use testkit_model::wait::until;
-use testkit_model::{Action, ErrorKind};
+use testkit_client::{ReadRecord, create_topic_request};
 
 use super::views::{PartitionView, ReplicaView};
-use crate::waits::check_each;
+use crate::observe::fetch_metadata;
 use crate::{
-    Cluster, ClusterDriver, EpochStart, FetchSessions, FollowerSession, KafkaCluster, NodeId,
-    NodeState, partitions_of,
+    Cluster, EpochStart, FetchSessions, FollowerSession, KafkaCluster, NodeId, NodeState,
+    partitions_of,
 };
+
+const EARLIEST: i64 = -2;
 
 /// Accepts metadata in which all `count` partitions of `topic` have a leader.
 pub(super) fn has_leaders(
@@ -32,29 +32,40 @@ pub(super) fn has_leaders(
 
 #[doc(hidden)]
 impl Cluster {
-    /// Unlike the action, this retries every error, accepts an existing topic, and waits for all
-    /// running brokers.
+    /// Unlike the action, this retries every error, accepts an existing topic and takes no snapshot,
+    /// whose Fetch requests would show in a test's metrics and request log.
     pub fn create_topic(
         &mut self,
         topic: &str,
         partitions: &[&[NodeId]],
         configs: &[(&str, &str)],
     ) -> Result<()> {
-        let create = Action::create_topic(topic, partitions, configs);
-        let (engine, exists) = (self.engine.clone(), ErrorCode::TopicAlreadyExists.to_string());
-        let mut driver = ClusterDriver::from(&mut *self).failing_on_exit();
-        until(&mut driver, "the topic to be created", |driver| {
-            Ok(match engine.perform(driver, &create) {
-                Ok(_) => Ok(()),
-                Err(error) if error.message.contains(&exists) => Ok(()),
-                Err(error) if error.kind == ErrorKind::Failed => return Err(error),
-                Err(error) => Err(error.message),
-            })
-        })?;
-        drop(driver);
         let (brokers, timeout) = (self.responsive_brokers(), self.plan.spec.timeout);
+        let mut request = create_topic_request(topic, partitions, configs);
+        request.timeout_ms = 20_000;
+        let create = |cluster: &Cluster| {
+            let node = *brokers.keys().next().context("no broker is running")?;
+            let mut response = cluster.client(node)?.internal().call(5, request.clone())?;
+            response.topics.pop().context("CreateTopics response has no topic")
+        };
+        self.wait_for_value("the topic to be created", create, |it| {
+            [0, ErrorCode::TopicAlreadyExists.code()].contains(&it.error_code)
+        })?;
         self.wait_for("the topic to reach all brokers", |_| {
-            Ok(check_each(&brokers, timeout, &|it| has_leaders(it, topic, partitions.len())))
+            for (node, address) in &brokers {
+                let (mut client, metadata) = fetch_metadata(address, timeout)?;
+                has_leaders(&metadata, topic, partitions.len()).map_err(anyhow::Error::msg)?;
+                // Roles are applied in partition order, so checking the last one is enough.
+                let known = partitions_of(&metadata, topic);
+                if let Some(led) = known.iter().rfind(|partition| partition.leader_id == *node) {
+                    let (code, _) = client.list_offset(topic, led.partition_index, EARLIEST)?;
+                    ensure!(
+                        code != ErrorCode::NotLeaderOrFollower.code(),
+                        "node {node} is not the leader yet"
+                    );
+                }
+            }
+            Ok(Ok(()))
         })
     }
 
