@@ -4,8 +4,9 @@ use std::fmt;
 
 use anyhow::{Result, bail};
 use testkit::harness::{ErrorCode, EventSummary, Harness, Host, PendingRequest};
-use testkit::model::snapshot::{Replica, State};
+use testkit::model::snapshot::State;
 use testkit::model::{BackendKind, Ledger, NodeId, Role, Snapshot};
+use testkit::sim::Simulation;
 
 use crate::Scenario;
 use crate::steps::error_name;
@@ -203,7 +204,10 @@ impl<'a> Runner<'a> {
         let (snapshot, mut has_changed) = (self.cluster.snapshot(false)?, false);
         for at in 0..self.watched.len() {
             let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);
-            let state = |node: &NodeId| (*node, replica_state(&snapshot, &topic, partition, *node));
+            let simulation = self.cluster.host().simulation();
+            let state = |node: &NodeId| {
+                (*node, replica_state(&snapshot, simulation, &topic, partition, *node))
+            };
             let states: Vec<_> = self.columns.iter().map(state).collect();
             if states != self.watched[at].states {
                 let is_alone = self.watched.len() == 1;
@@ -317,35 +321,46 @@ impl<'a> Runner<'a> {
 }
 
 /// Describes the replica on `node` as that node sees it.
-fn replica_state(snapshot: &Snapshot, topic: &str, partition: i32, node: NodeId) -> String {
+fn replica_state(
+    snapshot: &Snapshot,
+    simulation: Option<&Simulation>,
+    topic: &str,
+    partition: i32,
+    node: NodeId,
+) -> String {
     match snapshot.node(node).map(|node| node.state) {
         Some(State::Running) => {}
         Some(State::Frozen) => return "frozen".into(),
         _ => return "down".into(),
     }
-    let known = snapshot.partition(topic, partition).into_iter();
-    let mut replicas = known.flat_map(|it| it.replicas.iter().chain(&it.removed_replicas));
-    let Some(replica @ Replica { log_end: Some(log_end), .. }) =
-        replicas.find(|it| it.node == node)
-    else {
-        return "no replica".into();
+    let state = match snapshot.partition(topic, partition) {
+        Some(known) => {
+            let replica =
+                known.replicas.iter().chain(&known.removed_replicas).find(|it| it.node == node);
+            replica.and_then(|it| {
+                let isr = it.isr.clone().filter(|_| it.role == Some(Role::Leader));
+                Some((
+                    isr,
+                    it.leader_epoch.unwrap_or(-1),
+                    it.high_watermark.unwrap_or(-1),
+                    it.log_end?,
+                ))
+            })
+        }
+        // A snapshot omits a deleted topic, even while a broker still has its replica.
+        None => simulation.and_then(|it| it.replica(node.into(), topic, partition)).map(|it| {
+            let isr = it.is_leader.then(|| it.effective_isr.iter().map(|id| id.get()).collect());
+            (isr, it.leader_epoch.get(), it.high_watermark.get(), it.log_end.get())
+        }),
     };
-    let (epoch, watermark) =
-        (replica.leader_epoch.unwrap_or(-1), replica.high_watermark.unwrap_or(-1));
+    let Some((isr, epoch, watermark, log_end)) = state else { return "no replica".into() };
     let offsets = format!("e{epoch} HW {watermark} LEO {log_end}");
-    if replica.role != Some(Role::Leader) {
-        return format!("follower {offsets}");
-    }
-    let isr: Vec<String> = replica.isr.iter().flatten().map(ToString::to_string).collect();
+    let Some(isr) = isr else { return format!("follower {offsets}") };
+    let isr: Vec<String> = isr.iter().map(ToString::to_string).collect();
     format!("leader {offsets} {{{}}}", isr.join(","))
 }
 
 /// Strips the offsets from records.
 pub fn values(records: &[(i64, String)]) -> Vec<&str> {
     records.iter().map(|(_, value)| value.as_str()).collect()
-}
-
-/// Builds expected records with consecutive offsets from 0.
-pub fn records(values: &[&str]) -> Vec<(i64, String)> {
-    (0..).zip(values).map(|(offset, value)| (offset, (*value).to_owned())).collect()
 }

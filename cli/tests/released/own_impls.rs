@@ -166,3 +166,24 @@ fn built_in_scenarios_have_the_same_transcript_on_the_released_backend() -> Resu
     }
     Ok(())
 }
+
+#[test]
+fn a_transcript_shows_the_replica_of_a_deleted_topic_until_it_is_removed() -> Result<()> {
+    let script = |runner: &mut Runner<'_>| {
+        runner.until_high_watermark(2, 0)?;
+        let metadata = runner.hold(Message::Metadata, None, Some(2))?;
+        runner.delete_topic()?;
+        runner.until_gone(1)?;
+        runner.release(metadata)?;
+        runner.until_gone(2)
+    };
+    let scenario = Scenario { script, ..scenario()? };
+    let text = run(&scenario, &mut SimBackend::start(scenario.needs, 1)?, &mut |_| {})?.text;
+    let states = text.lines().filter(|line| line.trim_start().starts_with('='));
+    let of_b2: Vec<&str> = states.filter_map(|line| line.rsplit(" | ").next()).collect();
+    assert!(
+        of_b2.ends_with(&["follower e0 HW 0 LEO 0", "follower e0 HW 0 LEO 0", "no replica"]),
+        "{text}"
+    );
+    Ok(())
+}
