@@ -5,8 +5,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::action::Text;
-use crate::target::{NumberOrText, number_or_text_schema};
+use crate::action::{Text, arguments};
+use crate::target::number_or_text;
 use crate::{NodeId, Target};
 
 /// The node that is expected to hold a role.
@@ -38,19 +38,7 @@ impl FromStr for Who {
     }
 }
 
-impl<'de> Deserialize<'de> for Who {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberOrText::new("a node id, any or none"))
-    }
-}
-
-impl utoipa::PartialSchema for Who {
-    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
-        number_or_text_schema("^([0-9]+|any|none)$", "a node id, any or none")
-    }
-}
-
-impl ToSchema for Who {}
+number_or_text!(Who, "^([0-9]+|any|none)$", "a node id, any or none");
 
 /// The role that a replica believes it has.
 #[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
@@ -65,105 +53,79 @@ pub enum Role {
     Offline,
 }
 
-/// A condition on the cluster. Every field that is set must hold.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Condition {
-    /// The topic. Every condition on a partition or replica needs it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub topic: Option<String>,
-    /// Partition index. The default is 0.
-    #[serde(default)]
-    pub partition: i32,
-    /// The replica that `role`, `has_log`, `leader_epoch`, the offsets and `values` refer to. The
-    /// default is the leader. Without `topic`, the node whose own view `controller`, its epochs and
-    /// the metadata conditions refer to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Target>,
-    /// The leader according to the controller: a node id, `any` or `none`. A wait also requires it
-    /// to be serving.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader: Option<Who>,
-    /// The partition has a leader other than this node. A wait also requires it to be serving.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_leader: Option<NodeId>,
-    /// The leader epoch: the controller's, or that of `node` if it is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader_epoch: Option<i32>,
-    /// The ISR according to the controller, in any order. A wait does not count a member that has
-    /// crashed until it has rejoined.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub isr: Option<Vec<NodeId>>,
-    /// The eligible leader replicas, in any order.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub elr: Option<Vec<NodeId>>,
-    /// The last known leader, or `[]`. A broker must report it, and `elr` if that is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_known: Option<Vec<NodeId>>,
-    /// Whether the replica's broker has a log of the partition on its disk.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub has_log: Option<bool>,
-    /// The replica's own role: `leader`, `follower` or `offline`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<Role>,
-    /// The replica's log start offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_start: Option<i64>,
-    /// The replica's log end offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_end: Option<i64>,
-    /// The replica's high watermark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub high_watermark: Option<i64>,
-    /// The replica's last stable offset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_stable_offset: Option<i64>,
-    /// The whole log of `node`, in order. Without `node`, the leader's values below its high
-    /// watermark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub values: Option<Vec<Text>>,
-    /// The values, in any order, that a `produce` action had acknowledged and that the leader no
-    /// longer has at their offset. Records below the log start were deleted, not lost.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lost: Option<Vec<Text>>,
-    /// The values, in any order, that are in the leader's log more than once and more often than
-    /// `produce` actions had them acknowledged or sent them with `acks=0`. A value that was written
-    /// twice but acknowledged once thus counts, and so does one that another client wrote twice.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub duplicated: Option<Vec<Text>>,
-    /// The active controller: a node id, `any` or `none`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub controller: Option<Who>,
-    /// The epoch in which the active controller was elected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub controller_epoch: Option<i32>,
-    /// A controller is active in this epoch or a later one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub min_controller_epoch: Option<i32>,
-    /// The unfenced brokers, in any order.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub live: Option<Vec<NodeId>>,
-    /// The brokers in a Metadata response, in any order.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metadata_brokers: Option<Vec<NodeId>>,
-    /// The topics in a Metadata response, in any order and without the internal ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metadata_topics: Option<Vec<Text>>,
-    /// Number of fetches that are waiting on `node`, including its followers'. A wait accepts more.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub delayed_fetches: Option<usize>,
-    /// The name or id of the fault that `hits` refers to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fault: Option<String>,
-    /// Number of messages that the fault has affected. A wait accepts more.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hits: Option<u64>,
-    /// Microseconds, at most 999, that pass before the condition is checked. With `sleep`, this
-    /// places a step at an exact moment of a simulated run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after_us: Option<u64>,
-    /// The longest time to wait. The default of `wait` is 60 seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeout_ms: Option<u64>,
+arguments! {
+    /// A condition on the cluster. Every field that is set must hold.
+    #[derive(Default)]
+    pub struct Condition {
+        /// The topic. Every condition on a partition or replica needs it.
+        pub topic: Option<String>,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The replica that `role`, `has_log`, `leader_epoch`, the offsets and `values` refer to.
+        /// The default is the leader. Without `topic`, the node whose own view `controller`, its
+        /// epochs and the metadata conditions refer to.
+        pub node: Option<Target>,
+        /// The leader according to the controller: a node id, `any` or `none`. A wait also requires
+        /// it to be serving.
+        pub leader: Option<Who>,
+        /// The partition has a leader other than this node. A wait also requires it to be serving.
+        pub not_leader: Option<NodeId>,
+        /// The leader epoch: the controller's, or that of `node` if it is set.
+        pub leader_epoch: Option<i32>,
+        /// The ISR according to the controller, in any order. A wait does not count a member that
+        /// has crashed until it has rejoined.
+        pub isr: Option<Vec<NodeId>>,
+        /// The eligible leader replicas, in any order.
+        pub elr: Option<Vec<NodeId>>,
+        /// The last known leader, or `[]`. A broker must report it, and `elr` if that is set.
+        pub last_known: Option<Vec<NodeId>>,
+        /// Whether the replica's broker has a log of the partition on its disk.
+        pub has_log: Option<bool>,
+        /// The replica's own role: `leader`, `follower` or `offline`.
+        pub role: Option<Role>,
+        /// The replica's log start offset.
+        pub log_start: Option<i64>,
+        /// The replica's log end offset.
+        pub log_end: Option<i64>,
+        /// The replica's high watermark.
+        pub high_watermark: Option<i64>,
+        /// The replica's last stable offset.
+        pub last_stable_offset: Option<i64>,
+        /// The whole log of `node`, in order. Without `node`, the leader's values below its high
+        /// watermark.
+        pub values: Option<Vec<Text>>,
+        /// The values, in any order, that a `produce` action had acknowledged and that the leader
+        /// no longer has at their offset. Records below the log start were deleted, not lost.
+        pub lost: Option<Vec<Text>>,
+        /// The values, in any order, that are in the leader's log more than once and more often
+        /// than `produce` actions had them acknowledged or sent them with `acks=0`. A value that
+        /// was written twice but acknowledged once thus counts, and so does one that another client
+        /// wrote twice.
+        pub duplicated: Option<Vec<Text>>,
+        /// The active controller: a node id, `any` or `none`.
+        pub controller: Option<Who>,
+        /// The epoch in which the active controller was elected.
+        pub controller_epoch: Option<i32>,
+        /// A controller is active in this epoch or a later one.
+        pub min_controller_epoch: Option<i32>,
+        /// The unfenced brokers, in any order.
+        pub live: Option<Vec<NodeId>>,
+        /// The brokers in a Metadata response, in any order.
+        pub metadata_brokers: Option<Vec<NodeId>>,
+        /// The topics in a Metadata response, in any order and without the internal ones.
+        pub metadata_topics: Option<Vec<Text>>,
+        /// Number of fetches that are waiting on `node`, including its followers'. A wait accepts
+        /// more.
+        pub delayed_fetches: Option<usize>,
+        /// The name or id of the fault that `hits` refers to.
+        pub fault: Option<String>,
+        /// Number of messages that the fault has affected. A wait accepts more.
+        pub hits: Option<u64>,
+        /// Microseconds, at most 999, that pass before the condition is checked. With `sleep`, this
+        /// places a step at an exact moment of a simulated run.
+        pub after_us: Option<u64>,
+        /// The longest time to wait. The default of `wait` is 60 seconds.
+        pub timeout_ms: Option<u64>,
+    }
 }

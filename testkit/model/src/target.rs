@@ -1,13 +1,10 @@
 //! The node that an action applies to, named by id or by role.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
 use serde::de::{self, Visitor};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use utoipa::openapi::schema::{ObjectBuilder, OneOfBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
+use serde::{Serialize, Serializer};
 
 use crate::NodeId;
 
@@ -124,29 +121,30 @@ impl<T: FromStr<Err = String>> Visitor<'_> for NumberOrText<T> {
     }
 }
 
-/// The schema of an integer, or of a string that matches `pattern`.
-pub(crate) fn number_or_text_schema(pattern: &str, description: &str) -> RefOr<Schema> {
-    OneOfBuilder::new()
-        .item(ObjectBuilder::new().schema_type(Type::Integer))
-        .item(ObjectBuilder::new().schema_type(Type::String).pattern(Some(pattern)))
-        .description(Some(description))
-        .into()
-}
+/// Deserializes a type that has a [`FromStr`] from an integer, or from a string that matches
+/// `$pattern`, and gives it that schema.
+macro_rules! number_or_text {
+    ($type:ty, $pattern:expr, $expected:expr) => {
+        impl<'de> serde::Deserialize<'de> for $type {
+            fn deserialize<D: serde::Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+                input.deserialize_any($crate::target::NumberOrText::new($expected))
+            }
+        }
 
-impl<'de> Deserialize<'de> for Target {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberOrText::new(FORMS))
-    }
-}
+        impl utoipa::PartialSchema for $type {
+            fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+                use utoipa::openapi::{ObjectBuilder, OneOfBuilder, Type};
+                OneOfBuilder::new()
+                    .item(ObjectBuilder::new().schema_type(Type::Integer))
+                    .item(ObjectBuilder::new().schema_type(Type::String).pattern(Some($pattern)))
+                    .description(Some($expected))
+                    .into()
+            }
+        }
 
-impl utoipa::PartialSchema for Target {
-    fn schema() -> RefOr<Schema> {
-        number_or_text_schema("^([0-9]+|controller|leader:.+|coordinator:.+)$", FORMS)
-    }
+        impl utoipa::ToSchema for $type {}
+    };
 }
+pub(crate) use number_or_text;
 
-impl utoipa::ToSchema for Target {
-    fn name() -> Cow<'static, str> {
-        "Target".into()
-    }
-}
+number_or_text!(Target, "^([0-9]+|controller|leader:.+|coordinator:.+)$", FORMS);

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::{Text, arguments};
 use crate::error::{Error, Result};
-use crate::target::{NumberOrText, number_or_text_schema};
+use crate::target::number_or_text;
 use crate::{NodeId, Target};
 
 /// The last Fetch version that identifies a topic by name.
@@ -57,19 +57,7 @@ impl FromStr for OffsetSpec {
     }
 }
 
-impl<'de> Deserialize<'de> for OffsetSpec {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberOrText::new(OFFSET_SPECS))
-    }
-}
-
-impl utoipa::PartialSchema for OffsetSpec {
-    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
-        number_or_text_schema("^(-?[0-9]+|earliest|latest)$", OFFSET_SPECS)
-    }
-}
-
-impl ToSchema for OffsetSpec {}
+number_or_text!(OffsetSpec, "^(-?[0-9]+|earliest|latest)$", OFFSET_SPECS);
 
 arguments! {
     /// Fetches as a consumer, up to the broker's high watermark.

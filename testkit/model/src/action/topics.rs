@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{CurrentLeader, arguments};
-use crate::target::{NumberOrText, number_or_text_schema};
+use crate::target::number_or_text;
 use crate::{NodeId, Target};
 
 /// A record or configuration value. A number or boolean is read as its text.
@@ -63,19 +63,7 @@ impl FromStr for Acks {
     }
 }
 
-impl<'de> Deserialize<'de> for Acks {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberOrText::new("0, 1 or all"))
-    }
-}
-
-impl utoipa::PartialSchema for Acks {
-    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
-        number_or_text_schema("^(0|1|-1|all)$", "0, 1 or all")
-    }
-}
-
-impl ToSchema for Acks {}
+number_or_text!(Acks, "^(0|1|-1|all)$", "0, 1 or all");
 
 arguments! {
     /// Creates a topic.
