@@ -15,6 +15,15 @@ use super::network::NetworkConfig;
 use super::node::{LISTENER, log_dir};
 use super::world::Simulation;
 
+/// The periods of tasks that a real node runs continuously if they are 0. Work takes no virtual time,
+/// so here that would stop the clock, and the least period is 1 ms.
+const PERIODS: [&str; 4] = [
+    "log.cleaner.backoff.ms",
+    "log.flush.offset.checkpoint.interval.ms",
+    "log.flush.start.offset.checkpoint.interval.ms",
+    "replica.high.watermark.checkpoint.interval.ms",
+];
+
 /// A cluster, and what only a simulation of it has.
 ///
 /// ```
@@ -123,7 +132,8 @@ impl SimSetup {
         }
         for (key, value) in self.cluster.properties(BackendKind::Simulated) {
             if !is_ignored(key, BackendKind::Simulated) {
-                settings.insert(key.to_owned(), value.to_owned());
+                let is_continuous = PERIODS.contains(&key) && value.parse() == Ok(0_i64);
+                settings.insert(key.to_owned(), if is_continuous { "1" } else { value }.to_owned());
             }
         }
         let parsed = BrokerConfig::from_settings(&settings);

@@ -133,6 +133,16 @@ fn invalid_values_are_rejected_but_defaults_never_conflict() -> Result<()> {
     SimSetup::new(0).set("replica.fetch.wait.max.ms", 1800).start().map(drop)
 }
 
+#[test]
+fn a_period_of_zero_does_not_stop_the_clock() -> Result<()> {
+    let setup = SimSetup::new(0)
+        .set("log.cleaner.backoff.ms", 0)
+        .set("log.flush.offset.checkpoint.interval.ms", 0)
+        .set("log.flush.start.offset.checkpoint.interval.ms", 0)
+        .set("replica.high.watermark.checkpoint.interval.ms", 0);
+    write(&mut cluster_of(setup, &[1, 2, 3], &[])?, 1, -1, 1)
+}
+
 /// The simulator implements these keys itself, where the real host has tasks and sockets.
 #[test]
 fn keys_of_the_links_between_nodes_change_a_run() -> Result<()> {
