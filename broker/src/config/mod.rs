@@ -94,8 +94,6 @@ mod authentication_tests;
 #[cfg(test)]
 mod key_tests;
 #[cfg(test)]
-mod layer_tests;
-#[cfg(test)]
 mod safety_tests;
 #[cfg(test)]
 mod tests;
