@@ -35,7 +35,8 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 /// Options of `scenario run`.
 #[derive(Debug, Args)]
 pub struct RunArguments {
-    /// A name or subject from `scenario list`, a scenario file, or a directory of them.
+    /// A name or subject from `scenario list`, a name from `lesson list`, a scenario file, or a
+    /// directory of them.
     #[arg(value_name = "SCENARIO", required = true)]
     scenarios: Vec<PathBuf>,
     /// Run on local Highwater processes.
@@ -209,7 +210,7 @@ fn run_all(
         return match (case.verdict, runnable) {
             (Verdict::Passed, _) => Ok(()),
             (Verdict::Failed, Runnable::BuiltIn(scenario)) => {
-                bail!("scenario {} failed", scenario.name)
+                bail!("scenario {} failed", scenario.full_name())
             }
             (Verdict::Failed, _) => bail!("scenario failed: {}", first_line(&case.reason)),
             _ => bail!("{}", case.reason),
@@ -364,7 +365,7 @@ mod tests {
         let (selected, mut out) = ([Selected { label: "H01".into(), state }], Vec::new());
         let error = run_all(&plan, &selected, false, &mut Vec::new(), &mut out)
             .expect_err("the assertion is false");
-        assert_eq!(error.to_string(), "scenario H01 failed");
+        assert_eq!(error.to_string(), "scenario high-watermark/propagation failed");
         let text = String::from_utf8(out).expect("text");
         let end = "result: FAILED: assertion failed: always false\n";
         assert!(text.ends_with(end), "{text}");

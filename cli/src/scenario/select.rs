@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
-use scenarios::{Scenario, TRANSCRIPT_SEED, unsupported_on_real};
+use scenarios::{Scenario, TRANSCRIPT_SEED, lesson, unsupported_on_real};
 use testkit::HistoricalBug;
 use testkit::harness::{Harness, Host};
 use testkit::model::{BackendKind, ClusterSetup};
@@ -154,8 +154,8 @@ pub fn select_files(directory: &Path) -> Result<Vec<ScenarioFile>> {
     Ok(files)
 }
 
-/// Resolves one argument. The name of a built-in scenario takes precedence over a path, and a path
-/// over a subject.
+/// Resolves one argument. The name of a built-in scenario takes precedence over a path, a path over
+/// a subject, and a subject over a lesson.
 pub(super) fn select(
     argument: &Path,
     backend: BackendKind,
@@ -164,7 +164,22 @@ pub(super) fn select(
     let name = argument.to_string_lossy();
     let is_path = argument.exists() || has_yaml_extension(argument) || name.starts_with(['.', '/']);
     if !is_path || scenarios::find(&name).is_ok() {
-        let group = scenarios::select(&name)?;
+        let group = scenarios::select(&name);
+        let found = match name.strip_prefix("lesson/") {
+            Some(name) => Some(lesson::built_in(name)?),
+            None => lesson::built_in(&name).ok().filter(|_| group.is_err()),
+        };
+        if let Some(found) = found {
+            let text = Ok(found.source.as_bytes().to_vec());
+            return Ok(vec![parsed(
+                format!("lesson/{}", found.name),
+                text,
+                backend,
+                has_command,
+                true,
+            )]);
+        }
+        let group = group?;
         ensure!(!has_command, "a command needs a scenario file, but {name:?} is built in");
         let is_named = scenarios::find(&name).is_ok();
         return Ok(group.into_iter().map(|it| built_in(it, backend, is_named)).collect());
@@ -179,7 +194,7 @@ pub(super) fn select(
 }
 
 fn built_in(scenario: &Scenario, backend: BackendKind, is_named: bool) -> Selected {
-    let name = scenario.name;
+    let name = scenario.full_name();
     let obstacle = match backend {
         BackendKind::Real => unsupported_on_real(scenario).map(|capability| {
             format!("only the simulator can run {name}, which depends on {capability}; omit --real")
@@ -196,13 +211,22 @@ fn built_in(scenario: &Scenario, backend: BackendKind, is_named: bool) -> Select
         Some(reason) if is_named => Readiness::Invalid(reason),
         Some(reason) => Readiness::Skipped(reason),
     };
-    Selected { label: scenario.full_name().to_owned(), state }
+    Selected { label: name.to_owned(), state }
 }
 
 fn file(path: &Path, backend: BackendKind, has_command: bool, is_named: bool) -> Selected {
-    let label = printable(&path.to_string_lossy());
+    parsed(printable(&path.to_string_lossy()), read_file(path), backend, has_command, is_named)
+}
+
+fn parsed(
+    label: String,
+    text: Result<Vec<u8>>,
+    backend: BackendKind,
+    has_command: bool,
+    is_named: bool,
+) -> Selected {
     let load = || -> Result<Readiness> {
-        let file = ScenarioFile::parse_for(&label, &read_file(path)?, backend, has_command)?;
+        let file = ScenarioFile::parse_for(&label, &text?, backend, has_command)?;
         if !is_named && !file.runs_on(backend) {
             return Ok(Readiness::Skipped(format!("its `only` excludes the {backend} backend")));
         }

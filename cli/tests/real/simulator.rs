@@ -239,6 +239,15 @@ fn malformed_histories_and_invalid_history_options_are_rejected() {
 }
 
 #[test]
+fn scenario_run_accepts_lesson_names() {
+    // `isr` alone is a subject.
+    let output = highwater(&["scenario", "run", "kip-101", "lesson/isr"]);
+    let printed = text(&output.stdout);
+    assert!(printed.contains("PASSED  lesson/isr "), "{output:?}");
+    assert!(printed.ends_with("3 passed, 0 failed, 0 skipped\n"), "{output:?}");
+}
+
+#[test]
 fn scenario_show_prints_a_file_that_runs() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("mine.yaml");
