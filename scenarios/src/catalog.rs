@@ -6,6 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use testkit::model::did_you_mean;
 
 use crate::embedded::Embedded;
+use crate::file::ScenarioFile;
 use crate::library::{ENTRIES, SUBJECTS};
 use crate::{Scenario, unsupported_on_real};
 
@@ -47,6 +48,14 @@ impl Scenario {
     /// ```
     pub fn full_name(&self) -> &'static str {
         ENTRIES.iter().find(|entry| entry.id == self.name).map_or(self.name, |entry| entry.name)
+    }
+
+    /// The file of a built-in scenario.
+    pub(crate) fn file(&self) -> Option<&'static ScenarioFile> {
+        match ENTRIES.iter().find(|entry| entry.id == self.name)?.definition {
+            Definition::File(_, embedded) => Some(&embedded.file),
+            Definition::Script(_) => None,
+        }
     }
 }
 

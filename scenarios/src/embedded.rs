@@ -10,7 +10,7 @@ use crate::{Runner, Scenario};
 
 /// A parsed file from `library/`.
 pub(crate) struct Embedded {
-    file: ScenarioFile,
+    pub(crate) file: ScenarioFile,
     pub(crate) scenario: Scenario,
 }
 
@@ -39,8 +39,7 @@ fn leak(text: &str) -> &'static str {
 
 impl Embedded {
     /// # Panics
-    /// If the file is invalid, or a [`Scenario`] cannot describe its cluster and topic. The tests
-    /// parse every file.
+    /// If the file is invalid. The tests parse every file.
     pub(crate) fn parse(
         name: &str,
         id: &'static str,
@@ -49,20 +48,20 @@ impl Embedded {
     ) -> Self {
         let file = ScenarioFile::parse(&format!("{name}.yaml"), text.as_bytes())
             .unwrap_or_else(|mistakes| panic!("{mistakes}"));
-        let [topic] = &file.topics[..] else { panic!("{name} must have one entry in `topics`") };
-        let Some([replicas]) = topic.replicas.as_deref().filter(|_| topic.topic == TOPIC) else {
-            panic!("{name} must list the replicas of one partition of topic {TOPIC}")
-        };
-        let is_combined = file.cluster.controller_ids() == file.cluster.broker_ids();
-        assert!(is_combined, "{name} must not have dedicated controllers");
+        // `Scenario::replicas` can describe one partition of one topic, which the runner creates.
+        let described = file.topics.first().and_then(|topic| match topic.replicas.as_deref()? {
+            [replicas] if topic.topic == TOPIC => Some((replicas.clone(), topic.config.clone())),
+            _ => None,
+        });
+        let (replicas, config) = described.unwrap_or_default();
         let mut also_shown = file.columns();
         also_shown.retain(|node| !replicas.contains(node));
-        let configs = topic.config.iter().map(|(key, value)| (leak(key), leak(&value.0)));
+        let configs = config.iter().map(|(key, value)| (leak(key), leak(&value.0)));
         let scenario = Scenario {
             name: id,
             rules: file.rules.iter().map(|rule| leak(rule)).collect::<Vec<_>>().leak(),
             title: leak(&file.title),
-            replicas: replicas.clone().leak(),
+            replicas: replicas.leak(),
             also_shown: also_shown.leak(),
             configs: configs.collect::<Vec<_>>().leak(),
             needs: file.requirements(),
@@ -73,6 +72,9 @@ impl Embedded {
     }
 
     pub(crate) fn run(&self, runner: &mut Runner<'_>) -> Result<()> {
+        for topic in self.file.topics.iter().skip(usize::from(!self.scenario.replicas.is_empty())) {
+            runner.perform(&Action::CreateTopic(topic.clone()), None)?;
+        }
         self.file.run_steps(runner, &RunOptions::default())
     }
 }
@@ -83,7 +85,7 @@ fn demands(file: &ScenarioFile) -> Vec<Capability> {
     for step in file.steps.iter().filter(|step| step.only.is_none()) {
         let capability = match &step.action {
             StepAction::Cluster(Action::Cut(_) | Action::Isolate(_)) => Capability::Cut,
-            StepAction::Cluster(Action::Hold(_)) => Capability::Hold,
+            StepAction::Cluster(Action::Hold(_) | Action::Campaign(_)) => Capability::Hold,
             StepAction::Cluster(Action::FailDisk(_)) => Capability::FailDisk,
             StepAction::Cluster(Action::PowerLoss(_)) => Capability::LosePower,
             _ => continue,
@@ -96,4 +98,33 @@ fn demands(file: &ScenarioFile) -> Vec<Capability> {
         demands.push(Capability::ExactMoments);
     }
     demands
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::LazyLock;
+
+    use testkit::harness::Harness;
+
+    use super::*;
+
+    #[test]
+    fn a_file_may_have_any_topics_and_dedicated_controllers() -> Result<()> {
+        const TEXT: &str = "
+version: 1
+title: two topics
+cluster: {brokers: 2, controllers: 3}
+topics: {orders: {partitions: 2}, t: {replicas: [[2]]}}
+steps:
+  - campaign: 3002
+  - produce: {topic: orders, partition: 1, values: [a]}
+  - expect: {topic: t, leader: 2, controller: 3002}
+";
+        static FILE: LazyLock<Embedded> =
+            LazyLock::new(|| Embedded::parse("test/two", "two", TEXT, |runner| FILE.run(runner)));
+        let mut cluster = Harness::new(FILE.file.simulation(1)?);
+        let text = FILE.scenario.run_on(&mut cluster, &mut |_| {})?.text;
+        assert!(text.contains("| orders-1 ") && text.contains("records: 1 acknowledged"), "{text}");
+        Ok(())
+    }
 }

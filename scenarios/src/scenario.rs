@@ -7,7 +7,7 @@ use testkit::model::ClusterSetup;
 use testkit::real::Cluster;
 use testkit::sim::{SimSetup, Simulation};
 
-use crate::{Runner, Transcript, find, source};
+use crate::{Runner, Transcript, find};
 
 /// A script and the cluster it runs on.
 #[derive(Clone, Copy)]
@@ -18,7 +18,8 @@ pub struct Scenario {
     pub rules: &'static [&'static str],
     /// One-line summary.
     pub title: &'static str,
-    /// Replica assignment of the topic's single partition, preferred leader first.
+    /// Replica assignment of topic `t`'s single partition, preferred leader first. Empty if the
+    /// script creates its own topics.
     pub replicas: &'static [i32],
     /// Additional brokers that get a transcript column, such as reassignment targets.
     pub also_shown: &'static [i32],
@@ -55,7 +56,7 @@ pub(crate) const DEFAULTS: Scenario = Scenario {
 pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
     // A file states its backends. The scripts that hold messages depend on trace events or on
     // states that last for a single message.
-    let holds_work = source(scenario.name).is_ok();
+    let holds_work = scenario.file().is_some();
     let mut demands = scenario.demands.iter().copied();
     demands.find(|capability| match capability {
         Capability::Cut
@@ -73,7 +74,10 @@ pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
 impl Scenario {
     /// The cluster that the scenario runs on.
     pub fn cluster(&self) -> ClusterSetup {
-        self.needs.into()
+        let mut cluster = ClusterSetup::from(self.needs);
+        // `needs` cannot describe dedicated controllers.
+        cluster.controllers = self.file().map(|file| file.cluster.dedicated_controllers());
+        cluster
     }
 
     /// Starts the scenario's cluster in the simulator, and waits until every broker is live.

@@ -167,7 +167,8 @@ fn kafka_fails_the_compaction_scenarios() -> Result<()> {
         kafka.perform(&Action::Reset)?;
         let result = scenario.run_portable_on(&mut kafka, &mut |line| println!("{line}"));
         let error = format!("{:#}", result.err().context("Kafka passes")?);
-        ensure!(error.contains("assertion failed"), "{}: {error}", scenario.name);
+        // Only an assertion prints this line; a step that fails otherwise does not.
+        ensure!(error.contains("\n   FAILED: "), "{}: {error}", scenario.name);
     }
     Ok(())
 }

@@ -76,9 +76,11 @@ pub(crate) fn checks_response(action: &Action) -> bool {
     match action {
         Action::Produce(produce) => !produce.pending,
         Action::Poll(poll) => !poll.pending,
+        Action::Consume(consume) => !consume.pending,
+        Action::CreateTopic(create) => create.node.is_some(),
         Action::AwaitProduce
+        | Action::AwaitConsume
         | Action::AwaitPoll
-        | Action::Consume(_)
         | Action::ListOffsets(_)
         | Action::EpochEnd(_)
         | Action::Elect(_)

@@ -91,8 +91,8 @@ impl ScenarioFile {
         }
     }
 
-    /// The file's cluster for a [`crate::Scenario`], which cannot have dedicated controllers. The
-    /// settings are leaked, so call this once per file.
+    /// The file's cluster, apart from dedicated controllers. The settings are leaked, so call this
+    /// once per file.
     #[doc(hidden)]
     pub fn requirements(&self) -> ClusterRequirements {
         let leak = |text: &str| -> &'static str { text.to_owned().leak() };

@@ -29,6 +29,7 @@
 //! | `spelling` | rewrites units, lists and other convenient forms |
 //! | `schema`, `convert` | generate the JSON Schema, and check the tree against it |
 //! | `references` | checks topics, nodes, faults and configuration |
+//! | `results` | finds references to the results of earlier steps, and later fills them in |
 //! | `parse` | assembles the [`ScenarioFile`] |
 //! | `backends` | checks that a backend supports the steps, and starts it |
 //! | `run`, `events`, `command` | run the steps and the user's program, with a transcript |
@@ -49,6 +50,7 @@ mod narration;
 mod parse;
 mod playback;
 mod references;
+mod results;
 #[cfg(feature = "host")]
 mod run;
 mod schema;
@@ -148,7 +150,7 @@ pub struct ScenarioFile {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Step {
-    /// What it does.
+    /// What it does. An argument that refers to an earlier step's result has a placeholder here.
     pub action: StepAction,
     /// Text for the transcript.
     pub note: Option<String>,
@@ -156,6 +158,9 @@ pub struct Step {
     pub only: Option<Vec<BackendKind>>,
     /// The variants that it belongs to, or `None` for all.
     pub variants: Option<Vec<String>>,
+    /// The value of `as`.
+    result_name: Option<String>,
+    template: Option<results::Template>,
     position: Position,
 }
 
@@ -228,12 +233,25 @@ impl Step {
     fn creating(topic: &CreateTopic) -> Self {
         let action = StepAction::Cluster(Action::CreateTopic(topic.clone()));
         let position = Position { line: 0, column: 0 };
-        Self { action, note: None, only: None, variants: None, position }
+        Self {
+            action,
+            note: None,
+            only: None,
+            variants: None,
+            result_name: None,
+            template: None,
+            position,
+        }
     }
 
     /// The line on which the step starts, counted from 1.
     pub fn line(&self) -> usize {
         self.position.line
+    }
+
+    /// Whether an argument refers to an earlier step's result, and so is not known until it runs.
+    pub fn has_references(&self) -> bool {
+        self.template.is_some()
     }
 
     /// Whether the step's `only` allows a backend.

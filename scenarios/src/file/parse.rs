@@ -11,6 +11,7 @@ use super::convert::{check_keys, check_length, convert, unknown_name_help, wrong
 use super::mistake::{Mistakes, Report, quoted};
 use super::narration::prose;
 use super::references::{ConfigKind, Scope, check_config};
+use super::results::{Template, check_name};
 use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
@@ -20,7 +21,7 @@ use super::{
 };
 
 /// The keys that a step can have besides its action.
-pub(super) const STEP_OPTIONS: [&str; 3] = ["note", "only", "variants"];
+pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];
 const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
@@ -208,9 +209,14 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
         return None;
     }
     let before = report.count();
-    let value = convert(&arguments, schema, name, report);
+    let mut template = Template::default();
+    let concrete = template.extract((name, ""), &arguments, schema, &scope.results, report);
+    let value = convert(&concrete, schema, name, report);
     scope.check_step(name, &arguments, schema, is_conditional, report);
+    let result_name = node.get("as").and_then(|given| check_name(given, name, report));
+    scope.results.extend(result_name.clone());
     let value = value.filter(|_| report.count() == before)?;
+    let template = template.finish(&value);
     let action = match (CommandStep::from_parts(name, &value), EventStep::from_parts(name, &value))
     {
         (Some(command), _) => StepAction::Command(command),
@@ -225,7 +231,7 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
         },
     };
     let note = note.as_ref().and_then(Value::as_str).map(one_line);
-    Some(Step { action, note, only, variants, position: key.position })
+    Some(Step { action, note, only, variants, result_name, template, position: key.position })
 }
 
 /// Checks the choices, and fills in the default topic.

@@ -9,6 +9,7 @@ use testkit::sim::bugs;
 
 use super::answer::{Answer, Checker, Evidence};
 use super::mistake::printable;
+use super::results::Results;
 use super::{EventStep, LessonStep, MAX_WATCHED, ScenarioFile, Step, StepAction, partitions_of};
 
 /// The owner of a simulation, which can record what a [`Playback`] does to it.
@@ -78,6 +79,7 @@ pub struct Playback {
     /// Counts the topics, and then the steps.
     next: usize,
     checker: Checker,
+    results: Results,
     /// `None` if no step compares events.
     events: Option<Events>,
 }
@@ -119,6 +121,7 @@ impl Playback {
             file,
             next: 0,
             checker: Checker::default(),
+            results: Results::default(),
             events: has_events.then(Events::default),
         }
     }
@@ -157,14 +160,15 @@ impl Playback {
             outcome: None,
             answer: None,
         };
-        self.run(cluster, &mut played).with_context(|| match step.line() {
+        self.run(cluster, &step, &mut played).with_context(|| match step.line() {
             0 => printable(self.file.origin()),
             line => format!("{}:{line}", printable(self.file.origin())),
         })?;
         Ok(Some(played))
     }
 
-    fn run(&mut self, cluster: &mut dyn Performer, played: &mut Played) -> Result<()> {
+    fn run(&mut self, cluster: &mut dyn Performer, step: &Step, played: &mut Played) -> Result<()> {
+        played.action = self.results.bind(step)?;
         match (&played.action, &mut self.events) {
             (StepAction::Cluster(action), events) => {
                 if let (Action::CreateTopic(topic), Some(events)) = (action, &mut *events) {
@@ -176,6 +180,7 @@ impl Playback {
                     events.watch(topic);
                 }
                 self.checker.on_outcome(action, &outcome);
+                self.results.record(step, &outcome);
                 played.outcome = Some(outcome);
                 if played.text.is_empty() {
                     played.text = action.to_string();

@@ -19,8 +19,17 @@ use super::{MAX_PARTITIONS, MAX_TOTAL_MS};
 /// Topics that the cluster creates when a client needs them.
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 /// The arguments that hold broker ids, possibly in nested lists.
-const BROKER_ARGUMENTS: [&str; 8] =
-    ["replicas", "isr", "elr", "last_known", "metadata_brokers", "redirect", "live", "not_leader"];
+const BROKER_ARGUMENTS: [&str; 9] = [
+    "replica",
+    "replicas",
+    "isr",
+    "elr",
+    "last_known",
+    "metadata_brokers",
+    "redirect",
+    "live",
+    "not_leader",
+];
 
 /// What the file has declared so far.
 #[derive(Debug, Default)]
@@ -31,6 +40,8 @@ pub(super) struct Scope {
     topics: BTreeMap<String, i64>,
     first_topic: Option<String>,
     faults: Vec<String>,
+    /// The names that steps have given their results.
+    pub(super) results: Vec<String>,
     total_partitions: i64,
     total_ms: u64,
 }
@@ -89,17 +100,25 @@ impl Scope {
         let topic = arguments.get("topic").filter(|topic| topic.text().is_some());
         match (action, topic) {
             ("create-topic", Some(topic)) => {
-                if self.topics.contains_key(topic.name()) && !is_conditional {
+                let may_exist = is_conditional || arguments.get("error").is_some();
+                if self.topics.contains_key(topic.name()) && !may_exist {
                     let message = format!("topic {} already exists", quoted(topic.name()));
                     report.add(topic.position, message, "choose another name");
                 }
-                return self.declare_topic(topic, arguments, report);
+                arguments.get("node").inspect(|node| self.check_target(node, true, report));
+                if arguments.get("error").is_none() {
+                    self.declare_topic(topic, arguments, report);
+                }
+                return;
             }
             ("delete-topic", Some(topic)) if !is_conditional => {
                 self.check_partition(topic.name(), topic, 0, topic, report);
                 self.topics.remove(topic.name());
             }
             ("reset", _) if !is_conditional => self.topics.clear(),
+            ("campaign", _) => {
+                self.check_controller(arguments.get("node").unwrap_or(arguments), report)
+            }
             ("sleep", _) => self.add_time(arguments, report),
             _ if reference(schema) == Some("Target") => self.check_target(arguments, false, report),
             (_, Some(topic)) => {
@@ -113,6 +132,7 @@ impl Scope {
         for (key, value) in arguments.entries() {
             let Some(schema) = resolve(schema)["properties"].get(key.name()) else { continue };
             match (key.name(), reference(schema)) {
+                (_, Some("Target")) if action == "campaign" => {}
                 (_, Some("Target" | "Endpoint")) => self.check_target(value, needs_broker, report),
                 (_, Some("Who")) if value.name() == "-1" => {}
                 ("controller", _) => self.check_controller(value, report),

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use testkit::harness::{Harness, Host};
 use testkit::model::action::CreateTopic;
-use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId, Progress};
+use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId, Outcome, Progress};
 
 use super::answer::{Checker, Evidence};
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
 use super::mistake::{excerpt, printable};
+use super::results::Results;
 use super::{
     CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, ScenarioFile, Step, StepAction,
     UserCommand, partitions_of,
@@ -101,6 +102,8 @@ impl ScenarioFile {
                 columns.extend(&reassign.replicas);
             }
         }
+        // A reference's placeholder is no broker.
+        columns.retain(|node| self.cluster.broker_ids().contains(node));
         if columns.is_empty() { self.cluster.broker_ids().collect() } else { columns }
     }
 
@@ -127,6 +130,7 @@ impl ScenarioFile {
             watched: 0,
             mark: 0,
             checker: Checker::default(),
+            results: Results::default(),
         };
         for topic in &self.topics {
             session.watch(topic);
@@ -163,6 +167,7 @@ struct Session<'s, 'r> {
     /// The position in the event stream of the last `mark` step.
     mark: usize,
     checker: Checker,
+    results: Results,
 }
 
 impl Session<'_, '_> {
@@ -171,9 +176,9 @@ impl Session<'_, '_> {
         let note = step.note.as_deref().map(printable);
         let note = note.as_deref();
         let is_supervised = self.options.interrupted.is_some() || self.running.is_some();
-        match &step.action {
+        match &self.results.bind(step)? {
             StepAction::Cluster(Action::Wait(condition)) if is_supervised => {
-                self.wait(condition, note)
+                self.wait(condition, note).map(|outcome| self.results.record(step, &outcome))
             }
             StepAction::Cluster(action @ Action::Sleep(ms)) if is_supervised => {
                 self.runner.step(note.unwrap_or(&action.to_string()))?;
@@ -182,7 +187,8 @@ impl Session<'_, '_> {
             StepAction::Cluster(action) => {
                 let outcome = self.runner.perform(action, note)?;
                 self.checker.on_outcome(action, &outcome);
-                if let Action::CreateTopic(topic) = action {
+                self.results.record(step, &outcome);
+                if let (Action::CreateTopic(topic), None) = (action, &outcome.error) {
                     self.watch(topic);
                 }
                 Ok(())
@@ -240,6 +246,8 @@ impl Session<'_, '_> {
     }
 
     fn watch(&mut self, topic: &CreateTopic) {
+        let policy = topic.config.get("cleanup.policy");
+        self.runner.is_compacted |= policy.is_some_and(|policy| policy.0.contains("compact"));
         for partition in partitions_of(topic).take(MAX_WATCHED - self.watched) {
             self.runner.watch(&topic.topic, partition);
             self.watched += 1;
@@ -280,7 +288,7 @@ impl Session<'_, '_> {
         Ok(())
     }
 
-    fn wait(&mut self, condition: &Condition, note: Option<&str>) -> Result<()> {
+    fn wait(&mut self, condition: &Condition, note: Option<&str>) -> Result<Outcome> {
         let timeout = condition.timeout_ms.map_or(WAIT_TIMEOUT, Duration::from_millis);
         let (start, mut is_announced) = (Instant::now(), false);
         let slice = WAIT_SLICE.min(timeout);
@@ -289,9 +297,9 @@ impl Session<'_, '_> {
         let action = Action::Wait(shortened);
         loop {
             match self.runner.cluster.perform(&action) {
-                Ok(_) => {
+                Ok(outcome) => {
                     let what = note.map_or_else(|| condition.to_string(), String::from);
-                    return self.runner.report(&format!("now {what}"), ());
+                    return self.runner.report(&format!("now {what}"), outcome);
                 }
                 Err(error) if error.kind != ErrorKind::Timeout => return Err(error.into()),
                 Err(error) => {

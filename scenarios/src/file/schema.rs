@@ -10,6 +10,7 @@ use testkit::model::action::ActionSpec;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 use utoipa::{PartialSchema, ToSchema};
 
+use super::results::{NAME_PATTERN, allow_references};
 use super::variants::MAX_VARIANTS;
 use super::yaml::Node;
 use super::{CommandStep, EventStep, LessonStep, MAX_STEPS, MAX_TERMS, VERSION, Variant};
@@ -44,7 +45,9 @@ pub(super) static SCHEMA: LazyLock<Value> = LazyLock::new(generate);
 
 /// Returns the JSON Schema of scenario files.
 pub fn json_schema() -> String {
-    format!("{:#}\n", *SCHEMA)
+    let mut schema = SCHEMA.clone();
+    allow_references(&mut schema["$defs"]);
+    format!("{schema:#}\n")
 }
 
 /// Returns the name of the definition that `schema` refers to.
@@ -96,7 +99,9 @@ fn generate() -> Value {
     let mut topic = definitions["CreateTopic"].clone();
     topic["description"] = "A topic. Without `replicas`, they are assigned automatically.".into();
     remove(&mut topic, "required");
-    remove(&mut topic["properties"], "topic");
+    for key in ["topic", "node", "error"] {
+        remove(&mut topic["properties"], key);
+    }
     definitions.insert("Topic".into(), topic);
     let backends = json!({
         "type": "array",
@@ -115,6 +120,12 @@ fn generate() -> Value {
         "minItems": 1,
     });
     definitions.insert("VariantNames".into(), variants);
+    let name = json!({
+        "type": "string",
+        "description": "A name for the action's result. Later steps refer to it as `$NAME`.",
+        "pattern": format!("^{NAME_PATTERN}$"),
+    });
+    definitions.insert("ResultName".into(), name);
     definitions.values_mut().for_each(simplify);
     definitions.insert("Step".into(), step());
     definitions["Topic"]["type"] = json!(["object", "null"]);
@@ -195,6 +206,7 @@ fn step() -> Value {
                 "properties": {
                     key: arguments,
                     "note": { "type": "string", "description": "Text for the transcript." },
+                    "as": { "$ref": "#/$defs/ResultName" },
                     "only": { "$ref": "#/$defs/Backends" },
                     "variants": { "$ref": "#/$defs/VariantNames" },
                 },

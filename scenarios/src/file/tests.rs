@@ -77,7 +77,8 @@ fn mistakes_in_steps() {
         ("- note: x", "6:3", "has no action"),
         ("- produce:\n  topic: orders", "7:3", "indent it further"),
         ("- produce: {topic: order, values: [a]}", "6:20", "did you mean `orders`?"),
-        ("- produce: {topic: orders}", "6:12", "has no `values`"),
+        ("- produce: {topic: orders}", "6:3", "`values` has 0 entries"),
+        ("- produce: {values: [a]}", "6:12", "has no `topic`"),
         ("- produce: {topic: orders, value: [a]}", "6:28", "did you mean `values`?"),
         ("- produce: {topic: orders, values: a}", "6:36", "expected a list"),
         ("- produce: {topic: orders, values: [null]}", "6:37", "quote text that is `null`"),
@@ -97,6 +98,25 @@ fn mistakes_in_steps() {
         ("- kill: !include x", "6:9", "unsupported tag `!include`"),
     ];
     assert_mistakes(&cases.map(|(steps, at, phrase)| (with_steps(steps), at, phrase)));
+}
+
+#[test]
+fn mistakes_in_named_results() {
+    let named = |step: &str| with_steps(&format!("- {{kill: 1, as: old}}\n- {step}"));
+    assert_mistakes(&[
+        (with_steps("- start: $old"), "6:10", "name an earlier step with `as: NAME`"),
+        (with_steps("- {start: $old, as: old}"), "6:11", "name an earlier step"),
+        (with_steps("- {kill: 1, as: old-leader}"), "6:17", "lower-case letters, digits and `_`"),
+        (with_steps("- {mark: , as: start}"), "6:16", "`mark` has no result"),
+        (named("start: $odl"), "7:10", "invalid reference `$odl`"),
+        (named("start: $old.nod"), "7:10", "did you mean `node`?"),
+        (named("start: $old+x"), "7:10", "add a whole number"),
+        (named("start: $old.topic_id"), "7:10", "a topic id is not a number"),
+        (named("wait: {topic: orders, log_end: $old}"), "7:34", "`$old` is a node; add a field"),
+        (named("sleep: $old.offset"), "7:10", "whole milliseconds"),
+    ]);
+    let values = actions(named("produce: {topic: orders, values: [$old]}"));
+    assert_eq!(values[1], Action::produce("orders", &["$old"]));
 }
 
 #[test]

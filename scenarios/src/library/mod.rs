@@ -1,14 +1,12 @@
 //! The built-in scenarios: files in `scenarios/library`, and the scripts in these modules.
+//!
+//! A scenario is a script only if it crafts requests that no action sends, or if it branches.
 
-mod compaction;
 mod fetch;
 mod high_watermark;
 mod isr;
-mod leader_epochs;
-mod producers;
 mod quorum;
-mod topics;
-mod truncation;
+mod shorthand;
 
 use crate::catalog::{Entry, script};
 use crate::embedded::yaml;
@@ -37,7 +35,7 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("truncation/divergence-detection", "T05"),
     yaml!("truncation/missed-epochs", "T07"),
     yaml!("truncation/diverging-response", "T08"),
-    script("truncation/epoch-mismatch", truncation::epoch_mismatch::SCENARIO),
+    yaml!("truncation/epoch-mismatch", "T09"),
     yaml!("truncation/stale-fetch-response", "T10"),
     yaml!("truncation/behind-log-start", "T11"),
     yaml!("truncation/power-loss", "T12"),
@@ -54,16 +52,16 @@ pub(crate) static ENTRIES: &[Entry] = &[
     script("isr/stale-broker-epoch", isr::stale_broker_epoch::SCENARIO),
     script("isr/alter-partition-errors", isr::alter_partition_errors::SCENARIO),
     yaml!("isr/network-partition", "cut"),
-    script("leader-epochs/fencing", leader_epochs::fencing::SCENARIO),
+    yaml!("leader-epochs/fencing", "E01"),
     yaml!("leader-epochs/end-offsets", "E02"),
     yaml!("leader-epochs/consumer-detects-truncation", "E03"),
-    script("leader-epochs/leader-hints", leader_epochs::leader_hints::SCENARIO),
+    yaml!("leader-epochs/leader-hints", "E04"),
     script("fetch/session-lifecycle", fetch::session_lifecycle::SCENARIO),
-    script("fetch/session-errors", fetch::session_errors::SCENARIO),
-    script("fetch/early-completion", fetch::early_completion::SCENARIO),
-    script("fetch/leader-dies-under-parked-fetch", fetch::leader_dies::SCENARIO),
+    yaml!("fetch/session-errors", "S04"),
+    yaml!("fetch/early-completion", "F04"),
+    yaml!("fetch/leader-dies-under-parked-fetch", "fetch/leader-dies-under-parked-fetch"),
     script("fetch/truncation-during-sendfile", fetch::truncated_during_sendfile::SCENARIO),
-    script("fetch/list-offsets", fetch::list_offsets::SCENARIO),
+    yaml!("fetch/list-offsets", "F07"),
     yaml!("fetch/rack-aware", "K01"),
     yaml!("fetch/lagging-follower", "K02"),
     script("fetch/pipelining", fetch::pipelining::SCENARIO),
@@ -79,22 +77,22 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("elections/last-replica-standing", "C06-standing"),
     yaml!("elections/last-known-leader", "C06-unclean"),
     yaml!("topics/reassignment", "C07"),
-    script("topics/recreation", topics::recreation::SCENARIO),
+    yaml!("topics/recreation", "I01"),
     yaml!("topics/delete-records", "I02"),
     yaml!("topics/delete-records-failover", "I02-failover"),
-    script("producers/sequence-validation", producers::sequence_validation::SCENARIO),
-    script("producers/state-after-failover", producers::state_after_failover::SCENARIO),
-    script("producers/read-committed", producers::read_committed::SCENARIO),
-    script("producers/follower-state", producers::follower_state::SCENARIO),
-    script("compaction/missed-tombstone", compaction::TOMBSTONE),
-    script("compaction/missed-abort", compaction::ABORT),
-    script("compaction/missed-commit", compaction::COMMIT),
-    script("compaction/later-abort", compaction::LATER_ABORT),
+    yaml!("producers/sequence-validation", "X01"),
+    yaml!("producers/state-after-failover", "X02"),
+    yaml!("producers/read-committed", "X03"),
+    yaml!("producers/follower-state", "X05"),
+    yaml!("compaction/missed-tombstone", "T13"),
+    yaml!("compaction/missed-abort", "T13-abort"),
+    yaml!("compaction/missed-commit", "T13-commit"),
+    yaml!("compaction/later-abort", "T13-later-abort"),
     script("quorum/durable-vote", quorum::durable_vote::SCENARIO),
-    script("quorum/leadership-transfer", quorum::leadership_transfer::SCENARIO),
-    script("quorum/lost-majority", quorum::lost_majority::SCENARIO),
-    script("quorum/pre-vote", quorum::pre_vote::SCENARIO),
-    script("quorum/uncommitted-metadata", quorum::uncommitted_metadata::SCENARIO),
+    yaml!("quorum/leadership-transfer", "Q02"),
+    yaml!("quorum/lost-majority", "Q03"),
+    yaml!("quorum/pre-vote", "Q04"),
+    yaml!("quorum/uncommitted-metadata", "Q05"),
     script("quorum/voter-changes", quorum::voter_changes::SCENARIO),
-    script("quorum/pending-isr-change", quorum::pending_isr_change::SCENARIO),
+    yaml!("quorum/pending-isr-change", "Q07"),
 ];

@@ -39,6 +39,10 @@ impl Runner<'_> {
                 let _ = self.report(&format!("FAILED: {what}"), ());
             }
         })?;
+        if matches!(action, Action::Compact(_)) {
+            // The replication of the filler would bury the rest of the transcript.
+            self.events.extend(self.cluster.events());
+        }
         if !has_obvious_outcome(action) && !matches!(action, Action::Expect(_)) {
             self.report(&printable(&outcome.summary), ())?;
         }

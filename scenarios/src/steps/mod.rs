@@ -1,7 +1,6 @@
 //! The steps that scripts call, as [`crate::Runner`] methods grouped by subject.
 
 mod actions;
-mod compaction;
 mod controllers;
 mod fetch;
 mod ledger;

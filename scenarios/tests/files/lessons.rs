@@ -187,6 +187,49 @@ fn consumers_keep_their_positions_and_producers_their_transactions() -> Result<(
 }
 
 #[test]
+fn later_steps_use_the_results_of_earlier_ones() -> Result<()> {
+    let text = sample("named-results.yaml")?;
+    run_seeds(&text, 3)?;
+    for (from, to, expected) in [
+        ("start: $killed", "start: leader:orders", "add `as: NAME` to the step that stopped it"),
+        ("$first.offset", "$killed.offset", "the result `killed` has no offset"),
+        ("as: killed", "as: killed\n    only: [real]", "the step named `killed` was skipped"),
+        ("$elected.controller_epoch", "$elected.controller_epoch+1", "controller_epoch: expected"),
+        ("  - await-consume", "  - await-consume\n  - await-consume", "no consume is pending"),
+    ] {
+        let error = format!("{:#}", run(&text.replace(from, to), 1).expect_err(expected));
+        assert!(error.contains(expected), "{error}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_lesson_refers_to_the_node_that_a_role_killed() -> Result<()> {
+    let file = parse(
+        "
+version: 1
+title: restart
+topics: {t: {replicas: [[2, 3]]}}
+steps:
+  - {kill: 'leader:t', as: old}
+  - wait: {topic: t, not_leader: $old}
+  - predict:
+      question: Which role does it get?
+      observe: role
+      node: $old
+      choices: [{text: a, value: leader}, {text: b, value: follower, correct: true}]
+  - start: $old
+  - wait: {topic: t, isr: [2, 3]}
+  - reveal: It follows.
+",
+    )?;
+    let page = read(&file, 1)?.pop().context("no page")?;
+    assert_eq!(page.steps, ["start 2"]);
+    assert_eq!(page.reveal.context("no reveal")?.observed, "role of broker 2: follower");
+    Ok(())
+}
+
+#[test]
 fn playback_compares_events_like_a_transcript() -> Result<()> {
     let play = |text: &str| -> Result<()> {
         let file = parse(text)?;
@@ -204,7 +247,8 @@ fn playback_compares_events_like_a_transcript() -> Result<()> {
 #[test]
 fn written_files_parse_back_to_the_same_actions() -> Result<()> {
     for entry in fs::read_dir(path("../testdata/scenarios"))? {
-        let file = parse(&fs::read_to_string(entry?.path())?)?;
+        let mut file = parse(&fs::read_to_string(entry?.path())?)?;
+        file.steps.retain(|step| !step.has_references());
         let mut draft = Draft::new(&file.title, file.cluster.clone());
         (draft.topics, draft.steps) = (file.topics.clone(), file.actions().cloned().collect());
         let copy = parse(&draft.to_yaml())?;

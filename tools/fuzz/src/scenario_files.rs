@@ -1,6 +1,6 @@
 //! Scenario and lesson files, and the writer that exports them.
 
-use scenarios::file::{Draft, ScenarioFile, TEMPLATE};
+use scenarios::file::{Draft, ScenarioFile, Step, TEMPLATE};
 use scenarios::lesson;
 
 pub(crate) fn run(input: &[u8]) {
@@ -15,6 +15,10 @@ pub(crate) fn run(input: &[u8]) {
     if file.steps.iter().any(|step| step.only.is_some() || step.variants.is_some()) {
         return;
     }
+    // A draft has no named results.
+    if file.steps.iter().any(Step::has_references) {
+        return;
+    }
     let mut draft = Draft::new(&file.title, file.cluster.clone());
     (draft.topics, draft.steps) = (file.topics.clone(), file.actions().cloned().collect());
     let text = draft.to_yaml();
@@ -25,7 +29,7 @@ pub(crate) fn run(input: &[u8]) {
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
-    let samples = ["version-1", "requests", "clients", "lesson"];
+    let samples = ["version-1", "requests", "clients", "lesson", "named-results"];
     let samples = samples.map(|name| crate::testdata(&format!("scenarios/{name}.yaml")));
     let texts = lesson::list().iter().map(|lesson| lesson.source).chain([TEMPLATE]);
     texts.map(Vec::from).chain(samples).collect()

@@ -4,10 +4,14 @@
 //! The simulator has no connections, so it skips the ordering part. Only the simulator can count
 //! delayed fetches.
 
-use anyhow::Result;
-use testkit::backend::{CONSUMER, Capability, FetchParams};
+use std::time::Duration;
 
-use crate::runner::{Runner, values};
+use anyhow::Result;
+use testkit::harness::{CONSUMER, FetchParams};
+use testkit::model::{Action, BackendKind, Condition, NodeId};
+
+use crate::library::shorthand::partition;
+use crate::runner::{Runner, TOPIC, values};
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -20,13 +24,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(1)?;
-    runner.write(-1, "a", 2)?;
+    runner.wait(partition().leader(1))?;
+    runner.act(Action::produce(TOPIC, &["a0", "a1"]))?;
     let at = |offset| FetchParams { offset, ..CONSUMER };
-    if runner.can(Capability::Connections) {
+    if runner.cluster.kind() != BackendKind::Simulated {
         let pending = runner.send_fetch(1, at(2))?;
         let behind = runner.pipeline_metadata(pending)?;
-        runner.produce(-1, &["b"])?;
+        runner.act(Action::produce(TOPIC, &["b"]))?;
         let actual = runner.fetched(pending, at(2))?;
         runner.assert_eq(
             "the Fetch response arrives first",
@@ -34,16 +38,17 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
             &vec!["b"],
         )?;
         let brokers = runner.receive_brokers(behind)?;
-        let all = runner.nodes();
+        let processes = runner.cluster.drive(|driver| driver.processes());
+        let all: Vec<NodeId> = processes.iter().map(|process| process.id).collect();
         runner.assert_eq("the Metadata response follows and lists every broker", &brokers, &all)?;
     } else {
-        runner.produce(-1, &["b"])?;
+        runner.act(Action::produce(TOPIC, &["b"]))?;
     }
     let pending = runner.send_fetch(1, at(3))?;
-    runner.until_waiting(1, 1)?;
+    expect_delayed(runner, "the fetch is delayed", 1)?;
     runner.disconnect(pending)?;
-    runner.until_waiting(1, 0)?;
-    runner.produce(-1, &["c"])?;
+    expect_delayed(runner, "the disconnect removes the delayed fetch", 0)?;
+    runner.act(Action::produce(TOPIC, &["c"]))?;
     let actual = runner.fetch(1, at(3))?;
     runner.assert_eq(
         "another consumer reads the new record",
@@ -51,4 +56,13 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         &vec!["c"],
     )?;
     Ok(())
+}
+
+fn expect_delayed(runner: &mut Runner<'_>, what: &str, count: usize) -> Result<()> {
+    if runner.kind() != BackendKind::Simulated {
+        return Ok(());
+    }
+    let mut condition = Condition::default().node(1).timeout(Duration::from_secs(1));
+    condition.delayed_fetches = Some(count);
+    runner.expect(what, condition)
 }

@@ -3,9 +3,11 @@
 //! rejected and leaves the session intact.
 
 use anyhow::Result;
-use testkit::backend::{CONSUMER, ErrorCode, FetchParams, SessionFetchParams};
+use testkit::harness::{CONSUMER, ErrorCode, FetchParams, SessionFetchParams};
+use testkit::model::Action;
 
-use crate::runner::{Runner, values};
+use crate::library::shorthand::partition;
+use crate::runner::{Runner, TOPIC, values};
 use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
@@ -19,8 +21,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(1)?;
-    runner.produce(-1, &["m0"])?;
+    runner.wait(partition().leader(1))?;
+    runner.act(Action::produce(TOPIC, &["m0"]))?;
     let at = |offset| Some(FetchParams { offset, ..CONSUMER });
     let params = |id, epoch, partition| SessionFetchParams {
         version: 12,
@@ -52,7 +54,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         &(Code(actual.error_code), actual.id),
         &(Code(ErrorCode::FetchSessionIdNotFound.code()), 0),
     )?;
-    runner.produce(-1, &["m1"])?;
+    runner.act(Action::produce(TOPIC, &["m1"]))?;
     let actual = runner.session_fetch(1, params(id, 2, None))?;
     let reported = actual.partition.unwrap_or_default();
     runner.assert_eq(

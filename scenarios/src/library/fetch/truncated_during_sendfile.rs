@@ -9,13 +9,16 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use testkit::backend::{
-    Between, CONSUMER, Capability, FetchParams, FetchResult, Node, PendingRequest, Uuid, one_fetch,
+use anyhow::{Context, Result};
+use testkit::backend::Capability;
+use testkit::harness::{
+    CONSUMER, FetchParams, FetchResult, Harness, Host, PendingRequest, Uuid, one_fetch,
 };
-use testkit::harness::{Harness, Host};
+use testkit::model::action::{Acks, Plane, Produce};
+use testkit::model::{Action, BackendKind, NodeId};
 
-use crate::runner::{Runner, TOPIC};
+use crate::library::shorthand::{cut, partition};
+use crate::runner::{Runner, TOPIC, values};
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -37,32 +40,32 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Node 1 has no replica and is never isolated, so its metadata stays current.
-const OLD_LEADER: Node = 3;
-const NEW_LEADER: Node = 2;
+const OLD_LEADER: NodeId = 3;
+const NEW_LEADER: NodeId = 2;
 /// The offsets that are truncated and rewritten. Offset 0, in the same segment, is kept.
 const REWRITTEN: Range<i64> = 1..9;
 const RECORD_BYTES: usize = 512 * 1024;
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(OLD_LEADER)?;
-    runner.produce(-1, &["kept"])?;
-    runner.isolate(OLD_LEADER, Between::Brokers)?;
+    runner.wait(partition().leader(OLD_LEADER))?;
+    runner.act(Action::produce(TOPIC, &["kept"]))?;
+    runner.act(cut(OLD_LEADER, Plane::Data))?;
     let old = write_large(runner, OLD_LEADER, 'a')?;
-    runner.until_isr(&[OLD_LEADER])?;
-    runner.until_high_watermark(OLD_LEADER, REWRITTEN.end)?;
+    runner.wait(partition().isr(&[OLD_LEADER]))?;
+    runner.wait(partition().node(OLD_LEADER).high_watermark(REWRITTEN.end))?;
     let stalled = start_stalled_fetch(runner)?;
     let last = FetchParams { offset: REWRITTEN.end - 1, ..CONSUMER };
     let other = runner.fetch(OLD_LEADER, last)?;
     runner.assert("other connections are served", other.records[..] == old[old.len() - 1..])?;
 
-    runner.isolate(OLD_LEADER, Between::Controllers)?;
-    runner.until_leader(NEW_LEADER)?;
+    runner.act(cut(OLD_LEADER, Plane::Control))?;
+    runner.wait(partition().leader(NEW_LEADER))?;
     let new = write_large(runner, NEW_LEADER, 'b')?;
-    runner.heal()?;
-    runner.until_isr(&[NEW_LEADER, OLD_LEADER])?;
-    runner.until_high_watermark(OLD_LEADER, REWRITTEN.end)?;
-    let log = runner.read_replica(OLD_LEADER)?;
-    runner.assert("b3 has replaced the records in its log", log.get(1..) == Some(&new[..]))?;
+    runner.act(Action::Heal)?;
+    runner.wait(partition().isr(&[NEW_LEADER, OLD_LEADER]))?;
+    runner.wait(partition().node(OLD_LEADER).high_watermark(REWRITTEN.end))?;
+    let log = partition().node(OLD_LEADER).values(&[vec!["kept"], values(&new)].concat());
+    runner.expect("b3 has replaced the records in its log", log)?;
     let other = runner.fetch(OLD_LEADER, last)?;
     runner.assert(
         "other connections get the new records",
@@ -71,24 +74,23 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
 
     let received = finish_stalled_fetch(runner, stalled)?;
     runner.assert("the consumer receives exactly the original records", received == old)?;
-    runner.produce(-1, &["after"])?;
-    runner.until_log_end(OLD_LEADER, REWRITTEN.end + 1)?;
-    let isr = runner.partition()?.isr;
-    runner.assert_eq("b3's log directory is still online", &isr, &vec![NEW_LEADER, OLD_LEADER])
+    runner.act(Action::produce(TOPIC, &["after"]))?;
+    runner.wait(partition().node(OLD_LEADER).log_end(REWRITTEN.end + 1))?;
+    runner.expect("b3's log directory is still online", partition().isr(&[NEW_LEADER, OLD_LEADER]))
 }
 
 /// Produces one batch per offset in [`REWRITTEN`], and returns their records.
-fn write_large(runner: &mut Runner<'_>, node: Node, fill: char) -> Result<Vec<(i64, String)>> {
+fn write_large(runner: &mut Runner<'_>, node: NodeId, fill: char) -> Result<Vec<(i64, String)>> {
     runner
         .step(&format!("produce large records of '{fill}' at {REWRITTEN:?} to b{node}, acks=1"))?;
-    let padding = if runner.can(Capability::Connections) { RECORD_BYTES } else { 100 };
+    let padding = if runner.cluster.kind() == BackendKind::Simulated { 100 } else { RECORD_BYTES };
     let mut records = Vec::new();
     for offset in REWRITTEN {
-        let value = [format!("{offset}{}", fill.to_string().repeat(padding))];
-        let written =
-            runner.backend().produce_to(node, TOPIC, 1, &value, Duration::from_secs(10))?;
-        ensure!((written.error_code, written.base_offset) == (0, offset), "{written:?}");
-        records.extend(value.map(|value| (offset, value)));
+        let value = format!("{offset}{}", fill.to_string().repeat(padding));
+        let mut produce = Produce::new(TOPIC, &[&value]).acks(Acks::Leader).node(node);
+        produce.offset = Some(offset);
+        runner.cluster.perform(&produce.into())?;
+        records.push((offset, value));
     }
     Ok(records)
 }
@@ -108,7 +110,7 @@ fn finish_stalled_fetch(
     stalled: PendingRequest,
 ) -> Result<Vec<(i64, String)>> {
     runner.step("the consumer reads its response")?;
-    if !runner.can(Capability::Connections) {
+    if runner.cluster.kind() == BackendKind::Simulated {
         return Ok(
             FetchResult::of(runner.cluster.receive(stalled)?.try_into()?, REWRITTEN.start)?.records
         );

@@ -9,9 +9,14 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use testkit::backend::{Capability, ClusterRequirements, ErrorCode, Message};
+use testkit::backend::ClusterRequirements;
+use testkit::client::{batch_of, produce_partition, produce_request};
+use testkit::harness::ErrorCode;
+use testkit::model::action::Produce;
+use testkit::model::{Action, BackendKind};
 
-use crate::runner::{Runner, records};
+use crate::library::shorthand::partition;
+use crate::runner::{Runner, TOPIC};
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -26,51 +31,46 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(3)?;
-    runner.produce(-1, &["m0"])?;
-    runner.kill(4)?;
-    let late = runner.produce_to(3, -1, &["late"], Duration::from_secs(1))?;
-    runner.assert_error(
-        "the record is appended but not replicated in time",
-        late.error_code,
-        ErrorCode::RequestTimedOut,
-    )?;
-    let end = runner.replica(3)?.log_end;
-    runner.assert_eq("the timed-out record stays in the log", &end, &2)?;
-    runner.until_isr(&[3])?;
+    runner.wait(partition().leader(3))?;
+    runner.act(Action::produce(TOPIC, &["m0"]))?;
+    runner.act(Action::kill(4))?;
+    let failing = |value, error| Produce::new(TOPIC, &[value]).node(3).error(error);
+    let mut late = failing("late", "REQUEST_TIMED_OUT");
+    late.timeout_ms = Some(1000);
+    runner.perform(&late.into(), Some("the record is appended but not replicated in time"))?;
+    runner.expect("the timed-out record stays in the log", partition().node(3).log_end(2))?;
+    runner.wait(partition().isr(&[3]))?;
     // The leader learns of the ISR change slightly later than the controller.
-    runner.run_for(Duration::from_millis(500))?;
-    let rejected = runner.produce_to(3, -1, &["refused"], Duration::from_secs(1))?;
-    runner.assert_error(
-        "a write is rejected while the ISR is below min.insync.replicas",
-        rejected.error_code,
-        ErrorCode::NotEnoughReplicas,
+    runner.act(Action::Sleep(500))?;
+    runner.perform(
+        &failing("refused", "NOT_ENOUGH_REPLICAS").into(),
+        Some("a write is rejected while the ISR is below min.insync.replicas"),
     )?;
-    let wrong = runner.produce_to(3, 7, &["wrong"], Duration::from_secs(1))?;
+    runner.step("produce wrong to b3 with acks=7")?;
+    let request = produce_request(TOPIC, 0, 7, batch_of(&[b"wrong"])?, Duration::from_secs(1));
+    let wrong = produce_partition(runner.cluster.call(3, 12, request)?)?;
     runner.assert_error(
         "an invalid acks value is rejected",
         wrong.error_code,
         ErrorCode::InvalidRequiredAcks,
     )?;
-    runner.start(4)?;
-    runner.until_isr(&[3, 4])?;
-    runner.until_high_watermark(3, 2)?;
-    let read = runner.read_all()?;
-    runner.assert_eq(
+    runner.act(Action::start(4))?;
+    runner.wait(partition().isr(&[3, 4]))?;
+    runner.wait(partition().node(3).high_watermark(2))?;
+    runner.expect(
         "the timed-out record is eventually committed",
-        &read,
-        &records(&["m0", "late"]),
+        partition().values(&["m0", "late"]),
     )?;
-    if runner.can(Capability::Hold) {
-        runner.hold(Message::Fetch, Some(4), Some(3))?;
-        let waiting = runner.send_write(3, -1, "waits")?;
-        runner.until_log_end(3, 3)?;
-        runner.stop(3)?;
-        let response = runner.written(waiting)?;
-        runner.assert_error(
-            "the pending write fails when leadership moves",
-            response.error_code,
-            ErrorCode::NotLeaderOrFollower,
+    if runner.kind() != BackendKind::Kafka {
+        runner.act(Action::hold("Fetch", Some(4), Some(3)))?;
+        let mut waiting = failing("waits", "NOT_LEADER_OR_FOLLOWER");
+        waiting.pending = true;
+        runner.act(waiting)?;
+        runner.wait(partition().node(3).log_end(3))?;
+        runner.act(Action::stop(3))?;
+        runner.perform(
+            &Action::AwaitProduce,
+            Some("the pending write fails when leadership moves"),
         )?;
     }
     Ok(())

@@ -3,10 +3,13 @@
 //!
 //! Only the simulator can send crafted requests to the controller.
 
-use anyhow::Result;
-use testkit::backend::{Capability, ErrorCode, Proposal, Uuid};
+use anyhow::{Context, Result};
+use testkit::backend::Capability;
+use testkit::harness::{ErrorCode, Proposal, Uuid};
+use testkit::model::Action;
 
-use crate::runner::Runner;
+use crate::library::shorthand::partition;
+use crate::runner::{Runner, TOPIC};
 use crate::steps::Code;
 use crate::{DEFAULTS, Scenario};
 
@@ -21,14 +24,14 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(1)?;
-    runner.write(-1, "a", 2)?;
+    runner.wait(partition().leader(1))?;
+    runner.act(Action::produce(TOPIC, &["a0", "a1"]))?;
     let old = runner.broker_epoch(1)?;
     // Bump the leader epoch, so that a stale one exists.
-    runner.kill(1)?;
-    runner.until_leader(2)?;
-    runner.start(1)?;
-    runner.until_isr(&[1, 2, 3])?;
+    runner.act(Action::kill(1))?;
+    runner.wait(partition().leader(2))?;
+    runner.act(Action::start(1))?;
+    let leader_epoch = runner.wait(partition().isr(&[1, 2, 3]))?.leader_epoch;
     let mut epochs = [0; 3];
     for (node, epoch) in (1..).zip(&mut epochs) {
         *epoch = runner.broker_epoch(node)?;
@@ -38,7 +41,7 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         sender: two,
         topic_id: runner.topic_id(2)?,
         partition: 0,
-        leader_epoch: runner.partition()?.leader_epoch,
+        leader_epoch: leader_epoch.context("the partition has no epoch")?,
         partition_epoch: runner.partition_epoch()?,
         isr: vec![one, two, three],
         is_recovering: false,
@@ -127,6 +130,6 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         &(Code(actual.0), actual.1),
         &(Code(0), good.partition_epoch + 1),
     )?;
-    runner.until_isr(&[1, 2, 3])?;
+    runner.wait(partition().isr(&[1, 2, 3]))?;
     Ok(())
 }

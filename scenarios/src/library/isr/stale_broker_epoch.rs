@@ -3,10 +3,13 @@
 //!
 //! Only the simulator exposes broker epochs.
 
-use anyhow::Result;
-use testkit::backend::{CONSUMER, Capability, ErrorCode, FetchParams};
+use anyhow::{Context, Result};
+use testkit::backend::Capability;
+use testkit::harness::{CONSUMER, ErrorCode, FetchParams};
+use testkit::model::Action;
 
-use crate::runner::Runner;
+use crate::library::shorthand::partition;
+use crate::runner::{Runner, TOPIC};
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -20,17 +23,17 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(1)?;
-    runner.write(-1, "a", 2)?;
-    runner.until_log_end(3, 2)?;
+    runner.wait(partition().leader(1))?;
+    runner.act(Action::produce(TOPIC, &["a0", "a1"]))?;
+    runner.wait(partition().node(3).log_end(2))?;
     let old = runner.broker_epoch(3)?;
-    runner.kill(3)?;
-    runner.until_isr(&[1, 2])?;
-    runner.start(3)?;
-    runner.until_isr(&[1, 2, 3])?;
+    runner.act(Action::kill(3))?;
+    runner.wait(partition().isr(&[1, 2]))?;
+    runner.act(Action::start(3))?;
+    let leader_epoch = runner.wait(partition().isr(&[1, 2, 3]))?.leader_epoch;
     let new = runner.broker_epoch(3)?;
     runner.assert("b3 has a new broker epoch", new > old)?;
-    let current_epoch = runner.partition()?.leader_epoch;
+    let current_epoch = leader_epoch.context("the partition has no epoch")?;
     let params = |replica_epoch| FetchParams {
         version: 17,
         replica: 3,

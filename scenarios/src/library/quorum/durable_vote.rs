@@ -6,11 +6,12 @@
 //! Kafka's errors for invalid Vote requests, since Highwater's controllers only talk to each other.
 //! Only the simulator can hold votes; it checks for one leader per epoch (INV-I13) at every step.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result};
-use testkit::backend::{Between, Capability, ClusterRequirements, ErrorCode, Message};
+use testkit::backend::{Capability, ClusterRequirements};
+use testkit::model::Action;
+use testkit::model::action::Plane;
 
+use crate::library::shorthand::{create_topic_on, cut, partition};
 use crate::runner::Runner;
 use crate::{DEFAULTS, Scenario};
 
@@ -26,36 +27,42 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(1)?;
-    let old = runner.quorum()?;
-    let others: Vec<i32> = [1, 2, 3].into_iter().filter(|node| *node != old.leader).collect();
-    let [one, other] = others[..] else { anyhow::bail!("expected three nodes") };
-    let votes = [
-        (one, runner.hold(Message::Vote, Some(one), Some(other))?),
-        (other, runner.hold(Message::Vote, Some(other), Some(one))?),
-    ];
-    runner.kill(old.leader)?;
-    let voter = runner.until_voted(votes)?;
-    let candidate = if voter == one { other } else { one };
-    runner.lose_power(voter)?;
-    runner.isolate(candidate, Between::Controllers)?;
-    runner.start(old.leader)?;
+    runner.wait(partition().leader(1))?;
+    let (old, old_epoch) = runner.controller_from(0)?;
+    let (one, other) = (old % 3 + 1, (old + 1) % 3 + 1);
+    let mut votes = Vec::new();
+    for (voter, candidate) in [(one, other), (other, one)] {
+        runner.step(&format!("hold votes from b{voter} to b{candidate}"))?;
+        let hold = runner.cluster.drive(|it| it.hold_votes(Some(voter), Some(candidate)))?;
+        votes.push((voter, candidate, hold));
+    }
+    runner.act(Action::kill(old))?;
+    let mut granted = None;
+    runner.until("one surviving controller has voted for the other", |cluster| {
+        granted = votes.iter().find(|(.., hold)| cluster.drive(|it| it.hits(*hold)) > Some(0));
+        granted.is_some()
+    })?;
+    let &(voter, candidate, delayed) = granted.context("no vote is held")?;
+    runner.act(Action::power_loss(voter))?;
+    let isolation = runner.act(cut(candidate, Plane::Control))?.fault_ids;
+    runner.act(Action::start(old))?;
     // The old leader starts campaigning, but cannot reach a voter yet.
-    runner.run_for(Duration::from_millis(400))?;
-    runner.start(voter)?;
-    let new = runner.until_any_controller(&[old.leader, voter])?;
+    runner.act(Action::Sleep(400))?;
+    runner.act(Action::start(voter))?;
+    let new = runner.controller_from(old_epoch + 1)?;
     runner.assert(
         "the new leader's epoch is later than that of the delayed vote",
-        new.epoch > old.epoch + 1,
+        new.1 > old_epoch + 1,
     )?;
-    let (_, late) =
-        votes.into_iter().find(|(node, _)| *node == voter).context("the voter has no held vote")?;
-    runner.heal()?;
-    runner.release(late)?;
-    runner.until_isr(&[1, 2, 3])?;
-    let after = runner.quorum()?;
-    runner.assert_eq("the delayed vote changes neither leader nor epoch", &after, &new)?;
-    let code = runner.try_create_topic(voter, "made")?;
-    runner.assert_error("the quorum still commits metadata changes", code, ErrorCode::None)?;
+    for fault in isolation {
+        runner.act(Action::release(fault))?;
+    }
+    runner.perform(&Action::release(delayed), Some("deliver the delayed vote"))?;
+    runner.wait(partition().isr(&[1, 2, 3]))?;
+    runner.expect_controller("the delayed vote changes neither leader nor epoch", new)?;
+    runner.perform(
+        &create_topic_on(voter, "made"),
+        Some("the quorum still commits metadata changes"),
+    )?;
     Ok(())
 }

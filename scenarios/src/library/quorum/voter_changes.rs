@@ -7,12 +7,14 @@
 //! because the real backend has a static quorum; the CLI's integration tests cover voter changes on
 //! real processes.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result};
-use testkit::backend::{Between, Capability, ClusterRequirements, ErrorCode, Node};
+use testkit::backend::{Capability, ClusterRequirements};
+use testkit::harness::ErrorCode;
+use testkit::model::Action;
+use testkit::model::action::Plane;
 
-use crate::runner::Runner;
+use crate::library::shorthand::{create_topic_on, cut, partition};
+use crate::runner::{Runner, TOPIC};
 use crate::{DEFAULTS, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -28,14 +30,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
-    runner.until_leader(1)?;
+    runner.wait(partition().leader(1))?;
     runner.until_voters(1, &[1, 2, 3])?;
-    let old = runner.quorum()?;
-    runner.isolate(4, Between::Controllers)?;
+    let (old, old_epoch) = runner.controller_from(0)?;
+    runner.act(cut(4, Plane::Control))?;
     let adding = runner.send_add_voter(1, 4)?;
     runner.until_catching_up(1, 4)?;
-    let other =
-        [1, 2, 3].into_iter().find(|node| *node != old.leader).context("expected three voters")?;
+    let other = [1, 2, 3].into_iter().find(|node| *node != old).context("expected three voters")?;
     let meanwhile = runner.send_remove_voter(1, other)?;
     let code = runner.voters_changed(meanwhile)?;
     runner.assert_error(
@@ -43,47 +44,41 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         code,
         ErrorCode::RequestTimedOut,
     )?;
-    runner.write(-1, "meanwhile", 3)?;
-    let code = runner.try_create_topic(1, "meanwhile")?;
-    runner.assert_error(
-        "metadata changes commit while the new voter catches up",
-        code,
-        ErrorCode::None,
+    runner.act(Action::produce(TOPIC, &["meanwhile0", "meanwhile1", "meanwhile2"]))?;
+    runner.perform(
+        &create_topic_on(1, "meanwhile"),
+        Some("metadata changes commit while the new voter catches up"),
     )?;
-    runner.heal()?;
+    runner.act(Action::Heal)?;
     let code = runner.voters_changed(adding)?;
     runner.assert_error("the voter is added once it has caught up", code, ErrorCode::None)?;
     runner.until_voters(1, &[1, 2, 3, 4])?;
 
-    let leaving = runner.send_remove_voter(1, old.leader)?;
+    let leaving = runner.send_remove_voter(1, old)?;
     let code = runner.voters_changed(leaving)?;
     runner.assert_error("the leader can remove itself", code, ErrorCode::None)?;
-    let rest: Vec<Node> = [1, 2, 3, 4].into_iter().filter(|node| *node != old.leader).collect();
-    let new = runner.until_any_controller(&rest)?;
+    let (new, new_epoch) = runner.controller_from(old_epoch + 1)?;
     runner.assert_eq(
         "the leadership transfer takes a single election",
-        &new.epoch,
-        &(old.epoch + 1),
+        &new_epoch,
+        &(old_epoch + 1),
     )?;
 
-    let away = *rest
-        .iter()
-        .find(|node| **node != new.leader && **node != 4)
-        .context("expected a third voter")?;
-    runner.kill(away)?;
-    let leaving = runner.send_remove_voter(new.leader, away)?;
+    let away = (1..=3).find(|node| ![old, new].contains(node)).context("expected a third voter")?;
+    runner.act(Action::kill(away))?;
+    let leaving = runner.send_remove_voter(new, away)?;
     let code = runner.voters_changed(leaving)?;
     runner.assert_error("an offline voter can be removed", code, ErrorCode::None)?;
-    runner.start(away)?;
-    runner.until_isr(&[1, 2, 3])?;
-    runner.run_for(Duration::from_secs(5))?;
-    let actual = runner.quorum_of(new.leader)?;
-    runner.assert_eq("the removed voter causes no election when it restarts", &actual, &Ok(new))?;
-    let code = runner.try_create_topic(away, "made")?;
-    runner.assert_error(
-        "the removed voter's broker can still create topics",
-        code,
-        ErrorCode::None,
+    runner.act(Action::start(away))?;
+    runner.wait(partition().isr(&[1, 2, 3]))?;
+    runner.act(Action::Sleep(5000))?;
+    runner.expect_controller(
+        "the removed voter causes no election when it restarts",
+        (new, new_epoch),
+    )?;
+    runner.perform(
+        &create_topic_on(away, "made"),
+        Some("the removed voter's broker can still create topics"),
     )?;
     Ok(())
 }

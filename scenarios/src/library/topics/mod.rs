@@ -1,3 +1,0 @@
-//! Reassignment, topic recreation and record deletion.
-
-pub(super) mod recreation;

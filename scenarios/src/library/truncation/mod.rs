@@ -1,3 +1,0 @@
-//! Log divergence and truncation.
-
-pub(super) mod epoch_mismatch;
