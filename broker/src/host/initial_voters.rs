@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_controller_that_names_itself_alone_founds_a_quorum() {
+    async fn only_a_controller_that_names_itself_alone_bootstraps_a_quorum() {
         let dir = tempfile::tempdir().unwrap();
         let advertised = "advertised.listeners=C://kafka:19093";
         for (listener, servers, extra, expected) in [

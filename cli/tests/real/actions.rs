@@ -164,7 +164,7 @@ fn every_action_works_over_http_and_on_the_command_line() {
 }
 
 #[test]
-fn action_takes_faults_lists_them_and_says_what_it_waits_for() {
+fn action_takes_faults_lists_them_and_reports_what_it_waits_for() {
     let _permit = permit::shared();
     let up = up_with(&["--preset", "fast"]);
     let run = |line: &str| up.stdout(&line.split(' ').collect::<Vec<_>>());

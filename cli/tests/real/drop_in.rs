@@ -76,7 +76,7 @@ impl Setup {
 }
 
 #[test]
-fn standalone_quick_start_file_founds_a_quorum_and_serves_when_it_says_so() {
+fn standalone_quick_start_file_bootstraps_a_quorum_and_serves_when_ready() {
     let _permit = permit::shared();
     let setup = Setup::new();
     let quorum =
@@ -92,7 +92,7 @@ fn standalone_quick_start_file_founds_a_quorum_and_serves_when_it_says_so() {
 }
 
 #[test]
-fn controller_that_needs_another_quorum_says_so_and_is_not_ready() {
+fn controller_that_needs_another_quorum_reports_it_and_is_not_ready() {
     let _permit = permit::shared();
     let setup = Setup::new();
     let other = format!("127.0.0.1:{}", setup.controller_port(2));

@@ -172,8 +172,8 @@ fn a_trace_of_real_nodes_becomes_one_page_in_which_its_text_is_not_markup() {
     up.interrupt();
 
     let lines = std::fs::read_to_string(&trace).unwrap();
-    let answered = lines.lines().find(|line| line.contains("ProduceAnswered")).expect("an event");
-    assert!(answered.contains(r#""request":{"client_id":"#), "{answered}");
+    let produced = lines.lines().find(|line| line.contains("ProduceAnswered")).expect("an event");
+    assert!(produced.contains(r#""request":{"client_id":"#), "{produced}");
     let hostile = "</noscript></script><img src=x>";
     std::fs::write(&trace, lines.replace("\"t-0\"", &format!("\"{hostile}-0\""))).unwrap();
     let output = highwater(&["trace", &trace, "--to", "html"]);

@@ -214,7 +214,7 @@ fn command_does_not_outlive_an_interrupted_or_killed_run() {
 }
 
 #[test]
-fn a_long_wait_on_real_nodes_says_what_it_waits_for() {
+fn a_long_wait_on_real_nodes_reports_what_it_waits_for() {
     let _permit = permit::shared();
     let project = Project::new(&[("a.yaml", &with_steps("- wait: {topic: t, log_end: 5}"))]);
     let mut run = Process::spawn(&mut project.command("scenario run a.yaml --real", None));

@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod dependencies;
+mod glossary;
 mod import_cycles;
 mod links;
 mod text;
