@@ -14,7 +14,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 fn main() -> Result<()> {
     let mut cluster =
         Cluster::builder().preset(Preset::Fast).in_one_process().with_faults(true).start()?;
-    cluster.create_topic("orders", &[&[1, 2, 3]], &[("min.insync.replicas", "2")])?;
+    cluster.perform(&Action::create_topic(
+        "orders",
+        &[&[1, 2, 3]],
+        &[("min.insync.replicas", "2")],
+    ))?;
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), "orders", 0)?;
 
     // An action's arguments are the same as over HTTP and in scenario files.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use protocol::messages::DescribeLogDirsRequest;
-use testkit::real::{KafkaCluster, RealCluster};
+use testkit::real::KafkaCluster;
 
 use super::runner::Runner;
 use super::suite::{Responses, SETTINGS, Suite};

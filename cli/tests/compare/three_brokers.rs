@@ -12,8 +12,10 @@ use testkit::client::{
     fetch_request, find_coordinator_request, init_producer_id_request, metadata_request,
     produce_partition, produce_request,
 };
-use testkit::real::{KafkaCluster, RealCluster};
+use testkit::model::{Action, BackendKind};
+use testkit::real::KafkaCluster;
 
+use crate::support::model::EitherCluster;
 use crate::support::{TIMEOUT, cluster, kafka, permit, retry};
 
 const SETTINGS: [(&str, &str); 3] = [
@@ -25,7 +27,7 @@ const SETTINGS: [(&str, &str); 3] = [
 ];
 const ROUNDS: usize = 20;
 
-type Check = fn(&mut dyn RealCluster) -> Result<()>;
+type Check = fn(&mut dyn EitherCluster) -> Result<()>;
 
 /// In order: the last ones take broker 2 away.
 const CHECKS: [(&str, Check); 6] = [
@@ -37,7 +39,7 @@ const CHECKS: [(&str, Check); 6] = [
     ("UnregisterBroker", stopped_broker_can_be_unregistered),
 ];
 
-fn check_all(cluster: &mut dyn RealCluster) {
+fn check_all(cluster: &mut dyn EitherCluster) {
     let failures = CHECKS
         .iter()
         .filter_map(|(name, check)| check(cluster).err().map(|error| format!("{name}: {error:#}")));
@@ -64,13 +66,13 @@ fn error(code: i16) -> ErrorCode {
     ErrorCode::from_code(code)
 }
 
-fn produce(cluster: &dyn RealCluster, topic: &str) -> Result<ErrorCode> {
+fn produce(cluster: &dyn EitherCluster, topic: &str) -> Result<ErrorCode> {
     let request = produce_request(topic, 0, 1, batch_of(&[b"value"])?, TIMEOUT);
     Ok(error(produce_partition(cluster.client(1)?.call(9, request)?)?.error_code))
 }
 
-fn transactions_follow_each_other_without_errors(cluster: &mut dyn RealCluster) -> Result<()> {
-    cluster.create_topic("transactions", &[&[1, 2, 3]], &[])?;
+fn transactions_follow_each_other_without_errors(cluster: &mut dyn EitherCluster) -> Result<()> {
+    cluster.perform(&Action::create_topic("transactions", &[&[1, 2, 3]], &[]))?;
     let (mut coordinator, mut producer) = retry("a producer id", || {
         let request = find_coordinator_request(CoordinatorType::Transaction, "id");
         let found = cluster.client(1)?.call(4, request)?.coordinators.remove(0);
@@ -99,7 +101,7 @@ fn transactions_follow_each_other_without_errors(cluster: &mut dyn RealCluster) 
     Ok(())
 }
 
-fn named_leader_accepts_writes(cluster: &mut dyn RealCluster) -> Result<()> {
+fn named_leader_accepts_writes(cluster: &mut dyn EitherCluster) -> Result<()> {
     let (mut admin, mut client) = (cluster.client(1)?, cluster.client(1)?);
     for round in 0..ROUNDS {
         let topic = format!("new-{round}");
@@ -116,15 +118,16 @@ fn named_leader_accepts_writes(cluster: &mut dyn RealCluster) -> Result<()> {
         }
         let written = error(produce_partition(client.call(9, request)?)?.error_code);
         // Kafka updates its metadata cache first and does not wait, so it can lose this race.
-        let is_excused = cluster.ours().is_none() && written == ErrorCode::NotLeaderOrFollower;
+        let is_excused =
+            cluster.kind() == BackendKind::Kafka && written == ErrorCode::NotLeaderOrFollower;
         ensure!(written == ErrorCode::None || is_excused, "{written:?} in round {round}");
         admin.read_frame()?;
     }
     Ok(())
 }
 
-fn group_id_is_validated_by_every_broker(cluster: &mut dyn RealCluster) -> Result<()> {
-    for node in cluster.nodes() {
+fn group_id_is_validated_by_every_broker(cluster: &mut dyn EitherCluster) -> Result<()> {
+    for node in 1..=3 {
         let request = JoinGroupRequest { session_timeout_ms: 10_000, ..Default::default() };
         let joined = error(cluster.client(node)?.call(5, request)?.error_code);
         ensure!(joined == ErrorCode::InvalidGroupId, "{joined:?} from broker {node}");
@@ -133,10 +136,10 @@ fn group_id_is_validated_by_every_broker(cluster: &mut dyn RealCluster) -> Resul
 }
 
 /// The test fetches in place of broker 2, which is frozen.
-fn h01_high_watermark_is_one_round_trip_late(cluster: &mut dyn RealCluster) -> Result<()> {
-    cluster.create_topic("followed", &[&[1, 2]], &[])?;
-    cluster.freeze(2)?;
-    let fetch_all = |cluster: &dyn RealCluster| {
+fn h01_high_watermark_is_one_round_trip_late(cluster: &mut dyn EitherCluster) -> Result<()> {
+    cluster.perform(&Action::create_topic("followed", &[&[1, 2]], &[]))?;
+    cluster.perform(&Action::freeze(2))?;
+    let fetch_all = |cluster: &dyn EitherCluster| {
         let mut leader = cluster.client(1)?;
         let mut fetch = |offset, max_wait_ms| {
             let request =
@@ -153,12 +156,13 @@ fn h01_high_watermark_is_one_round_trip_late(cluster: &mut dyn RealCluster) -> R
         Ok(())
     };
     let result = fetch_all(cluster);
-    cluster.thaw(2).and(result)
+    cluster.perform(&Action::thaw(2))?;
+    result
 }
 
-fn metadata_v0_omits_fenced_replicas(cluster: &mut dyn RealCluster) -> Result<()> {
-    cluster.create_topic("fenced", &[&[3, 2]], &[])?;
-    cluster.stop(2)?;
+fn metadata_v0_omits_fenced_replicas(cluster: &mut dyn EitherCluster) -> Result<()> {
+    cluster.perform(&Action::create_topic("fenced", &[&[3, 2]], &[]))?;
+    cluster.perform(&Action::stop(2))?;
     let mut client = cluster.client(1)?;
     retry("broker 2 to be fenced", || {
         ensure!(client.metadata()?.brokers.len() == 2);
@@ -173,7 +177,7 @@ fn metadata_v0_omits_fenced_replicas(cluster: &mut dyn RealCluster) -> Result<()
     Ok(())
 }
 
-fn stopped_broker_can_be_unregistered(cluster: &mut dyn RealCluster) -> Result<()> {
+fn stopped_broker_can_be_unregistered(cluster: &mut dyn EitherCluster) -> Result<()> {
     let mut client = cluster.client(1)?;
     for expected in [ErrorCode::None, ErrorCode::BrokerIdNotRegistered] {
         let request = UnregisterBrokerRequest { broker_id: 2, ..Default::default() };

@@ -5,6 +5,7 @@ use std::fs;
 use std::process::Output;
 
 use tempfile::TempDir;
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::{cluster, kafka, permit};
@@ -160,7 +161,7 @@ fn tools_reassign_partitions_and_measure_throughput() {
     let _permit = permit::heavy();
     let mut admin = Admin::start();
     let replicas: [&[i32]; 2] = [&[1, 2], &[2, 1]];
-    admin.cluster.create_topic("moved", &replicas, &[]).expect("a topic");
+    admin.cluster.perform(&Action::create_topic("moved", &replicas, &[])).expect("a topic");
     let out = admin.run(
         "ProducerPerformance",
         "--topic moved --num-records 5000 --record-size 500 --throughput -1 --command-property acks=all",
@@ -194,7 +195,7 @@ fn tools_reassign_partitions_and_measure_throughput() {
     admin.expect_output(TOPICS, "--describe --topic moved", &["Replicas: 2,3", "Replicas: 3,2"]);
 
     // A dead broker cannot catch up, so this reassignment stays pending and can be cancelled.
-    admin.cluster.kill(1).expect("killed");
+    admin.cluster.perform(&Action::kill(1)).expect("killed");
     let plan = admin.file(
         "back.json",
         r#"{"version":1,"partitions":[{"topic":"moved","partition":0,"replicas":[1,2]}]}"#,

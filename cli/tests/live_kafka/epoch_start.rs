@@ -10,8 +10,10 @@ use protocol::records::{BatchBuilder, BatchViews};
 use testkit::client::{
     elect_leaders_request, epoch_end_request, reassignment_request, set_config_request,
 };
-use testkit::real::{KafkaCluster, RealCluster};
+use testkit::model::{Action, Condition};
+use testkit::real::KafkaCluster;
 
+use crate::support::model::partition_of;
 use crate::support::{TIMEOUT, kafka, permit, retry};
 
 const TOPIC: &str = "t";
@@ -42,15 +44,9 @@ fn write(kafka: &KafkaCluster, leader: i32, acks: i16, key: &str) -> Result<i64>
     Ok(response.base_offset)
 }
 
-fn wait_for_isr(kafka: &KafkaCluster, leader: i32, isr: &[i32]) -> Result<()> {
-    kafka.wait_for_all("the leader and ISR", |metadata| {
-        let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-        let partition = partitions.next().ok_or("no partition")?;
-        let mut seen = partition.isr_nodes.clone();
-        seen.sort_unstable();
-        let is_reached = partition.leader_id == leader && seen == isr;
-        if is_reached { Ok(()) } else { Err(format!("{partition:?}")) }
-    })
+fn wait_for_isr(kafka: &mut KafkaCluster, leader: i32, isr: &[i32]) -> Result<()> {
+    kafka.perform(&Action::Wait(Condition::on(TOPIC, 0).leader(leader).isr(isr)))?;
+    Ok(())
 }
 
 /// Reassigns the partition and elects its first replica.
@@ -59,8 +55,8 @@ fn move_leader(kafka: &KafkaCluster, replicas: [i32; 3]) {
         let mut client = kafka.client(2)?;
         client.call(0, reassignment_request(TOPIC, 0, &replicas))?;
         client.call(2, elect_leaders_request(TOPIC, 0, PREFERRED_ELECTION))?;
-        let partition = kafka.partition(TOPIC, 0)?;
-        ensure!(partition.leader_id == replicas[0], "{partition:?}");
+        let partition = partition_of(kafka, TOPIC, 0);
+        ensure!(partition.leader == replicas[0], "{partition:?}");
         Ok(())
     });
 }
@@ -92,17 +88,17 @@ fn kafka_keeps_an_uncommitted_record_where_compaction_removed_an_epoch_start() -
     let _permit = permit::heavy();
     let mut kafka =
         KafkaCluster::start_with_controllers(&kafka::launcher(), 3, 1, false, &SETTINGS)?;
-    kafka.create_topic(TOPIC, &[&[1, 2]], &CONFIGS)?;
+    kafka.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &CONFIGS))?;
     assert_eq!(retry("the first write", || write(&kafka, 1, -1, "first")), 0);
 
     // Below the minimum ISR nothing is committed, so broker 2 stays eligible and its election is
     // clean.
-    kafka.stop(2)?;
-    wait_for_isr(&kafka, 1, &[1])?;
+    kafka.perform(&Action::stop(2))?;
+    wait_for_isr(&mut kafka, 1, &[1])?;
     assert_eq!(write(&kafka, 1, 1, "uncommitted")?, 1);
-    kafka.stop(1)?;
-    kafka.start(2)?;
-    wait_for_isr(&kafka, 2, &[2])?;
+    kafka.perform(&Action::stop(1))?;
+    kafka.perform(&Action::start(2))?;
+    wait_for_isr(&mut kafka, 2, &[2])?;
 
     kafka.client(2)?.call(1, set_config_request(TOPIC_RESOURCE, TOPIC, MIN_ISR, "1"))?;
     assert_eq!(retry("a write in the new epoch", || write(&kafka, 2, -1, "filler")), 1);
@@ -119,8 +115,8 @@ fn kafka_keeps_an_uncommitted_record_where_compaction_removed_an_epoch_start() -
     let late_end = end_of_first_epoch(&kafka, 3);
     println!("epoch 0 ends at 1 on broker 2, and at {late_end} on broker 3");
     assert!(late_end > 1, "broker 3 knows where epoch 0 ends");
-    kafka.start(1)?;
-    wait_for_isr(&kafka, 3, &[1, 2, 3])?;
+    kafka.perform(&Action::start(1))?;
+    wait_for_isr(&mut kafka, 3, &[1, 2, 3])?;
     write(&kafka, 3, -1, "last")?;
     assert_eq!(keys(&kafka, 3), ["first", "filler", "last"]);
     assert_eq!(keys(&kafka, 2), ["first", "filler", "last"]);

@@ -4,8 +4,10 @@ use std::process::Command;
 use std::time::Instant;
 
 use rustix::process::Signal;
+use testkit::model::Action;
 use testkit::real::Cluster;
 
+use crate::support::model::leader_of;
 use crate::support::process::{Process, stdout_of};
 use crate::support::topics::produce;
 use crate::support::{Presets, TIMEOUT, cluster, kafka, permit};
@@ -22,7 +24,9 @@ struct Tools {
 impl Tools {
     fn start() -> Tools {
         let mut cluster = cluster().fast_groups().start().expect("a cluster");
-        cluster.create_topic(TOPIC, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[]).expect("a topic");
+        cluster
+            .perform(&Action::create_topic(TOPIC, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[]))
+            .expect("a topic");
         let tools = Tools { cluster };
         tools.write();
         tools
@@ -34,7 +38,7 @@ impl Tools {
             (0..RECORDS / 3).map(|number| format!("record {number}")).collect();
         let values: Vec<&[u8]> = values.iter().map(String::as_bytes).collect();
         for partition in 0..3 {
-            let leader = self.cluster.leader(TOPIC, partition).expect("a leader");
+            let leader = leader_of(&self.cluster, TOPIC, partition).expect("a leader");
             let mut client = self.cluster.client(leader).expect("a client");
             produce(&mut client, TOPIC, partition, &values);
         }

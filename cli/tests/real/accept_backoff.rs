@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use testkit::model::Action;
 use testkit::real::free_port_range;
 
 use crate::support::process::Process;
@@ -40,7 +41,7 @@ fn controller_backs_off_and_accepts_again() {
     wait_for("the warning", || cluster.output(1).contains("controller cannot accept connections"));
     drop(connections);
     assert_accepts(&address);
-    cluster.create_topic("after", &[&[1]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic("after", &[&[1]], &[])).expect("a topic");
 }
 
 /// Only a connection that has been accepted is closed for sending something other than HTTP/2.

@@ -13,6 +13,7 @@ use testkit::client::{
     CoordinatorType, add_partitions_to_txn_request, find_coordinator_request,
     init_producer_id_request,
 };
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::{cluster, permit};
@@ -76,7 +77,7 @@ fn a_transaction_requested_repeatedly_is_described_once() {
         .set("transaction.state.log.num.partitions", 1)
         .start()
         .expect("a node");
-    cluster.create_topic("t", &[&[1]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic("t", &[&[1]], &[])).expect("a topic");
     let mut client = cluster.client(1).expect("a client");
     let started = cluster.wait_for("a coordinator", |_| {
         client.call(4, find_coordinator_request(CoordinatorType::Transaction, "x"))?;

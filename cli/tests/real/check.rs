@@ -7,10 +7,12 @@ use std::process::Command;
 
 use testkit::backend::{Backend, RealBackend};
 use testkit::client::{Client, delete_records_request, new_topic_request};
+use testkit::model::{Action, Condition};
 use testkit::online::Watcher;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId, free_port_range};
 
+use crate::support::model::leader_of;
 use crate::support::process::{Process, highwater, text};
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, permit, wait_for};
 
@@ -32,7 +34,7 @@ fn check(cluster: &Cluster, seconds: &str) -> Process {
 fn start() -> Cluster {
     let mut cluster = cluster().fast_failover().start().expect("a cluster");
     let settings = [("min.insync.replicas", "2")];
-    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &settings).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &settings)).expect("a topic");
     cluster
 }
 
@@ -51,12 +53,12 @@ fn leader_failovers_cause_no_violation() {
     let mut checker = check(&cluster, "15");
     checker.wait_for_output("\n");
     for _ in 0..2 {
-        let leader = cluster.leader(TOPIC, 0).expect("a leader");
-        cluster.kill(leader).expect("killed");
-        cluster.wait_for_other_leader(TOPIC, 0, leader).expect("another leader");
+        let leader = leader_of(&cluster, TOPIC, 0).expect("a leader");
+        cluster.perform(&Action::kill(leader)).expect("killed");
+        cluster.wait(Condition::on(TOPIC, 0).not_leader(leader)).expect("another leader");
         produce(&mut producer, 50);
-        cluster.start(leader).expect("started");
-        cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("all in sync");
+        cluster.perform(&Action::start(leader)).expect("started");
+        cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("all in sync");
         produce(&mut producer, 50);
     }
     let (status, printed) = (checker.wait(), checker.output());
@@ -70,8 +72,8 @@ fn an_unresponsive_broker_is_reported_without_failing_the_check() {
     // The long session keeps the dead broker in the metadata for the whole check.
     let mut cluster =
         cluster().set("broker.session.timeout.ms", 600_000).start().expect("a cluster");
-    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[]).expect("a topic");
-    cluster.kill(3).expect("killed");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &[])).expect("a topic");
+    cluster.perform(&Action::kill(3)).expect("killed");
     let mut checker = check(&cluster, "1");
     let (status, printed) = (checker.wait(), checker.output());
     assert!(status.success(), "{printed}");
@@ -84,12 +86,12 @@ fn a_modified_replica_is_reported() {
     let mut cluster = start();
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     produce(&mut producer, 5);
-    let follower = (1..=3).find(|node| *node != cluster.leader(TOPIC, 0).expect("a leader"));
+    let follower = (1..=3).find(|node| *node != leader_of(&cluster, TOPIC, 0).expect("a leader"));
     let follower: NodeId = follower.expect("a follower");
-    cluster.stop(follower).expect("stopped cleanly");
+    cluster.perform(&Action::stop(follower)).expect("stopped cleanly");
     corrupt_first_batch(&cluster.data_dir(follower));
-    cluster.start(follower).expect("started");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("all in sync");
+    cluster.perform(&Action::start(follower)).expect("started");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("all in sync");
     let mut checker = check(&cluster, "3");
     let (status, printed) = (checker.wait(), checker.output());
     assert!(!status.success(), "{printed}");
@@ -105,10 +107,10 @@ fn a_modified_replica_is_reported() {
 fn check_and_read_replica_name_the_offset_of_a_damaged_batch() -> anyhow::Result<()> {
     let _permit = permit::shared();
     let mut cluster = cluster().brokers(1).with_faults(true).start()?;
-    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     produce(&mut RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0)?, 5);
     let path = cluster.data_dir(1).join(format!("{TOPIC}-0/00000000000000000000.log"));
-    let (intact, read) = (fs::read(&path)?, testkit::model::Action::read_replica(1, TOPIC, 0));
+    let (intact, read) = (fs::read(&path)?, Action::read_replica(1, TOPIC, 0));
     let batch_bytes = intact.len() / 5;
     let mut damaged = intact.clone();
     damaged[4 * batch_bytes - 2] ^= 1;
@@ -117,15 +119,10 @@ fn check_and_read_replica_name_the_offset_of_a_damaged_batch() -> anyhow::Result
     let violations = Watcher::new(&cluster.bootstrap(), []).poll()?.violations;
     let [violation] = &violations[..] else { panic!("{violations:?}") };
     assert!(violation.what.contains("corrupt batches at offset 3:"), "{}", violation.what);
-    let errors = [
-        cluster.perform(&read).expect_err("the log is damaged").to_string(),
-        format!("{:#}", cluster.read_replica(1, TOPIC, 0).expect_err("the log is damaged")),
-    ];
-    for error in errors {
-        assert!(error.contains("the batch at offset 3 is damaged"), "{error}");
-    }
+    let error = cluster.perform(&read).expect_err("the log is damaged").to_string();
+    assert!(error.contains("the batch at offset 3 is damaged"), "{error}");
 
-    cluster.kill(1)?;
+    cluster.perform(&Action::kill(1))?;
     fs::write(&path, &intact[..intact.len() - 3])?;
     let torn = cluster.perform(&read)?;
     assert_eq!(torn.records.map(|records| records.len()), Some(4));
@@ -142,10 +139,10 @@ fn checking_survives_record_deletion_and_the_loss_of_the_bootstrap_broker() {
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     produce(&mut producer, 5);
     let request = delete_records_request(TOPIC, 0, 2);
-    let leader = cluster.leader(TOPIC, 0).expect("a leader");
+    let leader = leader_of(&cluster, TOPIC, 0).expect("a leader");
     let deleted = cluster.client(leader).expect("a client").call(2, request).expect("a response");
     assert_eq!(deleted.topics[0].partitions[0].low_watermark, 2);
-    cluster.kill(3).expect("killed");
+    cluster.perform(&Action::kill(3)).expect("killed");
     let compared = cluster.wait_for("the three batches to be compared", |_| {
         let report = watcher.poll()?;
         Ok(if report.batches_compared >= 3 { Ok(()) } else { Err(format!("{report:?}")) })

@@ -9,12 +9,13 @@ use protocol::ErrorCode;
 use protocol::messages::ApiVersionsRequest;
 use serde_json::{Value, json};
 use testkit::client::{Client, batch_of, metadata_request, produce_request};
-use testkit::model::ClientFault;
+use testkit::model::{Action, ClientFault, Condition};
+use testkit::real::Cluster;
 use testkit::real::control::ControlClient;
-use testkit::real::{Cluster, FaultId};
 
 use crate::support::certificates::Certificates;
 use crate::support::clients::kcat;
+use crate::support::model::inject;
 use crate::support::process::{Process, highwater, stdout_of, text};
 use crate::support::topics::{connect_to_leader, produce};
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, env_var, permit, retry, wait_for};
@@ -24,6 +25,10 @@ const NOT_ENOUGH_REPLICAS: i16 = ErrorCode::NotEnoughReplicas.code();
 
 fn write(client: &mut Client) -> Result<i16> {
     Ok(client.produce(TOPIC, 0, -1, batch_of(&[b"record"])?, TIMEOUT)?.error_code)
+}
+
+fn add(cluster: &mut Cluster, fault: ClientFault) -> u64 {
+    inject(cluster, &Action::ClientFault(fault))
 }
 
 fn hits(cluster: &Cluster, id: u64) -> u64 {
@@ -37,12 +42,12 @@ fn counts_are_exact_across_processes_and_restarts_and_under_tls() -> Result<()> 
     let encryption = files.encryption("none");
     let tls = encryption.for_clients()?;
     let mut cluster = cluster().fast_failover().with_faults(true).encrypted(encryption).start()?;
-    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[])?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &[]))?;
     let addresses: Vec<String> = cluster.ssl_bootstrap().split(',').map(str::to_owned).collect();
     let connect = |node: usize| Client::connect_over(&addresses[node - 1], TIMEOUT, Some(&tls));
 
     let fault = ClientFault::error("LEADER_NOT_AVAILABLE").api("Metadata").skip(10).count(25);
-    let id = cluster.inject_client_fault(&fault)?;
+    let id = add(&mut cluster, fault);
     let failures = |node| -> Result<usize> {
         let mut client = connect(node)?;
         (0..20).map(|_| Ok(usize::from(client.metadata()?.topics[0].error_code != 0))).sum()
@@ -53,24 +58,24 @@ fn counts_are_exact_across_processes_and_restarts_and_under_tls() -> Result<()> 
     });
     assert_eq!((failed?, hits(&cluster, id)), (25, 25));
 
-    let stale = cluster.inject_client_fault(&ClientFault::stale_metadata())?;
+    let stale = add(&mut cluster, ClientFault::stale_metadata());
     let fault = ClientFault::error("NOT_ENOUGH_REPLICAS").topic(TOPIC).api("Produce").count(3);
-    let id = cluster.inject_client_fault(&fault)?;
+    let id = add(&mut cluster, fault);
     assert_eq!((write(&mut connect(1)?)?, hits(&cluster, id)), (NOT_ENOUGH_REPLICAS, 1));
-    cluster.stop(1)?;
-    let leader = cluster.wait_for_other_leader(TOPIC, 0, 1)?;
+    cluster.perform(&Action::stop(1))?;
+    let leader = cluster.wait(Condition::on(TOPIC, 0).not_leader(1))?.node.expect("a leader");
     let mut client = connect(leader as usize)?;
     assert_eq!((write(&mut client)?, hits(&cluster, id)), (NOT_ENOUGH_REPLICAS, 2));
-    cluster.start(1)?;
+    cluster.perform(&Action::start(1))?;
     let mut restarted = retry("node 1 to listen", || connect(1));
     assert_eq!((write(&mut restarted)?, hits(&cluster, id)), (NOT_ENOUGH_REPLICAS, 3));
     assert_eq!(restarted.metadata()?.topics[0].partitions[0].leader_id, 1);
-    cluster.release(FaultId(stale))?;
+    cluster.perform(&Action::release(stale))?;
     assert_ne!(restarted.metadata()?.topics[0].partitions[0].leader_id, 1);
 
     // Followers still fetch, or this write could not be committed.
-    let fetches = cluster.inject_client_fault(&ClientFault::black_hole().api("Fetch"))?;
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3])?;
+    let fetches = add(&mut cluster, ClientFault::black_hole().api("Fetch"));
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3]))?;
     assert_eq!(produce(&mut client, TOPIC, 0, &[b"first"]), 0);
     assert_eq!((hits(&cluster, id), hits(&cluster, fetches)), (3, 0));
     Ok(())
@@ -81,43 +86,43 @@ fn connections_are_muted_held_and_freed_and_sendfile_is_kept() -> Result<()> {
     let _permit = permit::shared();
     let builder = cluster().brokers(1).in_one_process().with_faults(true).with_metrics(true);
     let mut cluster = builder.start()?;
-    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     let mut client = cluster.client(1)?;
 
     let time = Duration::from_millis(200);
-    cluster.inject_client_fault(&ClientFault::throttle(time).count(1))?;
+    add(&mut cluster, ClientFault::throttle(time).count(1));
     let start = Instant::now();
     assert_eq!(client.metadata()?.throttle_time_ms, 200);
     assert_eq!(client.metadata()?.throttle_time_ms, 0);
     assert!(start.elapsed() >= time);
 
-    cluster.inject_client_fault(&ClientFault::error("UNSUPPORTED_VERSION").count(1))?;
+    add(&mut cluster, ClientFault::error("UNSUPPORTED_VERSION").count(1));
     let rejected = client.call(3, ApiVersionsRequest::default())?;
     assert_eq!((rejected.error_code, rejected.api_keys.len()), (35, 1));
 
     let request = produce_request(TOPIC, 0, 1, batch_of(&[b"held"])?, TIMEOUT);
-    let id = cluster.inject_client_fault(&ClientFault::black_hole().count(1))?;
+    let id = add(&mut cluster, ClientFault::black_hole().count(1));
     client.send(12, request.clone().into())?;
     wait_for("the hit", || hits(&cluster, id) == 1);
     let start = Instant::now();
-    cluster.heal()?;
+    cluster.perform(&Action::Heal)?;
     assert!(client.is_closed() && start.elapsed() < TIMEOUT);
 
     // Held requests must not keep a stopped broker and its file locks alive.
-    for restart in [Cluster::stop, Cluster::kill] {
-        let id = cluster.inject_client_fault(&ClientFault::black_hole().count(1))?;
+    for restart in [Action::stop(1), Action::kill(1)] {
+        let id = add(&mut cluster, ClientFault::black_hole().count(1));
         let mut client = cluster.client(1)?;
         client.send(12, request.clone().into())?;
         wait_for("the hit", || hits(&cluster, id) == 1);
-        restart(&mut cluster, 1)?;
-        cluster.start(1)?;
+        cluster.perform(&restart)?;
+        cluster.perform(&Action::start(1))?;
         cluster.wait_until_all_live()?;
     }
 
     let mut client = cluster.client(1)?;
     assert_eq!(produce(&mut client, TOPIC, 0, &[&[7; 100_000]]), 0);
     let delay = ClientFault::delay(Duration::from_millis(1)).api("Fetch").after().count(1);
-    let id = cluster.inject_client_fault(&delay)?;
+    let id = add(&mut cluster, delay);
     for _ in 0..2 {
         assert_eq!(client.read_all(TOPIC, 0, 0)?.len(), 1);
     }
@@ -136,14 +141,14 @@ fn librdkafka_retries_injected_errors_and_a_lost_ack_duplicates_without_idempote
 {
     let _permit = permit::shared();
     let mut cluster = cluster().brokers(1).with_faults(true).start()?;
-    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     let faults = [
         ("false", ClientFault::error("NOT_ENOUGH_REPLICAS").count(3), "errors\n"),
         ("false", ClientFault::drop_response().count(1), "twice\n"),
         ("true", ClientFault::drop_response().count(1), "once\n"),
     ];
     for (idempotence, fault, line) in faults {
-        let id = cluster.inject_client_fault(&fault.clone().api("Produce").topic(TOPIC))?;
+        let id = add(&mut cluster, fault.clone().api("Produce").topic(TOPIC));
         let mut command =
             kcat(&cluster.bootstrap(), &[format!("enable.idempotence={idempotence}")]);
         // `-E` keeps kcat running when its only connection closes.
@@ -152,7 +157,7 @@ fn librdkafka_retries_injected_errors_and_a_lost_ack_duplicates_without_idempote
         assert_eq!(Some(hits(&cluster, id)), fault.count);
     }
     let fault = ClientFault::error("NOT_LEADER_OR_FOLLOWER").api("Fetch").topic(TOPIC).count(2);
-    let id = cluster.inject_client_fault(&fault)?;
+    let id = add(&mut cluster, fault);
     let mut consumer = kcat(&cluster.bootstrap(), &[]);
     let read = stdout_of(consumer.args(["-C", "-t", TOPIC, "-o", "beginning", "-e", "-q"]));
     assert_eq!((read.as_str(), hits(&cluster, id)), ("errors\ntwice\ntwice\nonce\n", 2));

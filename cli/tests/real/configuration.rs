@@ -13,9 +13,11 @@ use testkit::client::{
     init_producer_id_request, new_topic_request, set_config_request,
 };
 use testkit::metrics::MetricsPage;
+use testkit::model::{Action, Condition};
 use testkit::real::{Cluster, free_port_range};
 
 use crate::support::certificates::Certificates;
+use crate::support::model::leader_of;
 use crate::support::process::{Process, highwater, text};
 use crate::support::topics::produce;
 use crate::support::{BINARY, TIMEOUT, cluster, permit, retry, wait_for};
@@ -40,11 +42,11 @@ fn without_controlled_shutdown_a_stopped_broker_keeps_its_leadership() {
         .first_voters(1)
         .start()
         .unwrap();
-    cluster.create_topic("t", &[&[2, 1], &[3, 1]], &[]).unwrap();
-    cluster.stop(2).unwrap();
-    cluster.stop(3).unwrap();
-    cluster.wait_for_leader("t", 1, 1).unwrap();
-    assert_eq!(cluster.leader("t", 0).unwrap(), 2);
+    cluster.perform(&Action::create_topic("t", &[&[2, 1], &[3, 1]], &[])).unwrap();
+    cluster.perform(&Action::stop(2)).unwrap();
+    cluster.perform(&Action::stop(3)).unwrap();
+    cluster.wait(Condition::on("t", 1).leader(1)).unwrap();
+    assert_eq!(leader_of(&cluster, "t", 0).unwrap(), 2);
 }
 
 /// Waits until node 2 replicates each partition of `t` on the expected fetcher.
@@ -68,7 +70,9 @@ fn wait_for_fetchers(cluster: &mut Cluster, expected: [u32; 2]) {
 fn num_replica_fetchers_changes_at_run_time() {
     let _permit = permit::shared();
     let mut cluster = cluster().brokers(2).with_metrics(true).start().unwrap();
-    cluster.create_topic("t", &[&[1, 2], &[1, 2]], &[("min.insync.replicas", "2")]).unwrap();
+    cluster
+        .perform(&Action::create_topic("t", &[&[1, 2], &[1, 2]], &[("min.insync.replicas", "2")]))
+        .unwrap();
     let mut admin = cluster.client(2).unwrap();
     wait_for_fetchers(&mut cluster, [0, 0]);
     assert_eq!(alter(&mut admin, "", "num.replica.fetchers", "2"), None);

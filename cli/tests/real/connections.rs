@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use testkit::client::{Client, set_config_request};
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::{TIMEOUT, cluster, permit, retry, wait_for};
@@ -55,8 +56,8 @@ fn dynamic_connection_limits_take_effect_and_survive_a_restart() {
     });
 
     set(&mut admin, "1", "max.connections.per.ip.overrides", "127.0.0.1:8");
-    cluster.stop(1).expect("stopped");
-    cluster.start(1).expect("started");
+    cluster.perform(&Action::stop(1)).expect("stopped");
+    cluster.perform(&Action::start(1)).expect("started");
     wait_for("the stored limit", || {
         let clients: Vec<_> = (0..9).map(|_| served(&cluster, TIMEOUT)).collect();
         clients[0].is_ok() && clients[8].is_err()

@@ -6,10 +6,11 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testkit::client::{Client, batch_of, create_topic_request};
-use testkit::model::{Preset, Role, Snapshot};
+use testkit::model::{Action, Preset, Role, Snapshot};
 use testkit::real::control::ControlClient;
-use testkit::real::{Encryption, KafkaCluster, RealCluster};
+use testkit::real::{Encryption, KafkaCluster};
 
+use crate::support::model::EitherCluster;
 use crate::support::process::{Process, stdout_of};
 use crate::support::{BINARY, TIMEOUT, cluster, kafka, permit, retry};
 
@@ -77,12 +78,12 @@ fn describe_shows_an_isolated_leader_and_a_lost_quorum() -> Result<()> {
 }
 
 /// Checks a healthy cluster, a frozen follower and a lost quorum. Sessions must outlast the test.
-fn check_snapshots<C: RealCluster>(cluster: &mut C, take: fn(&C, bool) -> Snapshot) -> Result<()> {
-    cluster.create_topic("t", &[&[1, 2, 3]], &[])?;
+fn check_snapshots(cluster: &mut dyn EitherCluster) -> Result<()> {
+    cluster.perform(&Action::create_topic("t", &[&[1, 2, 3]], &[]))?;
     let mut client = cluster.client(1)?;
     retry("a committed record", || write(&mut client, -1));
     let active = retry("agreement", || {
-        let snapshot = take(cluster, false);
+        let snapshot = cluster.snapshot(false);
         let replicas = &snapshot.partition("t", 0).context("no partition")?.replicas;
         let own = replicas.iter().map(|own| (own.role, own.leader, own.last_stable_offset));
         let roles = [Role::Leader, Role::Follower, Role::Follower];
@@ -91,20 +92,21 @@ fn check_snapshots<C: RealCluster>(cluster: &mut C, take: fn(&C, bool) -> Snapsh
         snapshot.active_controller.context("no active controller")
     });
     let (frozen, other) = if active == 3 { (2, 3) } else { (3, 2) };
-    cluster.freeze(frozen)?;
+    cluster.perform(&Action::freeze(frozen))?;
     write(&mut client, 1)?;
     retry("a wait for the frozen follower", || {
-        let snapshot = take(cluster, false);
+        let snapshot = cluster.snapshot(false);
         let partition = snapshot.partition("t", 0).context("no partition")?;
         let wait = partition.replicas[0].waiting_for.as_ref().context("no wait")?;
         ensure!(wait.replicas == [frozen] && snapshot.unresponsive.is_empty(), "{snapshot:?}");
         ensure!(partition.replica(frozen).is_some_and(|own| own.role.is_none()), "{snapshot:?}");
         Ok(())
     });
-    cluster.kill(other)?;
-    let snapshot = take(cluster, false);
+    cluster.perform(&Action::kill(other))?;
+    let snapshot = cluster.snapshot(false);
     assert_eq!((snapshot.active_controller, snapshot.stale), (None, true));
-    cluster.kill(frozen)
+    cluster.perform(&Action::kill(frozen))?;
+    Ok(())
 }
 
 const LONG_SESSIONS: [(&str, &str); 2] =
@@ -119,7 +121,7 @@ fn snapshots_agree_with_and_without_agent_links() -> Result<()> {
         for (key, value) in LONG_SESSIONS {
             builder = builder.set(key, value);
         }
-        check_snapshots(&mut builder.in_one_process().start()?, testkit::real::Cluster::snapshot)?;
+        check_snapshots(&mut builder.in_one_process().start()?)?;
     }
     Ok(())
 }
@@ -129,7 +131,7 @@ fn snapshots_agree_with_and_without_agent_links() -> Result<()> {
 fn live_kafka_snapshots_come_from_the_kafka_protocol() -> Result<()> {
     let _permit = permit::heavy();
     let mut cluster = KafkaCluster::start(&kafka::launcher(), 3, false, &LONG_SESSIONS)?;
-    check_snapshots(&mut cluster, KafkaCluster::snapshot)
+    check_snapshots(&mut cluster)
 }
 
 #[test]
@@ -137,11 +139,11 @@ fn a_wiped_controller_is_not_credited_with_its_brokers_metadata() -> Result<()> 
     let _permit = permit::shared();
     let builder = cluster().brokers(1).preset(Preset::Fast).in_one_process().with_faults(true);
     let mut cluster = builder.start()?;
-    cluster.create_topic("t", &[&[1]], &[])?;
-    cluster.wipe(3000)?;
+    cluster.perform(&Action::create_topic("t", &[&[1]], &[]))?;
+    cluster.perform(&Action::wipe(3000))?;
     let snapshot = cluster.snapshot(false);
     assert!(snapshot.stale && snapshot.partition("t", 0).is_some(), "{snapshot:?}");
-    cluster.start(3000)?;
+    cluster.perform(&Action::start(3000))?;
     let snapshot = retry("a quorum", || {
         let snapshot = cluster.snapshot(false);
         ensure!(snapshot.active_controller == Some(3000), "{snapshot:?}");

@@ -8,8 +8,10 @@ use anyhow::{Context, Result, ensure};
 use protocol::messages::DescribeTopicPartitionsRequest;
 use protocol::messages::describe_topic_partitions_request::TopicRequest;
 use testkit::client::{elect_leaders_request, set_config_request};
-use testkit::real::{KafkaCluster, RealCluster};
+use testkit::model::Action;
+use testkit::real::KafkaCluster;
 
+use crate::support::model::EitherCluster;
 use crate::support::{TIMEOUT, cluster, kafka, permit};
 
 const TOPIC_RESOURCE: i8 = 2;
@@ -28,7 +30,7 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 #[derive(Clone, Copy, Debug)]
-enum Action {
+enum Step {
     Kill(i32),
     Stop(i32),
     Start(i32),
@@ -41,78 +43,72 @@ enum Action {
 /// Leader, leader epoch, ISR, eligible leader replicas, last known leader.
 type Row = (i32, i32, &'static [i32], &'static [i32], &'static [i32]);
 
-/// Each action, and the expected state of "three", "two" and "one" after it.
-const STEPS: &[(Action, [Row; 3])] = &[
-    (Action::Kill(4), [(3, 0, &[3, 5], &[], &[]), (5, 1, &[5], &[4], &[]), (5, 0, &[5], &[], &[])]),
+/// Each step, and the expected state of "three", "two" and "one" after it.
+const STEPS: &[(Step, [Row; 3])] = &[
+    (Step::Kill(4), [(3, 0, &[3, 5], &[], &[]), (5, 1, &[5], &[4], &[]), (5, 0, &[5], &[], &[])]),
     (
-        Action::Kill(5),
+        Step::Kill(5),
         [(3, 0, &[3], &[5], &[]), (-1, 2, &[], &[4, 5], &[5]), (-1, 1, &[], &[5], &[5])],
     ),
     // A replica is no longer eligible after an unclean shutdown.
     (
-        Action::Start(4),
+        Step::Start(4),
         [(3, 0, &[3, 4], &[], &[]), (-1, 2, &[], &[5], &[5]), (-1, 1, &[], &[5], &[5])],
     ),
     // The last known leader is elected.
     (
-        Action::Start(5),
+        Step::Start(5),
         [(3, 0, &[3, 4, 5], &[], &[]), (5, 3, &[4, 5], &[], &[]), (5, 2, &[5], &[], &[])],
     ),
+    (Step::Stop(5), [(3, 0, &[3, 4], &[], &[]), (4, 4, &[4], &[5], &[]), (-1, 3, &[], &[5], &[5])]),
     (
-        Action::Stop(5),
-        [(3, 0, &[3, 4], &[], &[]), (4, 4, &[4], &[5], &[]), (-1, 3, &[], &[5], &[5])],
-    ),
-    (
-        Action::Stop(4),
+        Step::Stop(4),
         [(3, 0, &[3], &[4], &[]), (-1, 5, &[], &[4, 5], &[4]), (-1, 3, &[], &[5], &[5])],
     ),
     // A replica stays eligible after a clean shutdown.
+    (Step::Start(5), [(3, 0, &[3, 5], &[], &[]), (5, 6, &[5], &[4], &[]), (5, 4, &[5], &[], &[])]),
     (
-        Action::Start(5),
-        [(3, 0, &[3, 5], &[], &[]), (5, 6, &[5], &[4], &[]), (5, 4, &[5], &[], &[])],
-    ),
-    (
-        Action::Start(4),
+        Step::Start(4),
         [(3, 0, &[3, 4, 5], &[], &[]), (5, 6, &[4, 5], &[], &[]), (5, 4, &[5], &[], &[])],
     ),
-    (Action::Stop(4), [(3, 0, &[3, 5], &[], &[]), (5, 6, &[5], &[4], &[]), (5, 4, &[5], &[], &[])]),
+    (Step::Stop(4), [(3, 0, &[3, 5], &[], &[]), (5, 6, &[5], &[4], &[]), (5, 4, &[5], &[], &[])]),
     (
-        Action::Stop(5),
+        Step::Stop(5),
         [(3, 0, &[3], &[5], &[]), (-1, 7, &[], &[4, 5], &[5]), (-1, 5, &[], &[5], &[5])],
     ),
     // Changing `min.insync.replicas` clears the eligible replicas.
     (
-        Action::LowerMinIsr,
+        Step::LowerMinIsr,
         [(3, 0, &[3], &[5], &[]), (-1, 7, &[], &[], &[]), (-1, 5, &[], &[5], &[5])],
     ),
-    (Action::Start(5), [(3, 0, &[3, 5], &[], &[]), (-1, 7, &[], &[], &[]), (5, 6, &[5], &[], &[])]),
-    (Action::Elect, [(3, 0, &[3, 5], &[], &[]), (5, 8, &[5], &[], &[]), (5, 6, &[5], &[], &[])]),
+    (Step::Start(5), [(3, 0, &[3, 5], &[], &[]), (-1, 7, &[], &[], &[]), (5, 6, &[5], &[], &[])]),
+    (Step::Elect, [(3, 0, &[3, 5], &[], &[]), (5, 8, &[5], &[], &[]), (5, 6, &[5], &[], &[])]),
 ];
 
-fn create_topics(cluster: &mut dyn RealCluster) -> Result<()> {
+fn create_topics(cluster: &mut dyn EitherCluster) -> Result<()> {
     for (name, replicas, min_isr) in TOPICS {
-        cluster.create_topic(name, &[replicas], &[(MIN_ISR, min_isr)])?;
+        cluster.perform(&Action::create_topic(name, &[replicas], &[(MIN_ISR, min_isr)]))?;
     }
     Ok(())
 }
 
-fn lower_min_isr(cluster: &dyn RealCluster) -> Result<()> {
+fn lower_min_isr(cluster: &dyn EitherCluster) -> Result<()> {
     let request = set_config_request(TOPIC_RESOURCE, "two", MIN_ISR, "1");
     let response = cluster.client(1)?.call(1, request)?;
     ensure!(response.responses[0].error_code == 0, "{:?}", response.responses);
     Ok(())
 }
 
-fn elect(cluster: &dyn RealCluster) -> Result<()> {
+fn elect(cluster: &dyn EitherCluster) -> Result<()> {
     let request = elect_leaders_request("two", 0, UNCLEAN_ELECTION);
     let response = cluster.client(1)?.call(2, request)?;
     ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 
-type Seen = (i32, i32, Vec<i32>, Vec<i32>, Vec<i32>);
+type Described = (i32, i32, Vec<i32>, Vec<i32>, Vec<i32>);
 
-fn describe(cluster: &dyn RealCluster) -> Result<Vec<Seen>> {
+fn describe(cluster: &dyn EitherCluster) -> Result<Vec<Described>> {
     let topics = TOPICS.map(|(name, ..)| TopicRequest { name: name.into(), ..Default::default() });
     let request = DescribeTopicPartitionsRequest {
         topics: topics.to_vec(),
@@ -120,7 +116,7 @@ fn describe(cluster: &dyn RealCluster) -> Result<Vec<Seen>> {
         ..DescribeTopicPartitionsRequest::default()
     };
     let response = cluster.client(1)?.call(0, request)?;
-    let mut seen = Vec::new();
+    let mut described = Vec::new();
     for (name, ..) in TOPICS {
         let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(name));
         let partition = topic.and_then(|topic| topic.partitions.first());
@@ -130,7 +126,7 @@ fn describe(cluster: &dyn RealCluster) -> Result<Vec<Seen>> {
             nodes.sort_unstable();
             nodes
         };
-        seen.push((
+        described.push((
             partition.leader_id,
             partition.leader_epoch,
             sorted(&partition.isr_nodes),
@@ -138,12 +134,12 @@ fn describe(cluster: &dyn RealCluster) -> Result<Vec<Seen>> {
             partition.last_known_elr.clone().context("null")?,
         ));
     }
-    Ok(seen)
+    Ok(described)
 }
 
 /// Waits until node 1, which never stops, describes the partitions as in `rows`.
-fn await_rows(cluster: &dyn RealCluster, what: &str, rows: &[Row; 3]) -> Result<()> {
-    let expected: Vec<Seen> = rows
+fn await_rows(cluster: &dyn EitherCluster, what: &str, rows: &[Row; 3]) -> Result<()> {
+    let expected: Vec<Described> = rows
         .iter()
         .map(|(leader, epoch, isr, eligible, last)| {
             (*leader, *epoch, isr.to_vec(), eligible.to_vec(), last.to_vec())
@@ -151,28 +147,32 @@ fn await_rows(cluster: &dyn RealCluster, what: &str, rows: &[Row; 3]) -> Result<
         .collect();
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let seen = describe(cluster);
-        if seen.as_ref().is_ok_and(|seen| *seen == expected) {
+        let described = describe(cluster);
+        if described.as_ref().is_ok_and(|described| *described == expected) {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "after {what}: got {seen:?}, expected {expected:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "after {what}: got {described:?}, expected {expected:?}"
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-fn run_steps(cluster: &mut dyn RealCluster) -> Result<()> {
+fn run_steps(cluster: &mut dyn EitherCluster) -> Result<()> {
     create_topics(cluster)?;
     let begin: [Row; 3] =
         [(3, 0, &[3, 4, 5], &[], &[]), (4, 0, &[4, 5], &[], &[]), (5, 0, &[5], &[], &[])];
     await_rows(cluster, "topic creation", &begin)?;
-    for (at, (action, rows)) in STEPS.iter().enumerate() {
-        let what = format!("step {at}, {action:?}");
-        match action {
-            Action::Kill(node) => cluster.kill(*node),
-            Action::Stop(node) => cluster.stop(*node),
-            Action::Start(node) => cluster.start(*node),
-            Action::LowerMinIsr => lower_min_isr(cluster),
-            Action::Elect => elect(cluster),
+    for (at, (step, rows)) in STEPS.iter().enumerate() {
+        let what = format!("step {at}, {step:?}");
+        let mut perform = |action| Ok(cluster.perform(&action).map(drop)?);
+        match step {
+            Step::Kill(node) => perform(Action::kill(*node)),
+            Step::Stop(node) => perform(Action::stop(*node)),
+            Step::Start(node) => perform(Action::start(*node)),
+            Step::LowerMinIsr => lower_min_isr(cluster),
+            Step::Elect => elect(cluster),
         }
         .with_context(|| what.clone())?;
         await_rows(cluster, &what, rows)?;

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use testkit::client::{batch_of, elect_leaders_request, reassignment_request};
-use testkit::real::{LinkFilter, Message, Plane};
+use testkit::model::{Action, Condition};
 
 use crate::support::{Presets, TIMEOUT, cluster, permit, retry};
 
@@ -11,8 +11,8 @@ fn a_failover_of_many_partitions_is_logged_in_a_few_lines_with_reasons() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().start().expect("a cluster");
     let replicas: &[i32] = &[1, 2, 3];
-    cluster.create_topic("orders", &[replicas; 16], &[]).expect("a topic");
-    cluster.kill(1).expect("node 1 is killed");
+    cluster.perform(&Action::create_topic("orders", &[replicas; 16], &[])).expect("a topic");
+    cluster.perform(&Action::kill(1)).expect("node 1 is killed");
     let expect_line = |cluster: &testkit::real::Cluster, expected: &str| {
         retry(expected, || {
             let output = cluster.output(2) + &cluster.output(3);
@@ -28,7 +28,7 @@ fn a_failover_of_many_partitions_is_logged_in_a_few_lines_with_reasons() {
          session timeout",
     );
     assert!(!output.contains("orders-15: leader 1 -> 2"), "{output}");
-    cluster.start(1).expect("node 1 restarts");
+    cluster.perform(&Action::start(1)).expect("node 1 restarts");
     expect_line(&cluster, "the follower reached the high watermark");
     assert!(!cluster.output(1).contains("leader 1 -> 2"), "replayed metadata is not news");
 }
@@ -37,8 +37,8 @@ fn a_failover_of_many_partitions_is_logged_in_a_few_lines_with_reasons() {
 fn stopping_a_broker_that_leads_nothing_is_not_logged_as_a_timeout() {
     let _permit = permit::shared();
     let mut cluster = cluster().start().expect("a cluster");
-    cluster.create_topic("orders", &[&[1, 2, 3]], &[]).expect("a topic");
-    cluster.stop(3).expect("node 3 stops");
+    cluster.perform(&Action::create_topic("orders", &[&[1, 2, 3]], &[])).expect("a topic");
+    cluster.perform(&Action::stop(3)).expect("node 3 stops");
     for change in ["broker 3 fenced", "orders-0: ISR [1,2,3] -> [1,2]"] {
         let line = retry(change, || {
             let output = [1, 2, 3].map(|node| cluster.output(node)).concat();
@@ -53,8 +53,8 @@ fn a_follower_warns_once_with_the_address_of_a_leader_that_it_cannot_reach() {
     let _permit = permit::shared();
     let builder = cluster().set("broker.session.timeout.ms", 600_000);
     let mut cluster = builder.set("replica.fetch.backoff.ms", 10).start().expect("a cluster");
-    cluster.create_topic("orders", &[&[1, 2]], &[]).expect("a topic");
-    cluster.kill(1).expect("node 1 is killed");
+    cluster.perform(&Action::create_topic("orders", &[&[1, 2]], &[])).expect("a topic");
+    cluster.perform(&Action::kill(1)).expect("node 1 is killed");
     let warnings = || -> Vec<String> {
         let is_match = |line: &&str| line.contains("WARN") && line.contains("reach the leader");
         cluster.output(2).lines().filter(is_match).map(str::to_owned).collect()
@@ -72,13 +72,12 @@ fn an_ordinary_leader_change_logs_no_warning_for_each_partition() -> anyhow::Res
     let _permit = permit::shared();
     let mut cluster = cluster().with_faults(true).start()?;
     let replicas: &[i32] = &[1, 2, 3];
-    cluster.create_topic("orders", &[replicas; PARTITIONS as usize], &[])?;
+    cluster.perform(&Action::create_topic("orders", &[replicas; PARTITIONS as usize], &[]))?;
     let mut client = cluster.client(1)?;
     client.produce("orders", 0, -1, batch_of(&[b"record"])?, TIMEOUT)?;
-    cluster.wait_for_log_end(3, "orders", 0, 1)?;
+    cluster.wait(Condition::on("orders", 0).node(3).log_end(1))?;
     // Without new metadata, broker 3 learns of the change from the old leader, which fences it.
-    let to_three = LinkFilter { from: None, to: Some(3), plane: Some(Plane::Control) };
-    cluster.hold(Message::MetadataStream, to_three)?;
+    cluster.perform(&Action::hold("metadata-stream", None, Some(3)))?;
     let mut election = elect_leaders_request("orders", 0, 0);
     election.topic_partitions = None;
     for partition in 0..PARTITIONS {

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use testkit::client::describe_quorum_request;
+use testkit::model::{Action, Condition};
 use testkit::producer::{Acknowledged, RetryingProducer};
 use testkit::real::{Cluster, NodeId};
 
+use crate::support::model::{equal_logs, leader_of, partition_of};
 use crate::support::{Presets, SESSION_TIMEOUT, TIMEOUT, cluster, permit, wait_for};
 
 const TOPIC: &str = "ledger";
@@ -26,7 +28,7 @@ fn start(session_timeout: Duration) -> Cluster {
         .start()
         .expect("a cluster");
     cluster
-        .create_topic(TOPIC, &[&[1, 2, 3]], &[("min.insync.replicas", "2")])
+        .perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &[("min.insync.replicas", "2")]))
         .expect("a topic with three replicas");
     cluster
 }
@@ -78,10 +80,11 @@ impl Load {
 /// Every acknowledged record is at its offset on every replica, and nowhere else.
 fn check_history(cluster: &mut Cluster, history: &[Acknowledged]) {
     assert!(history.len() > MIN_RECORDS, "only {} records were acknowledged", history.len());
-    let log = cluster.wait_for_equal_replicas(TOPIC, 0).expect("equal replicas");
+    let log = equal_logs(cluster, TOPIC);
     let mut offsets: BTreeMap<&[u8], Vec<i64>> = BTreeMap::new();
     for record in &log {
-        offsets.entry(record.value.as_deref().unwrap_or_default()).or_default().push(record.offset);
+        let value = record.value.as_deref().unwrap_or_default();
+        offsets.entry(value.as_bytes()).or_default().push(record.offset);
     }
     for acknowledged in history {
         let found = offsets.get(acknowledged.value.as_slice());
@@ -103,15 +106,19 @@ fn killing_leaders_loses_no_acknowledged_record() {
     let mut cluster = start(SESSION_TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
     load.wait_for_more(50);
-    let first = cluster.leader(TOPIC, 0).expect("a leader");
-    cluster.kill(first).expect("killed");
-    let second = cluster.wait_for_other_leader(TOPIC, 0, first).expect("a second leader");
-    cluster.start(first).expect("started again");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("the first is in the ISR again");
-    cluster.kill(second).expect("killed");
-    cluster.wait_for_other_leader(TOPIC, 0, second).expect("a third leader");
-    cluster.start(second).expect("started again");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("the second is in the ISR again");
+    let first = leader_of(&cluster, TOPIC, 0).expect("a leader");
+    cluster.perform(&Action::kill(first)).expect("killed");
+    let second = cluster
+        .wait(Condition::on(TOPIC, 0).not_leader(first))
+        .expect("an election")
+        .node
+        .expect("a second leader");
+    cluster.perform(&Action::start(first)).expect("started again");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("the first is in the ISR again");
+    cluster.perform(&Action::kill(second)).expect("killed");
+    cluster.wait(Condition::on(TOPIC, 0).not_leader(second)).expect("a third leader");
+    cluster.perform(&Action::start(second)).expect("started again");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("the second is in the ISR again");
     let history = load.finish();
     check_history(&mut cluster, &history);
 }
@@ -122,13 +129,15 @@ fn freezing_a_leader_past_its_session_loses_no_acknowledged_record() {
     let mut cluster = start(SESSION_TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
     load.wait_for_more(50);
-    let frozen = cluster.leader(TOPIC, 0).expect("a leader");
-    cluster.freeze(frozen).expect("frozen");
-    cluster.wait_for_other_leader(TOPIC, 0, frozen).expect("another leader");
+    let frozen = leader_of(&cluster, TOPIC, 0).expect("a leader");
+    cluster.perform(&Action::freeze(frozen)).expect("frozen");
+    cluster.wait(Condition::on(TOPIC, 0).not_leader(frozen)).expect("another leader");
     // The new leader must get ahead of the frozen one.
     load.wait_for_more(50);
-    cluster.thaw(frozen).expect("thawed");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("the frozen one is in the ISR again");
+    cluster.perform(&Action::thaw(frozen)).expect("thawed");
+    cluster
+        .wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3]))
+        .expect("the frozen one is in the ISR again");
     let history = load.finish();
     check_history(&mut cluster, &history);
 }
@@ -140,7 +149,7 @@ fn killing_the_active_controller_loses_no_acknowledged_record() {
     let load = Load::start(&cluster.bootstrap());
     load.wait_for_more(50);
     let victim = active_controller(&cluster, 1);
-    cluster.kill(victim).expect("killed");
+    cluster.perform(&Action::kill(victim)).expect("killed");
     let survivor = if victim == 1 { 2 } else { 1 };
     let next = cluster
         .wait_for("another active controller", |cluster| {
@@ -153,8 +162,8 @@ fn killing_the_active_controller_loses_no_acknowledged_record() {
         })
         .expect("another active controller");
     assert_ne!(next, victim);
-    cluster.start(victim).expect("started again");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("the victim is in the ISR again");
+    cluster.perform(&Action::start(victim)).expect("started again");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("the victim is in the ISR again");
     let history = load.finish();
     check_history(&mut cluster, &history);
 }
@@ -166,17 +175,17 @@ fn killing_all_nodes_loses_no_acknowledged_record() {
     let load = Load::start(&cluster.bootstrap());
     load.wait_for_more(100);
     for node in cluster.nodes() {
-        cluster.kill(node).expect("killed");
+        cluster.perform(&Action::kill(node)).expect("killed");
     }
     for node in cluster.nodes() {
-        cluster.start(node).expect("started again");
+        cluster.perform(&Action::start(node)).expect("started again");
     }
     cluster.wait_until_all_live().expect("all live again");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("a full ISR");
-    let epoch = cluster.partition(TOPIC, 0).expect("a partition").leader_epoch;
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("a full ISR");
+    let epoch = partition_of(&cluster, TOPIC, 0).leader_epoch;
     // Outlast the sessions of the killed processes, whose expiry must not cause an election.
     std::thread::sleep(2 * SESSION_TIMEOUT);
-    let settled = cluster.partition(TOPIC, 0).expect("a partition").leader_epoch;
+    let settled = partition_of(&cluster, TOPIC, 0).leader_epoch;
     assert_eq!(epoch, settled, "leadership did not stabilize");
     let history = load.finish();
     check_history(&mut cluster, &history);
@@ -189,15 +198,15 @@ fn c03_controlled_shutdown_moves_leadership_first_and_loses_nothing() {
     let mut cluster = start(10 * TIMEOUT);
     let load = Load::start(&cluster.bootstrap());
     load.wait_for_more(50);
-    let leader = cluster.leader(TOPIC, 0).expect("a leader");
-    cluster.stop(leader).expect("a clean stop");
+    let leader = leader_of(&cluster, TOPIC, 0).expect("a leader");
+    cluster.perform(&Action::stop(leader)).expect("a clean stop");
     let marker = cluster.data_dir(leader).join(".kafka_cleanshutdown");
     assert!(marker.is_file(), "the clean shutdown marker is missing");
-    let next = cluster.leader(TOPIC, 0).expect("the leader had moved before the stop");
+    let next = leader_of(&cluster, TOPIC, 0).expect("the leader had moved before the stop");
     assert_ne!(next, leader);
     load.wait_for_more(50);
-    cluster.start(leader).expect("started again");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2, 3]).expect("in the ISR again");
+    cluster.perform(&Action::start(leader)).expect("started again");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2, 3])).expect("in the ISR again");
     let history = load.finish();
 
     check_history(&mut cluster, &history);

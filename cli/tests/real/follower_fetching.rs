@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use testkit::metrics::MetricsPage;
+use testkit::model::{Action, Condition};
 use testkit::real::{Cluster, NodeId, free_ports};
 
 use crate::support::certificates::Certificates;
@@ -46,13 +47,13 @@ fn serving_nodes(metrics: &BTreeMap<NodeId, String>, topic: &str) -> Vec<NodeId>
 
 /// Creates a fully replicated topic led by node 1, and returns its records as lines.
 fn topic_with_records(cluster: &mut Cluster, topic: &str) -> String {
-    cluster.create_topic(topic, &[&[1, 2, 3]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(topic, &[&[1, 2, 3]], &[])).expect("a topic");
     let mut client = cluster.client(1).expect("a client");
     let values: Vec<String> = (0..RECORDS).map(|number| format!("record {number}")).collect();
     for batch in values.chunks(20) {
         produce(&mut client, topic, 0, &batch.iter().map(String::as_bytes).collect::<Vec<_>>());
     }
-    cluster.wait_for_isr(topic, 0, &[1, 2, 3]).expect("all in sync");
+    cluster.wait(Condition::on(topic, 0).isr(&[1, 2, 3])).expect("all in sync");
     values.join("\n") + "\n"
 }
 

@@ -14,9 +14,11 @@ use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use testkit::group::{GroupClient, Owned, RawMember};
-use testkit::real::{Cluster, NodeId};
+use testkit::model::{Action, Condition};
+use testkit::real::{Cluster, NodeId, partitions_of};
 
 use crate::support::clients::script;
+use crate::support::model::leader_of;
 use crate::support::process::Process;
 use crate::support::{Presets, TIMEOUT, cluster, permit};
 
@@ -35,24 +37,24 @@ fn single_coordinator_cluster(load_buffer_bytes: usize) -> Cluster {
         .start()
         .expect("a cluster");
     let replicas: &[&[NodeId]] = &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]];
-    cluster.create_topic(TOPIC, replicas, &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, replicas, &[])).expect("a topic");
     let mut client = GroupClient::new(&cluster.bootstrap(), "first");
     let none = client.committed(TOPIC, 0, TIMEOUT).expect("a coordinator");
     assert_eq!(none, -1);
-    cluster.wait_for_isr(OFFSETS, 0, &[1, 2, 3]).expect("a full ISR");
+    cluster.wait(Condition::on(OFFSETS, 0).isr(&[1, 2, 3])).expect("a full ISR");
     cluster
 }
 
 /// Kills the group coordinator and returns its node id.
 fn kill_coordinator(cluster: &mut Cluster) -> NodeId {
-    let victim = cluster.leader(OFFSETS, 0).expect("a leader");
-    cluster.kill(victim).expect("killed");
+    let victim = leader_of(cluster, OFFSETS, 0).expect("a leader");
+    cluster.perform(&Action::kill(victim)).expect("killed");
     victim
 }
 
 fn restart(cluster: &mut Cluster, node: NodeId) {
-    cluster.start(node).expect("started again");
-    cluster.wait_for_isr(OFFSETS, 0, &[1, 2, 3]).expect("in the ISR again");
+    cluster.perform(&Action::start(node)).expect("started again");
+    cluster.wait(Condition::on(OFFSETS, 0).isr(&[1, 2, 3])).expect("in the ISR again");
 }
 
 /// A thread that commits increasing offsets.
@@ -386,7 +388,7 @@ fn a_rebalance_survives_coordinator_failover_in_every_phase() {
 /// Lengthens the offsets log by one batch per commit. Concurrent connections let followers
 /// replicate many commits per fetch.
 fn fill(cluster: &Cluster, commits: i64) {
-    let leader = cluster.leader(OFFSETS, 0).expect("a leader");
+    let leader = leader_of(cluster, OFFSETS, 0).expect("a leader");
     let mut clients: Vec<_> = (0..100).map(|_| cluster.client(leader).expect("a client")).collect();
     let request = |offset| OffsetCommitRequest {
         group_id: "filler".into(),
@@ -429,11 +431,16 @@ fn killing_a_loading_coordinator_loses_no_commit() {
     assert_eq!(error, ErrorCode::None);
 
     let first = kill_coordinator(&mut cluster);
-    let second = cluster.wait_for_other_leader(OFFSETS, 0, first).expect("a second leader");
+    // Polling whole snapshots could take longer than the load.
+    let second = cluster.wait_for("a second leader", |cluster| {
+        let leader = partitions_of(&cluster.metadata()?, OFFSETS)[0].leader_id;
+        Ok(if [-1, first].contains(&leader) { Err(format!("leader {leader}")) } else { Ok(leader) })
+    });
+    let second = second.expect("an election");
     let loading = is_loading(&cluster, second);
-    cluster.kill(second).expect("killed");
+    cluster.perform(&Action::kill(second)).expect("killed");
     assert!(loading, "node {second} had loaded {COMMITS} commits before it could be killed");
-    cluster.start(first).expect("started again");
+    cluster.perform(&Action::start(first)).expect("started again");
     for (partition, offset) in [(0, 17), (1, 18)] {
         let committed = ledger.committed(TOPIC, partition, TIMEOUT).expect("a response");
         assert_eq!(committed, offset);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use testkit::group::GroupClient;
+use testkit::model::Action;
 
 use crate::support::clients::kcat;
 use crate::support::process::Process;
@@ -55,7 +56,11 @@ fn a_kcat_consumer_takes_over_from_a_killed_one() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_groups().start().expect("a cluster");
     cluster
-        .create_topic("greetings", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]], &[])
+        .perform(&Action::create_topic(
+            "greetings",
+            &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]],
+            &[],
+        ))
         .expect("a topic");
     let bootstrap = cluster.bootstrap();
     let first = Consumer::start(&bootstrap, "readers", "greetings");

@@ -4,9 +4,11 @@
 use std::fs;
 use std::path::Path;
 
+use testkit::model::{Action, Condition};
 use testkit::producer::RetryingProducer;
 use testkit::real::Cluster;
 
+use crate::support::model::leader_of;
 use crate::support::volume::Volume;
 use crate::support::{Presets, TIMEOUT, cluster, permit};
 
@@ -46,7 +48,7 @@ fn c08_a_full_volume_moves_only_its_own_leaders_and_recovers_after_a_restart() {
         .start()
         .expect("a cluster");
     let replicas: &[i32] = &[1, 2, 3];
-    cluster.create_topic(TOPIC, &[replicas; 4], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[replicas; 4], &[])).expect("a topic");
     let lost = partitions_in(&dir);
     let kept = partitions_in(&first);
     assert_eq!((lost.len(), kept.len()), (2, 2), "two partitions in each directory");
@@ -65,14 +67,14 @@ fn c08_a_full_volume_moves_only_its_own_leaders_and_recovers_after_a_restart() {
     for index in &lost {
         // The write that hits the full volume fails and is retried at the new leader.
         send(*index, 20);
-        cluster.wait_for_isr(TOPIC, *index, &[2, 3]).expect("the ISR without node 1");
-        assert_ne!(cluster.leader(TOPIC, *index).expect("a leader"), 1);
+        cluster.wait(Condition::on(TOPIC, *index).isr(&[2, 3])).expect("the ISR without node 1");
+        assert_ne!(leader_of(&cluster, TOPIC, *index).expect("a leader"), 1);
         assert_eq!(offline_replicas(&cluster, 2, *index), [1]);
     }
     for index in &kept {
         send(*index, 5);
-        assert_eq!(cluster.leader(TOPIC, *index).expect("a leader"), 1);
-        cluster.wait_for_isr(TOPIC, *index, replicas).expect("a full ISR");
+        assert_eq!(leader_of(&cluster, TOPIC, *index).expect("a leader"), 1);
+        cluster.wait(Condition::on(TOPIC, *index).isr(replicas)).expect("a full ISR");
     }
     assert_eq!(
         partitions_in(&first).len(),
@@ -81,11 +83,11 @@ fn c08_a_full_volume_moves_only_its_own_leaders_and_recovers_after_a_restart() {
     );
     let output = cluster.output(1);
     assert!(output.contains("log directory failed") && output.contains("second/data"), "{output}");
-    cluster.kill(1).expect("killed");
+    cluster.perform(&Action::kill(1)).expect("killed");
     volume.empty();
-    cluster.start(1).expect("started again");
+    cluster.perform(&Action::start(1)).expect("started again");
     for index in 0..4 {
-        cluster.wait_for_isr(TOPIC, index, replicas).expect("everything is back");
+        cluster.wait(Condition::on(TOPIC, index).isr(replicas)).expect("everything is back");
     }
     for index in lost {
         let log = std::fs::metadata(dir.join(format!("{TOPIC}-{index}")));
@@ -110,14 +112,14 @@ fn values(cluster: &mut Cluster) -> Vec<Vec<u8>> {
 fn i01_a_broker_keeps_the_logs_of_topics_unknown_to_the_cluster() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().brokers(1).start().expect("a node");
-    cluster.create_topic(TOPIC, &[&[1]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[])).expect("a topic");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     producer.send(b"kept", TIMEOUT).expect("acknowledged");
     let dir = cluster.data_dir(1);
     let (metadata, hidden) = (dir.join("__cluster_metadata-0"), dir.join("hidden"));
-    cluster.kill(1).expect("killed");
+    cluster.perform(&Action::kill(1)).expect("killed");
     fs::rename(&metadata, &hidden).expect("renamed");
-    cluster.start(1).expect("a node of a new quorum");
+    cluster.perform(&Action::start(1)).expect("a node of a new quorum");
     let names = || fs::read_dir(&dir).expect("a directory").filter_map(|entry| entry.ok());
     let is_stray = |entry: fs::DirEntry| entry.file_name().to_string_lossy().ends_with("-stray");
     cluster
@@ -126,14 +128,16 @@ fn i01_a_broker_keeps_the_logs_of_topics_unknown_to_the_cluster() {
         })
         .expect("a stray directory");
     assert!(partitions_in(&dir).is_empty());
-    cluster.create_topic(TOPIC, &[&[1]], &[]).expect("another topic of that name");
+    cluster
+        .perform(&Action::create_topic(TOPIC, &[&[1]], &[]))
+        .expect("another topic of that name");
     assert!(values(&mut cluster).is_empty());
 
-    cluster.kill(1).expect("killed");
+    cluster.perform(&Action::kill(1)).expect("killed");
     fs::remove_dir_all(&metadata).expect("removed");
     fs::rename(&hidden, &metadata).expect("renamed");
-    cluster.start(1).expect("a node of its own quorum");
-    cluster.wait_for_isr(TOPIC, 0, &[1]).expect("a leader");
+    cluster.perform(&Action::start(1)).expect("a node of its own quorum");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1])).expect("a leader");
     assert_eq!(values(&mut cluster), [b"kept"]);
     assert!(!names().any(is_stray), "an empty log must not be kept as a stray");
 }

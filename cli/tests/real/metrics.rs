@@ -11,9 +11,11 @@ use std::time::Duration;
 use protocol::messages::FetchRequest;
 use testkit::client::{Client, fetch_request};
 use testkit::metrics::{Labels, MetricsPage};
+use testkit::model::Action;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId, free_port_range, free_ports};
 
+use crate::support::model::leader_of;
 use crate::support::process::Process;
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, permit, wait_for};
 
@@ -32,7 +34,9 @@ fn start() -> (Cluster, Addresses) {
         builder = builder.set_on(*node, "highwater.metrics.listener", address);
     }
     let mut cluster = builder.start().expect("a cluster");
-    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[("min.insync.replicas", "2")]).expect("a topic");
+    cluster
+        .perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &[("min.insync.replicas", "2")]))
+        .expect("a topic");
     (cluster, addresses)
 }
 
@@ -148,8 +152,8 @@ fn metrics_show_a_leader_failure_and_recovery_under_load() {
     });
     let active = format!("{CONTROLLER}activecontrollercount");
     assert_eq!(sum(&addresses, &active), 1.0);
-    let leader = cluster.leader(TOPIC, 0).expect("a leader");
-    cluster.kill(leader).expect("killed");
+    let leader = leader_of(&cluster, TOPIC, 0).expect("a leader");
+    cluster.perform(&Action::kill(leader)).expect("killed");
     let alive: Addresses = addresses
         .iter()
         .filter(|(node, _)| **node != leader)
@@ -163,7 +167,7 @@ fn metrics_show_a_leader_failure_and_recovery_under_load() {
     });
     assert!(sum(&alive, "kafka_server_replicamanager_leadercount") >= 1.0);
     let expands = sum(&alive, "kafka_server_replicamanager_isrexpands_total");
-    cluster.start(leader).expect("started again");
+    cluster.perform(&Action::start(leader)).expect("started again");
     wait_for("the broker to rejoin the ISR", || {
         sum(&addresses, "kafka_server_replicamanager_underreplicatedpartitions") == 0.0
             && sum(&addresses, &format!("{CONTROLLER}activebrokercount")) == 9.0

@@ -7,6 +7,7 @@ use protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use testkit::model::Action;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId};
 
@@ -43,7 +44,9 @@ fn move_to(cluster: &Cluster, to: usize) {
 fn a_leader_moves_under_load_and_survives_the_loss_of_its_old_directory() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().brokers(1).log_dirs(2).start().expect("a node");
-    cluster.create_topic(TOPIC, &[&[1]], &[("segment.bytes", "1048576")]).expect("a topic");
+    cluster
+        .perform(&Action::create_topic(TOPIC, &[&[1]], &[("segment.bytes", "1048576")]))
+        .expect("a topic");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     let mut send = |count: usize| {
         producer.send(format!("{count:20000}").as_bytes(), TIMEOUT).expect("acknowledged");
@@ -60,11 +63,11 @@ fn a_leader_moves_under_load_and_survives_the_loss_of_its_old_directory() {
         is_done.store(true, Ordering::Relaxed);
     });
     let old = log_dirs(&cluster, 1).remove(1);
-    cluster.kill(1).expect("killed");
+    cluster.perform(&Action::kill(1)).expect("killed");
     for entry in fs::read_dir(&old).expect("a directory") {
         fs::remove_file(entry.expect("an entry").path()).expect("removed");
     }
-    cluster.start(1).expect("started");
+    cluster.perform(&Action::start(1)).expect("started");
     let records = retry("the records", || cluster.client(1)?.read_all(TOPIC, 0, 0));
     let found = records.iter().map(|record| (record.offset, record.value.as_deref()));
     let acknowledged = producer.history.iter().map(|sent| (sent.offset, Some(&sent.value[..])));
@@ -79,7 +82,7 @@ fn a_leader_moves_under_load_and_survives_the_loss_of_its_old_directory() {
 fn live_kafka_reassignment_tool_moves_replicas_between_log_directories() {
     let _permit = permit::heavy();
     let mut cluster = cluster().log_dirs(2).start().expect("a cluster");
-    cluster.create_topic(TOPIC, &[&[1, 2]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &[])).expect("a topic");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     producer.send(b"kept", TIMEOUT).expect("acknowledged");
     // Broker 1 moves its replica, and broker 3 gets a new one.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use testkit::client::{Client, batch_of, new_topic_request};
+use testkit::model::Action;
 use testkit::producer::RetryingProducer;
 use testkit::real::{free_port_range, free_ports};
 
@@ -93,8 +94,8 @@ fn a_restarted_node_logs_the_wait_for_its_old_session_once() {
     // The old session must still be active when the new process registers.
     let builder = cluster().fast_failover().set("broker.session.timeout.ms", 6000);
     let mut cluster = builder.start().expect("a cluster");
-    cluster.kill(2).expect("killed");
-    cluster.start(2).expect("started");
+    cluster.perform(&Action::kill(2)).expect("killed");
+    cluster.perform(&Action::start(2)).expect("started");
     cluster.wait_until_all_live().expect("the node rejoins");
     let output = cluster.output(2);
     let count = |text: &str| output.lines().filter(|line| line.contains(text)).count();

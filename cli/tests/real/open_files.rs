@@ -7,6 +7,7 @@ use std::time::Duration;
 use protocol::messages::CreateTopicsResponse;
 use protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use testkit::client::{Client, batch_of, new_topic_request};
+use testkit::model::Action;
 
 use crate::support::process::Process;
 use crate::support::{BINARY, cluster, permit, wait_for};
@@ -33,7 +34,9 @@ fn wide_topic(client: &mut Client) {
 fn descriptor_exhaustion_loses_no_log_directory_and_no_record() {
     let _permit = permit::shared();
     let mut cluster = cluster().brokers(1).under(&["sh", "-c", LIMIT]).start().expect("a node");
-    cluster.create_topic("kept", &[&[1]], &[("segment.ms", "1")]).expect("a topic");
+    cluster
+        .perform(&Action::create_topic("kept", &[&[1]], &[("segment.ms", "1")]))
+        .expect("a topic");
     let mut client = cluster.client(1).expect("a client");
     cluster
         .wait_for("the first record", |_| {

@@ -10,6 +10,7 @@ use protocol::messages::AddRaftVoterRequest;
 use protocol::messages::add_raft_voter_request::Listener;
 use tempfile::TempDir;
 use testkit::client::Client;
+use testkit::model::Action;
 use testkit::real::{Cluster, free_port_range};
 
 use crate::support::process::{Process, highwater, text};
@@ -100,23 +101,23 @@ impl Nodes {
 fn wiped_voter_waits_for_the_latest_log_and_health_follows_the_quorum() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().start().unwrap();
-    cluster.stop(1).unwrap();
-    cluster.create_topic("latest", &[&[2]], &[]).unwrap();
-    cluster.stop(2).unwrap();
-    cluster.stop(3).unwrap();
+    cluster.perform(&Action::stop(1)).unwrap();
+    cluster.perform(&Action::create_topic("latest", &[&[2]], &[])).unwrap();
+    cluster.perform(&Action::stop(2)).unwrap();
+    cluster.perform(&Action::stop(3)).unwrap();
     fs::remove_dir_all(cluster.data_dir(3)).unwrap();
-    cluster.start(1).unwrap();
-    cluster.start(3).unwrap();
+    cluster.perform(&Action::start(1)).unwrap();
+    cluster.perform(&Action::start(3)).unwrap();
     wait_for_log(&cluster, 3, "the controller is waiting for voters [2]: the local metadata log");
     wait_for_log(&cluster, 1, "the controller is waiting for a quorum leader");
     wait_for_log(&cluster, 1, "the broker is waiting to register with the controller (127.0.0.1:");
-    cluster.start(2).unwrap();
+    cluster.perform(&Action::start(2)).unwrap();
     for node in cluster.nodes() {
         assert_has_topic(&cluster.address(node), "latest");
     }
 
-    cluster.kill(1).unwrap();
-    cluster.kill(2).unwrap();
+    cluster.perform(&Action::kill(1)).unwrap();
+    cluster.perform(&Action::kill(2)).unwrap();
     wait_for("health to fail without a quorum", || {
         health(&cluster.address(3)).is_err_and(|error| {
             error.contains("the controller is waiting for a quorum leader")
@@ -129,27 +130,27 @@ fn wiped_voter_waits_for_the_latest_log_and_health_follows_the_quorum() {
 fn voter_exits_rather_than_follow_a_quorum_formed_from_wiped_disks() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().start().unwrap();
-    cluster.create_topic("kept", &[&[3]], &[]).unwrap();
+    cluster.perform(&Action::create_topic("kept", &[&[3]], &[])).unwrap();
     wait_until_healthy(&cluster.address(3));
     for node in [3, 1, 2] {
-        cluster.kill(node).unwrap();
+        cluster.perform(&Action::kill(node)).unwrap();
     }
     let wipe_and_start = |cluster: &mut Cluster| {
         for node in [1, 2] {
             fs::remove_dir_all(cluster.data_dir(node)).unwrap();
-            cluster.start(node).unwrap();
+            cluster.perform(&Action::start(node)).unwrap();
         }
     };
     wipe_and_start(&mut cluster);
     cluster.wait_until_all_live().expect("a majority forms a cluster");
-    cluster.start(3).unwrap();
+    cluster.perform(&Action::start(3)).unwrap();
     let exited = cluster.wait_for("node 3 to exit", |_| Ok(Err::<(), _>(String::new())));
     let error = exited.unwrap_err().to_string();
     assert!(error.contains("node 3 exited") && error.contains("To keep it instead"), "{error}");
 
-    cluster.kill(1).unwrap();
-    cluster.kill(2).unwrap();
-    cluster.start(3).unwrap();
+    cluster.perform(&Action::kill(1)).unwrap();
+    cluster.perform(&Action::kill(2)).unwrap();
+    cluster.perform(&Action::start(3)).unwrap();
     wipe_and_start(&mut cluster);
     assert_has_topic(&cluster.address(1), "kept");
 }

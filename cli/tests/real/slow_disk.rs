@@ -2,8 +2,10 @@
 
 use anyhow::{Result, ensure};
 use testkit::client::{describe_quorum_request, fetch_request};
+use testkit::model::Action;
 use testkit::real::Cluster;
 
+use crate::support::model::partition_of;
 use crate::support::topics::produce;
 use crate::support::{cluster, permit, retry};
 
@@ -37,7 +39,7 @@ fn cluster_with_one_second_syncs_forms_and_keeps_its_leaders() -> Result<()> {
     let mut cluster = cluster().under(&SLOW_SYNCS).start()?;
     let epoch = controller_epoch(&cluster);
     let replicas: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
-    cluster.create_topic("synced", &replicas, &[("flush.messages", "1")])?;
+    cluster.perform(&Action::create_topic("synced", &replicas, &[("flush.messages", "1")]))?;
     for (partition, leader) in (0..3).zip(1..) {
         let mut client = cluster.client(leader)?;
         assert_eq!(produce(&mut client, "synced", partition, &[b"durable"]), 0);
@@ -45,8 +47,8 @@ fn cluster_with_one_second_syncs_forms_and_keeps_its_leaders() -> Result<()> {
         assert_eq!(fetched.high_watermark, 1);
     }
     for partition in 0..3 {
-        let state = cluster.partition("synced", partition)?;
-        assert_eq!((state.leader_epoch, state.isr_nodes.len()), (0, 3), "no broker was fenced");
+        let state = partition_of(&cluster, "synced", partition);
+        assert_eq!((state.leader_epoch, state.isr.len()), (0, 3), "no broker was fenced");
     }
     assert_eq!(controller_epoch(&cluster), epoch, "no controller election");
     Ok(())

@@ -6,10 +6,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use testkit::client::{Client, set_config_request};
+use testkit::model::{Action, Condition};
 use testkit::real::Cluster;
 
 use crate::support::certificates::Certificates;
 use crate::support::clients::{run_client, script};
+use crate::support::model::{equal_logs, leader_of};
 use crate::support::topics::produce;
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, kafka, permit};
 
@@ -54,7 +56,7 @@ fn replication_and_failover_work_over_tls() {
     let _permit = permit::shared();
     let files = Certificates::generate();
     let mut cluster = produce_across_failover(&files);
-    assert_eq!(cluster.wait_for_equal_replicas("ledger", 0).expect("equal replicas").len(), 2);
+    assert_eq!(equal_logs(&mut cluster, "ledger").len(), 2);
 }
 
 #[test]
@@ -70,23 +72,23 @@ fn produce_across_failover(files: &Certificates) -> Cluster {
     let mut cluster = start(files);
 
     cluster
-        .create_topic("ledger", &[&[1, 2, 3]], &[("min.insync.replicas", "2")])
+        .perform(&Action::create_topic("ledger", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]))
         .expect("a topic");
     let mut written = 0;
     let mut write = |cluster: &mut Cluster| {
-        let leader = cluster.leader("ledger", 0).expect("a leader");
+        let leader = leader_of(cluster, "ledger", 0).expect("a leader");
         let mut client = cluster.client(leader).expect("a client");
         let value = format!("record {written}");
         assert_eq!(produce(&mut client, "ledger", 0, &[value.as_bytes()]), written);
         written += 1;
     };
     write(&mut cluster);
-    let leader = cluster.leader("ledger", 0).expect("a leader");
-    cluster.kill(leader).expect("killed");
-    cluster.wait_for_other_leader("ledger", 0, leader).expect("another leader");
+    let leader = leader_of(&cluster, "ledger", 0).expect("a leader");
+    cluster.perform(&Action::kill(leader)).expect("killed");
+    cluster.wait(Condition::on("ledger", 0).not_leader(leader)).expect("another leader");
     write(&mut cluster);
-    cluster.start(leader).expect("started again");
-    cluster.wait_for_isr("ledger", 0, &[1, 2, 3]).expect("all in sync again");
+    cluster.perform(&Action::start(leader)).expect("started again");
+    cluster.wait(Condition::on("ledger", 0).isr(&[1, 2, 3])).expect("all in sync again");
     cluster
 }
 
@@ -118,7 +120,7 @@ fn health_and_check_support_tls_and_explain_handshake_failures() {
     let _permit = permit::shared();
     let files = Certificates::generate();
     let mut cluster = start(&files);
-    cluster.create_topic("ledger", &[&[1, 2, 3]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic("ledger", &[&[1, 2, 3]], &[])).expect("a topic");
     let bootstrap = cluster.ssl_bootstrap();
     let first = bootstrap.split(',').next().expect("an address");
     let (ca, client) = (files.text("ours.pem"), files.text("client.pem"));
@@ -191,8 +193,8 @@ fn certificates_are_reloaded_at_run_time_and_invalid_ones_are_rejected() {
     let mut cluster = start(&files);
     let (one, two) = (1, 2);
     let settings = [("min.insync.replicas", "2")];
-    cluster.create_topic("ledger", &[&[1, 2, 3]], &settings).expect("a topic");
-    cluster.wait_for_isr("ledger", 0, &[1, 2, 3]).expect("all in sync");
+    cluster.perform(&Action::create_topic("ledger", &[&[1, 2, 3]], &settings)).expect("a topic");
+    cluster.wait(Condition::on("ledger", 0).isr(&[1, 2, 3])).expect("all in sync");
     let read = |name: &str| std::fs::read_to_string(files.path(name)).expect("a file");
     files.write("live.pem", &read("node.pem"));
     let live = files.path("live.pem");
@@ -218,14 +220,14 @@ fn certificates_are_reloaded_at_run_time_and_invalid_ones_are_rejected() {
     files.write("live.pem", &read("moved.pem"));
 
     // A restarted follower distrusts the leader's new CA until its trust store is updated.
-    cluster.stop(two).expect("stopped");
-    cluster.start(two).expect("started");
+    cluster.perform(&Action::stop(two)).expect("stopped");
+    cluster.perform(&Action::start(two)).expect("started");
     let untrusting = "TLS handshake with another node failed";
     wait_for_log(&cluster, two, untrusting);
     files.write("both.pem", &(read("ours.pem") + &read("theirs.pem")));
     assert_eq!(set_store(&cluster, two, "truststore", &files.path("both.pem")).0, 0);
     wait_for_log(&cluster, two, "secured connection to another node recovered");
-    cluster.wait_for_isr("ledger", 0, &[1, 2, 3]).expect("all in sync again");
+    cluster.wait(Condition::on("ledger", 0).isr(&[1, 2, 3])).expect("all in sync again");
     let printed = cluster.output(two);
     assert_eq!(printed.matches(untrusting).count(), 1, "must be logged once: {printed}");
     assert!(printed.contains("trust store") && printed.contains("expires at"), "{printed}");

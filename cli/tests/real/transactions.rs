@@ -5,9 +5,11 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use testkit::model::{Action, Condition};
 use testkit::real::{Cluster, ClusterBuilder};
 
 use crate::support::clients::{run_client, script};
+use crate::support::model::leader_of;
 use crate::support::{Presets, cluster, kafka, permit, workspace_root};
 
 const TRANSACTIONS: &str = "__transaction_state";
@@ -37,7 +39,7 @@ fn create_topics(cluster: &mut Cluster, prefix: &str) {
         let name = format!("{prefix}-{end}");
         let replicas: &[&[i32]] = &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
         cluster
-            .create_topic(&name, replicas, &[("min.insync.replicas", "2")])
+            .perform(&Action::create_topic(&name, replicas, &[("min.insync.replicas", "2")]))
             .expect("a topic with three replicas");
     }
 }
@@ -92,11 +94,11 @@ fn live_kafka_client_copies_exactly_once_during_broker_failures() {
         if copied > RECORDS * (3 - victims.len()) / 4
             && let Some(topic) = victims.pop()
         {
-            let leader = cluster.leader(&topic, 0).expect("a leader");
+            let leader = leader_of(&cluster, &topic, 0).expect("a leader");
             println!("at {copied} records node {leader}, which leads {topic}-0, is killed");
-            cluster.kill(leader).expect("killed");
-            cluster.start(leader).expect("started again");
-            cluster.wait_for_isr(&topic, 0, &[1, 2, 3]).expect("in the ISR again");
+            cluster.perform(&Action::kill(leader)).expect("killed");
+            cluster.perform(&Action::start(leader)).expect("started again");
+            cluster.wait(Condition::on(&topic, 0).isr(&[1, 2, 3])).expect("in the ISR again");
         }
     }
     let status = copier.wait().expect("the client ends");

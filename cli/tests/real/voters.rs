@@ -9,9 +9,11 @@ use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use protocol::{ErrorCode, Uuid};
 use testkit::client::describe_quorum_request;
+use testkit::model::Action;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId};
 
+use crate::support::model::leader_of;
 use crate::support::process::stdout_of;
 use crate::support::{Presets, TIMEOUT, cluster, kafka, permit};
 
@@ -84,7 +86,7 @@ fn wait_for_voters(cluster: &mut Cluster, through: NodeId, expected: &[NodeId]) 
 fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
     let _permit = permit::shared();
     let mut cluster = three_of_four();
-    cluster.create_topic("t", &[&[2, 3, 4]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic("t", &[&[2, 3, 4]], &[])).expect("a topic");
     wait_for_voters(&mut cluster, 4, &[1, 2, 3]);
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), "t", 0).expect("a producer");
     let is_done = &AtomicBool::new(false);
@@ -105,16 +107,16 @@ fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
         wait_for_voters(&mut cluster, 2, &[1, 2, 3, 4]);
         assert_eq!(remove(&cluster, 2, 1), ErrorCode::None);
         wait_for_voters(&mut cluster, 2, &[2, 3, 4]);
-        cluster.kill(1).expect("killed");
+        cluster.perform(&Action::kill(1)).expect("killed");
         // Without the new voter there would be no majority from here on.
-        cluster.kill(2).expect("killed");
+        cluster.perform(&Action::kill(2)).expect("killed");
         cluster
-            .create_topic("decided", &[&[3, 4]], &[])
+            .perform(&Action::create_topic("decided", &[&[3, 4]], &[]))
             .expect("two of three voters are a majority");
         is_done.store(true, Ordering::Relaxed);
         writing.join().expect("the producer ends")
     });
-    let leader = cluster.leader("t", 0).expect("a leader");
+    let leader = leader_of(&cluster, "t", 0).expect("a leader");
     let written = cluster.client(leader).expect("a client").read_all("t", 0, 0).expect("records");
     assert!(producer.history.len() > 10, "{} values", producer.history.len());
     for acknowledged in &producer.history {
@@ -123,7 +125,7 @@ fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
         assert_eq!(value, Some(&acknowledged.value[..]), "at {}", acknowledged.offset);
     }
     for node in [1, 2] {
-        cluster.start(node).expect("started");
+        cluster.perform(&Action::start(node)).expect("started");
     }
     cluster.wait_until_all_live().expect("all are back");
     // Their configuration still names node 1 and not node 4.

@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::certificates::Certificates;
@@ -96,7 +97,7 @@ fn f08_records_enter_the_process_only_to_be_encrypted() {
     let nodes =
         cluster().brokers(1).encrypted(encryption).set("highwater.kernel.tls.enable", false);
     let mut cluster = nodes.start().expect("a cluster");
-    cluster.create_topic(TOPIC, &[&[1]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[])).expect("a topic");
     write(&cluster);
     let all = (BATCHES * RECORD_BYTES) as u64;
     let plain = read(&cluster, &cluster.bootstrap(), &[]);

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod clients;
 pub mod kafka;
+pub mod model;
 pub mod permit;
 pub mod process;
 pub mod secured;

@@ -1,5 +1,6 @@
 //! Tests of real in-process clusters: fault injection, metrics and task supervision.
 
+mod compat;
 mod faults;
 mod historical_bugs;
 mod metrics;

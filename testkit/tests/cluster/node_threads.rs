@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use testkit::client::{Client, batch_of, fetch_request, new_topic_request};
+use testkit::model::Action;
 use testkit::real::{Cluster, ClusterBuilder, NodeThread};
 use tokio::net::TcpSocket;
 
@@ -84,7 +85,7 @@ impl Reader {
 fn two_streaming_readers() -> Result<(Cluster, [Arc<Reader>; 2])> {
     let builder = one_node().set("socket.send.buffer.bytes", SOCKET_BUFFER_BYTES);
     let mut cluster = builder.with_metrics(true).start()?;
-    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     let batch = batch_of(&[&vec![7; RECORD_BYTES]])?;
     assert_eq!(cluster.client(1)?.produce(TOPIC, 0, -1, batch, TIMEOUT)?.error_code, 0);
     let readers = [Reader::start(&cluster.address(1))?, Reader::start(&cluster.address(1))?];
@@ -108,15 +109,15 @@ fn wait_for_more(readers: &[Arc<Reader>; 2]) {
 fn a_frozen_node_stops_streaming_until_it_is_thawed() -> Result<()> {
     let (mut cluster, readers) = two_streaming_readers()?;
     let received = || readers.iter().map(|reader| reader.received()).sum::<u64>();
-    cluster.freeze(1)?;
+    cluster.perform(&Action::freeze(1))?;
     let before = received();
     std::thread::sleep(PAUSE);
     let served = received() - before;
     assert!(served < BUFFERED_BYTES, "the frozen node served {served} bytes");
-    cluster.thaw(1)?;
+    cluster.perform(&Action::thaw(1))?;
     wait_for_more(&readers);
-    cluster.freeze(1)?;
-    cluster.kill(1)?;
+    cluster.perform(&Action::freeze(1))?;
+    cluster.perform(&Action::kill(1))?;
     wait_until(|| readers.iter().all(|reader| reader.is_closed.load(Ordering::Relaxed)));
     Ok(())
 }
@@ -129,9 +130,9 @@ fn stalled_readers_delay_neither_a_freeze_nor_a_kill() -> Result<()> {
     };
     stall(true);
     std::thread::sleep(PAUSE);
-    cluster.freeze(1)?;
-    cluster.thaw(1)?;
-    cluster.kill(1)?;
+    cluster.perform(&Action::freeze(1))?;
+    cluster.perform(&Action::thaw(1))?;
+    cluster.perform(&Action::kill(1))?;
     stall(false);
     wait_until(|| readers.iter().all(|reader| reader.is_closed.load(Ordering::Relaxed)));
     Ok(())
@@ -159,18 +160,18 @@ fn a_frozen_or_killed_node_changes_no_file() -> Result<()> {
         entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(TOPIC)).count()
     };
     // Logs are created on blocking and sync threads, which the slow disk keeps busy.
-    cluster.slow_disk(1, Duration::from_millis(100))?;
+    cluster.perform(&Action::slow_disk(1, Duration::from_millis(100)))?;
     let mut client = cluster.client(1)?;
     client.send(7, new_topic_request(TOPIC, PARTITIONS as i32, 1).into())?;
     wait_until(|| logs() > 0);
-    cluster.freeze(1)?;
+    cluster.perform(&Action::freeze(1))?;
     let frozen = sizes(&dir);
     std::thread::sleep(PAUSE);
     assert!(sizes(&dir) == frozen, "the frozen node changed its files");
-    cluster.kill(1)?;
+    cluster.perform(&Action::kill(1))?;
     assert!(sizes(&dir) == frozen, "the killed node changed its files");
-    cluster.slow_disk(1, Duration::ZERO)?;
-    cluster.start(1)?;
+    cluster.perform(&Action::repair_disk(1))?;
+    cluster.perform(&Action::start(1))?;
     // Half-created logs are replaced, and stay on disk for a while.
     wait_until(|| logs() >= PARTITIONS);
     Ok(())
@@ -208,14 +209,14 @@ fn a_frozen_controller_does_not_act_on_its_timers() -> Result<()> {
     let mut cluster = builder.set("broker.session.timeout.ms", 1000).start()?;
     let controller = cluster.nodes().into_iter().max().expect("a controller");
     let dir = cluster.data_dir(controller);
-    cluster.freeze(controller)?;
+    cluster.perform(&Action::freeze(controller))?;
     // A step that had begun may still finish.
     std::thread::sleep(PAUSE);
     let frozen = sizes(&dir);
     // The broker's session expires, and a running controller would write its fencing.
     std::thread::sleep(3 * PAUSE);
     assert!(!frozen.is_empty() && sizes(&dir) == frozen, "the frozen controller wrote metadata");
-    cluster.thaw(controller)?;
-    cluster.create_topic(TOPIC, &[&[1]], &[])?;
+    cluster.perform(&Action::thaw(controller))?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     Ok(())
 }

@@ -11,10 +11,12 @@ use testkit::client::{
     Client, batch_of, delete_records_request, delete_topics_request, epoch_end_request,
     list_offsets_request,
 };
+use testkit::model::{Action, Condition};
 use testkit::real::{Cluster, NodeId};
 
 use super::{BY_ID, BY_NAME, NOT_LEADER, Topic, batches_of, fetch, only, part, rows};
 use crate::support::clients::{run_client, script};
+use crate::support::model::{equal_logs, leader_of, log_on, partition_of};
 use crate::support::topics::produce;
 use crate::support::{Presets, TIMEOUT, cluster, permit};
 
@@ -64,22 +66,26 @@ fn error_of(response: &FetchResponse) -> i16 {
 fn unclean() -> (Cluster, i32) {
     let mut cluster = cluster().fast_failover().start().expect("a cluster");
     let settings = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
-    cluster.create_topic(TOPIC, &[&[1, 2]], &settings).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &settings)).expect("a topic");
     let mut first = cluster.client(1).expect("a client");
     super::wait_until_led(&mut cluster, TOPIC, 1);
     for _ in 0..6 {
         produce(&mut first, TOPIC, 0, &[b"kept"]);
     }
-    cluster.kill(2).expect("killed");
-    cluster.wait_for_isr(TOPIC, 0, &[1]).expect("an ISR without it");
+    cluster.perform(&Action::kill(2)).expect("killed");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1])).expect("an ISR without it");
     for _ in 0..4 {
         produce(&mut first, TOPIC, 0, &[b"lost"]);
     }
-    cluster.kill(1).expect("killed");
-    cluster.start(2).expect("started");
-    let leader = cluster.wait_for_other_leader(TOPIC, 0, 1).expect("an unclean leader");
+    cluster.perform(&Action::kill(1)).expect("killed");
+    cluster.perform(&Action::start(2)).expect("started");
+    let leader = cluster
+        .wait(Condition::on(TOPIC, 0).not_leader(1))
+        .expect("an election")
+        .node
+        .expect("an unclean leader");
     assert_eq!(leader, 2);
-    let epoch = cluster.partition(TOPIC, 0).expect("a partition").leader_epoch;
+    let epoch = partition_of(&cluster, TOPIC, 0).leader_epoch;
     let mut second = cluster.client(2).expect("a client");
     cluster
         .wait_for("node 2 to lead", |_| {
@@ -126,9 +132,9 @@ fn e01_e02_e03_e04_epochs_and_leader_hints_after_an_unclean_election() {
     }
     assert_eq!(list_at(&mut leader, TOPIC, epoch), (0, 9, epoch));
     // The old leader returns and truncates its four records.
-    cluster.start(1).expect("started");
-    cluster.wait_for_isr(TOPIC, 0, &[1, 2]).expect("both replicas");
-    let (one, two) = (cluster.read_replica(1, TOPIC, 0), cluster.read_replica(2, TOPIC, 0));
+    cluster.perform(&Action::start(1)).expect("started");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2])).expect("both replicas");
+    let (one, two) = (log_on(&mut cluster, 1, TOPIC), log_on(&mut cluster, 2, TOPIC));
     assert_eq!(one.expect("a log"), two.expect("a log"));
     epochs_at(&mut cluster, &topic, epoch);
     hints(&mut cluster, &topic, epoch);
@@ -281,8 +287,10 @@ fn k01_k02_i02_follower_fetching_and_delete_records() {
         builder = builder.set_on(node, "broker.rack", format!("r{node}"));
     }
     let mut cluster = builder.start().expect("a cluster");
-    cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[]).expect("a topic");
-    cluster.create_topic("compacted", &[&[1]], &[("cleanup.policy", "compact")]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &[])).expect("a topic");
+    cluster
+        .perform(&Action::create_topic("compacted", &[&[1]], &[("cleanup.policy", "compact")]))
+        .expect("a topic");
     let mut leader = cluster.client(1).expect("a client");
     super::wait_until_led(&mut cluster, TOPIC, 1);
     super::wait_until_led(&mut cluster, "compacted", 1);
@@ -369,10 +377,10 @@ fn delete_records(cluster: &mut Cluster, leader: &mut Client, topic: &Topic) {
     let mut follower = cluster.client(2).expect("a client");
     assert_eq!(delete_below(&mut follower, TOPIC, 60, TIMEOUT), (NOT_LEADER, -1));
     // A live replica that does not confirm causes REQUEST_TIMED_OUT.
-    cluster.freeze(3).expect("frozen");
+    cluster.perform(&Action::freeze(3)).expect("frozen");
     assert_eq!(delete_below(leader, TOPIC, 70, Duration::from_millis(200)), (7, 50));
     assert_eq!(leader.list_offset(TOPIC, 0, -2).expect("a response"), (0, 70));
-    cluster.thaw(3).expect("thawed");
+    cluster.perform(&Action::thaw(3)).expect("thawed");
     // -1 means the high watermark. The epoch cache then starts at the new log start (E02).
     assert_eq!(delete_below(leader, TOPIC, -1, TIMEOUT), (0, 100));
     assert_eq!(end_of(leader, TOPIC, -1, 0), (0, 0, 100));
@@ -384,14 +392,14 @@ fn i01_a_replica_that_was_down_does_not_confuse_a_recreated_topic_with_the_old_o
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().start().expect("a cluster");
     let replicas: &[NodeId] = &[1, 2, 3];
-    cluster.create_topic(TOPIC, &[replicas], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[replicas], &[])).expect("a topic");
     let mut client = cluster.client(1).expect("a client");
     super::wait_until_led(&mut cluster, TOPIC, 1);
     let old = Topic::of(&mut client, TOPIC);
     for _ in 0..20 {
         produce(&mut client, TOPIC, 0, &[b"of the first"]);
     }
-    cluster.kill(3).expect("killed");
+    cluster.perform(&Action::kill(3)).expect("killed");
     let request = delete_topics_request(&[TOPIC]);
     cluster
         .wait_for("the topic to be deleted", |cluster| {
@@ -404,11 +412,11 @@ fn i01_a_replica_that_was_down_does_not_confuse_a_recreated_topic_with_the_old_o
             Ok(cluster.client(1)?.topic_id(TOPIC).map_or(Ok(()), |_| Err("still there".into())))
         })
         .expect("gone");
-    cluster.create_topic(TOPIC, &[replicas], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[replicas], &[])).expect("a topic");
     let mut written = 0;
     cluster
         .wait_for("records of the second topic", |cluster| {
-            let mut client = cluster.client(cluster.leader(TOPIC, 0)?)?;
+            let mut client = cluster.client(leader_of(cluster, TOPIC, 0)?)?;
             while written < 5 {
                 let batch = batch_of(&[b"of the second"])?;
                 let response = client.produce(TOPIC, 0, -1, batch, TIMEOUT)?;
@@ -420,17 +428,17 @@ fn i01_a_replica_that_was_down_does_not_confuse_a_recreated_topic_with_the_old_o
             Ok(Ok(()))
         })
         .expect("a leader");
-    cluster.start(3).expect("started");
-    cluster.wait_for_isr(TOPIC, 0, replicas).expect("the third follows");
-    let records = cluster.wait_for_equal_replicas(TOPIC, 0).expect("equal replicas");
+    cluster.perform(&Action::start(3)).expect("started");
+    cluster.wait(Condition::on(TOPIC, 0).isr(replicas)).expect("the third follows");
+    let records = equal_logs(&mut cluster, TOPIC);
     assert_eq!(records.len(), 5);
-    assert!(records.iter().all(|record| record.value.as_deref() == Some(b"of the second")));
+    assert!(records.iter().all(|record| record.value.as_deref() == Some("of the second")));
     for node in 1..=3 {
         let mut client = cluster.client(node).expect("a client");
         let request = fetch(vec![old.with(vec![part(0, 0)])]);
         assert_eq!(error_of(&client.call(BY_ID, request).expect("a response")), 100, "node {node}");
     }
-    let leader = cluster.leader(TOPIC, 0).expect("a leader");
+    let leader = leader_of(&cluster, TOPIC, 0).expect("a leader");
     let by_name = fetch(vec![old.with(vec![part(0, 20)])]);
     let mut client = cluster.client(leader).expect("a client");
     assert_eq!(error_of(&client.call(BY_NAME, by_name).expect("a response")), 1);

@@ -6,6 +6,8 @@
 
 use std::fs::{self, OpenOptions};
 
+use testkit::model::Action;
+
 use super::slow_readers::{Outcome, SlowReader, fill};
 use crate::support::{cluster, permit};
 
@@ -19,7 +21,7 @@ fn f08_a_read_error_during_a_send_takes_only_its_log_directory_offline() {
     let dirs = [root.path().join("one"), root.path().join("two")];
     let both = format!("{},{}", dirs[0].display(), dirs[1].display());
     let mut cluster = cluster().brokers(1).set_on(1, "log.dirs", both).start().expect("a node");
-    cluster.create_topic(TOPIC, &[&[1], &[1]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1], &[1]], &[])).expect("a topic");
     super::wait_until_led(&mut cluster, TOPIC, 2);
     let partition_dir = |partition: i32| {
         let candidates = dirs.iter().map(|dir| dir.join(format!("{TOPIC}-{partition}")));

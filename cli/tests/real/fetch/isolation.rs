@@ -5,6 +5,7 @@
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
 use testkit::client::Client;
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use super::{BY_ID, BY_NAME, Topic, batches_of, fetch, one_node, only, part, wait_until_led};
@@ -22,7 +23,7 @@ fn node_with(files: &[(&str, Option<u64>)]) -> (Cluster, Client, Topic) {
     let settings = [("broker.session.timeout.ms", "3000"), ("broker.heartbeat.interval.ms", "300")];
     let (mut cluster, client, topic) = one_node(TOPIC, 1, &settings);
     drop(client);
-    cluster.kill(1).expect("killed");
+    cluster.perform(&Action::kill(1)).expect("killed");
     let dir = cluster.data_dir(1).join(format!("{TOPIC}-0"));
     for file in std::fs::read_dir(&dir).expect("the log").map(|file| file.expect("listed")) {
         if file.file_name() != "partition.metadata" {
@@ -34,7 +35,7 @@ fn node_with(files: &[(&str, Option<u64>)]) -> (Cluster, Client, Topic) {
         bytes.truncate(length.map_or(usize::MAX, |length| length as usize));
         std::fs::write(dir.join(name), bytes).expect("written");
     }
-    cluster.start(1).expect("started");
+    cluster.perform(&Action::start(1)).expect("started");
     cluster.wait_until_all_live().expect("ready");
     wait_until_led(&mut cluster, TOPIC, 1);
     let client = cluster.client(1).expect("a client");

@@ -21,6 +21,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::Batches;
 use protocol::{Records, Uuid};
 use testkit::client::Client;
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::cluster;
@@ -62,7 +63,9 @@ fn one_node(topic: &str, partitions: usize, settings: &[(&str, &str)]) -> (Clust
         builder = builder.set(key, value);
     }
     let mut cluster = builder.start().expect("a node");
-    cluster.create_topic(topic, &vec![&[1][..]; partitions], &[]).expect("a topic");
+    cluster
+        .perform(&Action::create_topic(topic, &vec![&[1][..]; partitions], &[]))
+        .expect("a topic");
     wait_until_led(&mut cluster, topic, partitions);
     let mut client = cluster.client(1).expect("a client");
     let named = Topic::of(&mut client, topic);

@@ -7,6 +7,7 @@ use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
 use testkit::client::{Client, delete_topics_request, reassignment_request};
 use testkit::metrics::MetricsPage;
+use testkit::model::Action;
 use testkit::real::{Cluster, NodeId, free_ports};
 
 use super::{BY_ID, BY_NAME, FOREVER_MS, Topic, fetch, part, rows};
@@ -30,7 +31,7 @@ struct Parked {
 
 impl Waiting {
     fn topic(&mut self, name: &str, replicas: &[NodeId]) -> Topic {
-        self.cluster.create_topic(name, &[replicas], &[]).expect("a topic");
+        self.cluster.perform(&Action::create_topic(name, &[replicas], &[])).expect("a topic");
         super::wait_until_led(&mut self.cluster, name, 1);
         Topic::of(&mut self.cluster.client(1).expect("a client"), name)
     }

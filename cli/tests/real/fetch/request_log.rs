@@ -26,12 +26,14 @@ const LONG_WAIT_MS: i32 = 5000;
 const READERS: usize = 40;
 const TOO_MUCH: i32 = 1 << 20;
 
-/// The fetches logged so far, oldest first.
+/// The test's own fetches that are logged so far, without those of snapshots, oldest first.
 fn fetches(log: &Path) -> Vec<Value> {
     let text = fs::read_to_string(log).unwrap_or_default();
     // The last line may be half written.
     let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    lines.filter(|line| line["requestHeader"]["requestApiKeyName"] == "FETCH").collect()
+    let is_own =
+        |header: &Value| header["requestApiKeyName"] == "FETCH" && header["clientId"] == "testkit";
+    lines.filter(|line| is_own(&line["requestHeader"])).collect()
 }
 
 /// Waits until exactly `number` fetches are logged, and returns the last.
@@ -54,7 +56,6 @@ fn number(line: &Value, field: &str) -> f64 {
 /// Checks the fields, sizes and times that every log entry must have.
 fn check(line: &Value, request: (i32, i32), response_session: i32, recorded: &[usize]) {
     assert_eq!(line["requestHeader"]["requestApiVersion"], BY_ID);
-    assert_eq!(line["requestHeader"]["clientId"], "testkit");
     assert_eq!(line["request"]["sessionId"], request.0, "{line}");
     assert_eq!(line["request"]["sessionEpoch"], request.1, "{line}");
     assert_eq!(line["request"]["replicaId"], -1, "{line}");

@@ -4,6 +4,7 @@
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 use testkit::client::{Client, delete_topics_request};
+use testkit::model::Action;
 
 use super::{BY_ID, BY_NAME, Topic, fetch, one_node, part, rows};
 use crate::support::permit;
@@ -196,7 +197,7 @@ fn s07_a_session_with_topic_ids_distinguishes_a_recreated_topic() {
         .expect("gone");
     // UNKNOWN_TOPIC_OR_PARTITION while it is deleted, INCONSISTENT_TOPIC_ID once it is recreated.
     assert_eq!(session.poll(), [(0, 3, 0)]);
-    cluster.create_topic("recreated", &[&[1]], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic("recreated", &[&[1]], &[])).expect("a topic");
     super::wait_until_led(&mut cluster, "recreated", 1);
     let new = Topic::of(&mut client, "recreated");
     assert_ne!(new.id, old.id);

@@ -21,6 +21,7 @@ use testkit::client::{
     Client, ReadRecord, delete_records_request, delete_topics_request, fetch_request,
     produce_request, read_batches,
 };
+use testkit::model::{Action, Condition};
 use testkit::real::{Cluster, NodeId};
 
 use super::{bytes_of, only};
@@ -154,7 +155,7 @@ fn node_with(configs: &[(&str, &str)]) -> (Cluster, Client, PathBuf) {
     let segment = SEGMENT_BYTES.to_string();
     let mut all = vec![("segment.bytes", &segment[..]), ("file.delete.delay.ms", "100")];
     all.extend(configs);
-    cluster.create_topic(TOPIC, &[&[1]], &all).expect("a topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &all)).expect("a topic");
     super::wait_until_led(&mut cluster, TOPIC, 1);
     let client = cluster.client(1).expect("a client");
     let dir = cluster.data_dir(1).join(format!("{TOPIC}-0"));
@@ -201,7 +202,7 @@ fn f08_a_response_survives_topic_deletion() {
     let request = delete_topics_request(&[TOPIC]);
     assert_eq!(client.call(5, request).expect("a response").responses[0].error_code, 0);
     wait_until_gone(&mut cluster, &dir, file);
-    cluster.create_topic(TOPIC, &[&[1]], &[]).expect("the recreated topic");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[])).expect("the recreated topic");
     super::wait_until_led(&mut cluster, TOPIC, 1);
     fill(&mut client, TOPIC, 0, 100..102);
     reader.expect_complete(&records);
@@ -268,24 +269,25 @@ fn f08_truncation_never_corrupts_a_response_in_flight() {
         ("min.insync.replicas", "1"),
         ("segment.bytes", &segment[..]),
     ];
-    cluster.create_topic(TOPIC, &[&[1, 2]], &settings).expect("a topic");
-    cluster.kill(2).expect("killed");
-    cluster.wait_for_isr(TOPIC, 0, &[1]).expect("an ISR without it");
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &settings)).expect("a topic");
+    cluster.perform(&Action::kill(2)).expect("killed");
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1])).expect("an ISR without it");
     let records = fill(&mut cluster.client(1).expect("a client"), TOPIC, 0, 0..RECORDS);
     let reader = SlowReader::begin(&format!("127.0.0.1:{}", cluster.port(1)), TOPIC, 0);
-    cluster.freeze(1).expect("frozen");
-    cluster.start(2).expect("started");
+    cluster.perform(&Action::freeze(1)).expect("frozen");
+    cluster.perform(&Action::start(2)).expect("started");
     wait_for_leader(&mut cluster, 2);
     let mut second = cluster.client(2).expect("a client");
     let rewritten = fill(&mut second, TOPIC, 0, 200..200 + RECORDS / 2);
-    cluster.thaw(1).expect("thawed");
+    cluster.perform(&Action::thaw(1)).expect("thawed");
     cluster
         .wait_for("node 1 to hold what node 2 holds", |cluster| {
-            let held = cluster.read_replica(1, TOPIC, 0);
-            Ok(match held {
-                Ok(held) if held == rewritten => Ok(()),
-                Ok(held) => Err(format!("{} records", held.len())),
-                Err(error) => Err(format!("{error:#}")),
+            // The values are binary, and `read-replica` returns text.
+            let records = cluster.client(1)?.read_all(TOPIC, 0, 0)?;
+            Ok(if records == rewritten {
+                Ok(())
+            } else {
+                Err(format!("{} records", records.len()))
             })
         })
         .expect("a follower");

@@ -8,6 +8,7 @@ use broker::handlers::SERVED;
 use protocol::{ApiKey, RequestBody, Uuid};
 use serde_json::{Value, json};
 use testkit::client::{Client, CoordinatorType, find_coordinator_request};
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use super::{capped_node, peak_growth_megabytes};
@@ -73,7 +74,7 @@ fn node_with_large_objects() -> Cluster {
         .set("transaction.state.log.num.partitions", 1)
         .start()
         .expect("a node");
-    cluster.create_topic("t", &[&[1][..]; 200], &[]).expect("a topic");
+    cluster.perform(&Action::create_topic("t", &[&[1][..]; 200], &[])).expect("a topic");
     let client = &mut cluster.client(1).expect("a client");
     for kind in [CoordinatorType::Group, CoordinatorType::Transaction] {
         client.call(4, find_coordinator_request(kind, "x")).expect("a response");

@@ -11,6 +11,7 @@ use protocol::messages::{DescribeConfigsRequest, DescribeGroupsRequest};
 use testkit::client::{
     Client, CoordinatorType, batch_of, find_coordinator_request, produce_request,
 };
+use testkit::model::Action;
 use testkit::real::{Cluster, ClusterBuilder};
 
 use crate::support::{TIMEOUT, cluster, permit, retry, wait_for};
@@ -182,7 +183,7 @@ fn a_small_batch_that_decompresses_to_half_a_gigabyte_is_never_held_whole() {
         ("compacted", ("cleanup.policy", "compact"), ErrorCode::InvalidRecord),
         ("stored", ("compression.type", "producer"), ErrorCode::None),
     ] {
-        cluster.create_topic(topic, &[&[1]], &[config]).expect("a topic");
+        cluster.perform(&Action::create_topic(topic, &[&[1]], &[config])).expect("a topic");
         wait_for("a leader", || produce(&mut client, topic, zstd_bomb(1, 21)) == ErrorCode::None);
         assert_peak_below(&cluster, 16, topic, || {
             assert_eq!(produce(&mut client, topic, bomb.clone()), expected, "{topic}");
@@ -201,7 +202,9 @@ fn a_small_batch_that_decompresses_to_half_a_gigabyte_is_never_held_whole() {
 fn record_errors_are_limited_per_produce_response() {
     let _permit = permit::shared();
     let mut cluster = capped_node().start().expect("a node");
-    cluster.create_topic("t", &[&[1][..]; 12], &[("cleanup.policy", "compact")]).expect("a topic");
+    cluster
+        .perform(&Action::create_topic("t", &[&[1][..]; 12], &[("cleanup.policy", "compact")]))
+        .expect("a topic");
     let keyless = batch_of(&[&b"v"[..]; 1000]).expect("a batch");
     let mut request = produce_request("t", 0, 1, keyless, TIMEOUT);
     let partitions = &mut request.topic_data[0].partition_data;

@@ -3,6 +3,8 @@
 use anyhow::ensure;
 use rustix::process::Signal;
 
+use testkit::model::Action;
+
 use super::{expect, one_broker, run, tool};
 use crate::support::process::Process;
 use crate::support::{Presets, cluster, permit, retry, wait_for};
@@ -79,7 +81,7 @@ fn the_tools_continue_when_a_leader_is_killed() {
     )));
     expect(0, &format!("highwater produce {topic}"), "before\n");
     consumer.wait_for_output("before");
-    cluster.kill(1).unwrap();
+    cluster.perform(&Action::kill(1)).unwrap();
     expect(0, &format!("highwater produce {topic}"), "after\n");
     assert!(consumer.wait().success());
     assert_eq!(consumer.stdout(), "before\nafter\n");

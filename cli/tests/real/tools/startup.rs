@@ -2,6 +2,8 @@
 
 use std::net::TcpListener;
 
+use testkit::model::Action;
+
 use super::{expect, run, tool};
 use crate::support::process::Process;
 use crate::support::{cluster, permit};
@@ -12,7 +14,7 @@ fn init_steps_wait_for_a_cluster_that_is_down() {
     let mut cluster = cluster().start().unwrap();
     let servers = cluster.bootstrap();
     for node in cluster.nodes() {
-        cluster.kill(node).unwrap();
+        cluster.perform(&Action::kill(node)).unwrap();
     }
     let lines = [
         format!("cub kafka-ready -b {servers} 3 90"),
@@ -23,7 +25,7 @@ fn init_steps_wait_for_a_cluster_that_is_down() {
     let mut steps = lines.map(|line| Process::spawn(&mut tool(&line)));
     steps.iter_mut().for_each(|step| step.wait_for_output("WARN retrying"));
     for node in cluster.nodes() {
-        cluster.start(node).unwrap();
+        cluster.perform(&Action::start(node)).unwrap();
     }
     for step in &mut steps {
         assert!(step.wait().success(), "{}", step.output());

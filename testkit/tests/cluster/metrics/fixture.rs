@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use broker::config::BrokerConfig;
 use testkit::client::{Client, create_topic_request};
 use testkit::metrics::MetricsPage;
+use testkit::model::Action;
 use testkit::real::{Cluster, ClusterSpec, NodeState, RunMode};
 
 /// Upper limit for every wait in these tests.
@@ -99,6 +100,6 @@ impl Fixture {
 
     /// Shuts a node down cleanly.
     pub fn stop(&mut self, id: i32) {
-        self.cluster.stop(id).expect("a clean shutdown");
+        self.cluster.perform(&Action::stop(id)).expect("a clean shutdown");
     }
 }
