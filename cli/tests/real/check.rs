@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use testkit::backend::{Backend, RealBackend};
 use testkit::client::{Client, delete_records_request, new_topic_request};
+use testkit::harness::Harness;
 use testkit::model::{Action, Condition};
 use testkit::online::Watcher;
 use testkit::producer::RetryingProducer;
@@ -97,9 +97,7 @@ fn a_modified_replica_is_reported() {
     assert!(!status.success(), "{printed}");
     assert!(printed.contains("VIOLATION INV-I1: checked-0:"), "{printed}");
     assert!(printed.contains(&format!("broker {follower} ")), "{printed}");
-    let broken = RealBackend::on(cluster)
-        .check_snapshot(&[1, 2, 3])
-        .expect_err("the scenario backend detects it too");
+    let broken = Harness::new(cluster).check().expect_err("the harness detects it too");
     assert!(broken.to_string().starts_with("INV-I1: checked-0:"), "{broken}");
 }
 

@@ -141,10 +141,10 @@ impl ScenarioFile {
         for (index, step) in steps.iter().enumerate() {
             session.ahead = &steps[index..];
             if let Err(error) = session.run_step(step) {
-                let place = format!("{}:{}", printable(self.origin()), step.line());
+                let position = format!("{}:{}", printable(self.origin()), step.line());
                 let (text, _) = excerpt(&self.source, step.position);
-                session.runner.line(&format!("   at {place}: {}", text.trim_start()));
-                return Err(error.context(place));
+                session.runner.line(&format!("   at {position}: {}", text.trim_start()));
+                return Err(error.context(position));
             }
         }
         session.ahead = &[];
