@@ -96,8 +96,6 @@ fn c08_a_failed_log_directory_moves_its_leaders_and_rejoins_after_repair() {
         .log_dirs(2)
         .with_faults(true)
         .set("replica.high.watermark.checkpoint.interval.ms", 200)
-        // An idle broker skips the checkpoint above, and notices the failure at this one.
-        .set("log.flush.offset.checkpoint.interval.ms", 200)
         .fast_failover()
         .start()
         .expect("a cluster");
@@ -109,6 +107,10 @@ fn c08_a_failed_log_directory_moves_its_leaders_and_rejoins_after_repair() {
     let lost = lost.expect("the two partitions are in two directories");
     cluster.perform(&Action::fail_disk(1, 1)).expect("the disk fails");
     assert!(cluster.perform(&Action::fail_disk(1, 1)).is_err(), "once");
+    // Only a checkpoint that has changed is written. If one has failed already, this is rejected.
+    let batch = batch_of(&[b"record"]).expect("a batch");
+    let mut client = cluster.client(1).expect("a client");
+    client.produce(TOPIC, lost, 1, batch, TIMEOUT).expect("a response");
     cluster.wait(Condition::on(TOPIC, lost).isr(&[2, 3])).expect("its replica is out");
     cluster.wait(Condition::on(TOPIC, lost).not_leader(1)).expect("another leads");
     assert_eq!(partition_of(&cluster, TOPIC, 1 - lost).leader, 1);
