@@ -139,21 +139,35 @@ fn outcome(transcript: &str) -> (Vec<(&str, &str)>, &str) {
     (responses, count)
 }
 
+/// A response without the number that follows each of `labels`.
+fn without(response: &str, labels: &[&str]) -> String {
+    let words: Vec<&str> = response.split(' ').collect();
+    let is_kept = |at: &usize| *at == 0 || !labels.contains(&words[at - 1]);
+    Vec::from_iter((0..words.len()).filter(is_kept).map(|at| words[at])).join(" ")
+}
+
 /// Requires the same response to each request, and the same records at the end.
 ///
 /// A request that only one backend makes can move offsets. From there on, only the numbers of lost
-/// and duplicated records must agree.
+/// and duplicated records must agree. `compact` writes until the cleaner has run, so the offsets after
+/// it depend on timing.
 fn compare(simulated: &str, real: &str) -> Result<()> {
     let ((simulated, simulated_count), (real, real_count)) = (outcome(simulated), outcome(real));
-    let mut shared = 0;
+    let (mut shared, mut has_filler) = (0, false);
     for ((step, expected), (_, actual)) in
         simulated.iter().zip(&real).take_while(|(one, other)| one.0 == other.0)
     {
-        ensure!(expected == actual, "{step}: simulated {expected:?}, real {actual:?}");
+        let labels: &[&str] =
+            if has_filler { &["after", "offset", "watermark"] } else { &["after"] };
+        ensure!(
+            without(expected, labels) == without(actual, labels),
+            "{step}: simulated {expected:?}, real {actual:?}"
+        );
+        has_filler |= actual.contains("has removed the record");
         shared += 1;
     }
     println!("{shared} of {} responses were compared with the simulator's", real.len());
-    let is_same_path = shared == simulated.len() && shared == real.len();
+    let is_same_path = !has_filler && shared == simulated.len() && shared == real.len();
     let [expected, actual] = [simulated_count, real_count].map(|count| match is_same_path {
         true => count,
         false => count.split_once(" acknowledged, ").map_or(count, |(_, rest)| rest),
