@@ -1,6 +1,5 @@
 //! Performs the model's actions on a real Highwater or Apache Kafka cluster.
 
-use std::borrow::Borrow;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -72,13 +71,12 @@ impl KafkaCluster {
 
 #[derive(Debug)]
 enum Access<'a> {
-    Owned(Box<Cluster>),
     Exclusive(&'a mut Cluster),
     /// The lock is held for one primitive at a time, and never while waiting for a node.
     Shared(&'a Mutex<Cluster>),
 }
 
-/// The primitives of a Highwater cluster, which it owns or borrows.
+/// The primitives of a Highwater cluster.
 #[derive(Debug)]
 pub struct ClusterDriver<'a> {
     access: Access<'a>,
@@ -86,12 +84,6 @@ pub struct ClusterDriver<'a> {
     /// The time that a node gets to shut down cleanly.
     stop_timeout: Duration,
     fails_on_exit: bool,
-}
-
-impl From<Cluster> for ClusterDriver<'static> {
-    fn from(cluster: Cluster) -> Self {
-        Self::new(cluster.plan.spec.timeout, Access::Owned(Box::new(cluster)))
-    }
 }
 
 impl<'a> From<&'a mut Cluster> for ClusterDriver<'a> {
@@ -119,10 +111,8 @@ impl<'a> ClusterDriver<'a> {
         Self { fails_on_exit: true, ..self }
     }
 
-    /// Calls `call` with the cluster.
-    pub fn with<T>(&mut self, call: impl FnOnce(&mut Cluster) -> T) -> T {
+    pub(crate) fn with<T>(&mut self, call: impl FnOnce(&mut Cluster) -> T) -> T {
         match &mut self.access {
-            Access::Owned(cluster) => call(cluster),
             Access::Exclusive(cluster) => call(cluster),
             Access::Shared(cluster) => call(&mut cluster.lock()),
         }
@@ -130,8 +120,8 @@ impl<'a> ClusterDriver<'a> {
 
     /// Notices nodes that have exited. The owner of a shared cluster does that, and reports them.
     fn refresh(&mut self) -> Result<()> {
-        if !matches!(self.access, Access::Shared(_)) {
-            self.with(|cluster| cluster.supervisor.reap_exited())?;
+        if let Access::Exclusive(cluster) = &mut self.access {
+            cluster.supervisor.reap_exited()?;
         }
         self.with(|cluster| check_open(cluster))
     }
@@ -311,16 +301,15 @@ impl Driver for ClusterDriver<'_> {
     }
 }
 
-/// The primitives of a [`KafkaCluster`], which it owns or borrows: process control and the Kafka
-/// protocol.
+/// The primitives of a [`KafkaCluster`]: process control and the Kafka protocol.
 #[derive(Debug)]
-pub struct KafkaDriver<C>(pub C);
+pub struct KafkaDriver<'a>(pub &'a KafkaCluster);
 
 pub(crate) fn unsupported_on_kafka<T>() -> Result<T> {
     Err(rejected(ErrorKind::Unsupported, "the kafka backend does not support this fault"))
 }
 
-impl<C: Borrow<KafkaCluster>> Driver for KafkaDriver<C> {
+impl Driver for KafkaDriver<'_> {
     fn kind(&self) -> BackendKind {
         BackendKind::Kafka
     }
@@ -343,16 +332,16 @@ impl<C: Borrow<KafkaCluster>> Driver for KafkaDriver<C> {
     }
 
     fn processes(&mut self) -> Vec<Process> {
-        self.0.borrow().processes()
+        self.0.processes()
     }
 
     fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
-        Ok(self.0.borrow().snapshot(internal))
+        Ok(self.0.snapshot(internal))
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
-        let is_running = self.0.borrow().state(request.node) == NodeState::Runs;
-        send(&self.0.borrow().address(request.node), request, &mut || is_running)
+        let is_running = self.0.state(request.node) == NodeState::Runs;
+        send(&self.0.address(request.node), request, &mut || is_running)
     }
 
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
@@ -364,14 +353,11 @@ impl<C: Borrow<KafkaCluster>> Driver for KafkaDriver<C> {
     }
 
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
-        Ok(NodeFiles {
-            disk: DynDisk::new(RealDisk),
-            log_dirs: vec![self.0.borrow().log_dir(node)],
-        })
+        Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs: vec![self.0.log_dir(node)] })
     }
 
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
-        self.0.borrow().operate(node, operation)
+        self.0.operate(node, operation)
     }
 }
 
